@@ -182,8 +182,9 @@ class Publisher:
                 select = recipients.select
             if tenants and any(map(tenant_of, {each.stream for each in documents})):
                 select = tenants.confined(select or _select_all)
-            if also or select:
-                select = partial(_select_also, select or _select_all, also) if also else select
+            if also:
+                select = partial(_select_also, select or _select_all, also)
+            if select is not None:
                 transaction = transaction._replace(policy=transaction.policy._replace(select=select))
             if batch is None:
                 published = [each for run in runs(documents) for each in transaction.publish(run, self._match)]
@@ -271,21 +272,16 @@ class Publisher:
 
     def _match(self, documents: Sequence[Document]) -> Matches:
         count = len(documents)
-        if count and self._ahead is None and (self._joins.is_used or self._tenant_joins.is_used):
+        if count and (self._joins.is_used or self._tenant_joins.is_used):
             count, fired = self.deadlines.make_way(documents, self._complete)
             if not count:
                 fired.postponed = len(documents)
                 return fired
-        matches = self._match_first(documents[:count])
-        matches.postponed += len(documents) - count
-        return matches
-
-    def _match_first(self, documents: Sequence[Document]) -> Matches:
         if self._tenants:
-            count, matches, joined = self._match_some(documents)
-            matches.postponed, documents = len(documents) - count, documents[:count]
+            count, matches, joined = self._match_some(documents, count)
         else:
-            matches, joined = self._fair(documents), None
+            matches, joined = self._fair(documents[:count]), None
+        matches.postponed, documents = len(documents) - count, documents[:count]
         if matches.notifications:
             matches.mark_earlier(self._population.broker, documents)
         if self._with_lookups:
@@ -294,14 +290,14 @@ class Publisher:
             matches.extend(joined)
         return matches
 
-    def _match_some(self, documents: Sequence[Document]) -> tuple[int, Matches, Matches]:
-        """Match the first documents; returns how many, what the shared index finds, and what tenants' joins find.
+    def _match_some(self, documents: Sequence[Document], most: int) -> tuple[int, Matches, Matches]:
+        """Match up to `most` documents; returns how many, what the shared index finds, and what tenants' joins find.
 
         A tenant's results must fit into memory until they are charged and written, so matching stops once they are
         large. If the joins stop before the shared index did, its further matches are kept for the next call.
         """
         shared, joined, join = Matches(), Matches(), None
-        given, documents = documents, documents[:_MANY_DOCUMENTS]
+        given, documents = documents, documents[: min(most, _MANY_DOCUMENTS)]
         if self._tenant_joins.is_used:
             sizes = list(accumulate(len(each.payload or b"") for each in documents))
             documents = documents[: bisect_left(sizes, _JOINED_BYTES) + 1]
