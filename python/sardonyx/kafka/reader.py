@@ -16,6 +16,9 @@ __all__ = ["Reader"]
 _RECORDS = 500
 _BYTES = 16 * 1024 * 1024
 _POLL_SECONDS = 0.2
+_LEADER_SECONDS = 2.0
+_LATEST = -1
+"""The timestamp that asks Kafka for the end of a partition."""
 _RENEW_SECONDS = 3600.0
 """Kafka expires the offsets of a group without members, unless they are committed again."""
 _NO_TOPIC_ID = "A" * 22
@@ -39,7 +42,7 @@ class Reader:
         self._at_end: set[int] = set()
         """The partitions whose last event was their end."""
         self.is_caught_up = False
-        """Whether the last `take` has shown that the cluster is there, and that no partition has a backlog."""
+        """Whether the last `take` has shown that each partition's leader is there, and that none has a backlog."""
 
     @property
     def position(self) -> tuple[str, dict[int, int]]:
@@ -118,8 +121,18 @@ class Reader:
             (self._at_end.discard if error is None else self._at_end.add)(partition)
         self._offsets |= offsets
         if is_checked and len(records) < _RECORDS and size < _BYTES:
-            self.is_caught_up = all(each in self._at_end or self._is_near_end(each) for each in self._offsets)
+            is_read = all(each in self._at_end or self._is_near_end(each) for each in self._offsets)
+            self.is_caught_up = is_read and self._leaders_answer()
         return records
+
+    def _leaders_answer(self) -> bool:
+        """A partition whose leader is away brings no records, just as one that is read to its end."""
+        assert self._consumer is not None
+        latest = [TopicPartition(self._name, each, _LATEST) for each in self._offsets]
+        try:
+            return not any(each.error for each in self._consumer.offsets_for_times(latest, _LEADER_SECONDS))
+        except KafkaException:
+            return False
 
     def _is_near_end(self, partition: int) -> bool:
         """Under a steady flow no end is reported. The last offset may be a commit marker, which is not handed out."""
