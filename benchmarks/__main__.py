@@ -44,6 +44,7 @@ BENCHMARKS = {
     "sites": "documents between sites on Kafka: latency and costs of a hop",
     "shards": "the second stage of a site: memory of shards, forwarding beside a costly transformation",
     "service": "`sardonyx serve` from end to end: import, publishing, delivery, event streams",
+    "queues": "routing between queues with 1,000 XPath filters, beside the XPath selectors of ActiveMQ Artemis",
     "publishing": "CPU time of the service for each alert: singly and in bulk, with and without a profile",
     "endpoints": "CPU time of the service with 10,000 endpoints: start-up, metrics, overview, keys, publishing",
     "tenants": "CPU time of publishing with 10,000 tenants, and beside one with costly filters and an endless join",
