@@ -78,7 +78,8 @@ def test_twenty_kills_each_of_service_and_broker_lose_nothing(name, tmp_path):
                 service.end(signal.SIGKILL)
                 service = Process(tmp_path / "service", **settings)
         wait_for_sources()
-        for queue in inputs.values():
+        for each, queue in inputs.items():
+            client.post(f"{service.url}/v1/endpoints/{each}/resume").raise_for_status()  # its backoff may be minutes
             queue.put([last := b"<m kind='last'/>"])
         store = stack.enter_context(Store(tmp_path / "service" / "data" / "sardonyx.db"))
 
