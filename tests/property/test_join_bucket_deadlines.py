@@ -238,8 +238,7 @@ RESTATED = [
     "S/order[id->k][n->v] GROUP{k, 4 s} HAVING sum(v) > 12",
     "S/order[id->a][n->p] NEXT{a = b AND p = q, INF} S/order[id->b][n->q]",
     "S/order[id->a][n->p] NEXT{a = b AND p = q, INF} S/order[id->b][n->q] FOLLOWED BY{b = c, 2 s} S/ship[id->c]",
-    "S/ship[id->a] FOLLOWED BY{a = b, 1 s} S/order[id->b][n->p] "
-    "NOT FOLLOWED BY{b = c AND p = q, 3 s} S/order[id->c][n->q]",
+    "S/ship[id->a] JOIN{a = b, 1 s} S/order[id->b][n->p] NOT FOLLOWED BY{b = c AND p = q, 3 s} S/order[id->c][n->q]",
 ]
 PUBLISHER = "SELECT <ship>{$x/id}</ship> FROM T/draft->x[id->a] NOT FOLLOWED BY{a = b, 1 s} T/draft[id->b] PUBLISH S"
 
