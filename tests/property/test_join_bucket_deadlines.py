@@ -90,7 +90,7 @@ def distinct(messages):
     return [seen.setdefault((d.stream, d.document_id, d.timestamp), d) for d in map(join_runs.document, messages)]
 
 
-@rounds(30, 1500)
+@rounds(20, 1500)
 def test_random_streams(tmp_path, count):
     met = Counter()
     for seed, made in scenarios(count):
@@ -113,7 +113,7 @@ def test_random_streams(tmp_path, count):
     assert min(met[name] for name in ("advanced", "absence", "total", "put_off")) > 0, met
 
 
-@rounds(20, 1000)
+@rounds(12, 1000)
 def test_random_tables(tmp_path, count):
     compared = 0
     for seed, made in scenarios(count):

@@ -131,7 +131,7 @@ def test_a_stream_that_cannot_run_without_documents_says_so_when_it_gets_a_deadl
     assert columns[0] == columns[1]
 
 
-@pytest.mark.parametrize("sink", [{"format": "json"}, {"by_outcome": True}])
+@pytest.mark.parametrize("sink", [{"format": "json"}, pytest.param({"by_outcome": True}, marks=pytest.mark.soak)])
 def test_the_results_of_a_pipeline_say_what_happened_from_the_first_deadline_on(spark, tmp_path, sink):
     source = {"path": str(tmp_path / "in"), "format": "parquet", "timestamp": "timestamp_micros(timestamp)"}
     given = {"source": source, "subscriptions": str(tmp_path / "s.json"), "sink": {"path": f"{tmp_path}/out", **sink}}

@@ -104,6 +104,9 @@ def join(
     task = WitnessTask(ShippedIndex(population.generation, limits).reference(documents.sparkSession), state, arrival_us)
     columns = witness_columns(payload, document_id, stream, timestamp)
     until_us, is_timed = None if until is None else to_microseconds(until), has_deadlines(population.generation)
+    if until is not None and not is_timed:
+        message = "until has no effect, because no subscription has NOT FOLLOWED BY, NEXT or GROUP"
+        warnings.warn(message, stacklevel=compat.caller_level())
     if joins_on == "executors":
         rows, still_open = join_in_buckets(documents.select(*columns), task, ids, until_us, has_deadlines=is_timed)
     else:

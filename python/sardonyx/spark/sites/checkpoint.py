@@ -97,4 +97,4 @@ class SiteCheckpoint:
 
     def _offsets(self, batch: int) -> list[dict[str, Any]]:
         """The end of a batch in Spark's offset log: `{topic: offsets}` for each topic, and then that of the ticks."""
-        return [json.loads(end or "{}") for end in self._logs().source_ends(batch)]
+        return [json.loads(end) if end and end.startswith("{") else {} for end in self._logs().source_ends(batch)]
