@@ -131,6 +131,30 @@ def test_a_stream_that_cannot_run_without_documents_says_so_when_it_gets_a_deadl
     assert columns[0] == columns[1]
 
 
+def test_a_stream_joins_what_a_stateful_operator_gives_without_input_and_may_turn_its_joins_off(spark, tmp_path):
+    (oracle := Oracle(SETTINGS)).change(SUBSCRIPTIONS[2:3])
+    publish_generation(oracle.broker, tmp_path / "g")
+    written, joined = [], Counter()
+    for batch, write_joined in [
+        (ORDERS + SHIPS + documents("late", [0], 5000), lambda rows, _: joined.update(collected(rows))),
+        (documents("later", [0], 9000), None),
+    ]:
+        add_files(tmp_path / "in", batch)
+        each = match_each_batch(
+            tmp_path / "g", tmp_path / "state", lambda rows, _: written.extend(it.document_id for it in rows.collect()),
+            **COLUMNS, timestamp="time", write_joined=write_joined, joins=SETTINGS,
+        )  # fmt: skip
+        source = spark.readStream.schema(SCHEMA).parquet(str(tmp_path / "in"))
+        timed = source.withColumn("time", sf.timestamp_micros("timestamp")).withWatermark("time", "0 seconds")
+        # Spark gives a window once the watermark has passed it, which is in a batch without input.
+        windows = timed.groupBy(sf.window("time", "1 second"), *COLUMNS).agg(sf.max("time").alias("time"))
+        with configured(spark, {"spark.sql.shuffle.partitions": "1"}):
+            each.attach(windows).trigger(availableNow=True).start().awaitTermination()
+    assert sorted(written) == sorted([*(each.document_id for each in ORDERS + SHIPS), "late0"])
+    assert joined == oracle.publish(ORDERS + SHIPS)
+    assert len(joined) == 4
+
+
 @pytest.mark.parametrize("sink", [{"format": "json"}, pytest.param({"by_outcome": True}, marks=pytest.mark.soak)])
 def test_the_results_of_a_pipeline_say_what_happened_from_the_first_deadline_on(spark, tmp_path, sink):
     source = {"path": str(tmp_path / "in"), "format": "parquet", "timestamp": "timestamp_micros(timestamp)"}

@@ -174,6 +174,7 @@ class EachBatch:
         self._limits = limits
         self._join_settings, self._with_kind = joins, with_kind
         self._idle: IdleTime | None = None
+        self._has_ticks = False
         self._deadlines: tuple[str, bool] | None = None
         """The content hash of the last generation, and whether it has deadlines."""
         self._rule = chosen_rule(notification_ids)
@@ -217,9 +218,11 @@ class EachBatch:
         is_new = self.checkpoint.last_batch < 0
         if isinstance(self._joins, BucketJoins):
             check_spark(spark, is_new)
-        if self._join_settings is not None and not is_connect(spark) and Ticks.fit(logs, is_new):
-            ticks = Ticks(spark, logs)
-            self._idle = IdleTime(ticks, self._home, self._join_settings)
+        # A checkpoint keeps its sources, also when the joins are turned off.
+        if not is_connect(spark) and Ticks.fit(logs, is_new and self._join_settings is not None):
+            ticks, self._has_ticks = Ticks(spark, logs), True
+            if self._join_settings is not None:
+                self._idle = IdleTime(ticks, self._home, self._join_settings)
         if isinstance(self._joins, BucketJoins):
             documents = self._joins.attach(documents, self._columns, None if ticks is None else ticks.rows())
         elif ticks is not None:
@@ -232,7 +235,7 @@ class EachBatch:
             self._joins.check_attached(batch)
         self.checkpoint.enter(batch.sparkSession, batch_id)
         if self._readers is not None:
-            self._readers.check(batch.sparkSession, has_ticks=self._idle is not None)
+            self._readers.check(batch.sparkSession, has_ticks=self._has_ticks)
         self._process(batch, batch_id)
         if self._is_remote:
             self._home.write_json(_STATUS, {"problem": self._problem, "join_stats": dict(self._join_stats())})
@@ -281,6 +284,9 @@ class EachBatch:
         return self._column[1]
 
     def _process(self, batch: DataFrame, batch_id: int) -> None:
+        is_tick = self._idle is not None and self._idle.ticks.is_alone(batch_id)
+        # First of all: documents may arrive while subscriptions are compiled, so that time is no silence.
+        advance_us = self._idle.time_us() if self._idle is not None and is_tick else None
         latest, self._problem = self._followed.refresh()
         if self._problem is not None:
             _LOG.warning(self._problem)
@@ -297,9 +303,7 @@ class EachBatch:
         joins, index = self._joins, self.matcher.index
         if isinstance(joins, BatchJoins) and not generation.joins and oldest_batch(self._home) is None:
             joins = None
-        is_tick = self._idle is not None and self._idle.ticks.is_alone(batch_id)
-        advance_us = self._idle.time_us() if self._idle is not None and is_tick else None
-        caches = joins is not None and not batch.is_cached
+        caches = (joins is not None or is_tick) and not batch.is_cached
         if caches:
             batch = batch.persist()  # it is read for joins and for the result
         try:
@@ -309,6 +313,9 @@ class EachBatch:
                 documents, joined = joins.run(batch, batch_id, offsets, index, advance_us)
             if self._skips(documents, batch_id):
                 return
+            # A stateful operator of the user's gives rows without new input, and must run in every batch.
+            if is_tick and documents.count():
+                is_tick, advance_us = False, None
             if isinstance(joins, BatchJoins):
                 joined = joins.joined(batch, batch_id, index, self._columns, advance_us)
             if self._idle is not None:
