@@ -52,7 +52,8 @@ class Ticks:
 
     def rows(self) -> DataFrame:
         """A stream with a row for each tick. It must be the last source in the query's plan."""
-        return self.spark.readStream.text(escaped(self._folder.uri))
+        # `availableNow` leaves the ticks of one run to the next, whose `write` may delete one that is being read.
+        return self.spark.readStream.option("ignoreMissingFiles", "true").text(escaped(self._folder.uri))
 
     def beside(self, documents: DataFrame) -> DataFrame:
         """The same rows as `documents`, in a stream that also runs a batch for each tick."""

@@ -1,0 +1,23 @@
+"""The source by which a stream runs batches without documents."""
+
+import pytest
+
+pytest.importorskip("pyspark")
+
+from sardonyx.spark.streams.logs import SparkLogs
+from sardonyx.spark.streams.ticks import KEPT_TICKS, Ticks
+from sardonyx.system.storage import open_folder
+
+
+def test_a_batch_survives_that_a_new_tick_deletes_one_of_its_own(spark, tmp_path):
+    ticks, counts = Ticks(spark, SparkLogs(open_folder(tmp_path / "state", "checkpoint", spark))), []
+    for _ in range(KEPT_TICKS + 1):
+        ticks.write()
+
+    def read_after_a_tick(batch, _):
+        ticks.write()
+        counts.append(batch.count())
+
+    writer = ticks.rows().writeStream.foreachBatch(read_after_a_tick).trigger(availableNow=True)
+    writer.start(checkpointLocation=ticks.logs.folder.uri).awaitTermination()
+    assert counts == [KEPT_TICKS]
