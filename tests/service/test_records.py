@@ -98,8 +98,11 @@ def test_equal_records_can_be_separate_events(tmp_path, kind):
     assert notified == [[ONE, ONE], [ONE]]
 
 
-def test_a_feed_cannot_publish_repeated_records():
-    with pytest.raises(SettingsError, match="skip_repeated_records must be true"):
+def test_a_feed_can_publish_all_records_of_each_new_snapshot(tmp_path):
+    payloads = [snapshot(0, ONE, TWO), snapshot(1, CHANGED, TWO), snapshot(1, CHANGED, TWO), snapshot(2, ONE, TWO)]
+    notified, _ = deliver(tmp_path, "feed", payloads, record="situation", skip_repeated_records=False)
+    assert notified == [[ONE, TWO], [CHANGED, TWO], [], [ONE, TWO]]
+    with pytest.raises(SettingsError, match="skip_repeated_records needs a record"):
         ServiceSettings(streams={"s": {"sources": [{"feed": "https://example.org", "skip_repeated_records": False}]}})
 
 

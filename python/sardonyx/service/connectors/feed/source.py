@@ -25,7 +25,7 @@ from sardonyx.service.connectors.feed.upgrade import published_before, warn_of_o
 from sardonyx.service.contracts.backoff import Backoff, retry_after
 from sardonyx.service.contracts.messages import ENTRIES, FILES, Message
 from sardonyx.service.contracts.sources import Batch, Source, SourceError
-from sardonyx.service.publishing.identity import shortened
+from sardonyx.service.publishing.identity import fingerprint, shortened
 from sardonyx.service.sources.context import Context
 
 __all__ = ["FeedSettings", "FeedSource"]
@@ -61,8 +61,8 @@ class FeedSettings(PolledSettings, frozen=True):
 
     @model_validator(mode="after")
     def _check_records(self) -> Self:
-        if self.skip_repeated_records is False:
-            raise self._refusal("skip_repeated_records must be true, because each poll brings the same records again")
+        if self.skip_repeated_records is False and self.record is None:
+            raise self._refusal("skip_repeated_records needs a record")
         return self
 
     @property
@@ -106,6 +106,7 @@ class FeedSource(Source):
             self._memory.keep_validators_private()
         self._url = settings.feed
         self._has_checked_version = False
+        self._repeats_records = settings.skip_repeated_records is False
         self._every = timedelta(seconds=seconds)
         self._fetcher = settings.fetcher(pool, settings.feed)
         decoder = self._intake.decoder(self._name, settings)
@@ -136,7 +137,14 @@ class FeedSource(Source):
         if repairs not in (None, memory.repairs):
             _logger.warning("the feed %s is not well-formed and was repaired: %s", memory.source_id, repairs)
         memory.repairs = repairs
-        steps = self._whole(contents) if contents.is_document else self._parts(contents, known, response.url)
+        if contents.is_document:
+            ((version, document),) = contents.documents.items()
+            steps = self._whole(version, {memory.source_id: document})
+        elif self._repeats_records and not contents.entries:
+            records = {f"{memory.source_id}#{key}": each for key, each in contents.documents.items()}
+            steps = self._whole(fingerprint(response.payload), records)
+        else:
+            steps = self._parts(contents, known, response.url)
         async with aclosing(steps):
             async for batch in steps:
                 yield batch
@@ -156,7 +164,7 @@ class FeedSource(Source):
     def _parse(self, response: Response) -> tuple[Contents, set[str]]:
         """What a response holds, and what an earlier release published of it."""
         contents = self._contents.of_source(response, self._memory.source_id)
-        if contents.is_document:
+        if contents.is_document or (self._repeats_records and not contents.entries):
             return contents, set()
         if contents.entries and self._contents.linked_format is None and not self._has_checked_version:
             warn_of_old_prefixes(self._context, *next(iter(contents.entries.values())))
@@ -167,14 +175,14 @@ class FeedSource(Source):
             self._intake.repeats.check_unwrapped(self._stream, name, envelope, new)
         return contents, published
 
-    async def _whole(self, contents: Contents) -> AsyncGenerator[Batch, None]:
-        """A URL that leads to a document itself, which changes now and then."""
-        ((now, document),) = contents.documents.items()
+    async def _whole(self, now: str, documents: Mapping[str, Document]) -> AsyncGenerator[Batch, None]:
+        """All documents of a response, by their names, whenever its hash `now` has changed."""
         name = self._memory.source_id
         # The hash of what it said, and the last number of a document when that was published.
         before, _, number = (mark := self._memory.items.get(name, "")).partition(" ")
         if before != now:
-            yield Batch([Message(document.payload, name, since=int(number or 0))], policy=FILES)
+            since = int(number or 0)
+            yield Batch([Message(each.payload, own, since=since) for own, each in documents.items()], policy=FILES)
             mark = f"{now} {await self._work(self._intake.last_number)}"
         yield Batch(marks={name: mark})
         self._memory.retain({name})
