@@ -36,6 +36,23 @@ def test_a_prefix_that_looks_like_a_tag_does_not_nest():
     assert found == [*range(2000), "not_well_formed"]
 
 
+def test_prefixes_that_look_like_different_tags_do_not_exceed_the_depth():
+    found, _ = read(b"".join(b"INFO <worker-%d> " % n + order(n) + b"\n" for n in range(3000)))
+    assert found == [*range(3000), "not_well_formed"]
+
+
+def test_a_banner_changes_neither_nesting_nor_namespaces():
+    dump = b"<all><group xmlns='u'><group><order/></group><order/></group></all>"
+    for record, count in [("order", 2), ("group/group/order", 1)]:
+        found = read_documents(b"Export of May\n" + dump, record=record, on_skip=lambda _: None)
+        assert [each.payload for each in found] == [b"<order xmlns='u'/>"] * count
+
+
+@pytest.mark.parametrize("prefix", [b"Received: ", b"--------\nID: 1\nContent-Type: text/xml\nPayload: "])
+def test_a_log_is_not_mistaken_for_mail(prefix):
+    assert read(b"".join(prefix + order(n) + b"\n" for n in range(3)))[0] == [0, 1, 2]
+
+
 def test_sgml_around_the_records():
     filing = (
         b"<SEC-DOCUMENT>1.txt\n<SEC-HEADER>\n<ACCEPTED>2026\nNAME: A & B\n</SEC-HEADER>\n"

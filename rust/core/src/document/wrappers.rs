@@ -5,14 +5,13 @@ const PKCS7: &[u8] = b"\x06\x09\x2A\x86\x48\x86\xF7\x0D\x01\x07";
 /// A part of that identifier in Base64, behind a header of 2 or 5, of 4, and of 3 or 6 bytes.
 const PKCS7_BASE64: [&[u8]; 3] = [b"CSqGSIb3DQEH", b"KoZIhvcNAQc", b"BgkqhkiG9w0BB"];
 /// Header fields that only mail has, and those of which a mail has at least two.
-const OWN_FIELDS: [&str; 8] = [
+const OWN_FIELDS: [&str; 7] = [
     "arc-seal",
     "authentication-results",
     "delivered-to",
     "dkim-signature",
     "message-id",
     "mime-version",
-    "received",
     "return-path",
 ];
 const COMMON_FIELDS: [&str; 4] = ["date", "from", "subject", "to"];
@@ -35,7 +34,9 @@ pub(super) fn wrapper_format(head: &[u8]) -> Option<&'static str> {
 
 /// Whether a text begins like a mail, a mailbox, or the body of a multipart message.
 fn is_mime(head: &[u8]) -> bool {
-    let is_body = head.starts_with(b"--");
+    // A line of nothing but dashes is a rule in a log or begins YAML; it is no boundary.
+    let is_boundary = |line: &[u8]| line.starts_with(b"--") && line.trim_ascii().iter().any(|byte| *byte != b'-');
+    let is_body = head.split(|byte| *byte == b'\n').next().is_some_and(is_boundary);
     let lines = head.split_inclusive(|byte| *byte == b'\n').skip(usize::from(is_body || head.starts_with(b"From ")));
     let mut common = 0_u8;
     for line in lines.take_while(|line| !line.trim_ascii().is_empty()).filter(|line| !line[0].is_ascii_whitespace()) {
@@ -46,7 +47,10 @@ fn is_mime(head: &[u8]) -> bool {
         }
         common |= COMMON_FIELDS.iter().position(|field| field.as_bytes() == name).map_or(0, |at| 1 << at);
         let is_part = if is_body { name.starts_with(b"content-") } else { value.starts_with(b"multipart/") };
-        if is_part || common.count_ones() > 1 || OWN_FIELDS.iter().any(|field| field.as_bytes() == name) {
+        // The lines of a log may begin with `Received:` too.
+        let is_trace = name == b"received" && [&b"from "[..], b"by ", b"("].iter().any(|word| value.starts_with(word));
+        let is_own = is_trace || OWN_FIELDS.iter().any(|field| field.as_bytes() == name);
+        if is_part || is_own || common.count_ones() > 1 {
             return true;
         }
     }

@@ -95,6 +95,11 @@ impl Declarations {
         Ok(found)
     }
 
+    /// Whether the tag declares no namespace.
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// The URI that they bind a prefix to.
     pub(super) fn uri(&self, prefix: &str) -> Option<&str> {
         self.0.iter().find(|(declared, ..)| **declared == *prefix).map(|(_, uri, _)| &**uri)

@@ -5,7 +5,7 @@
 //! its ancestors that it lacks, and the document type declaration where the record may depend on it.
 //!
 //! The source may be several documents of one encoding, each with or without a prolog. Between the records it need not
-//! be XML: a banner, the prefixes of a log and SGML without end tags are skipped. A broken record takes no other with it.
+//! be XML: a banner, the prefixes of a log and SGML without end tags are skipped. Records after a broken one are read.
 //!
 //! quick-xml finds the ends of tags and of the document type declaration and reads attributes, but its buffered reader
 //! is not used: it holds every event whole, so that a comment, text or CDATA section of any length would have to fit
@@ -93,8 +93,6 @@ pub struct Splitter<R> {
     /// The offsets of the records ahead that are known to have no end tag, ascending.
     truncated: Vec<u64>,
     skipped: Option<String>,
-    /// Whether there was text outside of all elements.
-    is_log: bool,
     root_seen: bool,
     finished: bool,
 }
@@ -130,7 +128,6 @@ impl<R: Read> Splitter<R> {
             records: 0,
             truncated: Vec::new(),
             skipped: None,
-            is_log: false,
             root_seen: false,
             finished: false,
         }
@@ -199,7 +196,6 @@ impl<R: Read> Splitter<R> {
                 // Concatenated files keep their byte order marks.
                 let is_blank = |c| matches!(c, ' ' | '\t' | '\r' | '\n' | '\u{FEFF}');
                 if self.at_top_level() && !String::from_utf8_lossy(&rest[..bytes]).chars().all(is_blank) {
-                    self.is_log = true;
                     self.pass_over(bytes);
                 } else {
                     self.take(bytes);
@@ -365,12 +361,6 @@ impl<R: Read> Splitter<R> {
             Ok(declarations) => (declarations, None),
             Err(message) => (Declarations::default(), Some(message)),
         };
-        // In a log, the `<main>` of each line would otherwise be inside that of the line before.
-        if self.is_log
-            && let Some(at) = self.ancestors.iter().rposition(|open| open.name == name)
-        {
-            self.ancestors.truncate(at);
-        }
         self.root_seen = true;
         self.ancestors.push(Element { name, declarations });
         let selected = self.selection.selects(&self.ancestors, self.window.offset());
@@ -382,7 +372,7 @@ impl<R: Read> Splitter<R> {
         } else if let Some(message) = fault {
             // The records would lack the namespaces that it declares.
             return Err(self.malformed(message));
-        } else if self.ancestors.len() > self.limits.depth {
+        } else if self.ancestors.len() > self.limits.depth && !self.forget_ancestors() {
             let message =
                 format!("levels of nested elements: more than the setting depth allows, {}", self.limits.depth);
             return Err(self.fault(SplitterErrorKind::Limit, message));
@@ -390,6 +380,19 @@ impl<R: Read> Splitter<R> {
             self.take(end);
         }
         Ok(())
+    }
+
+    /// Makes room for more open elements, if the source is known not to be XML: the `<main>` of each line of a log
+    /// is never closed. The outermost and innermost elements stay, and so do all that declare namespaces.
+    fn forget_ancestors(&mut self) -> bool {
+        let (open, mut level) = (self.ancestors.len(), 0);
+        if self.skipped.is_some() {
+            self.ancestors.retain(|element| {
+                level += 1;
+                level <= open / 4 || level > open - open / 4 || !element.declarations.is_empty()
+            });
+        }
+        self.ancestors.len() < open
     }
 
     fn start_record(&mut self, end: usize, is_empty: bool, Element { name, declarations }: Element) {

@@ -80,10 +80,15 @@ impl<R: Read> Window<R> {
 
     /// Puts back the bytes that were consumed last.
     pub(super) fn unread(&mut self, bytes: &[u8]) {
-        self.counted = (0, self.line() - line_ends(bytes));
-        self.base = self.offset() - bytes.len() as u64;
-        self.text.splice(..self.at, bytes.iter().copied());
-        self.at = 0;
+        let line = self.line() - line_ends(bytes);
+        if let Some(at) = self.at.checked_sub(bytes.len()) {
+            self.at = at;
+        } else {
+            self.base = self.offset() - bytes.len() as u64;
+            self.text.splice(..self.at, bytes.iter().copied());
+            self.at = 0;
+        }
+        self.counted = (self.at, line);
     }
 
     fn error(&self, kind: SplitterErrorKind, message: String) -> SplitterError {
