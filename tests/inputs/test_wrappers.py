@@ -19,6 +19,7 @@ from sardonyx import Broker, DeadLetter, read_documents
 from sardonyx.errors import EncodingError
 from sardonyx.inputs import wrappers
 from sardonyx.settings import Limits
+from sardonyx.subscriptions import text
 
 INVOICE = "<invoice><to>Jürgen</to></invoice>".encode()
 
@@ -91,6 +92,25 @@ def test_each_mail_of_a_mailbox():
         b"From a@example.org Mon May  4 10:00:00 2026\n%s\n" % mail(i_xml=b"<i n='%d'/>" % n).as_bytes() for n in (1, 2)
     )
     assert read(mailbox)[0] == {"in!/1/i.xml": b"<i n='1'/>", "in!/2/i.xml": b"<i n='2'/>"}
+
+
+@pytest.mark.parametrize("gap", [b"\n", b""])
+def test_a_broken_mail_spoils_no_other_of_its_mailbox(gap):
+    mails = [mail(i_xml=b"<i n='%d'/>" % n).as_bytes() for n in (1, 2, 3)]
+    mails[1] = mails[1][:-60] + b"\n"
+    found, _ = read(b"".join(b"From - Mon May  4 10:00:00 2026\n" + each + gap for each in mails))
+    assert found == {"in!/1/i.xml": b"<i n='1'/>", "in!/2": "the MIME data is truncated", "in!/3/i.xml": b"<i n='3'/>"}
+
+
+def test_parts_of_plain_text_that_are_xml():
+    parts = [b"<?xml version='1.0'?><a/>", INVOICE, b"<b c='d'/>", b"<https://example.org/>", b"<b>Hello</b> there"]
+    body = b"".join(b"--x\nContent-Type: text/plain\n\n%s\n" % each for each in parts) + b"--x--\n"
+    assert read(body) == ({f"in!/{n}.xml": each for n, each in enumerate(parts[:3], 1)}, [])
+
+
+def test_subscriptions_with_the_names_of_header_fields_are_no_mail(tmp_path):
+    (file := tmp_path / "mail.yaml").write_text("from: //from\nsubject: //subject\n")
+    assert text.head(file) == file.read_text()
 
 
 def test_a_multipart_body_without_its_http_header():

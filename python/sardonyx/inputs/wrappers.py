@@ -12,7 +12,7 @@ from email.errors import CloseBoundaryNotFoundDefect
 from email.message import Message
 from functools import cache
 
-from sardonyx.errors import LimitError
+from sardonyx.errors import DocumentError, LimitError
 from sardonyx.inputs.archives import Entry
 from sardonyx.inputs.charsets import apply_charset
 from sardonyx.inputs.streams import Budget, Stream, format_errors, unreadable
@@ -23,7 +23,11 @@ MIME, PDF, PKCS7 = "MIME", "PDF", "PKCS #7"
 """The names that `container_format` gives these formats."""
 
 _logger = logging.getLogger("sardonyx")
-_MBOX_SEPARATOR = re.compile(rb"(?:\A|(?<=\n\n)|(?<=\n\r\n))From \S+ +\w{3} \w{3} [^\n]*\n")
+_MBOX_SEPARATOR = re.compile(rb"^From \S+ +\w{3} \w{3} +\d[^\n]*\n", re.MULTILINE)
+_XML_TEXT = re.compile(
+    rb"(?:\xef\xbb\xbf)?\s*+(?:<\?xml|<(?!(?i:html)\b)([\w:.-]++)(?:(?:\s[^<>]*)?/>|[\s>].*</\1>)\s*\Z)", re.DOTALL
+)
+"""A part that is XML whatever its type: it begins with a declaration, or is one element."""
 _SIGNATURES = ("application/pkcs7-signature", "application/x-pkcs7-signature", "application/pgp-signature")
 
 
@@ -42,8 +46,15 @@ def mime_entries(content: Stream, budget: Budget) -> Iterator[Entry]:
     budget.check(members=data.count(b"\n--"))
     is_mailbox = _MBOX_SEPARATOR.match(data) is not None
     for number, mail in enumerate(_MBOX_SEPARATOR.split(data)[1:] if is_mailbox else [data], 1):
-        with format_errors(MIME):
-            parts = list(_parts(message_from_bytes(mail, policy=policy.default)))
+        try:
+            with format_errors(MIME):
+                parts = list(_parts(message_from_bytes(mail, policy=policy.default)))
+        except DocumentError as error:
+            if not is_mailbox:
+                raise
+            count += 1
+            yield str(number), Stream((), error)
+            continue
         for name, payload in parts:
             count += 1
             yield f"{number}/{name}" if is_mailbox else name, _member(payload, budget)
@@ -58,7 +69,7 @@ def _parts(mail: Message) -> Iterator[tuple[str, bytes]]:
     for number, part in enumerate(leaves, 1):
         kind, name, payload = part.get_content_type(), part.get_filename(), part.get_payload(decode=True)
         assert isinstance(payload, bytes)
-        is_xml = kind.endswith(("/xml", "+xml")) or payload.lstrip().startswith(b"<?xml")
+        is_xml = kind.endswith(("/xml", "+xml")) or _XML_TEXT.match(payload) is not None
         is_body = not name and kind.startswith("text/") and (kind == "text/html" or not is_xml)
         if not is_body and kind not in _SIGNATURES:
             name = name or f"{number}{'.xml' if is_xml else ''}"

@@ -15,6 +15,7 @@ from sardonyx.errors import DocumentError, SubscriptionFileError
 from sardonyx.inputs import containers
 from sardonyx.inputs.compression import decompress
 from sardonyx.inputs.streams import Stream, chunks
+from sardonyx.inputs.wrappers import MIME
 from sardonyx.subscriptions.options import ReadOptions
 
 __all__ = ["HEAD_BYTES", "head", "opened"]
@@ -59,7 +60,9 @@ def _blocks(path: Path) -> Generator[bytes]:
         with open(path, "rb") as file:
             content = Stream(chunks(file.read, HEAD_BYTES))
             start = content.peek(containers.HEAD_BYTES)
-            packing = containers.container_format(start) or ("gzip" if path.suffix.lower() == ".gz" else None)
+            packing = containers.container_format(start)
+            if packing in (None, MIME):  # lines such as `from: //a` are subscriptions, and no mail
+                packing = "gzip" if path.suffix.lower() == ".gz" else None
             if packing in ("zip", "tar") or start.startswith(_XLS_START):
                 raise SubscriptionFileError(f"{path}: a workbook or an archive, not text; save it as .xlsx or .csv")
             if packing is not None:
