@@ -70,6 +70,27 @@ def test_a_file_that_is_partly_uploaded_is_waited_for_and_a_gap_is_reported(tmp_
     asyncio.run(test())
 
 
+def test_a_web_page_in_the_place_of_a_file_does_not_move_the_cursor(tmp_path):
+    async def test():
+        async with serving() as site, following(tmp_path, site.url + "/{n}", first=7) as (poll, _):
+            site.put("/7", "<!DOCTYPE html><html><body>Not found</body></html>", Content_Type="text/html")
+            assert await poll() == ([], None)
+            site.put("/7", file(7))
+            assert await poll() == ([7], None)
+
+    asyncio.run(test())
+
+
+def test_a_first_file_beyond_the_newest_is_waited_for(tmp_path):
+    async def test():
+        async with serving() as site:
+            site.put("/state", "3")
+            async with following(tmp_path, site.url + "/{n}", first=7, state=f"{site.url}/state") as (poll, _):
+                assert await poll() == await poll() == ([], None)
+
+    asyncio.run(test())
+
+
 @pytest.mark.parametrize(
     ("source", "said"),
     [({"numbered": "https://example.org/1", "first": 1}, "with {n}"), ({"numbered": "https://b/{n}"}, "needs first")],

@@ -21,7 +21,7 @@ from sardonyx.service.publishing.identity import fingerprint, shortened, was_wra
 from sardonyx.service.sources.context import Context
 from sardonyx.settings import Limits
 
-__all__ = ["Contents", "ContentsReader"]
+__all__ = ["Contents", "ContentsReader", "is_served_as_page"]
 
 _UNPACKED_DOCUMENTS = 2
 """An archive is held in memory, so it may unpack to this many times `Limits.document_bytes`."""
@@ -68,14 +68,14 @@ class ContentsReader:
             if is_html(response.payload) and not _is_json(response) and b"<?xml" not in response.payload[1:4096]:
                 raise _web_page(response) from error
             raise
-        if contents.is_document and _is_served_as_page(response):
+        if contents.is_document and is_served_as_page(response):
             raise _web_page(response)
         return contents
 
     def of_link(self, response: Response, name: str) -> list[Document]:
         """What an entry's link gave. Raises `FetchError`, `DocumentError`."""
         is_json = _is_json(response)
-        if is_json or _is_served_as_page(response):
+        if is_json or is_served_as_page(response):
             raise FetchError(
                 f"{name} is {'JSON' if is_json else 'HTML'}, and not a document of the format {self.linked_format}; "
                 "for the entries themselves give the stream the profile rss or atom"
@@ -109,7 +109,7 @@ class ContentsReader:
             has_links = may_be_feed and self.linked_format is not None
             if has_links and self._add_feed(contents, body, response.url, content_type):
                 return contents
-            if _is_served_as_page(response):
+            if is_served_as_page(response):
                 raise _web_page(response)
             body = apply_charset(body, content_type)
         for member in self._files.items(body, name, self._warn):
@@ -152,7 +152,7 @@ def _is_json(response: Response) -> bool:
     return response.payload[:256].lstrip().startswith((b"{", b"["))
 
 
-def _is_served_as_page(response: Response) -> bool:
+def is_served_as_page(response: Response) -> bool:
     """XHTML that is served as XML is a document like any other."""
     return response.headers.get("Content-Type", "").lower().startswith("text/html") and is_html(response.payload)
 

@@ -14,6 +14,7 @@ from sardonyx.errors import DocumentError
 from sardonyx.inputs.containers import unpack
 from sardonyx.inputs.feeds.links import public_url
 from sardonyx.model import DeadLetter
+from sardonyx.service.connectors.feed.contents import is_served_as_page
 from sardonyx.service.connectors.feed.fetching import FeedPool, FetchError, origin
 from sardonyx.service.connectors.feed.settings import PolledSettings
 from sardonyx.service.contracts.backoff import retry_after
@@ -90,7 +91,7 @@ class NumberedSource(Source):
         try:
             newest, first = await self._newest(), self._settings.first
             number = int(self._context.marks.get(_NEXT) or (newest if first is None else first) or 0)
-            if newest is not None and newest < number - 1 and _NEXT in self._context.marks:
+            if newest is not None and newest < number - 1 and number != first:
                 raise SourceError(f"the state has the number {newest}, but the file {number - 1} is already published")
             yield Batch(marks={_NEXT: str(number)})
             while (newest is None or number <= newest) and (message := await self._message(number, newest)):
@@ -131,7 +132,8 @@ class NumberedSource(Source):
             if error.status in (404, 410):
                 return None
             raise
-        return None if response is None else response.payload
+        # Some servers answer every unknown URL with a web page and the status 200.
+        return None if response is None or is_served_as_page(response) else response.payload
 
     def _damage(self, payload: bytes) -> str | None:
         """Why a file cannot be unpacked, as when it is only partly uploaded."""
