@@ -8,6 +8,7 @@ import signal
 import socket
 import subprocess
 import sys
+import threading
 from pathlib import Path
 from urllib.request import Request, urlopen
 
@@ -15,6 +16,7 @@ import pytest
 from click.testing import CliRunner
 
 from sardonyx.cli import codes, main
+from sardonyx.cli.service_client import Line, ServiceClient
 from tests.service.process import serving
 from tests.support.kafka_admin import until
 
@@ -131,3 +133,16 @@ def test_the_examples_of_the_guide(service, tmp_path, repository):
     for script, output in examples:
         options = {"cwd": tmp_path, "env": os.environ | variables(service) | path, "capture_output": True, "text": True}
         assert subprocess.run(["bash", "-ec", script], check=True, **options).stderr == output
+
+
+def test_a_refusal_is_read_although_the_connection_is_reset_while_the_body_is_sent():
+    def refuse():
+        with server.accept()[0] as connection:
+            connection.recv(1000)
+            connection.sendall(b"HTTP/1.1 413 Too Large\r\nContent-Length: 0\r\n\r\n")
+
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        threading.Thread(target=refuse, daemon=True).start()
+        client = ServiceClient([f"http://127.0.0.1:{server.getsockname()[1]}"], "key", 0, print)
+        (result,) = client.publish([Line("s", "large.xml", bytes(2**25))])
+    assert result["status"] == 413

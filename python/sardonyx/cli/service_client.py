@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import http.client
 import json
+import ssl
 import time
 from collections import deque
 from collections.abc import Callable, Sequence
@@ -97,7 +98,10 @@ class ServiceClient:
         path = f"{node.path}/v1/streams/{quote(lines[0].stream, safe='', errors='replace')}/documents"
         is_reused = node.connection.sock is not None
         try:
-            with suppress(BrokenPipeError):  # the service refuses a large body before it has read all of it
+            if not is_reused:
+                node.connection.connect()
+            # The service, or a proxy before it, refuses a large body before it has read all of it.
+            with suppress(ConnectionError, ssl.SSLEOFError):
                 node.connection.request("POST", path, b"\n".join(line.text for line in lines), self._headers)
             with node.connection.getresponse() as response:
                 body = response.read()
