@@ -82,3 +82,18 @@ def test_until_without_deadlines_is_warned_of():
     Path("s.yaml").write_text("- {id: all, query: /order}")
     assert "--until has no effect" in match("--until", "25").stderr
     assert match("--until", "soon").exit_code == 2
+
+
+def test_arrival_times_are_warned_of_where_time_decides():
+    said = "4 documents had no timestamp, so joins used arrival times"
+    assert said in CliRunner().invoke(main, ["match", "-s", "s.yaml", "*.xml"]).stderr
+    assert "arrival times" not in match().stderr
+    Path("s.yaml").write_text(f'- {{id: shipped, language: xscl, query: "{QUERIES["shipped"]}"}}')
+    assert not CliRunner().invoke(main, ["match", "-s", "s.yaml", "*.xml"]).stderr
+
+
+def test_a_value_that_where_cannot_read_is_warned_of():
+    query = "/order[id->a][sum->s] NOT FOLLOWED BY{a = b WHERE s > 5, 1 s} /ship[id->b]"
+    Path("s.yaml").write_text(f'- {{id: q, language: xscl, query: "{query}"}}')
+    Path("b.xml").write_text("<order at='0'><id>1</id><sum>1,200</sum></order>")
+    assert 'b.xml: "1,200" at /order/sum is not a number' in match().stderr

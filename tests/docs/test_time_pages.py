@@ -15,7 +15,7 @@ def test_changes_silence_and_totals(tmp_path: Path, monkeypatch: pytest.MonkeyPa
     monkeypatch.chdir(tmp_path)
     Path("roads").symlink_to(DATA / "streams" / "datex2")
     Path("bursts").symlink_to(DATA / "docs" / "voevent-followups" / "Fermi")
-    assert run(page("over-time")) == 8
+    assert run(page("over-time")) == 11
 
 
 @pytest.mark.soak

@@ -99,7 +99,7 @@ def test_a_join_is_explained_with_its_own_threshold() -> None:
     low, high = broker.explain("s10", *pair), broker.explain("s20", *pair)
     assert (low.matched, high.matched) == (True, False)
     assert "/a[n > 20]" in str(high)
-    assert "the document has no such node" in str(high)
+    assert "predicate [n > 20] is not true" in str(high)
 
 
 @pytest.mark.parametrize("seed", range(SEED, SEED + ROUNDS))

@@ -11,7 +11,7 @@ from click.testing import CliRunner
 
 from sardonyx import Broker, Document, Subscription
 from sardonyx.cli import codes, main
-from sardonyx.errors import InvalidFieldError
+from sardonyx.errors import InvalidFieldError, SubscriptionError
 from sardonyx.explanation import Deadline, Explanation
 
 NOON = datetime(2026, 5, 1, 12, tzinfo=UTC)
@@ -39,7 +39,7 @@ def lines(said: Explanation, first: int) -> list[tuple[str, bool | None, str]]:
     ("key", "paid", "held", "reason"),
     [
         (1, 80, True, 'p = "80"; s = "100"'),
-        (1, "1,00", False, 'p = "1,00"; s = "100"'),
+        (1, "1,00", False, """p = "1,00" (is no number: `translate(p, ',', '.')` reads it); s = "100\""""),
         (1, [120, 90], True, 'p = "90"; s = "100"'),
         (2, 80, None, "not evaluated, because no pair of nodes comes this far"),
     ],
@@ -47,6 +47,57 @@ def lines(said: Explanation, first: int) -> list[tuple[str, bool | None, str]]:
 def test_a_condition_shows_the_values_that_it_saw(key: int, paid: object, held: bool | None, reason: str) -> None:
     said = explain(UNDERPAID, made("i", 0, "invoice", id=1, sum=100), made("p", 5, "payment", id=key, sum=paid))
     assert (said.matched, lines(said, 4)) == (bool(held), [("WHERE p < s", held, reason)])
+
+
+@pytest.mark.parametrize("operator", ["FOLLOWED BY", "NEXT", "NOT FOLLOWED BY"])
+@pytest.mark.parametrize(
+    ("condition", "is_unreadable"),
+    [
+        ("p < s", True),
+        ("p - s < 0 and b = '1'", True),
+        ("p < sum(x/sum | x/fee)", True),
+        ("p < normalize-space(s)", True),
+        ("p < translate(s, ',v0', '')", False),
+        ("p != s", False),
+    ],
+)
+def test_a_condition_reports_what_it_cannot_read(operator: str, condition: str, is_unreadable: bool) -> None:
+    query = f"/invoice->x[id->a][sum->s] {operator}{{a = b WHERE {condition}, 1 h}} /payment[id->b][sum->p]"
+    said = explain(query, made("i", 0, "invoice", id=1, sum="1,200"), made("p", 5, "payment", id=1, sum=900))
+    found = [hint for hint in said.hints if hint.startswith('"1,200" at /invoice/sum is not a number')]
+    assert len(found) == is_unreadable
+
+
+def test_an_absence_names_the_namespace_or_stream_of_a_reply() -> None:
+    order = made("o", 0, "order", sku="K")
+    reply = Document("s", "<ship xmlns='urn:s'><sku>K</sku><n>1</n></ship>", timestamp=NOON + timedelta(seconds=1))
+    assert "`ship` is in the namespace urn:s" in explain(UNSHIPPED, order, reply).parts[-1].reason
+    elsewhere = explain(UNSHIPPED.replace("/ship", "dock/ship"), order, made("s", 1, "ship", sku="K", n=1))
+    assert elsewhere.parts[-1].reason.endswith("the document is not in the stream dock")
+
+
+@pytest.mark.parametrize("ignore_namespaces", [False, True])
+def test_a_total_names_the_variable_that_a_root_lacks(ignore_namespaces: bool) -> None:
+    draft = Subscription("q", TOO_MUCH, "xscl", ignore_namespaces=ignore_namespaces)
+    said = Broker().explain(draft, made("whole", 0, "payment", card=1, amount=5), made("bare", 1, "payment", card=1))
+    assert said.parts[0].reason == "in 1 of 2 given documents"
+    assert lines(said, 1)[0] == (
+        '"bare" is not counted',
+        None,
+        "the variable v is missing: no node at step 2, `/payment/amount`",
+    )
+    assert said.parts[2].text.startswith("GROUP")
+
+
+def test_the_remedy_in_the_dead_letter_of_a_sum_works() -> None:
+    payment = made("p", 0, "payment", card=1, amount="1,200")
+    broker = Broker()
+    broker.register("clean", explain(TOO_MUCH, payment).parts[-1].reason.partition("as in: ")[2], language="xscl")
+    broker.register("sum", "clean/p[@card->c][@amount->v] GROUP{c, 10 s} HAVING sum(v) > 1000", language="xscl")
+    broker.publish(payment)
+    assert ["<total>1200</total>" in str(one.result) for one in broker.advance(NOON + timedelta(seconds=1))] == [True]
+    with pytest.raises(SubscriptionError, match="PUBLISH that"):
+        broker.register("padded", UNSHIPPED.replace("a = b", "number(a) = number(b)"), language="xscl")
 
 
 def test_a_condition_in_a_chain_that_publishes() -> None:
@@ -97,7 +148,7 @@ def test_an_absence_names_its_deadline_or_its_partner() -> None:
         ('"late" is no partner', None, "it comes after the deadline: t2 - t1 = 1 min 1 s"),
         ('"early" is no partner', None, "it is not later: t2 - t1 = 0 s"),
         ('"empty" is no partner', None, 'it fails WHERE: n = "0"'),
-        ('"bill" is no partner', None, "it does not match block 2, or is of another stream"),
+        ('"bill" is no partner', None, "it does not match block 2: no node at step 1, `/ship`"),
         ('no partner for the key "K"', False, '"shipped" is its partner: t2 - t1 = 30 s, and n = "1"'),
     ]
     assert explain(UNSHIPPED, order).matched

@@ -26,7 +26,7 @@ _FIRED_AT_ONCE = 10_000
 TIMESTAMP = click.option(
     "--timestamp", metavar="XPATH",
     help="The event time in a document, for joins: ISO 8601, RFC 2822, HL7, or seconds or milliseconds since 1970.  "
-    "[default: command-line order]",
+    "[default: the timestamp in a .jsonl or .parquet file, else made-up times in command-line order]",
 )  # fmt: skip
 
 
@@ -86,6 +86,7 @@ class Joiner:
         timeless = {"lateness": _ALL_TIMES, "ahead": _ALL_TIMES, "ahead_by_stream": None, "results": True}
         self._session = JoinSession(settings.joins.model_copy(update=timeless), settings.limits.cost_limit)
         self._now_us = time.time_ns() // 1000
+        self._undated = 0
 
     def join(self, documents: Sequence[Document], now: datetime) -> Joined:
         """What documents join with, among them and with those before; also why some cannot be joined."""
@@ -101,6 +102,7 @@ class Joiner:
         for document in documents:
             self._now_us += 1
             in_order = None if document.stream in self._declared else self._now_us
+            self._undated += document.timestamp is None and in_order is not None
             times.append(in_order if document.timestamp is None else to_microseconds(document.timestamp))
         return pa.array(times, pa.int64())
 
@@ -110,6 +112,15 @@ class Joiner:
         last_us = state.clock_us if until is None else to_microseconds(until)
         while last_us is not None and (due_us := state.next_deadline_us) is not None and due_us <= last_us:
             yield self._session.advance(self._index, last_us + 1, now, limit=_FIRED_AT_ONCE)
+
+    def made_up_times(self) -> str | None:
+        """What the user should know if absences, totals or `NEXT` were judged on documents without a timestamp."""
+        if not (self._undated and self._index.has_deadlines):
+            return None
+        return (
+            f"{common.counted(self._undated, 'document')} had no timestamp, so joins used arrival times, a microsecond "
+            "apart; --timestamp XPATH says where a document has its own time"
+        )
 
     def still_open(self) -> str | None:
         """What the user should know of the deadlines that have not passed, if there are any."""

@@ -92,10 +92,10 @@ def match(
     id, the last one wins, and the others are reported. Values that a filter cannot read, such as 1,5 where it compares
     a number, are counted in warnings on standard error, with examples.
 
-    Joins compare all documents of the command line, in the order in which you name them, or with --timestamp in
-    event-time order. All stay in the join state; `sardonyx run` evicts those that no window needs. Absences, totals
-    and NEXT pairs are reported after the last document, as far as they are due by --until. A warning counts the
-    deadlines that are still open.
+    Joins compare all documents of the command line by their timestamps, which --timestamp finds. A document without a
+    timestamp gets its arrival time: the start of the command, and a microsecond more for each document. All stay in
+    the join state; `sardonyx run` evicts those that no window needs. Absences, totals and NEXT pairs are reported after
+    the last document, as far as they are due by --until. A warning counts the deadlines that are still open.
 
     \b
     With --json each line has at least the keys of one of these
@@ -184,8 +184,8 @@ def match(
         for fired in () if joiner is None else joiner.finish(until, now):
             report(_outcomes_of(fired) + match_batch(list(fired.derived)))
         output.end(done, len(population.broker))
-        if joiner is not None and (still_open := joiner.still_open()):
-            common.warn(still_open)
+        for warning in () if joiner is None else filter(None, (joiner.made_up_times(), joiner.still_open())):
+            common.warn(warning)
         _warn_of(unreadable)
         for warning in () if tally is None else tally.warnings(is_complete=True):
             common.warn(warning)

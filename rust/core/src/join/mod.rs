@@ -52,7 +52,7 @@ pub mod witnesses;
 
 pub use joins::{Change, Joins};
 pub use population::{Population, RegisterError, Registration};
-pub use reduce::filter_of;
+pub use reduce::{filter_of, path_of};
 pub use shared::SharedSlab;
 pub use slab::Slab;
 pub use state::{Settings, State};

@@ -31,6 +31,13 @@ pub fn filter_of(block: &Block) -> String {
     reduced.nodes.into_iter().map(|node| node.path).next().unwrap_or_default()
 }
 
+/// The absolute path of one pattern node, with the rest of its block as conditions.
+pub fn path_of(block: &Block, node: u16) -> String {
+    let used: Vec<bool> = (0..block.nodes.len()).map(|other| other == usize::from(node)).collect();
+    let paths = reduce(block, &used).nodes.into_iter().map(|node| node.path);
+    paths.reduce(|above, path| join(&above, &path)).unwrap_or_default()
+}
+
 /// The reduced block; `used` says for each pattern node whether it is compared or given out.
 pub fn reduce(block: &Block, used: &[bool]) -> Reduced {
     let count = block.nodes.len();

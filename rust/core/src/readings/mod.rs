@@ -6,10 +6,14 @@
 //! costs one conversion for each such node, however many subscriptions there are. Only where a screen finds a suspect
 //! are the ways of single subscriptions followed (`follow`), to see whether any of them gets to that value.
 
+mod conditions;
 mod derive;
 mod follow;
 mod reader;
 mod screens;
+
+pub(crate) use self::conditions::numeric_references;
+pub(crate) use self::reader::number_advice;
 
 use self::follow::Unread;
 use self::screens::Screens;
@@ -67,7 +71,7 @@ pub struct Findings {
 #[derive(Debug)]
 pub struct Readings {
     filters: Vec<Screens>,
-    /// Of the blocks of joins as filters, whose ids are `block:id`.
+    /// Of the blocks of joins as filters, whose ids are `number:id`.
     blocks: Option<Screens>,
 }
 
@@ -111,7 +115,7 @@ impl Readings {
     }
 }
 
-/// Each block of each join as a filter.
+/// Each block of each join as a filter, and so is each conversion in a `WHERE`.
 fn blocks(joins: &join::Population, only: Option<&str>) -> Result<Option<Screens>, CapacityError> {
     let limits = QueryLimits::STORED;
     let wanted: Vec<_> = match only {
@@ -123,9 +127,12 @@ fn blocks(joins: &join::Population, only: Option<&str>) -> Result<Option<Screens
         let namespaces: Vec<(&str, &str)> = join.namespaces.iter().map(|(prefix, uri)| (&**prefix, &**uri)).collect();
         let parsed =
             xscl::parser::parse(&join.query, &xquery::parser::StaticContext { namespaces: &namespaces, limits });
-        for (number, block) in parsed.iter().flat_map(|query| &query.blocks).enumerate() {
-            let stream = block.stream.as_deref().or(join.stream.as_deref()).map(str::to_owned);
-            filters.push((format!("{number}:{}", join.id), filter_of(block), stream, bindings.len()));
+        let Ok(query) = parsed else { continue };
+        let wheres = query.operators.iter().filter_map(|operator| operator.condition.as_ref());
+        let conversions = wheres.flat_map(|condition| conditions::filters(condition, &query.blocks));
+        for (number, (block, filter)) in query.blocks.iter().map(filter_of).enumerate().chain(conversions).enumerate() {
+            let stream = query.blocks[block].stream.as_deref().or(join.stream.as_deref()).map(str::to_owned);
+            filters.push((format!("{number}:{}", join.id), filter, stream, bindings.len()));
         }
         bindings.push(namespaces);
     }

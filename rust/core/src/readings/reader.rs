@@ -144,7 +144,7 @@ fn xpath1_advice(text: &str) -> Option<String> {
 }
 
 /// How to convert a text that people read as a number or a time of day; `None` if it is neither.
-fn number_advice(text: &str) -> Option<String> {
+pub(crate) fn number_advice(text: &str) -> Option<String> {
     if text.len() > NUMBER_BYTES {
         return None;
     }

@@ -79,8 +79,10 @@ impl<'t> Parser<'t> {
                 "normalize-space" => spaces = true,
                 "lower-case" => lower = true,
                 name => {
-                    let message =
-                        format!("operands of a join can be put in normalize-space() and lower-case(), not {name}()");
+                    let message = format!(
+                        "operands of a join can be put in normalize-space() and lower-case(), not {name}(): convert \
+                         the value in the SELECT of a join of one block, PUBLISH that, and read its stream here"
+                    );
                     return Err(self.error(XsclErrorKind::Unsupported, message, self.offset()));
                 }
             }

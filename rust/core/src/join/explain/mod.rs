@@ -3,6 +3,7 @@
 //! The verdict comes from publishing the documents to the join alone. The lines say what each part of the join sees.
 
 mod choices;
+mod misses;
 mod pairs;
 mod totals;
 mod trial;
@@ -15,7 +16,7 @@ use super::time::duration;
 use super::totals::Judgement;
 use super::witnesses::{Published, Witnesses, witnesses};
 use crate::document::Document;
-use crate::xscl::ast::{JoinQuery, Normal, OperatorKind};
+use crate::xscl::ast::{Block, JoinQuery, Normal, OperatorKind};
 use choices::Row;
 use pairs::Operator;
 use std::cell::Cell;
@@ -74,7 +75,7 @@ const SHOWN: usize = 60;
 
 /// Most values of a list that are shown.
 const LISTED: usize = 3;
-/// Most dead letters that are shown.
+/// Most dead letters that are shown, and most documents that a total does not count.
 const FAILURES: usize = 10;
 /// Most units of work for the lines that look at choices of nodes.
 const WORK: u64 = 1_000_000;
@@ -113,8 +114,9 @@ pub fn explain(population: &Population, subscription: &Subscription, documents: 
     let Trial { judgements, failures, .. } = tried.unwrap_or_default();
     let (population, subscription) = own.filter(|_| has_bounds).map_or((population, subscription), |own| (&alone, own));
     let taken = taken_apart(population, documents);
-    let work = Work { population, subscription, documents, taken, left: Cell::new(WORK) };
-    let mut lines = work.lines(&subscription.registration().parsed, &judgements);
+    let parsed = subscription.registration().parsed;
+    let work = Work { population, subscription, blocks: &parsed.blocks, documents, taken, left: Cell::new(WORK) };
+    let mut lines = work.lines(&parsed, &judgements);
     lines.extend(failures.iter().take(FAILURES).map(|failure| {
         let id = failure.document_id.as_deref().unwrap_or(documents[failure.number as usize].id);
         Line::unjudged(0, format!("dead letter for {id:?}"), &failure.error.to_string())
@@ -142,6 +144,7 @@ fn taken_apart<'d>(population: &Population, documents: &[GivenDocument<'d>]) -> 
 struct Work<'w, 'd> {
     population: &'w Population,
     subscription: &'w Subscription,
+    blocks: &'w [Block],
     documents: &'w [GivenDocument<'d>],
     taken: Vec<Witnesses<'d>>,
     /// The work that is left for looking at choices of nodes.
@@ -155,7 +158,13 @@ impl Work<'_, '_> {
             let keys: Vec<&str> = total.keys.iter().map(|key| &*key.name).collect();
             let text = format!("GROUP by {} within {} HAVING {}", keys.join(", "), self.window(0), total.text);
             let own = if is_given { totals::lines(text, total, judgements) } else { vec![Line::unjudged(0, text, "")] };
-            return [vec![self.block_anywhere(0, first.right)], own].concat();
+            let is_counted = |at: &usize| {
+                self.roots(*at, first.right) > 0 && (!self.choices(0, *at).is_empty() || self.left.get() == 0)
+            };
+            let (counted, others): (Vec<usize>, Vec<usize>) = (0..self.documents.len()).partition(is_counted);
+            let misses = (others.into_iter().take(FAILURES))
+                .map(|at| Line::unjudged(1, format!("{:?} is not counted", self.documents[at].id), &self.miss(0, at)));
+            return [vec![self.block_anywhere(0, first.right, counted.len())], misses.collect(), own].concat();
         }
         let mut lines = vec![self.block(0, first.left.unwrap_or(first.right))];
         let has_rows = is_given
@@ -167,7 +176,8 @@ impl Work<'_, '_> {
             let key = &self.query(place).key;
             let operator = Operator { work: self, place, condition: parsed.condition.as_ref() };
             if key.kind == OperatorKind::Absence && is_given {
-                lines.push(Line { held: None, ..self.block_anywhere(place + 1, key.right) });
+                let found = (0..self.documents.len()).filter(|at| self.roots(*at, key.right) > 0).count();
+                lines.push(Line { held: None, ..self.block_anywhere(place + 1, key.right, found) });
                 let condition = operator.condition.map(|own| format!(" WHERE {}", own.text)).unwrap_or_default();
                 let text = format!("{} within {}{condition}", key.kind.name(), self.window(place));
                 lines.extend(operator.explain_absence(text, &rows));
@@ -193,27 +203,27 @@ impl Work<'_, '_> {
         format!("block {}: {path} on {}", block + 1, stream.as_deref().unwrap_or("every stream"))
     }
 
-    /// A block that any of the documents may match.
-    fn block_anywhere(&self, block: usize, source: SourceId) -> Line {
+    /// How many roots of a block a document has.
+    fn roots(&self, document: usize, source: SourceId) -> usize {
+        self.taken[document].tuples.iter().filter(|tuple| tuple.source == source).count()
+    }
+
+    /// A block that any of the documents may match, and that `found` of them do.
+    fn block_anywhere(&self, block: usize, source: SourceId, found: usize) -> Line {
         let text = self.block_text(block, source);
         if self.documents.is_empty() {
             return Line::unjudged(0, text, "");
         }
-        let found = self.taken.iter().filter(|taken| taken.tuples.iter().any(|tuple| tuple.source == source)).count();
         Line::new(0, text, found > 0, format!("in {found} of {} given documents", self.documents.len()))
     }
 
     /// A block in the document of its place.
     fn block(&self, block: usize, source: SourceId) -> Line {
         let text = self.block_text(block, source);
-        let taken = self.taken.get(block);
-        let found = taken.map(|taken| taken.tuples.iter().filter(|tuple| tuple.source == source).count());
+        let found = (block < self.documents.len()).then(|| self.roots(block, source));
         let reason = match found {
             None => String::new(),
-            Some(0) if taken.is_some_and(|taken| !taken.unsearched.is_empty()) => {
-                "searching the document for it exceeds the budget of joins (cost_limit)".into()
-            }
-            Some(0) => "the document has no such node with a value that is compared, or is of another stream".into(),
+            Some(0) => self.miss(block, block),
             Some(count) => format!("{count} in {:?}", self.documents[block].id),
         };
         Line { depth: 0, text, held: found.map(|count| count > 0), reason }

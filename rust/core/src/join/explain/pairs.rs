@@ -5,8 +5,10 @@ use super::{Line, Work, is_in_time, listed, quoted};
 use crate::join::conditions::Expression;
 use crate::join::time::{duration, written};
 use crate::join::values::whole_texts;
+use crate::readings::{number_advice, numeric_references};
 use crate::xpath::evaluate::number;
 use crate::xscl::ast::{Condition, OperatorKind};
+use std::cell::OnceCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
@@ -98,6 +100,7 @@ impl<'o> Operator<'o, '_, '_> {
             (_, all) => format!("{absent} of {all} are reported once time is past the deadline {}", written(deadline)),
         };
         let mut lines = vec![Line::new(0, text, absent > 0, reason)];
+        let misses = vec![OnceCell::new(); rights.len()];
         for (left, partner) in judged.iter().take(SHOWN) {
             let text = format!("no partner for the key {}", self.keys(left));
             if let Some(pair) = partner {
@@ -111,6 +114,10 @@ impl<'o> Operator<'o, '_, '_> {
             lines.push(Line::new(1, text, true, reason.to_owned()));
             lines.extend(others.take(SHOWN).map(|other| {
                 let text = format!("{:?} is no partner", work.documents[other].id);
+                if rights[other].is_empty() {
+                    let miss: &String = misses[other].get_or_init(|| work.miss(self.place + 1, other));
+                    return Line::unjudged(2, text, &format!("it does not match block {}: {miss}", self.place + 2));
+                }
                 Line::unjudged(2, text, &self.objection(left, &rights[other]))
             }));
         }
@@ -136,9 +143,6 @@ impl<'o> Operator<'o, '_, '_> {
     /// Why none of the choices of one document is a partner.
     fn objection(&self, left: &Row<'_>, rights: &[Rc<Choice<'_>>]) -> String {
         let pairs = || rights.iter().map(|right| Pair { left, right });
-        if rights.is_empty() {
-            return format!("it does not match block {}, or is of another stream", self.place + 2);
-        }
         let Some(pair) = pairs().find(|pair| self.has_keys(*pair)) else {
             let edges = &self.work.population.parts().edges;
             let operands = || self.work.query(self.place).key.edges.iter().map(|edge| edges[*edge].right);
@@ -200,9 +204,16 @@ impl<'o> Operator<'o, '_, '_> {
     /// What the condition sees of a pair.
     fn values(&self, pair: Pair<'_>) -> String {
         let needs = self.condition.map(|condition| Expression::new(condition).1).unwrap_or_default();
+        let numeric = self.condition.map(numeric_references).unwrap_or_default();
         let shown = needs.iter().zip(self.inputs(pair)).map(|(need, value)| {
+            let name = need.text.strip_prefix("string(").and_then(|rest| rest.strip_suffix(')')).unwrap_or(&need.text);
+            let is_converted = numeric.iter().any(|reference| &*reference.text == name);
             let text = |text: &str| match text.parse() {
                 Ok(number) if need.is_number => number::to_string(number),
+                _ if is_converted && number::to_number(text).is_nan() => {
+                    let advice = number_advice(text).map(|advice| format!(": {}", advice.replace('…', name)));
+                    format!("{} (is no number{})", quoted(text), advice.unwrap_or_default())
+                }
                 _ => quoted(text),
             };
             format!("{} = {}", need.text, listed(whole_texts(value).map(text)))

@@ -108,8 +108,9 @@ fn not_added(text: &str, why: NotDecimal) -> TransformError {
     let shown: String = text.chars().take(SHOWN_CHARACTERS).collect();
     let code = if why == NotDecimal::Syntax { "FORG0001" } else { "FOCA0001" };
     let message = format!(
-        "sum() leaves out the value {shown:?}, which {why}. Correct the document, or exclude such values by a condition \
-         in the block"
+        "sum() leaves out the value {shown:?}, which {why}. Exclude such values by a condition in the block, or \
+         clean them in a join of one block and add up the stream that it publishes, as in: SELECT <p card=\"{{$c}}\" \
+         amount=\"{{translate($v, ',', '')}}\"/> FROM /payment[card->c][amount->v] PUBLISH clean"
     );
     TransformError::dynamic(code, message)
 }
