@@ -29,6 +29,16 @@ def test_a_backtest_counts_unreadable_values_in_the_api_and_the_console(client: 
     assert (found["matched"], found["undecided"], '"<b>"' in found["undecided_reason"]) == (3, 1, True)
 
 
+def test_a_backtest_counts_the_values_that_the_where_of_a_join_cannot_read(client: TestClient) -> None:
+    number = client.put("/v1/streams/s/documents/i", content="<invoice id='1' sum='1,200'/>").json()["number"]
+    query = "s/invoice[@id->a][@sum->s] NOT FOLLOWED BY{a = b WHERE p >= s, 30 d} s/payment[@ref->b][@sum->p]"
+    found = client.post("/v1/backtest", json={"draft": {"query": query, "language": "xscl"}}).json()
+    examples = [example for each in found["unreadable"] for example in each["examples"]]
+    assert [(each["value"], each["path"], each["document"]) for each in examples] == [
+        ("1,200", "/invoice/@sum", number)
+    ]
+
+
 def test_publishers_may_write_times_in_any_form(client: TestClient) -> None:
     for name, at in {"a": "20250309", "b": "1741478400000", "c": "Sun, 09 Mar 2025 01:00:00 CET"}.items():
         assert client.put(f"/v1/streams/s/documents/{name}", params={"timestamp": at}, content="<a/>").is_success

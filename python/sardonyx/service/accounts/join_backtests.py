@@ -5,6 +5,7 @@ from __future__ import annotations
 import heapq
 import time
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from datetime import UTC, date, datetime
 from itertools import islice
 from operator import attrgetter
@@ -20,6 +21,7 @@ from sardonyx.store.reading import history
 from sardonyx.store.reading.queries import Queries
 from sardonyx.store.records import Backtest
 from sardonyx.store.scope import NOTICES, prefix_in
+from sardonyx.subscriptions.unreadable import UnreadableTally
 
 __all__ = ["backtest"]
 
@@ -49,13 +51,16 @@ def backtest(
     session = JoinSession(settings.joins, settings.limits.cost_limit)
     reception, now = Reception(settings.joins, is_replay=True), datetime.now(UTC)
     tally = _Tally(index.last_block_stream(draft.subscription_id))
+    unreadable = UnreadableTally(index)
     while rows:
         if tally.tried and time.thread_time() > deadline:
             cut_short = "limits.backtest_seconds"
             break
         tally.note(row := rows.pop())
         with holding(row.size):
-            tally.add(session.join(index, reception.receive([_document(queries, row, row.document_id)], now)))
+            document = _document(queries, row, row.document_id)
+            tally.add(session.join(index, reception.receive([document], now)))
+            unreadable.add([replace(document, document_id=str(row.number))])
     if not rows and (clock_us := session.state.clock_us) is not None:
         while tally.add(session.advance(index, clock_us + 1, now, (), _STEP)) >= _STEP:
             pass
@@ -71,7 +76,7 @@ def backtest(
         per_day[day] = (tried, fitting + 1)
     return Backtest(
         tally.tried, len(matched), tuple(queries.documents(numbers=[it.number for it in matched[:SHOWN]], limit=SHOWN)),
-        per_day, tally.since, cut_short, len(tally.undecided), tally.reason,
+        per_day, tally.since, cut_short, len(tally.undecided), tally.reason, unreadable.found, unreadable.cut_short,
         notifications=sum(tally.counts[row.number] for row in matched),
         open_deadlines=session.state.pending(index, name, 0)[0] if index.has_deadlines else None,
     )  # fmt: skip
