@@ -75,6 +75,7 @@ class Stages:
         self.metrics.watch(self.supervisor.runners)
         self.facts = FactsReader(store, self.tenants, population)
         self.channels.context.identity, self.channels.context.facts_of = self.identity, self.facts.facts_of
+        self.channels.context.pair_of = self.facts.pair_of
         tell = self.publishing.notices.about_endpoint
         self.delivery = Dispatcher(store, self.log, clock, self.channels, tell, self.metrics.answered)
 

@@ -24,6 +24,7 @@ StatedId = tuple[str | None, str]
 """A sender and the id that it gave."""
 
 _IDS = 500
+_PAYLOADS = 32
 _NAMESAKES = 100
 """Documents that are read for one stated id, newest first: some senders reuse an id for ever."""
 
@@ -106,6 +107,17 @@ class Lookup:
                     for name, number in connection.execute(_NUMBERS, asked):
                         found.setdefault(name, {})[stream] = number
         return found
+
+    def payloads(self, numbers: Sequence[int], most_bytes: int) -> Iterator[tuple[int, bytes]]:
+        """Number and payload of those of some documents that are stored and no larger than a size, a few at a time."""
+        asked = sa.select(_document.number, _document.payload).where(
+            _document.number.in_(sa.bindparam("numbers", expanding=True)),
+            sa.func.length(_document.payload) <= most_bytes,
+        )
+        for start in range(0, len(numbers), _PAYLOADS):
+            with self._connection() as connection:
+                rows = connection.execute(asked, {"numbers": numbers[start : start + _PAYLOADS]}).all()
+            yield from ((number, payload) for number, payload in rows)
 
     def by_stated_id(
         self, stream: str | None, sender: str | None, name: str, before: int, read: dict[int, Found] | None = None

@@ -14,6 +14,7 @@ from sardonyx.subscriptions.unreadable import CUT_SHORT, Unreadable
 __all__ = [
     "Attempt",
     "Backtest",
+    "BlockTrial",
     "Cause",
     "DeliveryTotals",
     "EndpointState",
@@ -302,6 +303,28 @@ class Cause:
 
 
 @dataclass(frozen=True, slots=True)
+class BlockTrial:
+    """What one block of a join matches among stored documents."""
+
+    block: int
+    """Its number, from 1."""
+    path: str
+    """The block without its stream and variables, shortened."""
+    stream: str | None
+    """The stream that it reads; None for all."""
+    tried: int
+    """How many documents of that stream it was tried on."""
+    matched: int
+    """How many of these have all of its nodes."""
+
+    def __str__(self) -> str:
+        """A sentence for people."""
+        where = "" if self.stream is None else f" of the stream {self.stream}"
+        count = f"{self.matched:,}" if self.matched else "none"
+        return f"block {self.block} ({self.path}) matches {count} of the last {self.tried:,} documents{where}"
+
+
+@dataclass(frozen=True, slots=True)
 class Backtest:
     """What a draft would have matched among stored documents."""
 
@@ -329,6 +352,8 @@ class Backtest:
     """For a join, how many notifications it would have made; one document may lead to several."""
     open_deadlines: int | None = None
     """For a join over time, how many deadlines were still open at the largest timestamp."""
+    blocks: tuple[BlockTrial, ...] = ()
+    """For a join, what each block matches by itself."""
 
     @property
     def faults(self) -> list[str]:
@@ -336,6 +361,7 @@ class Backtest:
         found = [str(each) for each in self.unreadable]
         if self.unsearched:
             found.append(f"{CUT_SHORT} in {self.unsearched:,} of the documents")
+        found += (str(each) for each in self.blocks if each.tried and not each.matched)
         return found if self.undecided_reason is None else [*found, f"error: {self.undecided_reason}"]
 
     @property

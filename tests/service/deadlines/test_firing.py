@@ -45,7 +45,7 @@ def test_an_absence_fires_after_its_window_and_the_grace(rig, tenant):
     (told,) = rig.told()
     assert (told.document_id, told.document, told.stream) == ("o1", first.number, "shop")
     assert (told.details.kind, told.details.due, told.details.outages) == ("absence", at(60), ())
-    assert told.details.summary == "No ship followed order o1 within 1 minute"
+    assert told.details.summary == "No ship followed order 1 within 1 minute"
     assert rig.account.deadlines().open == 0
     broker = Broker()
     broker.register(rig.account.scope.stored("watch"), UNSHIPPED, language="xscl")
@@ -64,7 +64,7 @@ def test_a_total_and_what_it_publishes(rig, tenant):
     rig.idle(GRACE + 1)
     (total,), (large,) = rig.told(), rig.told("large")
     assert (total.document_id, total.details.key, total.details.total) == ("p2", {"c": "4711"}, "1200.50")
-    assert total.details.summary == "The total is 1200.50 for c = 4711: sum(v) > 1000 within 10 minutes"
+    assert total.details.summary == "Sum of amount for card 4711 is 1200.50 within 10 minutes (more than 1000)"
     assert (large.stream, large.payload.decode()) == ("spent", total.result)
     rig.clock.move(timedelta(days=31))
     rig.run(rig.service.tidy())

@@ -29,8 +29,8 @@ def test_a_mail_and_a_feed_say_what_happened(rig, mailbox):
     rig.idle(61)
     rig.run(soon(lambda: len(mailbox.mails) == 2))
     total, absence = mailbox.mails
-    assert total["Subject"] == "The total is 1200.50 for c = 4711: sum(v) > 1000 within 10 minutes"
-    assert absence["Subject"] == "Uncertain: No ship followed order o1 within 1 minute"
+    assert total["Subject"] == "Sum of amount for card 4711 is 1200.50 within 10 minutes (more than 1000)"
+    assert absence["Subject"] == "Uncertain: No ship followed order 1 within 1 minute"
     lines = absence.text.splitlines()
     assert lines[:2] == ["The deadline was 2025-05-01 00:01:00 UTC.", "The awaited document may have been missed."]
     assert lines[2].startswith("The service was down between ")
@@ -57,7 +57,7 @@ def test_a_webhook_gets_further_fields_only_for_joins_over_time(rig):
     assert {name: absent[name] for name in absent.keys() - shipped.keys()} == {
         "kind": "absence",
         "due": "2025-05-01T00:01:00Z",
-        "summary": "No ship followed order o1 within 1 minute",
+        "summary": "No ship followed order 1 within 1 minute",
         "window_seconds": 60,
     }
     assert (absent["document"], absent["stream"], absent["payload"]) == (1, "shop", order(1).payload)
@@ -104,8 +104,12 @@ def test_routes_and_pages_show_what_is_pending_and_explain_it(site, is_tenant):
     assert (is_absent(2, 4), is_absent(3, 4)) == (True, False)
     tested = user.ok("POST", "/v1/backtest", {"draft": {"query": UNSHIPPED, "language": "xscl"}})
     assert (tested["matched"], tested["open_deadlines"]) == (1, 1)
+    assert tested["blocks"] == [
+        {"block": 1, "path": "/order[id]", "stream": "shop", "tried": 3, "matched": 3},
+        {"block": 2, "path": "/ship[order]", "stream": "depot", "tried": 1, "matched": 1},
+    ]
     page = user.get("/subscriptions/watch?document=o3&document=s3")
-    for text in ("No ship followed order o1 within 1 minute", "1 open deadline", "00:02:01 UTC", 'class="clauses"'):
+    for text in ("No ship followed order 1 within 1 minute", "1 open deadline", "00:02:01 UTC", 'class="clauses"'):
         assert text in page
     assert "is stored in the stream of its block" in user.get("/subscriptions/watch?document=s3")
     assert "</strong> open deadline<" in user.get("/")

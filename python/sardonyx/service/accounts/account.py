@@ -220,8 +220,8 @@ class Account(Queries):
         """Register a subscription, or replace the one of its id; documents published from now on are matched with it.
 
         That ends a suspension. Raises `SubscriptionError` with line and column, and `QuotaError`. Warns of a filter
-        that no stored document matches. A join with `PUBLISH` is refused unless `may_publish`, and always if it names
-        the stream `notices`.
+        or a join's block that no stored document matches. A join with `PUBLISH` is refused unless `may_publish`, and
+        always if it names the stream `notices`.
         """
         with self.metered():
             return self._register(self.complete(subscription), wishes, delay, may_publish)
@@ -254,7 +254,10 @@ class Account(Queries):
         warnings += self._publishing.population.update_database()
         warnings += self._publishing.population.undecidable(self.scope.stored(name), self.scope)
         area = None if wishes is None else wishes.area
-        warnings += backtesting.warnings(self, self.settings.limits, subscription, area, self.references)
+        if subscription.language == "xscl":
+            warnings += join_backtests.warnings(self, self.settings.limits, subscription)
+        else:
+            warnings += backtesting.warnings(self, self.settings.limits, subscription, area, self.references)
         if (
             delay is not None
             or subscription.language == "xscl"

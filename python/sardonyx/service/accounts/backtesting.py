@@ -256,9 +256,7 @@ def misplaced(
 def warnings(
     queries: Queries, limits: RequestLimits, subscription: Subscription, area: str | None, references: References
 ) -> list[str]:
-    """Warnings if a subscription matches none of the stored documents, or cannot read values; joins are not tried."""
-    if subscription.language == "xscl":
-        return []
+    """Warnings if a subscription matches none of the stored documents, or cannot read values. Not for joins."""
     places = None if area is None else _Places(area, references)
     note, is_enough = (_all, lambda: True) if places is None else (places.note, places.is_enough)
     found = backtest(queries, limits, subscription, _TRIED_FOR_WARNING, note, is_enough)

@@ -11,22 +11,29 @@ from itertools import islice
 from operator import attrgetter
 from typing import Any
 
+from sardonyx.broker import Broker
+from sardonyx.errors import DocumentError, EvaluationError
+from sardonyx.joins.parts import parts_of
 from sardonyx.joins.reception import Reception
 from sardonyx.joins.session import Joined, JoinSession
 from sardonyx.model import Document, Subscription
 from sardonyx.service.accounts.backtesting import SHOWN, Select, alone, holding
+from sardonyx.service.publishing.wording import short
 from sardonyx.service.settings import RequestLimits
 from sardonyx.settings import BrokerSettings
 from sardonyx.store.reading import history
 from sardonyx.store.reading.queries import Queries
-from sardonyx.store.records import Backtest
+from sardonyx.store.records import Backtest, BlockTrial
 from sardonyx.store.scope import NOTICES, prefix_in
+from sardonyx.subscriptions import tabular
 from sardonyx.subscriptions.unreadable import UnreadableTally
 
-__all__ = ["backtest"]
+__all__ = ["backtest", "warnings"]
 
 _STEP = 16
 """Notifications of one advance."""
+_TRIED_FOR_WARNING = 1000
+_PATH_CHARACTERS = 200
 
 
 def backtest(
@@ -51,6 +58,7 @@ def backtest(
     session = JoinSession(settings.joins, settings.limits.cost_limit)
     reception, now = Reception(settings.joins, is_replay=True), datetime.now(UTC)
     tally = _Tally(index.last_block_stream(draft.subscription_id))
+    blocks = _Blocks(draft, outline["streams"], settings)
     unreadable = UnreadableTally(index)
     while rows:
         if tally.tried and time.thread_time() > deadline:
@@ -61,6 +69,7 @@ def backtest(
             document = _document(queries, row, row.document_id)
             tally.add(session.join(index, reception.receive([document], now)))
             unreadable.add([replace(document, document_id=str(row.number))])
+            blocks.add(document)
     if not rows and (clock_us := session.state.clock_us) is not None:
         while tally.add(session.advance(index, clock_us + 1, now, (), _STEP)) >= _STEP:
             pass
@@ -79,7 +88,24 @@ def backtest(
         per_day, tally.since, cut_short, len(tally.undecided), tally.reason, unreadable.found, unreadable.cut_short,
         notifications=sum(tally.counts[row.number] for row in matched),
         open_deadlines=session.state.pending(index, name, 0)[0] if index.has_deadlines else None,
+        blocks=tuple(blocks.trials),
     )  # fmt: skip
+
+
+def warnings(queries: Queries, limits: RequestLimits, join: Subscription) -> list[str]:
+    """A warning for each block that matches none of the newest stored documents of its stream, if there are any."""
+    outline = alone(queries, join).index.join_outline(join.subscription_id)
+    assert outline is not None
+    blocks = _Blocks(join, outline["streams"], queries.broker_settings or BrokerSettings())
+    deadline, size = time.thread_time() + limits.backtest_seconds, 0
+    for row in islice(_newest(queries, outline["streams"]), _TRIED_FOR_WARNING):
+        is_over = size > limits.backtest_bytes or time.thread_time() > deadline
+        if is_over or all(each.matched for each in blocks.trials):
+            break
+        size += row.size
+        with holding(row.size):
+            blocks.add(_document(queries, row, row.document_id))
+    return [str(each) for each in blocks.trials if each.tried and not each.matched]
 
 
 def _newest(queries: Queries, streams: Sequence[str | None]) -> Iterator[Any]:
@@ -94,6 +120,36 @@ def _newest(queries: Queries, streams: Sequence[str | None]) -> Iterator[Any]:
 def _document(queries: Queries, row: Any, name: str) -> Document:
     payload = row.payload or history.payload_of(queries.store, row.number) or b""
     return Document(name, payload, row.stream or None, row.timestamp, arrival=row.received_at)
+
+
+class _Blocks:
+    """Counts the documents that each block of a join matches as a filter, with the paths of its operands."""
+
+    def __init__(self, join: Subscription, streams: Sequence[str | None], settings: BrokerSettings) -> None:
+        self._broker = Broker(settings)
+        self.trials: list[BlockTrial] = []
+        if (parts := parts_of(join.query)) is None:
+            return
+        for at, (block, stream) in enumerate(zip(parts.blocks, streams, strict=False)):
+            operands = (each for each in (*parts.operands, parts.aggregated) if each and each.block == at)
+            paths = dict.fromkeys(f"[{each.path}]" for each in operands if not each.variable)
+            path = block.root + "".join(paths) + block.path[len(block.root) :]
+            own = replace(join, subscription_id=str(at + 1), query=path, language="xpath", stream=stream)
+            if self._broker.index.register_one(**tabular.row_of(own)) is None:
+                self.trials.append(BlockTrial(at + 1, short(path, _PATH_CHARACTERS), stream, 0, 0))
+
+    def add(self, document: Document) -> None:
+        """Count a document, unless it cannot be evaluated."""
+        try:
+            matched = {name for name, _ in self._broker.results(document)}
+        except (DocumentError, EvaluationError):
+            return
+        self.trials = [
+            replace(each, tried=each.tried + 1, matched=each.matched + (str(each.block) in matched))
+            if each.stream in (None, document.stream)
+            else each
+            for each in self.trials
+        ]
 
 
 class _Tally:

@@ -65,7 +65,9 @@ def entries(account: Account, notifications: Sequence[StoredNotification], base:
     written = []
     for each in notifications:
         facts = account.stages.facts.facts_of(account.tenant_id, each)
-        title, link = timed.heading(each.details, facts.title or each.document_id), (facts.link or "").strip()
+        pair = account.stages.facts.pair_of(account.tenant_id, each)
+        title = timed.heading(each.details, pair.title if pair else facts.title or each.document_id)
+        link = (facts.link or "").strip()
         if link.lower().startswith(("http://", "https://")):
             link = quote(link, safe=_IN_URLS)
         else:

@@ -198,7 +198,7 @@ class DeadlinesState(Model):
     open: Number = Field(description="How many deadlines are open.")
     next_due: datetime | None = Field(description="When the first is due, in the time of the documents.")
     held: list[OutageState] = Field(description="The outages for which deadlines wait now.")
-    pending: list[PendingState] = Field(description="For one subscription, its first 20 deadlines.")
+    pending: list[PendingState] = Field(description="A subscription's first 20 deadlines; empty in `/v1/deadlines`.")
 
     @classmethod
     def of(cls, state: OpenDeadlines) -> Self:
@@ -448,6 +448,16 @@ class UnreadableState(Model):
     examples: list[UnreadableValueState] = Field(description="Up to five different values.")
 
 
+class BlockState(Model):
+    """What one block of a join matches by itself."""
+
+    block: Number = Field(description="Its number, from 1.")
+    path: str = Field(description="The block without its stream and variables.")
+    stream: str | None = Field(description="The stream that it reads; null for all.")
+    tried: Number = Field(description="How many documents of that stream it was evaluated on.")
+    matched: Number = Field(description="How many of these have all of its nodes.")
+
+
 class BacktestState(Model):
     """What a draft would have matched."""
 
@@ -466,6 +476,7 @@ class BacktestState(Model):
     open_deadlines: Number | None = Field(
         default=None, description="For a join over time, the deadlines that are open at the largest timestamp."
     )
+    blocks: list[BlockState] = Field(default=[], description="For a join, what each block matches by itself.")
 
 
 class KeyFields(Model):

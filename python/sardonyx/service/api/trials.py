@@ -58,6 +58,7 @@ def router() -> APIRouter:
         found = account.backtest(draft, documents=test.documents, area=_text(test.area), payloads=False)
         days = [{"day": day, "tried": tried, "matched": matched} for day, (tried, matched) in found.per_day.items()]
         fields = {name: getattr(found, name) for name in BacktestState.model_fields}
+        fields["blocks"] = list(found.blocks)
         return {**fields, "per_day": days, "unreadable": [_unreadable(each) for each in found.unreadable]}
 
     return routes

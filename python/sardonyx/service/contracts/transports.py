@@ -31,6 +31,7 @@ __all__ = [
     "LogEntry",
     "Outcome",
     "OutgoingMessage",
+    "Pair",
     "Transport",
     "TransportContext",
     "Verdict",
@@ -157,6 +158,16 @@ class Outcome:
         return f"{self.protocol} {self.status} {self.text[:200]}".rstrip() if has_status else self.text
 
 
+@dataclass(frozen=True, slots=True)
+class Pair:
+    """What people are told of a match of `NEXT` or `WHERE`."""
+
+    title: str
+    """One line, such as "platform of train 7 changed from 2 to 3"."""
+    sides: list[tuple[str, str]]
+    """For each block, a label and the XML of its root."""
+
+
 @dataclass(slots=True)
 class TransportContext:
     """What the service offers its transports. The last three fields are final only from the first `send` on."""
@@ -170,6 +181,8 @@ class TransportContext:
     """Tells this service from others on one message broker; a standby has the same."""
     facts_of: Callable[[str | None, StoredNotification], Facts] = lambda *_: Facts(None, None, None, None)
     """Title, text and link of a notification's document, for a tenant or the operator. It blocks."""
+    pair_of: Callable[[str | None, StoredNotification], Pair | None] = lambda *_: None
+    """What has changed or held, for the default result of a join with `NEXT` or `WHERE`. It blocks."""
 
 
 class Transport(ABC):

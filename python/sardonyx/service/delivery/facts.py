@@ -18,8 +18,10 @@ from sardonyx.profiles.prose import with_bullets
 from sardonyx.service.areas.geometry import read_area
 from sardonyx.service.areas.parts import PartSelector
 from sardonyx.service.areas.selection import document_area, relevant_parts
+from sardonyx.service.contracts.transports import Pair
 from sardonyx.service.delivery.text import cut
 from sardonyx.service.publishing.subscriptions import LiveSubscriptions
+from sardonyx.service.publishing.wording import Wording
 from sardonyx.service.tenants.registry import Tenants
 from sardonyx.store import Store
 from sardonyx.store.reading.queries import Queries
@@ -40,6 +42,17 @@ class FactsReader:
 
     def __init__(self, store: Store, tenants: Tenants, population: LiveSubscriptions) -> None:
         self._store, self._tenants, self._population = store, tenants, population
+
+    def pair_of(self, tenant: str | None, notification: StoredNotification) -> Pair | None:
+        """What has changed or held, if a notification has the default result of a join with `NEXT` or `WHERE`."""
+        result, details = notification.result or "", notification.details
+        if not result.startswith("<result") or (details is not None and details.kind != "match"):
+            return None
+        if (owner := self._tenants.get(tenant)) is None:
+            return None
+        known = Queries(self._store, scope=owner.scope).subscription(notification.subscription_id)
+        wording = None if known is None else Wording.of(known.subscription, self._population.broker.settings)
+        return None if wording is None else wording.pair(result)
 
     def facts_of(self, tenant: str | None, notification: StoredNotification) -> Facts:
         """What a document says of itself, as far as it is known. Ids are as the tenant or operator writes them."""

@@ -3,22 +3,24 @@
 from __future__ import annotations
 
 import math
-import re
 from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
-from datetime import datetime
+from datetime import datetime, timedelta
 from functools import cached_property
 from itertools import groupby, islice
 from operator import attrgetter
 from typing import Any, NamedTuple
 from xml.etree.ElementTree import ParseError, fromstring
 
-from sardonyx.model import DeadLetter, Notification
+from sardonyx.errors import UnknownSubscriptionError
+from sardonyx.model import DeadLetter, Document, Notification
 from sardonyx.service.clock import Clock
 from sardonyx.service.publishing.deadlines import Deadlines
 from sardonyx.service.publishing.outages import seen_by
 from sardonyx.service.publishing.recipients import Recipients
 from sardonyx.service.publishing.timekeeper import Timekeeper
+from sardonyx.service.publishing.wording import Key, Wording, short
 from sardonyx.settings import JoinSettings
 from sardonyx.store.details import Details, Outage
 from sardonyx.store.lookup import Lookup
@@ -29,8 +31,8 @@ _OUTAGES = 3
 """Outages that a notification names."""
 _VALUE_CHARACTERS = 200
 _UNITS = ((86_400, "day"), (3600, "hour"), (60, "minute"), (1, "second"))
-_STRING = re.compile(r"'[^']*'|\"[^\"]*\"")
-_INNERMOST = re.compile(r"\[[^\[\]]*\]")
+_READ_BYTES = 1024 * 1024
+"""A larger document is not read for a key."""
 
 
 class _Join(NamedTuple):
@@ -45,6 +47,7 @@ class _Join(NamedTuple):
     """Those of its streams, the newest first."""
     opened: float
     """See `Describer._opened`."""
+    wording: Wording | None
 
 
 class Describer:
@@ -74,6 +77,7 @@ class Describer:
             return {}
         stored = self._lookup.numbers({each.document_id for each in timed}, self._streams(timed))
         said = {each.notification_id: self._details(each, stored.get(each.document_id, {})) for each in timed}
+        self._summarise(timed, said)
         elsewhere = self._elsewhere(timed, said, letters)
         self.count += len(said) - len(elsewhere)
         for each in found:  # a published absence is as doubtful as the absence
@@ -102,7 +106,11 @@ class Describer:
         elif stream is not None:  # a tenant's derived stream, which may be named like a stream of the operator
             stream, candidates = owner + stream, []
         outages = list(seen_by(self._outages, self._deadlines.streams_of(subscription_id), is_tenant=bool(owner)))
-        return _Join(outline, stream, candidates, outages, self._opened(outages, (outline["window_us"] or 0) / 1e6))
+        opened = self._opened(outages, (outline["window_us"] or 0) / 1e6)
+        wording = None
+        with suppress(UnknownSubscriptionError):
+            wording = Wording.of(broker[subscription_id], broker.settings)
+        return _Join(outline, stream, candidates, outages, opened, wording)
 
     def _streams(self, timed: Sequence[Notification]) -> set[str] | None:
         joins = filter(None, map(self._join, {each.subscription_id for each in timed}))
@@ -118,19 +126,39 @@ class Describer:
         stream, number = own[0] if len(own) == 1 else (join.stream, None)
         window = None if join.outline["window_us"] is None else join.outline["window_us"] / 1e6
         details = Details(kind, due, window_seconds=window, document=number, stream=stream or None)
-        within = "" if window is None else f" within {_duration(window)}"
         if kind == "absence":
-            left, right = map(_name, join.outline["blocks"][-2:])
-            name = _cut(notification.document_id)
-            name = name if name.lower().startswith(left.lower()) else f"{left} {name}"
-            summary = f"No {right} followed {name}{within}"
-            return replace(details, summary=summary, outages=_during(join, due, window or 0))
+            return replace(details, outages=_during(join, due, window or 0))
         if kind == "total":
             key, total = _key_and_total(notification.result)
-            about = "" if key is None else f" for {', '.join(f'{name} = {value}' for name, value in key.items())}"
-            summary = f"{'A total' if total is None else f'The total is {total}'}{about}: {join.outline['having']}"
-            return replace(details, summary=summary + within, key=key, total=total)
+            return replace(details, key=key, total=total)
         return details
+
+    def _summarise(self, timed: Sequence[Notification], said: dict[str, Details]) -> None:
+        """Add the summaries. A stored document is read only where a result does not show one value for each operand."""
+        unclear: dict[int, dict[str, list[Notification]]] = {}
+        for each in timed:
+            if each.kind == "match" or (join := self._join(each.subscription_id)) is None:
+                continue
+            details = said[each.notification_id]
+            key: Key = [[value] for value in (details.key or {}).values()]
+            if join.wording is not None:
+                key = key or join.wording.key_in_result(each.result)
+                if details.document is not None and not _is_clear(key):
+                    unclear.setdefault(details.document, {}).setdefault(each.subscription_id, []).append(each)
+            said[each.notification_id] = _summarised(details, join, each, key)
+        for number, payload in self._lookup.payloads(list(unclear), _READ_BYTES):
+            for subscription_id, own in unclear[number].items():
+                join, first = self._joins[subscription_id], said[own[0].notification_id]
+                assert join is not None
+                assert join.wording is not None
+                key, keys = join.wording.key_in_document(payload), dict[str, Key]()
+                if first.kind == "absence" and first.due is not None and not _is_clear(key):
+                    timestamp = first.due - timedelta(microseconds=join.outline["window_us"])
+                    keys |= join.wording.keys_by_id(Document(own[0].document_id, payload, first.stream, timestamp))
+                for each in own:
+                    name = each.notification_id
+                    if name in keys or all(key):
+                        said[name] = _summarised(said[name], join, each, keys.get(name, key))
 
     def _opened(self, outages: Sequence[Outage], window: float) -> float:
         """The earliest POSIX time at which a deadline that fires now may have been opened."""
@@ -161,6 +189,23 @@ class Describer:
         return elsewhere
 
 
+def _is_clear(key: Key) -> bool:
+    return all(len(values) == 1 for values in key)
+
+
+def _summarised(details: Details, join: _Join, notification: Notification, key: Key) -> Details:
+    within = "" if details.window_seconds is None else f" within {_duration(details.window_seconds)}"
+    if join.wording is None and details.kind == "absence":
+        summary = f"Nothing followed document {short(notification.document_id, _VALUE_CHARACTERS)}{within}"
+    elif join.wording is None:
+        summary = f"A total has reached {short(join.outline['having'])}{within}"
+    elif details.kind == "absence":
+        summary = join.wording.absence(key, notification.document_id) + within
+    else:
+        summary = join.wording.total(key, details.total, join.outline["having"], within)
+    return replace(details, summary=summary)
+
+
 def _during(join: _Join, due: datetime | None, window: float) -> tuple[Outage, ...]:
     """The outages in a window. It counts both by the documents' time and by the clock, which differ for old data."""
 
@@ -184,19 +229,6 @@ def _duration(seconds: float) -> str:
     """
     size, unit = next((each for each in _UNITS if seconds >= each[0] and not seconds % each[0]), _UNITS[-1])
     return f"{seconds / size:,.15g} {unit}{'' if seconds == size else 's'}"
-
-
-def _name(block: str) -> str:
-    """What people call the root of a block.
-
-    >>> _name("//s:ship[order[@to = ']']]"), _name("/*[id]")
-    ('ship', 'document')
-    """
-    path, count = _STRING.sub("", block), 1
-    while count:
-        path, count = _INNERMOST.subn("", path)
-    name = path.rpartition("/")[2].rpartition(":")[2].strip()
-    return _cut(name) if re.fullmatch(r"[\w.-]+", name) else "document"
 
 
 def _key_and_total(result: str | None) -> tuple[dict[str, str] | None, str | None]:

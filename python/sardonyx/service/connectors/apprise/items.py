@@ -36,6 +36,9 @@ def item_of(context: TransportContext, tenant: str | None, shown: StoredNotifica
     if not (_LINK.fullmatch(link) and link.isprintable()):
         link = "" if shown.document is None else f"{context.base_url}/documents/{shown.document}"
     title = facts.title or f"{shown.subscription_id}: {shown.document_id}"
+    if (pair := context.pair_of(tenant, shown)) is not None:
+        sides = (f"{label}:\n{readable(xml)}" for label, xml in pair.sides)
+        title, text = pair.title, "\n\n".join([*([f"Document: {facts.title}"] if facts.title else []), *sides])
     essential = set() if shown.result else set(filter(None, plain("\n".join(facts.instructions)).split("\n")))
     if (details := shown.details) is not None:
         said = timed.lines(details)
