@@ -95,6 +95,17 @@ def test_a_wrong_key_ends_the_command_at_once(publish):
     assert "(status 401)" in done.stderr
 
 
+def test_the_key_of_the_local_service_is_used_for_no_other_host(service, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.delenv("SARDONYX_API_KEY", raising=False)
+    Path("sardonyx-data").mkdir()
+    Path("sardonyx-data/key").write_text(variables(service)["SARDONYX_API_KEY"])
+    command = ["publish", "--stream", "local", "--url"]
+    assert CliRunner().invoke(main, [*command, service.url], input="<a/>").exit_code == 0
+    # Without input, nothing would be sent.
+    assert "give an API key" in CliRunner().invoke(main, [*command, "http://other.invalid", "--lines"]).stderr
+
+
 def test_the_second_url_is_tried_and_giving_up_names_the_place(service, publish):
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))

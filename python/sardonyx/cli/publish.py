@@ -6,6 +6,7 @@ import io
 import itertools
 import os
 import queue
+import re
 import secrets
 import sys
 import threading
@@ -30,6 +31,7 @@ _BATCH_BYTES = 4 * 1024 * 1024
 _LINGER_SECONDS = 0.1
 """So long a batch waits for more documents."""
 _OWN_KEY = Path("sardonyx-data/key")
+_LOOPBACK = re.compile(r"https?://(127\.0\.0\.1|localhost|\[::1\])(:\d+)?(/|$)")
 
 
 @click.command()
@@ -41,7 +43,8 @@ _OWN_KEY = Path("sardonyx-data/key")
 )  # fmt: skip
 @click.option(
     "--key-file", type=click.Path(exists=True, dir_okay=False, path_type=Path),
-    help=f"A file with an API key that may publish.  [default: the variable SARDONYX_API_KEY, or else {_OWN_KEY}]",
+    help="A file with an API key that may publish.  [default: the variable SARDONYX_API_KEY, or else, for a "
+    f"service on this machine, {_OWN_KEY}]",
 )  # fmt: skip
 @RECORD
 @click.option("--dtd", type=click.Path(exists=True, dir_okay=False), metavar="FILE", help="Declares the entities.")
@@ -86,7 +89,7 @@ def publish(
     if has_lines and (record or set(files) - {"-"}):
         raise click.UsageError("--lines reads standard input, and goes with neither files nor --record")
     tally = _Tally()
-    with common.failures(), closing(ServiceClient(urls, _key(key_file), retry_seconds, common.warn)) as client:
+    with common.failures(), closing(ServiceClient(urls, _key(key_file, urls), retry_seconds, common.warn)) as client:
         names, reader = common.expand(files or ["-"]), FileReader.of(record, dtd, common.settings_from().limits)
         try:
             with common.progress("documents") as advance:
@@ -99,10 +102,11 @@ def publish(
     return codes.REFUSED if tally.refused else codes.FOUND
 
 
-def _key(file: Path | None) -> str:
+def _key(file: Path | None, urls: tuple[str, ...]) -> str:
     if file is None and (key := os.environ.get("SARDONYX_API_KEY")):
         return key.strip()
-    if file is None and not _OWN_KEY.exists():
+    # The key of the local service is not for other machines.
+    if file is None and not (_OWN_KEY.exists() and all(map(_LOOPBACK.match, urls))):
         raise click.UsageError("give an API key: --key-file, or the variable SARDONYX_API_KEY")
     return (file or _OWN_KEY).read_text(encoding="utf-8-sig", errors="replace").strip()
 
