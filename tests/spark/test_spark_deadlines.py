@@ -78,6 +78,9 @@ def test_a_table_fires_what_is_due_by_until(spark, tmp_path, caplog, joins_on):
     assert Counter(row[1] for row in wanted) == {"unshipped": 3, "too few": 4, "changed": 4, "sum": 3}
     assert joined.schema["due"].metadata == {"open_deadlines": 3}
     assert "deadlines that are still open" in caplog.text
+    add_files(tmp_path / "in", documents("order", [9], 5000))
+    joined = join(spark.read.schema(SCHEMA).parquet(str(tmp_path / "in")), SUBSCRIPTIONS[:1], **given, until=START)
+    assert (joined.count(), joined.schema["due"].metadata) == (0, {"open_deadlines": 4})
 
 
 @pytest.mark.parametrize("joins_on", [EXECUTORS, "driver"])

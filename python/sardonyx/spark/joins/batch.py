@@ -7,6 +7,7 @@ import os
 import time
 import warnings
 from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import replace
 from datetime import UTC, datetime
 from itertools import islice
 from typing import Any
@@ -107,14 +108,22 @@ def join(
     if until is not None and not is_timed:
         message = "until has no effect, because no subscription has NOT FOLLOWED BY, NEXT or GROUP"
         warnings.warn(message, stacklevel=compat.caller_level())
-    if joins_on == "executors":
-        rows, still_open = join_in_buckets(documents.select(*columns), task, ids, until_us, has_deadlines=is_timed)
-    else:
-        engine = JoinEngine(population.generation, settings, limits)
-        rows = _join_on_driver(documents.select(*columns), task, ids, until_us, engine)
-        still_open = engine.stats()["join_deadlines"] or 0
+
+    def run(lateness_us: int) -> tuple[DataFrame, int, int | None]:
+        """The rows, the number of open deadlines, and the largest timestamp."""
+        own = replace(task, state={**state, "lateness_us": lateness_us})
+        if joins_on == "executors":
+            return join_in_buckets(documents.select(*columns), own, ids, until_us, has_deadlines=is_timed)
+        engine = JoinEngine(population.generation, {**settings, "lateness_us": lateness_us}, limits)
+        joined = _join_on_driver(documents.select(*columns), own, ids, until_us, engine)
+        return joined, engine.stats()["join_deadlines"] or 0, engine.times[0]
+
+    rows, still_open, clock_us = run(0)
     if not is_timed:
         return without_kind(rows)
+    if until_us is not None and clock_us is not None and until_us < clock_us:
+        # The watermark has fired what is due after `until`. With this lateness it ends there.
+        rows, still_open, _ = run(clock_us - until_us)
     if still_open:
         _LOG.warning(
             "deadlines that are still open at %s: %s. If the documents are complete through a later time, give it as "

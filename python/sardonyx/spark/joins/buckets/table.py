@@ -21,10 +21,10 @@ __all__ = ["join_in_buckets"]
 
 def join_in_buckets(
     documents: DataFrame, witnesses: WitnessTask, ids: NotificationIds, until_us: int | None, *, has_deadlines: bool
-) -> tuple[DataFrame, int]:
+) -> tuple[DataFrame, int, int | None]:
     """Join documents that have the columns of `WitnessTask` at once, and fire what is due by `until_us`.
 
-    Returns the rows, which the executors hold, and the number of deadlines that are still open.
+    Returns the rows, which the executors hold, the number of deadlines that are still open, and the largest timestamp.
     """
     advance_us = None if until_us is None else until_us + 1
     task = BucketTask(witnesses, bucket_count(documents.sparkSession), ids, advance_us=advance_us)
@@ -37,7 +37,7 @@ def join_in_buckets(
     SmallTimes().see(latest_time(reports))
     if warning := hot_key_warning(reports, task.buckets):
         warnings.warn(warning, stacklevel=compat.caller_level())
-    return rows, sum(report["open_deadlines"] for report in reports)
+    return rows, sum(report["open_deadlines"] for report in reports), latest_time(reports)
 
 
 def _held(frame: DataFrame) -> DataFrame:
