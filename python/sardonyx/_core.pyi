@@ -661,6 +661,23 @@ class JoinState:
         Deadlines that read a `held` stream, every stream, or a stream derived from these stay open. No further deadline
         fires once there are `limit` notifications, errors and derived documents.
         """
+    def pause(
+        self,
+        index: Index,
+        now_us: int,
+        down: Sequence[tuple[int, int]],
+        lasting: Sequence[tuple[str | None, int]],
+        dated: Sequence[str],
+    ) -> bool:
+        """Begin and end the pauses, which do not count towards the windows of absences; returns whether any changed.
+
+        `down` has starts and ends for all streams. `lasting` has the streams (None: all) that pause now, each with its
+        start; other pauses end at `now_us`. A document of a `dated` stream is a partner only within the plain window.
+        """
+    def pauses(self, stream: str | None) -> list[tuple[int, int]]:
+        """The starts and ends of the pauses of a stream (None: of any), oldest first; none if it is `dated`."""
+    def after_uptime(self, start_us: int, length_us: int) -> int:
+        """The moment that is `length_us` after `start_us`, if the times that were `down` do not count."""
     def due_before(self, time_us: int, most: int) -> int:
         """How many deadlines are due before a time, counted up to `most`."""
     def pending(self, index: Index, subscription_id: str, limit: int) -> tuple[int, list[tuple[list[str], int]]]:

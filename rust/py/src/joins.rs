@@ -370,6 +370,30 @@ impl JoinState {
         self.advanced(py, index, [time_us, now_us], &held.unwrap_or_default(), limit.unwrap_or(usize::MAX))
     }
 
+    /// Begins and ends the pauses of absences; returns whether that is a change.
+    fn pause(
+        &self,
+        py: Python<'_>,
+        index: &Index,
+        now_us: i64,
+        down: Vec<(i64, i64)>,
+        lasting: Vec<(Option<String>, i64)>,
+        dated: Vec<String>,
+    ) -> PyResult<bool> {
+        let outages = sardonyx_core::join::Outages { now: now_us, down, lasting, dated };
+        work(py, || Ok(self.session.pause(index.subscriptions().joins(), &outages)))
+    }
+
+    /// The pauses by which the documents of a stream may come later and still end an absence.
+    fn pauses(&self, py: Python<'_>, stream: Option<&str>) -> PyResult<Vec<(i64, i64)>> {
+        work(py, || Ok(self.session.with_pauses(|pauses| pauses.granted(stream))))
+    }
+
+    /// The moment that is some time after another, without downtime.
+    fn after_uptime(&self, py: Python<'_>, start_us: i64, length_us: i64) -> PyResult<i64> {
+        work(py, || Ok(self.session.with_pauses(|pauses| pauses.after_uptime(start_us, length_us))))
+    }
+
     /// How many deadlines are due before a time, counted up to `most`.
     fn due_before(&self, py: Python<'_>, time_us: i64, most: usize) -> PyResult<usize> {
         work(py, || Ok(self.session.due_before(time_us, most)))

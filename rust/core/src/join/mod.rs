@@ -50,6 +50,7 @@ mod values;
 mod walks;
 pub mod witnesses;
 
+pub use deadlines::{Outages, Pauses};
 pub use joins::{Change, Joins};
 pub use population::{Population, RegisterError, Registration};
 pub use reduce::{filter_of, path_of};

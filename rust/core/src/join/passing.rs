@@ -170,8 +170,9 @@ impl State {
 
     /// Runs the task of a timer that has been removed.
     fn fire(&mut self, population: &Population, timer: Timer, until: Until) -> Fired {
+        let (Until::Watermark(now) | Until::Advance(now)) = until;
         match timer.task() {
-            Task::Next(watch) | Task::Absence(watch) => self.wake(population, watch),
+            Task::Next(watch) | Task::Absence(watch) => self.wake(population, watch, now),
             Task::Total(series) => {
                 self.judge_total(population, series, timer.due, matches!(until, Until::Watermark(_)))
             }

@@ -3,7 +3,7 @@
 //! A saved state names the parts of its population by what they are, so it can go on with another population: after a
 //! restart, or with a later generation.
 
-use super::deadlines::Numbered;
+use super::deadlines::{Numbered, Pauses};
 use super::doubts::Doubt;
 use super::names::{Name, Names};
 use super::population::Population;
@@ -37,6 +37,7 @@ const DOUBTS: u32 = 2;
 const TOTALS: u32 = 3;
 /// The tuples whose [`Tuple::since`] is not zero.
 const SINCE: u32 = 4;
+const PAUSES: u32 = 5;
 
 /// The witnesses of a document; definitions are named by their numbers in the population.
 pub fn encode_witnesses(witnesses: &Witnesses<'_>) -> Vec<u8> {
@@ -221,8 +222,8 @@ pub fn save(state: &State, population: &Population) -> Vec<u8> {
     });
     state.doubts.iter().for_each(|doubt| doubt.write(&mut sections[1].1));
     let mut magic = WITHOUT_SECTIONS;
-    for (tag, section) in sections.into_iter().chain([(SINCE, since)]).filter(|(_, section)| !section.bytes.is_empty())
-    {
+    let further = [(SINCE, since), (PAUSES, state.pauses.save())];
+    for (tag, section) in sections.into_iter().chain(further).filter(|(_, section)| !section.bytes.is_empty()) {
         magic = MAGIC;
         body.small(tag);
         body.block(&section.bytes);
@@ -450,6 +451,7 @@ pub fn restore(state: &mut State, population: &mut Population, bytes: &[u8]) -> 
                     state.doubts.insert(Doubt::read(section)?);
                 }
             }
+            PAUSES => state.pauses = Pauses::restore(section)?,
             TOTALS => state.totals.restore(population, section, &mut state.timers)?,
             _ => return Err(Malformed("it has a section of an unknown kind").into()),
         }

@@ -1,6 +1,7 @@
 //! Documents on their way through the joins of a broker: many threads take them apart, one after the other joins them.
 
 use super::alike::SharedWitnesses;
+use super::deadlines::{Outages, Pauses};
 use super::joins::Joins;
 use super::passing::{Passing, Pending, pass};
 use super::population::{Population, Worker};
@@ -267,6 +268,16 @@ impl Session {
         let outcome = pass(&view.joins, &mut state, passing);
         self.note(&state);
         (view, outcome)
+    }
+
+    /// Begins and ends pauses; returns whether that is a change.
+    pub fn pause(&self, joins: &Joins, outages: &Outages) -> bool {
+        self.lock().pause(&joins.snapshot(), outages)
+    }
+
+    /// Looks at the pauses.
+    pub fn with_pauses<T>(&self, look: impl FnOnce(&Pauses) -> T) -> T {
+        look(self.lock().pauses())
     }
 
     /// How many timers are due before a time, counted up to `most`.

@@ -2,7 +2,7 @@
 
 use super::buckets::Shard;
 use super::budget::{Payer, Purse};
-use super::deadlines::Watches;
+use super::deadlines::{Pauses, Watches};
 use super::doubts::Doubts;
 use super::flows::Flows;
 use super::frequent::{FREQUENT_BYTES, Frequent};
@@ -188,6 +188,7 @@ pub struct State {
     pub(super) timers: Timers,
     pub(super) flows: Arc<Flows>,
     pub(super) watches: Watches,
+    pub(super) pauses: Pauses,
     pub(super) doubts: Doubts,
     pub(super) totals: Ledger,
     expiry: BinaryHeap<Reverse<(i64, TupleId, u64)>>,
@@ -235,6 +236,7 @@ impl State {
             timers: Timers::default(),
             flows: Arc::default(),
             watches: Watches::default(),
+            pauses: Pauses::default(),
             doubts: Doubts::default(),
             totals: Ledger::default(),
             expiry: BinaryHeap::new(),
@@ -390,7 +392,9 @@ impl State {
             }
         }
         self.end_watches(watermark);
-        self.doubts.expire(watermark);
+        if !self.doubts.is_empty() {
+            self.doubts.expire(watermark.saturating_sub(self.pauses.longest_delay(watermark)));
+        }
         self.totals.expire(watermark, &mut self.timers);
     }
 

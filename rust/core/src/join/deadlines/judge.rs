@@ -43,14 +43,24 @@ pub(super) struct Verdict {
 }
 
 impl State {
-    /// Reports what is due for a watch, and sets its timer again or removes it.
-    pub(in crate::join) fn wake(&mut self, population: &Population, id: WatchId) -> Fired {
+    /// Reports what is due for a watch, and sets its timer again or removes it. Time passes up to `now`.
+    pub(in crate::join) fn wake(&mut self, population: &Population, id: WatchId, now: i64) -> Fired {
         let left = self.unpack(population, id);
         let watch = &self.watches.all[id];
         let Watch { awaited, due, end, .. } = *watch;
         let (source, time) = (self.tuples[left].source, self.tuples[left].time);
+        let start = time + self.watches.delay(id);
+        let elapsed = due.saturating_sub(start);
+        if !awaited.is_next && !self.pauses.is_empty() {
+            let later = self.end_of_window(population, id, elapsed, now);
+            if later > due {
+                self.watches.delays.insert(id, later - elapsed - time);
+                self.set_times(id, later, end);
+                return Fired::default();
+            }
+        }
         let Verdict { hits, undecided, shortest } =
-            self.judge(population, shapes_of(population, source, awaited), watch, due);
+            self.judge(population, shapes_of(population, source, awaited), watch, due, elapsed);
         let last = self.tuples[left].parts.last().map(|part| self.documents[part.document].id.clone());
         let mut fired = Fired { document_id: last, ..Fired::default() };
         self.report_undecided(population, left, &undecided, &mut fired);
@@ -61,18 +71,24 @@ impl State {
             self.watches.all[id].partners.copy_from_slice(&partners);
             self.set_times(id, self.first_waiting(&partners), end);
         } else if let Some(shortest) = shortest {
-            self.set_times(id, time.saturating_add(shortest), end);
+            self.set_times(id, start.saturating_add(shortest), end);
         } else {
             self.remove_watch(id);
         }
         fired
     }
 
-    /// What some shapes of a watch have due at a time. The hits are distinct.
-    pub(super) fn judge(&self, population: &Population, shapes: &[Shape], watch: &Watch, due: i64) -> Verdict {
+    /// What some shapes of a watch have due at a time, at which so much of their windows has `elapsed`. The hits are distinct.
+    pub(super) fn judge(
+        &self,
+        population: &Population,
+        shapes: &[Shape],
+        watch: &Watch,
+        due: i64,
+        elapsed: i64,
+    ) -> Verdict {
         let (left, mut verdict) = (&self.tuples[watch.left], Verdict::default());
-        let elapsed = due.saturating_sub(left.time);
-        self.cases(shapes, watch.awaited.is_next, left, &watch.partners, |case| {
+        self.cases(population, shapes, watch.awaited.is_next, left, &watch.partners, |case| {
             let mut members: SmallVec<[(Member, u64); 4]> = SmallVec::new();
             if !watch.awaited.is_next {
                 let shortest = &mut verdict.shortest;

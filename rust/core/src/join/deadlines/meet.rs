@@ -54,7 +54,7 @@ impl State {
             self.meet_watches(population, left, id);
         }
         for (awaited, shapes) in &readers.shapes {
-            self.open_watch(id, *awaited, shapes);
+            self.open_watch(population, id, *awaited, shapes);
         }
         if time < self.newest {
             for right in self.neighbours(population, readers, id, &self.rarest_operands(readers, id, true), true) {
@@ -92,6 +92,7 @@ impl State {
         is_left: bool,
     ) -> SmallVec<[TupleId; 4]> {
         let (tuple, mut found) = (&self.tuples[id], SmallVec::<[(i64, TupleId); 4]>::new());
+        let longest = if self.pauses.is_empty() { readers.longest } else { i64::MAX };
         for operand in operands.iter().copied() {
             let edges = &population.parts().operands[operand];
             let partners = if is_left { &edges.as_left } else { &edges.as_right };
@@ -104,7 +105,7 @@ impl State {
                 for posting in self.values.postings(value) {
                     let time = self.heads[posting.tuple as usize].time;
                     let gap = if is_left { time - tuple.time } else { tuple.time - time };
-                    if (1..=readers.longest).contains(&gap) && partners.contains_key(&posting.operand) {
+                    if (1..=longest).contains(&gap) && partners.contains_key(&posting.operand) {
                         found.push((time, posting.tuple));
                     }
                 }
@@ -115,10 +116,10 @@ impl State {
         found.into_iter().map(|(_, other)| other).filter(|other| self.is_settled(*other)).collect()
     }
 
-    fn open_watch(&mut self, id: TupleId, awaited: Awaited, shapes: &[Shape]) {
+    fn open_watch(&mut self, population: &Population, id: TupleId, awaited: Awaited, shapes: &[Shape]) {
         let (left, mut shortest) = (&self.tuples[id], None);
         let from = self.shard.as_ref().filter(|_| !awaited.is_next).map_or(0, |shard| shard.shortest_open(left.time));
-        self.cases(shapes, awaited.is_next, left, &[], |case| case.shortest(from, &mut shortest));
+        self.cases(population, shapes, awaited.is_next, left, &[], |case| case.shortest(from, &mut shortest));
         if let Some(shortest) = shortest.filter(|_| self.watches.find(id, awaited).is_none()) {
             let longest = shapes.iter().map(Shape::longest).fold(0, i64::max);
             let due = if awaited.is_next { IDLE } else { left.time.saturating_add(shortest) };
@@ -134,7 +135,8 @@ impl State {
         for is_next in [false, true] {
             let Some(id) = self.watches.find(left, Awaited { source, is_next }) else { continue };
             let watch = &self.watches.all[id];
-            if time <= watch.end && watch.partners.iter().all(|partner| partner.tuple != right) {
+            let may_matter = time <= watch.end || !(is_next || self.pauses.is_empty());
+            if may_matter && watch.partners.iter().all(|partner| partner.tuple != right) {
                 self.meet(population, id, right);
             }
         }
@@ -145,12 +147,13 @@ impl State {
         self.counters.pairs += 1;
         let watch = &self.watches.all[id];
         let (left, time, is_next) = (&self.tuples[watch.left], self.tuples[right].time, watch.awaited.is_next);
-        let (gap, new) = (time - left.time, watch.partners.len());
-        let from = if is_next { 0 } else { watch.due.saturating_sub(left.time) };
+        let (gap, new) = (self.gap(population, is_next, left, &self.tuples[right]), watch.partners.len());
+        let start = left.time + self.watches.delay(id);
+        let from = if is_next { 0 } else { watch.due.saturating_sub(start) };
         let mut partners: SmallVec<[Partner; 4]> = SmallVec::from_slice(&watch.partners);
         partners.push(Partner { tuple: right, is_waiting: false });
         let mut meeting = Meeting::default();
-        self.cases(shapes_of(population, left.source, watch.awaited), is_next, left, &partners, |case| {
+        self.cases(population, shapes_of(population, left.source, watch.awaited), is_next, left, &partners, |case| {
             for found in case.matches.iter().filter(|found| found.partner == new) {
                 let satisfied = found.satisfied.as_ref();
                 if is_next {
@@ -170,11 +173,11 @@ impl State {
             return;
         }
         partners[new].is_waiting = meeting.is_waiting;
-        let end = if meeting.is_open_later { watch.end } else { time };
+        let end = if meeting.is_open_later { watch.end.max(time) } else { time };
         partners.retain(|partner| self.tuples[partner.tuple].time <= end);
         let due = match meeting.shortest {
             _ if is_next => self.first_waiting(&partners),
-            Some(shortest) => left.time.saturating_add(shortest),
+            Some(shortest) => start.saturating_add(shortest),
             None => return self.remove_watch(id),
         };
         self.set_partners(id, &partners);

@@ -9,6 +9,7 @@ mod cases;
 mod judge;
 mod meet;
 mod packed;
+mod pauses;
 mod pending;
 mod rows;
 mod saved;
@@ -16,6 +17,7 @@ mod shapes;
 mod tree;
 mod watches;
 
+pub use pauses::{Outages, Pauses};
 pub(super) use saved::Numbered;
 pub use shapes::TimedReaders;
 pub use watches::Watches;

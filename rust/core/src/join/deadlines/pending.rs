@@ -1,7 +1,7 @@
 //! The absences and `NEXT` pairs that one subscription waits for.
 
 use super::shapes::{Awaited, Member, Shape};
-use super::watches::Watch;
+use super::watches::WatchId;
 use crate::join::passing::Pending;
 use crate::join::population::Population;
 use crate::join::query::Subscription;
@@ -29,8 +29,8 @@ impl State {
                 self.unpack(population, id);
                 let watch = &self.watches.all[id];
                 let is_own = self.tuples[watch.left].since <= subscription.since;
-                for due in self.due_times(watch, query.key.window).into_iter().filter(|_| is_own) {
-                    for hit in self.judge(population, &shape, watch, due).hits {
+                for (due, elapsed) in self.due_times(population, id, query.key.window).into_iter().filter(|_| is_own) {
+                    for hit in self.judge(population, &shape, watch, due, elapsed).hits {
                         let parts = [watch.left].into_iter().chain(hit.right).flat_map(|id| &self.tuples[id].parts);
                         let documents = parts.map(|part| self.documents[part.document].id.clone()).collect();
                         let pending = Pending { due, documents };
@@ -49,12 +49,17 @@ impl State {
         (count, first.into_sorted_vec())
     }
 
-    /// The times at which a watch may still report something for a query with a window.
-    fn due_times(&self, watch: &Watch, window: i64) -> BTreeSet<i64> {
+    /// The times at which a watch may still report something for a query with a window, and how much of the
+    /// window has elapsed then.
+    fn due_times(&self, population: &Population, id: WatchId, window: i64) -> BTreeSet<(i64, i64)> {
+        let watch = &self.watches.all[id];
+        let time = self.tuples[watch.left].time;
         if watch.awaited.is_next {
             let waiting = watch.partners.iter().filter(|partner| partner.is_waiting);
-            return waiting.map(|partner| self.tuples[partner.tuple].time).collect();
+            return waiting.map(|partner| self.tuples[partner.tuple].time).map(|due| (due, due - time)).collect();
         }
-        [self.tuples[watch.left].time.saturating_add(window)].into_iter().filter(|due| *due >= watch.due).collect()
+        let planned = (time + self.watches.delay(id)).saturating_add(window);
+        let due = self.end_of_window(population, id, window, self.clock().unwrap_or(time)).max(planned);
+        (planned >= watch.due).then_some((due, window)).into_iter().collect()
     }
 }

@@ -6,6 +6,9 @@ use super::watches::{Partner, Watch};
 use crate::index::bytes::{Malformed, Read, Reader, Writer};
 use crate::join::state::State;
 
+/// The kind of an absence whose timer pauses have postponed. Other absences have 0, and `NEXT` has 1.
+const DELAYED: u8 = 2;
+
 /// What has a number that differs between a state and its saved form.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::join) enum Numbered {
@@ -32,7 +35,7 @@ impl State {
         writer: &mut Writer,
         mut number: impl FnMut(Numbered, u32) -> Option<u32>,
     ) {
-        for (_, watch) in self.watches.all.iter() {
+        for (id, watch) in self.watches.all.iter() {
             let (left, packed) = if watch.packed.is_empty() {
                 (number(Numbered::Tuple, watch.left), None)
             } else {
@@ -45,7 +48,11 @@ impl State {
             writer.option(left, Writer::small);
             writer.option(packed, |writer, flat| writer.block(&flat.write()));
             writer.small(right);
-            writer.bytes.push(u8::from(watch.awaited.is_next));
+            let delay = self.watches.delay(id);
+            writer.bytes.push(if delay > 0 { DELAYED } else { u8::from(watch.awaited.is_next) });
+            if delay > 0 {
+                writer.signed(delay);
+            }
             writer.small(watch.tie);
             writer.signed(watch.due);
             writer.signed(watch.end);
@@ -69,7 +76,8 @@ impl State {
             let left = reader.option(Reader::small)?.and_then(|left| number(Numbered::Tuple, left));
             let packed =
                 reader.option(|reader| Flat::read(reader.block()?))?.and_then(|flat| renumbered(flat, &number));
-            let (source, is_next) = (number(Numbered::Source, reader.small()?), reader.take(1)?[0] != 0);
+            let (source, kind) = (number(Numbered::Source, reader.small()?), reader.take(1)?[0]);
+            let (is_next, delay) = if kind == DELAYED { (false, Some(reader.signed()?)) } else { (kind != 0, None) };
             let (tie, due, end) = (reader.small()?, reader.signed()?, reader.signed()?);
             let partners = reader.list(|reader| {
                 let (tuple, is_waiting) = (number(Numbered::Tuple, reader.small()?), reader.take(1)?[0] != 0);
@@ -80,11 +88,13 @@ impl State {
             match (left, packed) {
                 (Some(left), None) => {
                     let id = self.add_watch(watch);
+                    self.watches.delays.extend(delay.map(|delay| (id, delay)));
                     self.watches.attach(id, left);
                     self.set_partners(id, &partners.into_iter().flatten().collect::<Vec<_>>());
                 }
                 (None, Some(flat)) => {
                     let id = self.add_watch(watch);
+                    self.watches.delays.extend(delay.map(|delay| (id, delay)));
                     self.watches.all[id].packed = self.watches.packed.add(id, &flat);
                 }
                 (None, None) => {}

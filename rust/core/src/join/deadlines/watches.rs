@@ -44,7 +44,7 @@ pub(super) struct Watch {
     pub(super) tie: u32,
     /// When the next absence or pair is due. All earlier windows of an absence have fired, or have a partner.
     pub(super) due: i64,
-    /// A right tuple with a later timestamp changes nothing.
+    /// A right tuple with a later timestamp changes nothing, unless pauses have extended an absence.
     pub(super) end: i64,
     pub(super) partners: Box<[Partner]>,
 }
@@ -77,6 +77,8 @@ pub struct Watches {
     pub(super) all: Slab<Watch>,
     ids: HashMap<(TupleId, Awaited), WatchId, FixedState>,
     pub(super) packed: Packed,
+    /// By how much pauses have postponed the timers of absences.
+    pub(super) delays: HashMap<WatchId, i64, FixedState>,
     /// The idle watches by their ends.
     idle: BTreeSet<(i64, WatchId)>,
     pins: HashMap<TupleId, Pin, FixedState>,
@@ -90,6 +92,11 @@ pub struct Watches {
 impl Watches {
     pub(super) fn find(&self, left: TupleId, awaited: Awaited) -> Option<WatchId> {
         self.ids.get(&(left, awaited)).copied()
+    }
+
+    /// By how much pauses have postponed the timer of a watch.
+    pub(super) fn delay(&self, id: WatchId) -> i64 {
+        if self.delays.is_empty() { 0 } else { self.delays.get(&id).copied().unwrap_or(0) }
     }
 
     /// Gives a watch its left tuple.
@@ -158,6 +165,9 @@ impl State {
         self.set_partners(id, &[]);
         self.unlist(id);
         let Some(watch) = self.watches.all.remove(id) else { return };
+        if !self.watches.delays.is_empty() {
+            self.watches.delays.remove(&id);
+        }
         if watch.packed.is_empty() {
             self.watches.ids.remove(&(watch.left, watch.awaited));
             self.watches.unpinned.push(watch.left);
