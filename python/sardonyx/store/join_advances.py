@@ -12,14 +12,28 @@ import sqlalchemy as sa
 from sardonyx.store import tables
 from sardonyx.store.db.database import Database
 
-__all__ = ["Advance", "Logged", "after", "delete_old", "last", "last_in", "write"]
+__all__ = ["Advance", "Logged", "Pause", "after", "delete_old", "last", "last_in", "write"]
 
 _PAGE_ROWS = 500
 _advance, _document = tables.join_advance.c, tables.document.c
 
 
+class Pause(NamedTuple):
+    """The last arguments of `JoinState.pause`."""
+
+    down: Sequence[tuple[int, int]]
+    lasting: Sequence[tuple[str | None, int]]
+    dated: Sequence[str]
+
+    @staticmethod
+    def of(text: str) -> Pause:
+        """The inverse of `json.dumps`."""
+        down, lasting, dated = json.loads(text)
+        return Pause(list(map(tuple, down)), list(map(tuple, lasting)), dated)
+
+
 class Advance(NamedTuple):
-    """Some equal calls of `JoinSession.advance`."""
+    """Some equal calls of `JoinSession.advance`, or with a `pause`, one call of `JoinState.pause`."""
 
     tenant: str
     """Whose joins it concerns; empty for the operator."""
@@ -29,6 +43,7 @@ class Advance(NamedTuple):
     """The `limit` of each call."""
     advanced_at: datetime
     calls: int = 1
+    pause: Pause | None = None
 
 
 class Logged(NamedTuple):
@@ -46,6 +61,7 @@ def write(connection: sa.Connection, advances: Sequence[Advance], next_document:
     document = connection.scalar(newest) if next_document is None else next_document - 1
     rows = [
         {**each._asdict(), "held": json.dumps(each.held), "document": document, "number": number}
+        | {"pause": each.pause and json.dumps(each.pause)}
         for number, each in enumerate(advances, last_in(connection) + 1)
     ]
     connection.execute(sa.insert(tables.join_advance), rows)
@@ -71,7 +87,8 @@ def after(database: Database, number: int, document: int, tenants: Collection[st
         with database.reading() as connection:
             rows = connection.execute(asked.where(_advance.number > number).limit(_PAGE_ROWS)).all()
         for row in (each for each in rows if each.tenant in tenants):
-            advance = Advance(row.tenant, row.time_us, json.loads(row.held), row.most, row.advanced_at, row.calls)
+            held, pause = json.loads(row.held), Pause.of(row.pause) if row.pause else None
+            advance = Advance(row.tenant, row.time_us, held, row.most, row.advanced_at, row.calls, pause)
             yield Logged(row.number, row.document, advance)
         if len(rows) < _PAGE_ROWS:
             return

@@ -22,7 +22,7 @@ from sardonyx.settings import JoinSettings
 from sardonyx.store import Store, join_advances, join_snapshots
 from sardonyx.store.db.fence import fence_of
 from sardonyx.store.documents import write_letters
-from sardonyx.store.join_advances import Advance, Logged
+from sardonyx.store.join_advances import Advance, Logged, Pause
 from sardonyx.store.join_snapshots import Snapshot
 from sardonyx.store.reading import history
 from sardonyx.store.scope import tenant_of
@@ -166,6 +166,13 @@ class JoinMemory(ABC):
             self._uncommitted.discard(owner)
         return None
 
+    def pause(self, owner: str, time_us: int, pause: Pause) -> bool:
+        """Begin and end an owner's pauses; returns whether any changed. Then log that and `commit`, or `repair`."""
+        broker = self._broker_of(owner)
+        if is_changed := broker is not None and broker._session.state.pause(broker.index, time_us, *pause):
+            self._uncommitted.add(owner)
+        return is_changed
+
     def commit(self, last_document: int, last_advance: int = 0) -> None:
         """Note that the documents and advances which joins have met are stored, up to these numbers."""
         self._covered = max(self._covered, last_document)
@@ -270,7 +277,9 @@ class JoinMemory(ABC):
 
     def _repeat(self, owner: str, logged: Logged, after: Mapping[str, _Position]) -> None:
         if logged.number > after[owner].advance and (broker := self._broker_of(owner)) is not None:
-            _, time_us, held, most, advanced_at, calls = logged.advance
+            _, time_us, held, most, advanced_at, calls, pause = logged.advance
+            if pause is not None:
+                broker._session.state.pause(broker.index, time_us, *pause)
             for _ in range(calls):
                 broker._session.advance(broker.index, time_us, advanced_at, held, most)
             self._unsaved.add(owner)

@@ -519,11 +519,12 @@ join_advance = Table(
     *(Column(name, NUMBER, nullable=False) for name in ("document", "time_us", "most", "calls")),
     Column("held", Text, nullable=False),
     Column("advanced_at", MOMENT, nullable=False),
+    Column("pause", Text),
 )
 """After a `document`, the deadlines of a tenant's joins that were due before `time_us` have fired.
 
 That took so many `calls`, each of which ended after about `most` notifications. It left out the readers of the streams
-in `held`, a JSON list.
+in `held`, a JSON list. A row with a `pause` has fired nothing, but has begun or ended pauses of absences at `time_us`.
 """
 
 join_clock = Table(

@@ -12,7 +12,7 @@ from sardonyx.joins.session import Joined, JoinSession
 from sardonyx.model import Document, to_microseconds
 from sardonyx.service.publishing.tenant_joins import TenantJoins
 from sardonyx.settings import BrokerSettings, microseconds
-from sardonyx.store.join_advances import Advance
+from sardonyx.store.join_advances import Advance, Pause
 from sardonyx.store.join_snapshots import OPERATOR
 from sardonyx.store.join_state import JoinMemory, tenant_key
 from sardonyx.store.matching import Matches
@@ -101,6 +101,13 @@ class Deadlines:
             matches.extend(more)
         matches.advances = [advance._replace(calls=calls)] if calls else ()
         return matches, is_cut
+
+    def pause(self, owner: str, now: datetime, pause: Pause) -> list[Advance]:
+        """Begin and end an owner's pauses; returns what must be logged."""
+        if not self._memory(owner).pause(owner, now_us := to_microseconds(now), pause):
+            return []
+        self.has_fired = True
+        return [Advance(tenant_key(owner), now_us, (), 0, datetime.now(UTC), 0, pause)]
 
     def make_way(self, documents: Sequence[Document], complete: Complete) -> tuple[int, Matches]:
         """How many of some new documents can be joined now, without firing very many deadlines at once.

@@ -6,7 +6,7 @@ import math
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from datetime import datetime, timedelta
+from datetime import datetime
 from functools import cached_property
 from itertools import groupby, islice
 from operator import attrgetter
@@ -18,6 +18,7 @@ from sardonyx.model import DeadLetter, Document, Notification
 from sardonyx.service.clock import Clock
 from sardonyx.service.publishing.deadlines import Deadlines
 from sardonyx.service.publishing.outages import seen_by
+from sardonyx.service.publishing.pauses import Window
 from sardonyx.service.publishing.recipients import Recipients
 from sardonyx.service.publishing.timekeeper import Timekeeper
 from sardonyx.service.publishing.wording import Key, Wording, short
@@ -48,6 +49,7 @@ class _Join(NamedTuple):
     opened: float
     """See `Describer._opened`."""
     wording: Wording | None
+    paused: Window
 
 
 class Describer:
@@ -110,7 +112,8 @@ class Describer:
         wording = None
         with suppress(UnknownSubscriptionError):
             wording = Wording.of(broker[subscription_id], broker.settings)
-        return _Join(outline, stream, candidates, outages, opened, wording)
+        paused = Window(broker, outline, self._timekeeper.pauses.dated)
+        return _Join(outline, stream, candidates, outages, opened, wording, paused)
 
     def _streams(self, timed: Sequence[Notification]) -> set[str] | None:
         joins = filter(None, map(self._join, {each.subscription_id for each in timed}))
@@ -127,7 +130,7 @@ class Describer:
         window = None if join.outline["window_us"] is None else join.outline["window_us"] / 1e6
         details = Details(kind, due, window_seconds=window, document=number, stream=stream or None)
         if kind == "absence":
-            return replace(details, outages=_during(join, due, window or 0))
+            return replace(details, outages=_during(join, due))
         if kind == "total":
             key, total = _key_and_total(notification.result)
             return replace(details, key=key, total=total)
@@ -153,7 +156,7 @@ class Describer:
                 assert join.wording is not None
                 key, keys = join.wording.key_in_document(payload), dict[str, Key]()
                 if first.kind == "absence" and first.due is not None and not _is_clear(key):
-                    timestamp = first.due - timedelta(microseconds=join.outline["window_us"])
+                    timestamp = join.paused.opened(first.due)
                     keys |= join.wording.keys_by_id(Document(own[0].document_id, payload, first.stream, timestamp))
                 for each in own:
                     name = each.notification_id
@@ -206,12 +209,14 @@ def _summarised(details: Details, join: _Join, notification: Notification, key: 
     return replace(details, summary=summary)
 
 
-def _during(join: _Join, due: datetime | None, window: float) -> tuple[Outage, ...]:
+def _during(join: _Join, due: datetime | None) -> tuple[Outage, ...]:
     """The outages in a window. It counts both by the documents' time and by the clock, which differ for old data."""
 
     def counts(outage: Outage) -> bool:
+        if due is not None and join.paused.makes_up_for(outage, due):
+            return False
         until = math.inf if outage.until is None else outage.until.timestamp()
-        is_in_window = due is not None and outage.since <= due and until >= due.timestamp() - window
+        is_in_window = due is not None and outage.since <= due and until >= join.paused.opened(due).timestamp()
         return is_in_window or until > join.opened
 
     return tuple(islice(filter(counts, join.outages), _OUTAGES))

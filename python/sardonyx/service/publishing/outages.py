@@ -30,6 +30,11 @@ class Progress(NamedTuple):
     is_starting: bool = False
     """Whether the outage is only the usual time that a source needs after a start, which is not remembered."""
 
+    @property
+    def holds(self) -> bool:
+        """Whether deadlines wait. They do not if only some entries fail: one broken link would stop time."""
+        return self.read_up_to is None or (self.outage is not None and self.outage.cause == "backlog")
+
 
 class Outages:
     """Past and present outages. For the publishing thread; `progress` and `lasting` are thread-safe."""
@@ -78,12 +83,13 @@ class Outages:
         """The outages of sources that last now."""
         return [each.outage for each in self.progress() if each.outage is not None]
 
-    def all(self) -> list[Outage]:
-        """The outages that last, and then the others, newest first."""
+    def all(self, now: datetime) -> list[Outage]:
+        """The outages that last, and then the others, newest first. One that `follow` has yet to end, ends `now`."""
         lasting = self.lasting()
         origins = {(each.source, each.stream) for each in lasting}
         past = (it for origin, own in self._known.items() for it in own if it.until or origin not in origins)
-        return [*lasting, *sorted(past, key=lambda each: each.since, reverse=True)]
+        ended = (each if each.until else replace(each, until=now) for each in past)
+        return [*lasting, *sorted(ended, key=lambda each: each.since, reverse=True)]
 
     def unsaved(self) -> dict[Origin, list[Outage]]:
         """The outages of the origins that have changed since `mark_saved`."""

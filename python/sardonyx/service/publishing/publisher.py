@@ -6,6 +6,7 @@ import asyncio
 from bisect import bisect_left
 from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from datetime import datetime
 from functools import partial
 from itertools import accumulate, takewhile
 from typing import Any
@@ -136,6 +137,28 @@ class Publisher:
             self._committed(0)
         return bool(matches.advances), bool(unfinished)
 
+    def pause(self, now: datetime) -> None:
+        """Tell all joins the outages of the last tick, and log the pauses that change. Call it within `between`."""
+        pauses, deadlines = self.timekeeper.pauses, self.deadlines
+        dated = pauses.dated
+        with self._undoing():
+            advances = [
+                advance
+                for owner, _ in deadlines.brokers()
+                for advance in deadlines.pause(owner, now, pauses.for_streams(deadlines.readable(owner), dated))
+            ]
+            if advances:
+                with self._transaction() as transaction:
+                    transaction.advance(Matches(advances=advances))
+        if advances:
+            self._committed(0)
+        pauses.mark_told(dated)
+
+    def _catch_up_pauses(self) -> None:
+        if (now := self.timekeeper.catch_up()) is not None:
+            self.repair()
+            self.pause(now)
+
     def repair(self) -> None:
         """Restore the state of joins if a transaction has failed. Call it within `between`."""
         self._joins.repair()
@@ -150,6 +173,7 @@ class Publisher:
             for prefixes in self._tenant_joins.unsaved():
                 await asyncio.to_thread(self.between, partial(self._tenant_joins.save, prefixes))
         if self.deadlines.is_used:
+            await asyncio.to_thread(self.between, self._catch_up_pauses)
             await asyncio.to_thread(self.between, partial(self.timekeeper.heartbeat, is_last=True))
         self._thread.close()
 
@@ -174,6 +198,7 @@ class Publisher:
             self._delayed.catch_up()
         self._caught_up = version
         self.repair()
+        self._catch_up_pauses()
         with self._undoing(), self._transaction() as transaction:
             select: Select | None = None
             if batch is not None:  # only a profile tells the references and the areas of a document

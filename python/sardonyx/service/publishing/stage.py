@@ -28,7 +28,7 @@ from sardonyx.store.maintenance.opening import start_id_rule
 from sardonyx.store.matching import Matches
 from sardonyx.store.operator_joins import OperatorJoins
 from sardonyx.store.records import Published
-from sardonyx.store.scope import NOTICES
+from sardonyx.store.scope import NOTICES, prefix_in
 
 __all__ = ["Publishing"]
 
@@ -111,7 +111,9 @@ class Publishing:
         self.check_room()
         _ = self.store.version  # while the database is away, nobody can publish
         self._publisher.repair()
-        has_fired, self._has_due = self._publisher.fire(self.timekeeper.tick(now, progress))
+        self.timekeeper.tick(now, progress)
+        self._publisher.pause(now)
+        has_fired, self._has_due = self._publisher.fire(self.timekeeper.due(now, progress))
         if has_fired:
             on_fired()
         self.timekeeper.heartbeat()
@@ -179,6 +181,8 @@ class Publishing:
                 # FOLLOWED BY needs a strictly later time.
                 self._last_arrival = max(now, self._last_arrival + _TICK)
                 dated[place] = replace(each, timestamp=self._last_arrival)
+            elif each.stream != NOTICES and not prefix_in(each.stream):
+                self.timekeeper.pauses.note_dated(each.stream or "")
         return dated
 
     def check_room(self) -> None:

@@ -6,11 +6,13 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 
+from sardonyx.broker import Broker
 from sardonyx.joins.idle import Idle, Uptime
 from sardonyx.model import from_microseconds, to_microseconds
 from sardonyx.service.clock import Clock
 from sardonyx.service.publishing.deadlines import Deadlines
 from sardonyx.service.publishing.outages import Outages, Progress, seen_by
+from sardonyx.service.publishing.pauses import Pauses
 from sardonyx.settings import JoinSettings, microseconds
 from sardonyx.store import Store, uptime
 from sardonyx.store.details import Outage
@@ -60,7 +62,8 @@ class Timekeeper:
 
     def __init__(self, store: Store, deadlines: Deadlines, settings: JoinSettings, clock: Clock) -> None:
         self._store, self._deadlines, self._settings, self._clock = store, deadlines, settings, clock
-        self.outages = Outages()
+        self.outages, self.pauses = Outages(), Pauses(settings.timestamps or ())
+        self._started_at = clock.now()
         self._longest_gap = max(settings.grace, _LEAST_GAP)
         self._uptime, self._saved_us = Uptime(microseconds(self._longest_gap)), 0
         self._running_at: datetime | None = None
@@ -76,9 +79,11 @@ class Timekeeper:
         self._uptime.tick(to_microseconds(now))
         self._idle, self._saved, self._running_at = dict(beat.idle), dict(beat.idle), now
         self._deadlines.measure([owner for owner, _ in self._deadlines.brokers()])
+        self._started_at = now
         self.outages.resume(beat.outages, now)
         if beat.running_at is not None and beat.running_at < now and self._deadlines.is_used:
             self.outages.add(Outage("down", beat.running_at, now))
+            self.pauses.add_downtime(beat.running_at, now)
 
     def rest(self) -> None:
         """In place of `tick` while no join needs time to pass. Any thread may call it, but not during a tick."""
@@ -98,26 +103,46 @@ class Timekeeper:
 
     def all_outages(self) -> list[Outage]:
         """All outages up to now, the newest first."""
-        return [*self._downtime(self._clock.now()), *self.outages.all()]
+        return [*self._downtime(now := self._clock.now()), *self.outages.all(now)]
 
-    def tick(self, now: datetime, progress: Sequence[Progress]) -> list[Due]:
-        """Count the time up to `now`, when the sources had this progress; returns what may be due."""
+    def catch_up(self) -> datetime | None:
+        """Before documents are joined: if the pauses of the joins are outdated, `tick`, and return its time."""
+        now = self._clock.now()
+        if self._running_at is None or not (self.pauses.is_outdated or self._downtime(now)):
+            return None
+        if self._deadlines.is_used:
+            self.tick(now, self.outages.progress())
+        return now
+
+    def tick(self, now: datetime, progress: Sequence[Progress]) -> None:
+        """Count the time up to `now`, when the sources had this progress."""
         for outage in self._downtime(now):
             self.outages.add(outage)
+            self.pauses.add_downtime(outage.since, now)
         self._uptime.tick(to_microseconds(now))
         self._running_at, self._is_interrupted = now, False
         self.outages.follow(progress, now)
+        self.pauses.follow(progress, self._started_at)
+
+    def due(self, now: datetime, progress: Sequence[Progress]) -> list[Due]:
+        """What may be due after a `tick` with these arguments, once the joins have its pauses."""
         lags, total_us = _lags(progress, now), self._uptime.total_us
         due: list[Due] = []
         for owner, broker in self._deadlines.brokers():
             state, key = broker._session.state, tenant_key(owner)
             idle = self._idle[key] = self._idle.get(key, Idle()).seeing(state.clock_us, total_us)
-            time_us, next_us = idle.time_us(self._settings, total_us), state.next_deadline_us
+            time_us, next_us = self._time_us(broker, idle), state.next_deadline_us
             if time_us is not None and next_us is not None:
                 for lag_us, held in _horizons(lags, self._deadlines.readable(owner)) if next_us < time_us else ():
-                    if next_us < time_us - lag_us:
-                        due.append((owner, time_us - lag_us, held))
+                    if (read_us := self._time_us(broker, idle, lag_us)) is not None and next_us < read_us:
+                        due.append((owner, read_us, held))
         return due
+
+    def _time_us(self, broker: Broker, idle: Idle, lag_us: int = 0) -> int | None:
+        """The time to advance to. It skips downtime, by which the state has postponed its absences."""
+        if idle.clock_us is None or (time_us := idle.time_us(self._settings, self._uptime.total_us)) is None:
+            return None
+        return broker._session.state.after_uptime(idle.clock_us, time_us - lag_us - idle.clock_us)
 
     def heartbeat(self, *, is_last: bool = False) -> None:
         """Save the uptime if that is due, and the outages if they have changed."""
@@ -127,7 +152,7 @@ class Timekeeper:
         changed, intervals = {}, []
         for owner, broker in self._deadlines.brokers():
             idle, next_us = self._idle.get(key := tenant_key(owner), Idle()), broker._session.state.next_deadline_us
-            if next_us is not None and (time_us := idle.time_us(self._settings, total_us)) is not None:
+            if next_us is not None and (time_us := self._time_us(broker, idle)) is not None:
                 intervals.append(
                     most_us if next_us < time_us else min(max((next_us - time_us) // 10, least_us), most_us)
                 )
@@ -161,7 +186,7 @@ class Timekeeper:
         return OpenDeadlines(count, pending[0].due if pending else None, held, pending)
 
     def _held(self, owner: str, streams: Collection[str] | None) -> tuple[Outage, ...]:
-        outages = [each.outage for each in self.outages.progress() if each.outage is not None and _holds(each)]
+        outages = [each.outage for each in self.outages.progress() if each.outage is not None and each.holds]
         return tuple(seen_by(outages, streams, is_tenant=bool(owner)))
 
     def held_at(self) -> datetime | None:
@@ -176,11 +201,6 @@ class Timekeeper:
         held = {(each.stream, each.cause) for each in self._held("", None)} if self._deadlines.is_used else ()
         streams = {each.stream for each in self.outages.progress()}
         return {(name or "", cause): (name, cause) in held for name in streams for cause in ("failing", "backlog")}
-
-
-def _holds(progress: Progress) -> bool:
-    """A poll in which only some entries fail holds nothing: one broken link would stop time for good."""
-    return progress.read_up_to is None or (progress.outage is not None and progress.outage.cause == "backlog")
 
 
 def _moment(time_us: int) -> datetime:

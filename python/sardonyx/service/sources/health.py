@@ -36,6 +36,8 @@ class Health:
         """All that the source had at this time is published; None from a start or a failure until it catches up."""
         self.failing_since: datetime | None = None
         """While it fails, or some of its entries do: when it had last caught up without an error, or was made."""
+        self.is_answering = False
+        """Whether it has brought documents, or ended a poll well, since its last error."""
         self.started_at = clock.now()
         self._clock, self._is_pushed = clock, is_pushed
         self._logged_at: dict[bool, datetime] = {}
@@ -46,6 +48,7 @@ class Health:
     def note(self, error: str | None, *, is_partial: bool = False) -> None:
         """Take the outcome of a poll or a pushed batch. The end of a logged error is logged too."""
         has_failed = error is not None and not is_partial
+        self.is_answering = error is None
         self.failures = self.failures + 1 if has_failed else 0
         self.is_disconnected = self._is_pushed and has_failed
         if error is not None:

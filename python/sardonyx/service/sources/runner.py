@@ -129,6 +129,7 @@ class Runner:
                 while (batch := await self._in_time(source, "yield a batch", anext(batches, _END))) is not _END:
                     if not isinstance(batch, Batch):
                         raise SourceError(f"batches must yield Batch, but the connector gave {type(batch).__name__}")
+                    self.health.is_answering |= bool(batch.messages)
                     await self._publish(source, batch)
                     memory.note(batch.marks)
                     await self._in_time(source, "acknowledge a batch", source.acknowledge(batch))
@@ -162,7 +163,7 @@ class Runner:
         since = caught_up_at or health.started_at
         is_overdue = (now - since).total_seconds() > 2 * (self._poll_seconds or 0) + _OVERDUE_SECONDS
         if failing_since is not None:
-            outage = Outage("failing", failing_since)
+            outage = Outage("backlog" if health.is_answering and caught_up_at is None else "failing", failing_since)
         elif caught_up_at is None or is_overdue:
             outage, is_starting = Outage("backlog", since), not is_overdue
         others = tuple(self._source.other_streams) if self.stream and self._source is not None else ()

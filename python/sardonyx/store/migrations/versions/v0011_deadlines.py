@@ -28,6 +28,7 @@ def upgrade() -> None:
         *(sa.Column(name, NUMBER, nullable=False) for name in ("document", "time_us", "most", "calls")),
         sa.Column("held", sa.Text, nullable=False),
         sa.Column("advanced_at", MOMENT, nullable=False),
+        sa.Column("pause", sa.Text),
         sa.PrimaryKeyConstraint("number", name="sardonyx_join_advance_pkey"),
     )
     op.create_table(

@@ -1,0 +1,208 @@
+"""Where documents are stamped with their arrival, the time of an outage does not count towards an absence."""
+
+import shutil
+import signal
+import time
+from dataclasses import replace
+from datetime import timedelta
+
+import pytest
+import requests
+
+from sardonyx import Broker, Document
+from sardonyx.store import join_snapshots
+from tests.service.deadlines.conftest import GRACE, UNSHIPPED, Rig, for_both_owners, on_both, order, ship
+from tests.service.deadlines.test_outages import Depot, start_with
+from tests.service.process import serving
+
+
+def seconds(count):
+    return timedelta(seconds=count)
+
+
+@pytest.fixture
+def past(rig):
+    """The rig a week ago: a timestamp ahead of the machine's clock would not move the watermark."""
+    rig.clock.move(timedelta(days=-7))
+    return rig
+
+
+def undated(document):
+    return replace(document, timestamp=None)
+
+
+def send(rig, *documents):
+    rig.publish(*(replace(each, timestamp=None, arrival=rig.clock.now()) for each in documents))
+
+
+def other(rig):
+    send(rig, Document(f"x{rig.clock.now():%d%H%M%S}", "<order/>", "shop"))
+
+
+def certain(rig, name="watch"):
+    return [(each.document_id, each.details.due, each.details.outages) for each in rig.told(name)]
+
+
+@for_both_owners
+@pytest.mark.parametrize("is_busy", [False, True])
+def test_a_reply_that_waited_in_a_failing_source_is_in_time(past, tenant, is_busy):
+    rig, poll = past, start_with(past, depot := Depot())
+    rig.become(tenant)
+    rig.subscribe()
+    rig.subscribe(UNSHIPPED.replace("depot/ship", "shop/payment"), "unpaid")
+    rig.subscribe(UNSHIPPED.replace("NOT ", ""), "shipped")
+    began = rig.clock.now()
+    poll()
+    send(rig, order(1), order(2))
+
+    def step():
+        poll()
+        if is_busy:
+            other(rig)
+
+    rig.idle(18, step)
+    depot.is_up, depot.waiting = False, [undated(ship(2, 0))]
+    rig.idle(198, step)
+    assert (rig.absent(), sorted(rig.absent("unpaid"))) == ([], ["o1", "o2"])
+    depot.is_up = True
+    poll()
+    rig.idle(41, step)
+    assert rig.absent() == []
+    rig.idle(2 + GRACE, step)
+    ((name, due, outages),) = certain(rig)
+    assert (name, round((due - began).total_seconds(), 3), outages) == ("o1", 60 + 198, ())
+    assert (rig.told("shipped"), rig.service.dead_letters()) == ([], [])
+
+
+@on_both
+@for_both_owners
+def test_replies_that_waited_for_the_service_are_in_time_also_through_further_restarts(past, tenant):
+    rig, poll = past, start_with(past, depot := Depot())
+    rig.become(tenant)
+    rig.subscribe()
+    began = rig.clock.now()
+    poll()
+    send(rig, *map(order, (1, 2, 3, 4)))
+    rig.idle(18, poll)
+    for end, name in ((Rig.crash, 2), (Rig.stop, 3), (Rig.crash, 4)):
+        end(rig)
+        rig.clock.move(timedelta(hours=1))
+        poll = start_with(rig, depot)
+        other(rig)
+        rig.idle(9)
+        send(rig, ship(name, 0))
+        poll()
+        rig.idle(9, poll)
+    assert rig.account.pending("watch").next_due == (due := began + seconds(60 + 3 * 3609))
+    rig.idle(14, poll)
+    assert rig.absent() == []
+    rig.idle(2 + GRACE, poll)
+    assert certain(rig) == [("o1", due, ())]
+    broker, name = Broker(), f"@{tenant}:watch" if tenant else "watch"
+    broker.register_many([(name, UNSHIPPED, "xscl")])
+    broker.publish(replace(order(1), timestamp=began))
+    assert rig.told()[0].notification_id == broker.advance(due).notifications[0].notification_id
+
+
+@for_both_owners
+def test_a_rebuilt_state_has_the_pauses(rig, tenant):
+    rig.start()
+    rig.become(tenant)
+    rig.subscribe()
+    rig.clock.move(seconds(5))
+    began = rig.clock.now()
+    send(rig, order(1), order(2))
+    rig.idle(9)
+    rig.clock.move(seconds(100))
+    send(rig, ship(2, 0))
+    data = rig.service.stages.settings.data
+    join_snapshots.save(rig.service.store, {tenant or "": None})
+    rig.crash()
+    shutil.rmtree(data / "joins", ignore_errors=True)
+    rig.start()
+    assert [(each.documents, each.due) for each in rig.account.pending("watch").pending] == [
+        (("o1",), began + seconds(160))
+    ]
+
+
+def test_each_window_is_reported_once_although_a_pause_is_announced_late(past):
+    rig, poll = past, start_with(past, depot := Depot(), interval=300)
+    rig.subscribe()
+    rig.subscribe(UNSHIPPED.replace("1 min", "2 min"), "longer")
+    began = rig.clock.now()
+    poll()
+    send(rig, order(1))
+    rig.idle(72, lambda: other(rig))
+    assert rig.absent() == ["o1"]
+    depot.is_up = False
+    poll()
+    rig.idle(18)
+    depot.is_up = True
+    poll()
+    rig.service.stages.publishing._publisher.on_timed = (counts := []).append
+    rig.idle(130, lambda: other(rig))
+    assert (counts, certain(rig, "longer")) == ([1], [("o1", began + seconds(210), ())])
+
+
+def test_a_pause_does_not_excuse_a_reply_whose_own_time_is_too_late(past):
+    past.start()
+    past.subscribe()
+    began = past.clock.now()
+    send(past, order(1), order(2))
+    past.idle(9)
+    past.crash()
+    past.clock.move(timedelta(hours=1))
+    past.start()
+    past.publish(*(replace(ship(name, 0), timestamp=began + seconds(gap)) for name, gap in ((2, 59), (1, 61))))
+    past.idle(61 + GRACE)
+    assert [(each.document_id, [it.cause for it in each.details.outages]) for each in past.told()] == [("o1", ["down"])]
+
+
+def test_an_absence_stays_uncertain_if_the_outage_may_have_held_up_its_own_document(past):
+    poll = start_with(past, depot := Depot())
+    past.subscribe(UNSHIPPED.replace("shop/", "depot/"))
+    depot.is_up, depot.waiting = False, [undated(ship(1, 0)), replace(order(1), stream="depot", timestamp=None)]
+    past.idle(18, poll)
+    depot.is_up = True
+    poll()
+    past.clock.move(seconds(1))
+    past.idle(63 + GRACE, poll)
+    assert [each.cause for each in past.told()[0].details.outages] == ["failing"]
+
+
+def test_a_source_that_has_just_recovered_is_not_said_to_be_failing(rig):
+    poll = start_with(rig, depot := Depot())
+    rig.subscribe()
+    rig.publish(order(1))
+    depot.is_up, depot.waiting = False, [ship(2, 61)]
+    rig.idle(20, poll)
+    depot.is_up = True
+    poll()
+    (outage,) = rig.told()[0].details.outages
+    assert "has had unread documents since" in str(outage)
+
+
+@pytest.mark.slow
+def test_after_a_kill_only_the_unanswered_request_is_reported(tmp_path):
+    def call(method, path, **options):
+        response = requests.request(method, f"{process.url}/v1/{path}", headers=process.headers, timeout=30, **options)
+        response.raise_for_status()
+        return response.json()
+
+    (folder := tmp_path / "in").mkdir()
+    settings = {"broker": {"joins": {"grace": "200 ms"}}, "streams": {"depot": {"sources": [{"folder": str(folder)}]}}}
+    with serving(tmp_path, **settings) as process:
+        call("PUT", "subscriptions/watch", json={"query": UNSHIPPED.replace("1 min", "4 s"), "language": "xscl"})
+        for name in (1, 2, 3):
+            call("PUT", f"streams/shop/documents/o{name}", data=order(name).payload)
+        process.end(signal.SIGKILL)
+    (folder / "s2.xml").write_text(ship(2, 0).payload)
+    time.sleep(4)
+    with serving(tmp_path, **settings) as process:
+        call("PUT", "streams/depot/documents/s3", data=ship(3, 0).payload)
+        for _ in range(300):
+            if not call("GET", "deadlines")["open"]:
+                break
+            time.sleep(0.1)
+        time.sleep(0.5)
+        assert [each["document_id"] for each in call("GET", "notifications")] == ["o1"]
