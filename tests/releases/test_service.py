@@ -64,6 +64,8 @@ def test_tenants_and_channels_continue(data, tmp_path):
         restore(tenants.settings_of(tmp_path / data), tmp_path / "backup.db")
     found = tenants.resume(tmp_path / data, tmp_path / "secrets.json")
     expected = json.loads((TENANTS / "expected.json").read_text())
+    for old in expected["tenants"]:  # the memory of the same tuples depends on their layout
+        old["usage"]["join_state_bytes"] = pytest.approx(old["usage"]["join_state_bytes"], rel=0.05)
     assert_continued(found, expected, data == "restored", varying=("match_count", "url"))
 
 

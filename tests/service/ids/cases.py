@@ -114,4 +114,5 @@ def abridged(text: str) -> str:
 def assert_issued(found: Mapping[str | None, str], tables: Mapping[str, Iterable[str]]) -> None:
     """Compare the `outcomes` of each origin's cases with those of the release."""
     pairs = [(origin, case) for origin, cases in tables.items() for case in cases]
-    assert {pair: found[stream_of(*pair)] for pair in pairs} == {pair: ISSUED[pair] for pair in pairs}
+    wrong = {pair: (ids, ISSUED[pair]) for pair in pairs if (ids := found[stream_of(*pair)]) != ISSUED[pair]}
+    assert not wrong, f"found and issued: {wrong}"

@@ -303,7 +303,7 @@ malformed:
   "41d07c79f8713dc08d38f54087eea72a!limit": [correction in the console]
   "file.xml!not_well_formed": [file]
   "file.zip!/member.xml!not_well_formed": [archive in folder]
-  "dump.xml#0!not_well_formed dump.xml#1!not_well_formed": [record in folder]
+  "dump.xml#0!not_well_formed": [record in folder]  # 0.2.0 also lost the end of the dump, as dump.xml#1
   "URL!/member.xml!not_well_formed": [archive at url]
   "": [url, link, prefilter]
   "a@": [inline]
@@ -316,7 +316,7 @@ malformed envelope:
   "61a0639b98e02c9ae772b4a785441f66!limit": [correction in the console]
   "file.xml!not_well_formed": [file]
   "file.zip!/member.xml!not_well_formed": [archive in folder]
-  "dump.xml#0!not_well_formed dump.xml#1!not_well_formed": [record in folder]
+  "dump.xml#0!not_well_formed": [record in folder]  # 0.2.0 also lost the end of the dump, as dump.xml#1
   "URL!/member.xml!not_well_formed": [archive at url]
   "": [url, link, prefilter]
   "excerpt@ a@": [inline]
