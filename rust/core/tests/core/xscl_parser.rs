@@ -491,7 +491,7 @@ fn refusals_say_where_and_why() {
         ("//a[count(1)]", Kind::Type, 1, 11, "takes a node-set"),
         ("//a[count()]", Kind::WrongArguments, 1, 5, "count()"),
         ("//a[b eq c]", Kind::Unsupported, 1, 7, "later XPath version"),
-        ("//a->x[b = $x]", Kind::Variable, 1, 12, "compare them in the equalities"),
+        ("//a->x[b = $x]", Kind::Variable, 1, 12, "compare them in an operator"),
         ("//a[b->x = c]", Kind::Unsupported, 1, 10, and),
         ("//a[c = b->x]", Kind::Unsupported, 1, 7, and),
         ("//a['c' = b->x]", Kind::Unsupported, 1, 12, and),
