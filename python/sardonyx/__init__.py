@@ -23,11 +23,10 @@ from sardonyx.explanation import Explanation
 from sardonyx.fields import Fields
 from sardonyx.inputs.documents import read_documents
 from sardonyx.model import DeadLetter, Document, MatchedNode, Notification, Subscription
-from sardonyx.reports import BatchReport, MatchReport, MatchResult, PublishReport, RegisterReport
+from sardonyx.reports import MatchReport, MatchResult, PublishReport, PublishTables, RegisterReport
 from sardonyx.settings import BrokerSettings, JoinSettings, Limits, XPushSettings
 
 __all__ = [
-    "BatchReport",
     "Broker",
     "BrokerSettings",
     "DeadLetter",
@@ -41,6 +40,7 @@ __all__ = [
     "MatchedNode",
     "Notification",
     "PublishReport",
+    "PublishTables",
     "RegisterReport",
     "SardonyxError",
     "Subscription",

@@ -47,7 +47,7 @@ from sardonyx.model import (
     to_microseconds,
 )
 from sardonyx.notification_ids import NotificationIds
-from sardonyx.reports import BatchReport, MatchReport, MatchResult, PublishReport, RegisterReport, omitted_nodes
+from sardonyx.reports import MatchReport, MatchResult, PublishReport, PublishTables, RegisterReport, omitted_nodes
 from sardonyx.settings import BrokerSettings, MatcherName
 from sardonyx.subscriptions import unreadable
 from sardonyx.subscriptions.saved import require_index, split_sources
@@ -577,7 +577,7 @@ class Broker(OldBroker):
             derived += joined.derived
         return PublishReport(tuple(notifications), tuple(letters), count, repetitions, tuple(derived))
 
-    def publish_batch(self, documents: Any, *, threads: int | None = None, together: bool = False) -> BatchReport:
+    def publish_batch(self, documents: Any, *, threads: int | None = None, together: bool = False) -> PublishTables:
         """Publish the rows of an Arrow table, and return the notifications as an Arrow table.
 
         The answers and the join state are those of `publish_many`, with no Python object for a document or a
@@ -631,7 +631,7 @@ class Broker(OldBroker):
         self._complete(joined, now, None, notifications, letters)
         return PublishReport(tuple(notifications), tuple(letters), 0, joined.repetitions, joined.derived)
 
-    def advance_batch(self, time: datetime) -> BatchReport:
+    def advance_batch(self, time: datetime) -> PublishTables:
         """As `advance`, with the answer in Arrow tables as `publish_batch` gives it."""
         found, now_us = BatchTables(self.notification_ids), to_microseconds(datetime.now(UTC))
         said = self._session.state.advance(self._index, _time_us(time), now_us)

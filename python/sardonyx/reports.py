@@ -17,10 +17,10 @@ from sardonyx.notification_ids import NotificationIds
 __all__ = [
     "ERRORS_SCHEMA",
     "MATCHES_SCHEMA",
-    "BatchReport",
     "MatchReport",
     "MatchResult",
     "PublishReport",
+    "PublishTables",
     "RegisterReport",
 ]
 
@@ -62,15 +62,15 @@ NOTIFICATIONS_SCHEMA = pa.schema(
         ("due", _MOMENT),
     ]
 )
-"""Columns of `BatchReport.notifications`."""
+"""Columns of `PublishTables.notifications`."""
 
 DEAD_LETTERS_SCHEMA = ERRORS_SCHEMA.set(0, pa.field("document_id", pa.string()))
-"""Columns of `BatchReport.dead_letters`."""
+"""Columns of `PublishTables.dead_letters`."""
 
 DERIVED_SCHEMA = pa.schema(
     [("document_id", pa.string()), ("payload", pa.large_string()), ("stream", pa.string()), ("timestamp", _MOMENT)]
 )
-"""Columns of `BatchReport.derived`."""
+"""Columns of `PublishTables.derived`."""
 
 
 @compat.keywords(rejected="refused", seconds=SECONDS)
@@ -238,7 +238,7 @@ class PublishReport:
 
 
 @dataclass(frozen=True, slots=True)
-class BatchReport:
+class PublishTables:
     """What `publish_batch` and `advance_batch` found: a `PublishReport` in Arrow tables."""
 
     notifications: pa.Table

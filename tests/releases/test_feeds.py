@@ -55,8 +55,13 @@ def test_only_what_is_new_is_published(old, tmp_path, entries, views, is_expired
 
 @pytest.mark.parametrize("query", ["", "?token=s3cret"])
 def test_sources_are_renamed_and_issued_ids_stay(old, tmp_path, query):
+    def columns_of(table):
+        return ", ".join(f'"{name}"' for (name,) in old.execute("SELECT name FROM pragma_table_info(?)", [table]))
+
+    released = {table: columns_of(table) for table in ("document", "notification")}
+
     def rows(*tables):
-        return [old.execute(f"SELECT * FROM {table}").fetchall() for table in tables]
+        return [old.execute(f"SELECT {released.get(table, '*')} FROM {table}").fetchall() for table in tables]
 
     old.execute("UPDATE source_item SET item = item || ? WHERE item = source_id", [query])
     for table in ("source", "source_item"):

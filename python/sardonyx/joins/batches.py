@@ -1,4 +1,4 @@
-"""The answers of the core for published documents, gathered into the tables of a `BatchReport`."""
+"""The answers of the core for published documents, gathered into `PublishTables`."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import pyarrow.compute as pc
 from sardonyx.joins.reception import Arrived
 from sardonyx.joins.session import JOIN_ERRORS, named_errors
 from sardonyx.notification_ids import NotificationIds
-from sardonyx.reports import DEAD_LETTERS_SCHEMA, DERIVED_SCHEMA, NOTIFICATIONS_SCHEMA, BatchReport
+from sardonyx.reports import DEAD_LETTERS_SCHEMA, DERIVED_SCHEMA, NOTIFICATIONS_SCHEMA, PublishTables
 
 __all__ = ["BatchTables"]
 
@@ -79,9 +79,9 @@ class BatchTables:
             reasons = {name: errors[name] for name in DEAD_LETTERS_SCHEMA.names[1:]}
             self._letters.append(_batch(DEAD_LETTERS_SCHEMA, document_id=ids.take(errors["document"]), **reasons))
 
-    def report(self, documents: int) -> BatchReport:
+    def report(self, documents: int) -> PublishTables:
         """The report of a call that was given so many documents."""
-        return BatchReport(
+        return PublishTables(
             pa.Table.from_batches(self._notifications, NOTIFICATIONS_SCHEMA),
             pa.Table.from_batches(self._letters, DEAD_LETTERS_SCHEMA),
             documents,
