@@ -108,4 +108,6 @@ def test_the_cache_of_joins_changes_no_outcome() -> None:
 
 
 def test_every_setting_of_joins_has_a_case() -> None:
-    assert {name for case in JOIN_CASES for name in case[0]} | {"memory_bytes"} == JoinSettings.model_fields.keys()
+    """`grace` needs a runner with a clock: its case is in tests/service/deadlines/test_firing.py."""
+    others = {"memory_bytes", "grace"}
+    assert {name for case in JOIN_CASES for name in case[0]} | others == JoinSettings.model_fields.keys()
