@@ -179,8 +179,12 @@ def test_match_each_batch_notices_that_either_part_is_new(spark, folder):
 
     with pytest.raises(StreamingQueryException, match="state of an earlier query"):
         run("state", "new-offsets")
+    with pytest.raises(StreamingQueryException, match="sources in the checkpoint offsets"):
+        run("other-pins", "state")  # the pipeline's stream has a second source, for deadlines
+    run("pins", "offsets")
+    drop(folder / "in", "later.xml", "<order/>")
     with pytest.raises(StreamingQueryException, match="no pins of earlier batches"):
-        run("new-pins", "state")
+        run("new-pins", "offsets")
 
 
 def test_a_uri_without_a_file_system_is_refused(spark, original, tmp_path, monkeypatch):
