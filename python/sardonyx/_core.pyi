@@ -38,13 +38,17 @@ __all__ = [
     "decompose",
     "evaluate_xpath3",
     "evaluate_xquery",
+    "is_json",
     "join_in_step",
     "notification_ids",
     "parse_count",
     "parse_timestamp",
     "release_memory",
+    "search_spans",
+    "searches",
     "selected_parts",
     "tree_bytes",
+    "visible_text",
 ]
 
 __version__: str
@@ -88,11 +92,23 @@ class Group(TypedDict):
     query: str
     access: list[str]
 
+def visible_text(text: str) -> str:
+    """What a reader sees of a text that may be HTML: one line for each block, with single spaces."""
+
+def searches(table: Any) -> list[str]:
+    """The search of each `sx:search` call in these subscriptions; those that would be refused have none."""
+
+def search_spans(text: str, search: str) -> list[tuple[int, int]]:
+    """The slices of a `visible_text` that are wanted terms of a search, ascending; `ValueError` if malformed."""
+
 def release_memory() -> None:
     """Return to the operating system what the allocator keeps of freed memory."""
 
 def decode(payload: bytes) -> str:
     """The text of a document without its byte order mark, as the parser decodes it; raises `EncodingError`."""
+
+def is_json(payload: bytes | str) -> bool:
+    """Whether a document, or its head, begins with `{` or `[` after a byte order mark and white space."""
 
 def parse_timestamp(text: str, small_numbers: bool = True) -> int:
     """A time as microseconds since 1970; see `sardonyx.model.parse_time`. The `ValueError` does not repeat the text."""
@@ -668,12 +684,20 @@ class JoinState:
         down: Sequence[tuple[int, int]],
         lasting: Sequence[tuple[str | None, int]],
         dated: Sequence[str],
+        read: Sequence[tuple[str | None, int | None]],
+        documents_follow: bool,
     ) -> bool:
         """Begin and end the pauses, which do not count towards the windows of absences; returns whether any changed.
 
         `down` has starts and ends for all streams. `lasting` has the streams (None: all) that pause now, each with its
         start; other pauses end at `now_us`. A document of a `dated` stream is a partner only within the plain window.
+
+        `read` has the streams with sources, each with its frontier: the time up to which these have been read (None:
+        as before). Absences wait for the frontiers, which move only for a deadline, or if `documents_follow`.
+        After the first call, late documents end absences too.
         """
+    def next_due_us(self, index: Index) -> int | None:
+        """As `next_deadline_us`, but postponed by the pauses so far. Waits for documents that are being joined."""
     def pauses(self, stream: str | None) -> list[tuple[int, int]]:
         """The starts and ends of the pauses of a stream (None: of any), oldest first; none if it is `dated`."""
     def after_uptime(self, start_us: int, length_us: int) -> int:

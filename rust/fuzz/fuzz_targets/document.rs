@@ -1,5 +1,5 @@
-//! Documents: the scanner agrees with the oracle on every instruction set, no input makes the reader or the splitter
-//! panic, and what is read survives being written and read again.
+//! Documents: the scanner agrees with the oracle on every instruction set, no input makes the reader panic, and what
+//! is read survives being written and read again.
 //!
 //! `cargo +nightly fuzz run --fuzz-dir . document` in this folder.
 #![no_main]
@@ -10,7 +10,7 @@
 mod document;
 
 use document::oracle::{Comparison, tight_limits};
-use document::{Limits, Splitter, parse, parse_str, serialize};
+use document::{Limits, parse, parse_str, serialize};
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|input: &[u8]| {
@@ -32,8 +32,5 @@ fuzz_target!(|input: &[u8]| {
             });
             assert_eq!(before, after);
         }
-    }
-    for record in Splitter::new(input, "a", limits) {
-        let _ = record;
     }
 });

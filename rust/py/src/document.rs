@@ -104,6 +104,15 @@ pub(crate) fn decode<'a>(py: Python<'_>, payload: &'a [u8]) -> PyResult<Cow<'a, 
     work(py, || Ok(core::decode(payload)?))
 }
 
+/// Whether a document, or its beginning, is to be read as JSON.
+#[pyfunction]
+pub(crate) fn is_json(payload: Payload) -> bool {
+    match payload.content() {
+        core::Content::Bytes(bytes) => core::is_json(bytes),
+        core::Content::Text(text) => core::is_json(text.as_bytes()),
+    }
+}
+
 /// The compression or archive format that the first bytes of a file show.
 #[pyfunction]
 pub(crate) fn container_format(head: &[u8]) -> Option<&'static str> {

@@ -370,7 +370,8 @@ impl JoinState {
         self.advanced(py, index, [time_us, now_us], &held.unwrap_or_default(), limit.unwrap_or(usize::MAX))
     }
 
-    /// Begins and ends the pauses of absences; returns whether that is a change.
+    /// Begins and ends the pauses of absences, and moves their frontiers; returns whether that is a change.
+    #[allow(clippy::too_many_arguments)] // what outages are made of
     fn pause(
         &self,
         py: Python<'_>,
@@ -379,8 +380,10 @@ impl JoinState {
         down: Vec<(i64, i64)>,
         lasting: Vec<(Option<String>, i64)>,
         dated: Vec<String>,
+        read: Vec<(Option<String>, Option<i64>)>,
+        documents_follow: bool,
     ) -> PyResult<bool> {
-        let outages = sardonyx_core::join::Outages { now: now_us, down, lasting, dated };
+        let outages = sardonyx_core::join::Outages { now: now_us, down, lasting, dated, read, documents_follow };
         work(py, || Ok(self.session.pause(index.subscriptions().joins(), &outages)))
     }
 
@@ -392,6 +395,11 @@ impl JoinState {
     /// The moment that is some time after another, without downtime.
     fn after_uptime(&self, py: Python<'_>, start_us: i64, length_us: i64) -> PyResult<i64> {
         work(py, || Ok(self.session.with_pauses(|pauses| pauses.after_uptime(start_us, length_us))))
+    }
+
+    /// When the first deadline is due, once the pauses so far have postponed it.
+    fn next_due_us(&self, py: Python<'_>, index: &Index) -> PyResult<Option<i64>> {
+        work(py, || Ok(self.session.next_due(index.subscriptions().joins())))
     }
 
     /// How many deadlines are due before a time, counted up to `most`.

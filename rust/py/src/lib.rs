@@ -27,6 +27,7 @@ mod projection;
 mod registration;
 mod relational;
 mod restructuring;
+mod search;
 mod settings;
 mod splitter;
 mod transformations;
@@ -55,6 +56,7 @@ fn _core(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(trees::parse_count, module)?)?;
     module.add_function(wrap_pyfunction!(trees::tree_bytes, module)?)?;
     module.add_function(wrap_pyfunction!(document::decode, module)?)?;
+    module.add_function(wrap_pyfunction!(document::is_json, module)?)?;
     module.add_function(wrap_pyfunction!(document::container_format, module)?)?;
     module.add_function(wrap_pyfunction!(arrivals::parse_timestamp, module)?)?;
     module.add_function(wrap_pyfunction!(index::check, module)?)?;
@@ -65,6 +67,9 @@ fn _core(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(transformations::evaluate_xquery, module)?)?;
     module.add_function(wrap_pyfunction!(joins::in_step::join_in_step, module)?)?;
     module.add_function(wrap_pyfunction!(notifications::notification_ids, module)?)?;
+    module.add_function(wrap_pyfunction!(search::visible_text, module)?)?;
+    module.add_function(wrap_pyfunction!(search::search_spans, module)?)?;
+    module.add_function(wrap_pyfunction!(search::searches, module)?)?;
     module.add_function(wrap_pyfunction!(memory::release_memory, module)?)?;
     Ok(())
 }

@@ -55,6 +55,10 @@ impl AllLimits {
                 "query_depth" => &mut query.depth,
                 "query_parts" => &mut query.cells,
                 "output_bytes" => &mut limits.output_bytes,
+                "json_documents" => {
+                    document.json_documents = value.extract()?;
+                    continue;
+                }
                 "doctype" => {
                     document.doctype = match value.extract::<String>()?.as_str() {
                         "allow" => Doctype::Allow,

@@ -31,7 +31,8 @@ pub(crate) struct Parser {
 impl Parser {
     #[new]
     fn new(limits: Option<&Bound<'_, PyMapping>>) -> PyResult<Parser> {
-        Ok(Parser { limits: AllLimits::read(limits)?.document.strictest(&Limits::default()) })
+        let of_profiles = Limits { json_documents: true, ..Limits::default() };
+        Ok(Parser { limits: AllLimits::read(limits)?.document.strictest(&of_profiles) })
     }
 
     fn parse(&self, py: Python<'_>, payload: Payload) -> PyResult<Option<Tree>> {

@@ -66,6 +66,7 @@ impl TreeBuilder {
             text: String::with_capacity(input_bytes / 2),
             values: String::with_capacity(input_bytes / 4),
             now: 0,
+            is_json: false,
         })
     }
 
@@ -78,6 +79,7 @@ impl TreeBuilder {
         document.values.clear();
         document.nodes.clear();
         document.now = 0;
+        document.is_json = false;
         document.nodes.push(Node {
             parent: 0,
             last: 0,

@@ -6,6 +6,7 @@ use encoding_rs::{DecoderResult, Encoding, REPLACEMENT, UTF_8, UTF_16BE, UTF_16L
 
 use super::declaration;
 use super::error::{DocumentError, DocumentErrorKind};
+use super::json::is_json;
 use super::wrappers::wrapper_format;
 
 /// How the bytes of a document are to be read.
@@ -57,7 +58,10 @@ pub(crate) fn detect(head: &[u8]) -> Result<Detected, DocumentError> {
     }
     let wide = |charset, mark_bytes| Ok(Detected { charset: Charset::Known(charset), mark_bytes });
     match head {
-        [0xFF, 0xFE, 0, 0, ..] | [0, 0, 0xFE, 0xFF, ..] | [0, 0, 0, b'<', ..] | [b'<', 0, 0, 0, ..] => {
+        [0xFF, 0xFE, 0, 0, ..]
+        | [0, 0, 0xFE, 0xFF, ..]
+        | [0, 0, 0, b'<' | b'{' | b'[', ..]
+        | [b'<' | b'{' | b'[', 0, 0, 0, ..] => {
             Err(error(0, "UTF-32 found, which is not supported: UTF-8 or UTF-16 expected"))
         }
         [0x4C, 0x6F, 0xA7, 0x94, ..] => Err(error(0, "EBCDIC found, which is not supported")),
@@ -66,6 +70,8 @@ pub(crate) fn detect(head: &[u8]) -> Result<Detected, DocumentError> {
         [0xFF, 0xFE, ..] => wide(UTF_16LE, 2),
         [0, b'<', 0, b'?', ..] => wide(UTF_16BE, 0),
         [b'<', 0, b'?', 0, ..] => wide(UTF_16LE, 0),
+        [0, ..] if is_json(head) => wide(UTF_16BE, 0),
+        [_, 0, ..] if is_json(head) => wide(UTF_16LE, 0),
         _ => match declared(head) {
             None => wide(UTF_8, 0),
             Some(label) => match Charset::for_label(label) {
@@ -112,7 +118,9 @@ fn declared(head: &[u8]) -> Option<&str> {
 ///
 /// A byte order mark decides the encoding; a declaration that names another one is an error (XML 1.0 §4.3.3).
 pub fn decode(input: &[u8]) -> Result<Cow<'_, str>, DocumentError> {
-    let is_plainly_utf_8 = matches!(input, [b'<', b'!' | b'A'..=b'z', ..]) || declaration::usual(input).is_some();
+    let is_plainly_utf_8 = matches!(input, [b'<', b'!' | b'A'..=b'z', ..])
+        || declaration::usual(input).is_some()
+        || matches!(input, [b'{' | b'[', b'"' | b'{' | b'\n', ..]);
     if is_plainly_utf_8 && let Ok(text) = simdutf8::basic::from_utf8(input) {
         return Ok(Cow::Borrowed(text));
     }

@@ -26,11 +26,15 @@ impl Expansion {
 
     /// Accounts for `bytes` more bytes of replacement text or of defaulted attributes.
     pub(super) fn spend(&mut self, bytes: usize, offset: usize) -> Result<(), DocumentError> {
+        self.spend_on("entity expansion, in bytes", bytes, offset)
+    }
+
+    /// Accounts for `bytes` more bytes; `what` names them in the error.
+    pub(super) fn spend_on(&mut self, what: &str, bytes: usize, offset: usize) -> Result<(), DocumentError> {
         self.spent = self.spent.saturating_add(bytes);
         if self.spent <= self.allowed {
             return Ok(());
         }
-        let what = "entity expansion, in bytes";
         Err(DocumentError::limit(offset, self.setting, self.allowed, self.spent, what))
     }
 

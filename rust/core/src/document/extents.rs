@@ -5,6 +5,7 @@
 
 use super::dtd::{self, Dtd};
 use super::expansion::Expansion;
+use super::json;
 use super::limits::Limits;
 use super::tree::{Document, NodeId, NodeKind};
 use foldhash::fast::RandomState;
@@ -38,7 +39,7 @@ const STRIDE: usize = 1024;
 #[derive(Debug)]
 pub struct Extents<'s> {
     source: &'s Source<'s>,
-    /// Elements, comments and processing instructions.
+    /// Elements, comments and processing instructions; in JSON, the values.
     markup: Vec<(u32, u32)>,
     /// Text with its references and CDATA sections, from one markup to the next.
     texts: Vec<(u32, u32)>,
@@ -51,6 +52,11 @@ pub struct Extents<'s> {
 impl<'s> Extents<'s> {
     /// Reads a source from which a document was made.
     pub fn new(source: &'s Source<'s>) -> Extents<'s> {
+        let characters = character_counts(source);
+        if json::starts(&source.text) {
+            let markup = json::spans(&source.text);
+            return Extents { source, markup, texts: Vec::new(), leading: Vec::new(), characters };
+        }
         let mut reader = Reader::from_str(&source.text);
         let config = reader.config_mut();
         config.check_end_names = false;
@@ -87,28 +93,18 @@ impl<'s> Extents<'s> {
                 Ok(Event::Eof) | Err(_) => break,
             }
         }
-        let mut characters = Vec::new();
-        if source.in_characters && !source.text.is_ascii() {
-            let mut count = 0;
-            for part in source.text.as_bytes().chunks(STRIDE) {
-                characters.push(count);
-                count += character_count(part);
-            }
-        }
         Extents { source, markup, texts, leading, characters }
     }
 
     /// Where a node begins and ends in the input; `None` if it does not stand there itself, because an entity or the DTD
-    /// gave it.
+    /// gave it. In JSON, a node stands where its value does.
     pub fn of(&self, document: &Document, id: NodeId) -> Option<Range<usize>> {
         let node = document.node(id);
         let start = node.offset;
         let end = match node.kind {
             NodeKind::Root => self.source.text.len(),
-            NodeKind::Element | NodeKind::Comment | NodeKind::ProcessingInstruction => {
-                let at = self.markup.binary_search_by_key(&start, |(start, _)| *start).ok()?;
-                self.markup[at].1 as usize
-            }
+            NodeKind::Element | NodeKind::Comment | NodeKind::ProcessingInstruction => self.markup_end(start)?,
+            _ if document.is_json => self.markup_end(start)?,
             NodeKind::Attribute => self.attribute_end(start as usize)?,
             NodeKind::Text => {
                 let at = self.texts.partition_point(|(from, _)| *from <= start).checked_sub(1)?;
@@ -124,6 +120,11 @@ impl<'s> Extents<'s> {
             }
         };
         Some(self.place(start as usize)..self.place(end))
+    }
+
+    fn markup_end(&self, start: u32) -> Option<usize> {
+        let at = self.markup.binary_search_by_key(&start, |(start, _)| *start).ok()?;
+        Some(self.markup[at].1 as usize)
     }
 
     /// The end of the attribute whose name is at `start`; what a reference or the DTD gave begins with other characters.
@@ -182,6 +183,19 @@ fn begins_with_text(dtd: &Dtd, name: &str) -> bool {
         }
     }
     false
+}
+
+/// See [`Extents::characters`].
+fn character_counts(source: &Source<'_>) -> Vec<u32> {
+    let mut characters = Vec::new();
+    if source.in_characters && !source.text.is_ascii() {
+        let mut count = 0;
+        for part in source.text.as_bytes().chunks(STRIDE) {
+            characters.push(count);
+            count += character_count(part);
+        }
+    }
+    characters
 }
 
 /// Characters that begin in these bytes of UTF-8.

@@ -35,6 +35,8 @@ pub struct Limits {
     pub entity_depth: usize,
     /// Whether a document type declaration is accepted.
     pub doctype: Doctype,
+    /// Whether a document that begins with `{` or `[` is read as JSON.
+    pub json_documents: bool,
 }
 
 impl Default for Limits {
@@ -51,6 +53,7 @@ impl Default for Limits {
             entity_bytes: 16 << 20,
             entity_depth: 32,
             doctype: Doctype::Allow,
+            json_documents: false,
         }
     }
 }
@@ -73,6 +76,7 @@ impl Limits {
             entity_bytes: self.entity_bytes.min(other.entity_bytes),
             entity_depth: self.entity_depth.min(other.entity_depth),
             doctype: if self.doctype == Doctype::Forbid { Doctype::Forbid } else { other.doctype },
+            json_documents: self.json_documents && other.json_documents,
         }
     }
 
@@ -83,6 +87,7 @@ impl Limits {
     }
 
     /// How long the string-values of all elements may be together: all text may lie so many levels deep.
+    #[inline]
     pub(crate) fn nested_text_bytes(&self) -> usize {
         self.document_bytes.saturating_mul(NESTED_TEXT)
     }

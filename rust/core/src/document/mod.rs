@@ -5,7 +5,7 @@
 //!
 //! [`parse`] reads bytes in any encoding, [`parse_str`] text; [`Parser`] does the same and keeps its scratch memory
 //! between documents. [`Parsed`] keeps a tree for later questions. [`Splitter`] cuts a large file into record
-//! documents.
+//! documents. With [`Limits::json_documents`], JSON is read into the same tree.
 
 mod attributes;
 mod builder;
@@ -18,6 +18,7 @@ mod encoding;
 mod error;
 mod expansion;
 mod extents;
+mod json;
 mod limits;
 mod location;
 mod markup;
@@ -42,6 +43,7 @@ pub use canonical::canonical;
 pub use encoding::{container_format, decode};
 pub use error::{DocumentError, DocumentErrorKind};
 pub use extents::{Extents, Source};
+pub use json::{JSON_ROOT, is_json};
 pub use limits::{Doctype, Limits};
 pub use location::{Locator, position_of};
 pub use parsed::Parsed;

@@ -10,6 +10,7 @@ use hashbrown::{HashMap, HashTable};
 
 use super::builder::TreeBuilder;
 use super::chars::qname_colon;
+use super::json::is_own_name;
 use super::search::{Padded, common_prefix, unlikely};
 use super::simd::{Block, LANES, Simd};
 use super::tree::Name;
@@ -73,6 +74,8 @@ struct Entry {
     start: u32,
     len: u32,
     role: Role,
+    /// Whether a JSON key that is spelled like this has this name.
+    is_own_key: bool,
     /// By link: the entry that followed last time.
     next: [u16; 3],
     /// The entry of the prefix.
@@ -137,7 +140,8 @@ pub(super) struct NameCache {
 impl Entry {
     fn new(name: &str, start: u32, role: Role, prefix: u32) -> Entry {
         let (len, numbers) = (name.len() as u32, Default::default());
-        Entry { start, len, role, next: [0; 3], prefix, seen: 0, numbers, bindings: [NO_BINDING; 2] }
+        let is_own_key = prefix == NO_PREFIX && is_own_name(name);
+        Entry { start, len, role, is_own_key, next: [0; 3], prefix, seen: 0, numbers, bindings: [NO_BINDING; 2] }
     }
 
     #[inline]
@@ -311,6 +315,12 @@ impl NameCache {
     #[inline]
     pub(super) fn has_prefix(&self, at: u32) -> bool {
         self.entries[at as usize].prefix != NO_PREFIX
+    }
+
+    /// Whether a JSON key that is spelled like the name needs no escapes.
+    #[inline]
+    pub(super) fn is_own_key(&self, at: u32) -> bool {
+        self.entries[at as usize].is_own_key
     }
 
     /// What the name means as an attribute.

@@ -51,7 +51,9 @@ impl Parsed {
             .iter()
             .map(|name| size_of::<NameParts>() + name.prefix.len() + name.local.len() + name.uri.len());
         let scopes = document.scopes.iter().map(|scope| size_of::<Scope>() + scope.prefix.len() + scope.uri.len());
-        Self::within_bound(document.copy_bytes() + names.chain(scopes).sum::<usize>(), limits, || Ok(document.clone()))
+        // The tree of XML also serves those who refuse JSON.
+        let limits = Limits { json_documents: document.is_json, ..limits.clone() };
+        Self::within_bound(document.copy_bytes() + names.chain(scopes).sum::<usize>(), &limits, || Ok(document.clone()))
     }
 
     fn within_bound(

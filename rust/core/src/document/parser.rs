@@ -6,13 +6,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use super::builder::TreeBuilder;
 use super::encoding;
 use super::error::DocumentError;
+use super::json;
 use super::limits::Limits;
 use super::names::NameCache;
 use super::reader::{Reading, Scratch};
 use super::simd::Backend;
 use super::tree::Document;
 
-/// The XML of a document.
+/// A document as it was given.
 #[derive(Clone, Copy, Debug)]
 pub enum Content<'a> {
     /// Bytes in whatever encoding they declare.
@@ -170,12 +171,19 @@ impl Parser {
             Some(tree) => TreeBuilder::reusing(tree),
             None => TreeBuilder::new(source.len()),
         };
-        self.scratch.open.clear();
-        let dtd = OnceCell::new();
-        let mut reading = Reading::new(source, &self.limits, &mut self.names, &mut self.scratch, &dtd, builder);
-        let result = match reading.read(self.backend) {
-            Ok(()) => Ok(reading.builder.finish()),
-            Err(error) => Err(error.locate(source)),
+        let result = if !json::starts(source) {
+            self.scratch.open.clear();
+            let dtd = OnceCell::new();
+            let mut reading = Reading::new(source, &self.limits, &mut self.names, &mut self.scratch, &dtd, builder);
+            match reading.read(self.backend) {
+                Ok(()) => Ok(reading.builder.finish()),
+                Err(error) => Err(error.locate(source)),
+            }
+        } else if self.limits.json_documents {
+            json::read(source, &self.limits, &mut self.names, &mut self.scratch.value, builder, self.backend)
+                .map_err(|error| error.locate(source))
+        } else {
+            Err(json::refusal(source).locate(source))
         };
         self.names.finish();
         if source.len().max(self.scratch.value.capacity()) > KEPT_BYTES {

@@ -42,7 +42,7 @@ pub struct Node {
     pub start: u32,
     /// End of the string-value.
     pub end: u32,
-    /// Byte offset in the decoded input where the node's markup or text starts.
+    /// Byte offset in the decoded input where the node's markup or text starts; in JSON, where its value starts.
     pub offset: u32,
     /// Namespace scope of an element: index into the scopes; its parent element's for other nodes.
     pub scope: u32,
@@ -125,6 +125,7 @@ pub struct Document {
     pub(super) text: String,
     pub(super) values: String,
     pub(super) now: i64,
+    pub(super) is_json: bool,
 }
 
 impl Document {
@@ -140,6 +141,12 @@ impl Document {
     #[inline]
     pub fn set_now(&mut self, microseconds: i64) {
         self.now = microseconds;
+    }
+
+    /// Whether the tree was read from JSON.
+    #[inline]
+    pub fn is_json(&self) -> bool {
+        self.is_json
     }
 
     /// All nodes in document order.

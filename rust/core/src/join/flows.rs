@@ -60,6 +60,13 @@ impl Flows {
         }
         reached
     }
+
+    /// A stream, and the derived streams that its documents may lead to.
+    pub(super) fn with_derived(&self, stream: &str) -> BTreeSet<Arc<str>> {
+        let mut streams = self.downstream([None, Some(stream.into())]);
+        streams.insert(stream.into());
+        streams
+    }
 }
 
 /// The streams of all blocks that some sources are made of.

@@ -28,6 +28,7 @@ pub mod parts;
 pub mod passing;
 pub mod paths;
 mod population;
+mod prefetch;
 pub mod publish;
 pub mod query;
 mod reduce;

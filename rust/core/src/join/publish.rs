@@ -1,6 +1,7 @@
 //! A batch of documents, from trees to notifications; results on derived streams go the same way again.
 
 use super::budget::{Budget, Excess, Limits, Payer};
+use super::deadlines::HeardLate;
 use super::evaluate::Link;
 use super::parts::{DefinitionId, QueryId};
 use super::passing::{Fired, Passing, pass};
@@ -211,7 +212,8 @@ pub fn publish(
         }
         let Message { number, stream, id, time, arrival, now, version, .. } = *message;
         let (time, clock) = stamped(before, time, arrival);
-        latest = latest.max(Some((clock, number, now)));
+        // A late request does not fire its own deadline: its reply may be the next document.
+        latest = latest.max((!state.is_late_for_others(time)).then_some((clock, number, now)));
         let Witnesses { tuples, unsearched } = std::mem::take(&mut message.witnesses);
         let arrived = Arrived { stream: stream.map(Arc::from), id: id.into(), time, version, tuples };
         let next = batch.peek().map(|next| next.time);
@@ -411,13 +413,19 @@ impl Hearing<'_> {
         let texts = self.state.settings().results || population.publishes();
         let tuples = derived_witnesses(population, &mut worker, published, texts, self.budget);
         population.give_back(worker);
-        self.hear(&Arrived {
+        let mut arrived = Arrived {
             stream: Some(derived.stream.clone()),
             id: derived.id.as_str().into(),
             time: derived.time,
             version: population.version(),
             tuples,
-        });
+        };
+        if self.state.is_late_for_others(arrived.time) {
+            // The watermark has passed while its deadline was held. Other joins must still get it.
+            self.state.keep_late(population, &arrived, self.budget, false);
+            arrived.time = self.state.watermark().unwrap_or(arrived.time);
+        }
+        self.hear(&arrived);
     }
 
     /// Joins one document, unless it is not to be heard.
@@ -437,11 +445,14 @@ impl Hearing<'_> {
         let joined = match joined {
             Ok(joined) => joined,
             Err(refusal) => {
+                let mut heard = HeardLate::Replies;
                 if matches!(refusal, Refusal::Full(_)) {
                     self.state.doubt_refused(self.population, arrived);
+                } else if self.state.is_late_for_others(arrived.time) {
+                    heard = self.state.hear_late(self.population, arrived, self.budget);
                 }
-                self.outcome.refused.push((self.number, refusal));
-                return false;
+                self.outcome.refused.extend((heard != HeardLate::All).then_some((self.number, refusal)));
+                return heard != HeardLate::Replies;
             }
         };
         self.add(&joined);

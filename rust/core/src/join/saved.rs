@@ -3,7 +3,7 @@
 //! A saved state names the parts of its population by what they are, so it can go on with another population: after a
 //! restart, or with a later generation.
 
-use super::deadlines::{Numbered, Pauses};
+use super::deadlines::{Frontiers, Numbered, Pauses};
 use super::doubts::Doubt;
 use super::names::{Name, Names};
 use super::population::Population;
@@ -38,6 +38,7 @@ const TOTALS: u32 = 3;
 /// The tuples whose [`Tuple::since`] is not zero.
 const SINCE: u32 = 4;
 const PAUSES: u32 = 5;
+const FRONTIERS: u32 = 6;
 
 /// The witnesses of a document; definitions are named by their numbers in the population.
 pub fn encode_witnesses(witnesses: &Witnesses<'_>) -> Vec<u8> {
@@ -222,7 +223,7 @@ pub fn save(state: &State, population: &Population) -> Vec<u8> {
     });
     state.doubts.iter().for_each(|doubt| doubt.write(&mut sections[1].1));
     let mut magic = WITHOUT_SECTIONS;
-    let further = [(SINCE, since), (PAUSES, state.pauses.save())];
+    let further = [(SINCE, since), (PAUSES, state.pauses.save()), (FRONTIERS, state.frontiers.save())];
     for (tag, section) in sections.into_iter().chain(further).filter(|(_, section)| !section.bytes.is_empty()) {
         magic = MAGIC;
         body.small(tag);
@@ -452,6 +453,7 @@ pub fn restore(state: &mut State, population: &mut Population, bytes: &[u8]) -> 
                 }
             }
             PAUSES => state.pauses = Pauses::restore(section)?,
+            FRONTIERS => state.frontiers = Frontiers::restore(section)?,
             TOTALS => state.totals.restore(population, section, &mut state.timers)?,
             _ => return Err(Malformed("it has a section of an unknown kind").into()),
         }
@@ -464,5 +466,6 @@ pub fn restore(state: &mut State, population: &mut Population, bytes: &[u8]) -> 
         let (identity, since) = since.get(&*subscription.id)?;
         (*identity == subscription.identity().as_slice()).then_some(*since)
     });
+    state.keep_replies(population);
     Ok(dropped)
 }

@@ -5,6 +5,7 @@ use super::deadlines::{Outages, Pauses};
 use super::joins::Joins;
 use super::passing::{Passing, Pending, pass};
 use super::population::{Population, Worker};
+use super::prefetch::{AHEAD, prefetch};
 use super::publish::{Message, Outcome, Wanted, publish};
 use super::saved::{Dropped, RestoreError, restore, save};
 use super::state::{Settings, State};
@@ -125,7 +126,7 @@ impl Figures {
             ("join_expired_units", counters.expired),
             ("join_pairs", counters.pairs),
             ("join_proofs", counters.proofs),
-            ("join_deadlines", state.timers().count() as u64),
+            ("join_deadlines", (state.timers().count() + state.watches.held.count()) as u64),
             ("join_state_documents", documents as u64),
             ("join_state_units", tuples as u64),
             ("join_state_values", values as u64),
@@ -139,8 +140,7 @@ impl Figures {
             ("join_decision_clears", decisions.clears),
         ];
         counts.extend(state.totals.counts());
-        let next_deadline = state.timers().first().map(|timer| timer.due);
-        Figures { watermark: state.watermark(), clock: state.clock(), next_deadline, counts }
+        Figures { watermark: state.watermark(), clock: state.clock(), next_deadline: state.first_due(), counts }
     }
 }
 
@@ -256,7 +256,12 @@ impl Session {
     ) -> Outcome {
         let mut total = Outcome::default();
         let length = if how.together { messages.len().max(1) } else { 1 };
-        messages.chunks_mut(length).for_each(|batch| publish(population, state, batch, how.wanted, &mut total));
+        for group in messages.chunks_mut(length.max(AHEAD)) {
+            if !how.together && group.len() > 1 {
+                prefetch(population, group);
+            }
+            group.chunks_mut(length).for_each(|batch| publish(population, state, batch, how.wanted, &mut total));
+        }
         self.note(state);
         total
     }
@@ -270,7 +275,7 @@ impl Session {
         (view, outcome)
     }
 
-    /// Begins and ends pauses; returns whether that is a change.
+    /// Begins and ends pauses, and moves frontiers; returns whether that is a change.
     pub fn pause(&self, joins: &Joins, outages: &Outages) -> bool {
         self.lock().pause(&joins.snapshot(), outages)
     }
@@ -278,6 +283,11 @@ impl Session {
     /// Looks at the pauses.
     pub fn with_pauses<T>(&self, look: impl FnOnce(&Pauses) -> T) -> T {
         look(self.lock().pauses())
+    }
+
+    /// When the first timer is due, once the pauses so far have postponed it.
+    pub fn next_due(&self, joins: &Joins) -> Option<i64> {
+        self.lock().next_due(&joins.snapshot())
     }
 
     /// How many timers are due before a time, counted up to `most`.

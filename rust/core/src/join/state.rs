@@ -2,7 +2,7 @@
 
 use super::buckets::Shard;
 use super::budget::{Payer, Purse};
-use super::deadlines::{Pauses, Watches};
+use super::deadlines::{Frontiers, Pauses, Watches};
 use super::doubts::Doubts;
 use super::flows::Flows;
 use super::frequent::{FREQUENT_BYTES, Frequent};
@@ -165,6 +165,8 @@ pub struct Counters {
 const VALUE: u64 = 20;
 /// What a value takes at most besides its text: its entry, a posting, a cell.
 const VALUE_BYTES: usize = 128;
+/// A tuple that is kept until this time is in no postings, so that no other tuple finds it.
+pub(super) const UNSEEN: i64 = i64::MIN + 1;
 
 type Name = (Option<Arc<str>>, Arc<str>);
 
@@ -189,6 +191,7 @@ pub struct State {
     pub(super) flows: Arc<Flows>,
     pub(super) watches: Watches,
     pub(super) pauses: Pauses,
+    pub(super) frontiers: Frontiers,
     pub(super) doubts: Doubts,
     pub(super) totals: Ledger,
     expiry: BinaryHeap<Reverse<(i64, TupleId, u64)>>,
@@ -207,7 +210,7 @@ pub struct State {
     /// Documents that were heard since [`State::begin`].
     heard: Vec<(i64, Name)>,
     /// The tuples that were kept since then, and that watches have yet to see; by ascending serial.
-    fresh: Vec<(u64, TupleId)>,
+    pub(super) fresh: Vec<(u64, TupleId)>,
 }
 
 /// A state as it was, to go back to.
@@ -237,6 +240,7 @@ impl State {
             flows: Arc::default(),
             watches: Watches::default(),
             pauses: Pauses::default(),
+            frontiers: Frontiers::default(),
             doubts: Doubts::default(),
             totals: Ledger::default(),
             expiry: BinaryHeap::new(),
@@ -393,7 +397,7 @@ impl State {
         }
         self.end_watches(watermark);
         if !self.doubts.is_empty() {
-            self.doubts.expire(watermark.saturating_sub(self.pauses.longest_delay(watermark)));
+            self.doubts.expire(self.fired_until(watermark).saturating_sub(self.pauses.longest_delay(watermark)));
         }
         self.totals.expire(watermark, &mut self.timers);
     }
@@ -415,7 +419,8 @@ impl State {
         let mut tuples: Vec<(TupleId, &Tuple)> = self.tuples.iter().collect();
         tuples.sort_unstable_by_key(|(_, tuple)| tuple.serial);
         tuples.into_iter().map(move |(id, tuple)| {
-            let without_end = if self.watches.is_outlived(id) { i64::MIN } else { i64::MAX };
+            let outlived = if tuple.cells.iter().all(|cell| cell.place == NOT_POSTED) { UNSEEN } else { i64::MIN };
+            let without_end = if self.watches.is_outlived(id) { outlived } else { i64::MAX };
             (ends.get(&tuple.serial).copied().unwrap_or(without_end), id, tuple)
         })
     }
@@ -568,7 +573,7 @@ impl State {
         self.heads[id as usize] = head;
         let mut before = None;
         for cell in &mut cells {
-            let is_first = before != Some((cell.operand, cell.value));
+            let is_first = before != Some((cell.operand, cell.value)) && until != UNSEEN;
             before = Some((cell.operand, cell.value));
             if is_first && parts.operands.get(cell.operand).is_some_and(|operand| operand.is_joined()) {
                 cell.place = self.values.post(cell.value, Posting { operand: cell.operand, tuple: id });

@@ -110,6 +110,11 @@ impl Timers {
         self.0.range((Included(Timer { due, order: 0, task: 0 }), Unbounded)).copied()
     }
 
+    /// The timers that are due from one time on, and before another.
+    pub(super) fn within(&self, from: i64, to: i64) -> impl Iterator<Item = Timer> {
+        self.since(from).take_while(move |timer| timer.due < to)
+    }
+
     /// The timers after one, which need not be set.
     pub(super) fn after(&self, timer: Timer) -> impl Iterator<Item = Timer> {
         self.0.range((Excluded(timer), Unbounded)).copied()

@@ -161,6 +161,8 @@ functions! {
     MinutesFromDuration = "minutes-from-duration", 1..=1, Numeric;
     SecondsFromDuration = "seconds-from-duration", 1..=1, Numeric;
     ParseDateTime = "sx:parse-dateTime", 1..=1, NotNumeric;
+    Search = "sx:search", 2..=2, Boolean;
+    SearchedWords = "sx:searched-words", 1..=1, String, INTERNAL;
 }
 
 impl Function {

@@ -16,6 +16,7 @@ pub mod key;
 mod moment;
 pub mod number;
 pub mod regex;
+pub mod search;
 #[cfg(test)]
 mod tests;
 pub mod text;

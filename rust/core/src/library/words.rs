@@ -20,7 +20,7 @@ pub const UNICODE_VERSION: u64 = {
 
 /// What a character is to a word.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Role {
+pub(super) enum Role {
     Separator,
     Letter,
     /// A letter of a script without spaces.
@@ -31,7 +31,7 @@ enum Role {
     Ignored,
 }
 
-fn role(found: char) -> Role {
+pub(super) fn role(found: char) -> Role {
     match found {
         _ if found.is_ascii_alphanumeric() => Role::Letter,
         // The apostrophe that is a letter, the space without width, and the usual quotation marks and dashes.

@@ -3,6 +3,7 @@
 use crate::budget::Budget;
 use crate::document::Document;
 use crate::index::Snapshot;
+use crate::library::search::SearchedNodes;
 use crate::xpath::ast::Query;
 use crate::xpath::evaluate::{EvaluateError, Evaluator};
 use crate::xpath::symbols::DocumentSymbols;
@@ -51,6 +52,7 @@ pub(super) fn decide(
     let symbols: Vec<DocumentSymbols> =
         snapshot.segments.iter().map(|part| DocumentSymbols::new(document, part.segment.symbols())).collect();
     let (mut cells, mut constants) = (Vec::new(), Vec::new());
+    let mut searched = SearchedNodes::default();
     while !open.is_empty() && budget.next_round_for(open.len()) {
         open.retain(|(number, row)| {
             let view = snapshot.segments[*number].segment.view();
@@ -61,7 +63,9 @@ pub(super) fn decide(
             view.constants(&signature, *row, &mut constants);
             let root = view.query(&signature).extract(&mut cells);
             let mut evaluator = Evaluator::new(document, &symbols[*number], budget.allowance());
+            std::mem::swap(evaluator.searched(), &mut searched);
             let outcome = evaluator.boolean(Query { cells: &cells, root }, &constants);
+            std::mem::swap(evaluator.searched(), &mut searched);
             budget.charge(evaluator.cost());
             match outcome {
                 Ok(true) => verdicts.hold(snapshot, *number, stream, view.subscriptions_of(*row)),

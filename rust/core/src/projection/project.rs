@@ -83,13 +83,18 @@ impl Projection {
         Some(Condition { cells: parsed.cells().to_vec(), root: parsed.root, constants: parsed.constants().to_vec() })
     }
 
-    /// The document without what is not needed; `None` if finding that out takes too long.
+    /// The document without what is not needed; `None` if finding that out takes too long, or if it is JSON.
     pub fn project(&self, document: &Document) -> Option<String> {
         Some(self.select(document)?.written(&[]))
     }
 
     /// The nodes that are needed; `None` if finding that out takes too long.
+    ///
+    /// JSON stays whole: its projection would be XML, which a site that refuses JSON would accept.
     pub(crate) fn select<'d>(&self, document: &'d Document) -> Option<Selection<'d>> {
+        if document.is_json() {
+            return None;
+        }
         Some(Selection::new(document, Walk::new(self, document).kept()?))
     }
 

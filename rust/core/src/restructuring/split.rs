@@ -293,7 +293,7 @@ fn reduces(function: Function) -> bool {
     matches!(
         function,
         Count | Sum | Avg | Min | Max | DistinctValues | StringLength | Substring | SubstringBefore | SubstringAfter
-    ) || matches!(function, Exists | Empty | Contains | ContainsWords | StartsWith | EndsWith | Matches)
+    ) || matches!(function, Exists | Empty | Contains | ContainsWords | Search | StartsWith | EndsWith | Matches)
 }
 
 /// Whether an expression reads nothing but what is inside the nodes of its variables, and constructs nothing.

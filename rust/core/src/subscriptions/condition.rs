@@ -8,6 +8,7 @@ use crate::projection;
 use crate::restructuring::{Split, split};
 use crate::transform;
 use crate::xpath::ast::{Constant, ExprId, Query, QueryBuilder};
+use crate::xpath::lexer::without_message;
 use crate::xpath::parser::{self, Parser, QueryLimits};
 use crate::xpath::symbols::Symbols;
 use crate::xpath::weaken::{self, Target, weaken};
@@ -80,8 +81,9 @@ fn filter(given: &Given<'_>, limits: QueryLimits) -> Result<Wanted, Refusal> {
     let (mut compiler, mut symbols) = (Compiler::default(), Symbols::default());
     let compiled = given.compile(&mut compiler, limits, &mut symbols)?;
     let Given { language, ignore_namespaces, .. } = *given;
-    let own =
-        Condition { query: given.query.to_owned(), language, namespaces: given_namespaces(given), ignore_namespaces };
+    // Earlier releases refuse `$msg`.
+    let query = if language == Language::XPath { without_message(given.query) } else { given.query.into() };
+    let own = Condition { query: query.into_owned(), language, namespaces: given_namespaces(given), ignore_namespaces };
     let source = compiled.builder.query(compiled.source);
     if language == Language::XPath && weaken::is_core(source) {
         return Ok(Wanted { condition: Some(own), ..Wanted::default() });

@@ -10,6 +10,7 @@ mod never;
 mod register;
 mod saved;
 mod screening;
+mod searches;
 mod unindexed;
 mod warnings;
 
@@ -17,6 +18,7 @@ pub use condition::{Condition, Wanted, wanted};
 pub use decompose::{Decomposed, decompose};
 pub use register::{Given, Language, Refusal, Refused, said};
 pub use saved::{Loading, Origin};
+pub use searches::searches;
 pub use unindexed::Unindexed;
 
 use crate::index;

@@ -41,6 +41,7 @@ impl Doubts {
         let root = source.extract(&mut cells);
         let (query, mut doubts) = (Query { cells: &cells, root }, Vec::new());
         (0..=root).for_each(|id| misleading::doubts(query, id, &mut doubts));
+        doubts.extend(misleading::doubt_of_filter(query));
         let computes_pattern = (0..=root).any(|id| computes_pattern(query, id));
         Doubts { cells, doubts, computes_pattern }
     }
@@ -84,7 +85,7 @@ impl Screen for Misleading<'_> {
             });
             self.is_doubtful.push(is_doubtful);
         }
-        self.is_doubtful[query.root as usize]
+        self.is_doubtful[query.root as usize] || misleading::doubt_of_filter(query).is_some()
     }
 
     fn stands_out(&mut self, signature: &Signature, row: u32) -> bool {

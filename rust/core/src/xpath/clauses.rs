@@ -1,6 +1,7 @@
 //! Why a document does or does not satisfy an expression, clause by clause.
 
 mod hints;
+mod searches;
 
 use super::ast::{CompareOp, ConstantRef, Expr, ExprId, Function, NONE, PathStart, Query, Step, StepId};
 use super::display::Printer;
@@ -134,6 +135,7 @@ impl<'d, 'q> Explanation<'_, 'd, 'q> {
             true_for(holding.len(), contexts.len())
         };
         reason += &said(self.error.take().filter(|_| holding.len() < contexts.len()));
+        reason += &said(holding.first().or(contexts.first()).and_then(|node| self.search_hint(expr, *node, held)));
         let mut parts = Vec::new();
         match self.query.expr(expr) {
             Expr::Or(..) | Expr::And(..) => parts = self.operands(expr),
@@ -164,6 +166,16 @@ impl<'d, 'q> Explanation<'_, 'd, 'q> {
         }
         for part in parts {
             self.expression(part, contexts, depth + 1);
+        }
+        if let Expr::Filter(primary, predicates) = self.query.expr(expr)
+            && let Some(search) = self.query.list(predicates).next()
+            && self.query.call(search) == Some(Function::Search)
+            && self.query.facts(primary).kind() == Type::NodeSet
+            && let Ok(nodes) =
+                self.run(|evaluator, query, constants| evaluator.selected(query, constants, primary, contexts))
+            && !nodes.is_empty()
+        {
+            self.expression(search, &nodes, depth + 1);
         }
         Ok((holding, reason))
     }
@@ -288,7 +300,7 @@ impl<'d, 'q> Explanation<'_, 'd, 'q> {
                 let text = format!("[{}]", self.printer.text(predicate));
                 let place = self.begin(depth + 2, text.clone());
                 let kept = self.step_nodes(&nodes, step, index + 1)?;
-                let reason = self.predicate(predicate, &found, kept.len(), depth + 2);
+                let reason = self.predicate(predicate, &found, &kept, depth + 2);
                 if kept.is_empty() {
                     failure = Some(format!("predicate {text} is {reason}"));
                 }
@@ -302,13 +314,16 @@ impl<'d, 'q> Explanation<'_, 'd, 'q> {
         Ok((nodes, reason))
     }
 
-    /// What a predicate made of candidates, of which it kept so many.
-    fn predicate(&mut self, predicate: ExprId, candidates: &[NodeRef], kept: usize, depth: usize) -> String {
+    /// What a predicate made of candidates, of which some passed.
+    fn predicate(&mut self, predicate: ExprId, candidates: &[NodeRef], passed: &[NodeRef], depth: usize) -> String {
+        let kept = passed.len();
         let mut reason = true_for(kept, candidates.len());
         reason += &said(self.error.take().filter(|_| kept < candidates.len()));
         let failed = kept == 0;
         let mut parts = Vec::new();
         if !semantics::is_positional(self.query, predicate) {
+            let shown = passed.first().or(candidates.first());
+            reason += &said(shown.and_then(|node| self.search_hint(predicate, *node, !failed)));
             match self.query.expr(predicate) {
                 Expr::Compare(op, a, b) | Expr::General(op, a, b) | Expr::Value(op, a, b) if failed => {
                     for side in [a, b] {

@@ -15,7 +15,7 @@ pub enum XPathErrorKind {
     WrongArguments,
     /// A value of the wrong type, such as `count('x')`.
     Type,
-    /// A variable reference: filters have no variables.
+    /// A variable reference: filters have no variables but `$msg`.
     Variable,
     /// Syntax of a later XPath version.
     NotXPath1,
@@ -62,6 +62,22 @@ impl XPathError {
     pub(crate) fn new(kind: XPathErrorKind, message: impl Into<String>, text: &str, offset: usize) -> Self {
         let (offset, line, column) = place(text, offset);
         XPathError { kind, message: message.into(), offset, line, column }
+    }
+}
+
+/// Ends the message about `a/[b]`.
+pub(crate) const PREDICATE_AFTER_SLASH: &str = "; a predicate follows its step directly: write `a[…]`, not `a/[…]`";
+
+/// What to write for an unexpected word or character that is common in print, as the end of a message; else nothing.
+pub(crate) fn respelling(found: &str) -> &'static str {
+    match found {
+        "AND" | "And" => "; operators have small letters: write `and`",
+        "OR" | "Or" => "; operators have small letters: write `or`",
+        "“" | "”" | "„" | "‘" | "’" => "; strings have straight quotes: write \"…\" or '…'",
+        "≠" => "; write `!=`",
+        "≤" => "; write `<=`",
+        "≥" => "; write `>=`",
+        _ => "",
     }
 }
 

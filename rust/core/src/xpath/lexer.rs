@@ -1,6 +1,7 @@
 //! Text to tokens, with the disambiguation rules of §3.7. Tokens borrow the text; nothing is allocated.
 
-use super::error::{XPathError, XPathErrorKind};
+use super::error::{XPathError, XPathErrorKind, respelling};
+use std::borrow::Cow;
 
 /// A token.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -71,8 +72,32 @@ pub(crate) enum Token<'t> {
     Literal(&'t str),
     /// A number literal.
     Number(&'t str),
+    /// `$msg`, which stands for the document.
+    Message,
     /// `$` and what follows.
     Variable,
+}
+
+/// The variable that stands for the document (ONYX, section 2.1).
+pub(crate) const MESSAGE: &str = "msg";
+
+/// An expression with `/` for each `$msg`, for readers that know no variables.
+pub(crate) fn without_message(text: &str) -> Cow<'_, str> {
+    if !text.contains('$') {
+        return Cow::Borrowed(text);
+    }
+    let (mut lexer, mut written, mut copied) = (Lexer::new(text), String::new(), 0);
+    while let Some((token, at)) = lexer.next().ok().filter(|(token, _)| *token != Token::End) {
+        if token == Token::Message {
+            written.push_str(&text[copied..at]);
+            copied = lexer.at;
+            // In `/ and b`, `and` would be a name.
+            if lexer.byte(lexer.skip_space(copied)) != b'/' {
+                written.push_str("(/)");
+            }
+        }
+    }
+    Cow::Owned(written + &text[copied..])
 }
 
 /// Reads tokens one at a time.
@@ -172,6 +197,7 @@ impl<'t> Lexer<'t> {
                 | Token::AxisName(_)
                 | Token::Literal(_)
                 | Token::Number(_)
+                | Token::Message
                 | Token::Variable
         );
         Ok((token, start))
@@ -194,7 +220,7 @@ impl<'t> Lexer<'t> {
             b']' => one(Token::CloseBracket),
             b',' => one(Token::Comma),
             b'@' => one(Token::At),
-            b'$' => one(Token::Variable),
+            b'$' => Ok(self.variable(start)),
             b'+' => one(Token::Plus),
             b'-' => one(Token::Minus),
             b'=' if second == b'>' => Err(self.later("=>", start)),
@@ -246,6 +272,11 @@ impl<'t> Lexer<'t> {
         self.error(XPathErrorKind::NotXPath1, message, start)
     }
 
+    fn variable(&self, start: usize) -> (Token<'t>, usize) {
+        let end = self.name_end(start + 1);
+        if &self.text[start + 1..end] == MESSAGE { (Token::Message, end) } else { (Token::Variable, start + 1) }
+    }
+
     fn number(&self, start: usize) -> (Token<'t>, usize) {
         let mut end = start;
         while self.byte(end).is_ascii_digit() {
@@ -264,7 +295,8 @@ impl<'t> Lexer<'t> {
         let end = self.name_end(start);
         if end == start {
             let found = self.text[start..].chars().next().unwrap_or(' ');
-            let message = format!("found {found:?}, which can start nothing in XPath 1.0");
+            let advice = respelling(found.encode_utf8(&mut [0; 4]));
+            let message = format!("found {found:?}, which can start nothing in XPath 1.0{advice}");
             return Err(self.error(XPathErrorKind::Syntax, message, start));
         }
         let first = &self.text[start..end];
@@ -277,7 +309,7 @@ impl<'t> Lexer<'t> {
                 word if LATER_OPERATORS.contains(&word) => Err(self.later(word, start)),
                 word => Err(self.error(
                     XPathErrorKind::Syntax,
-                    format!("found the name `{word}` where an operator or the end was expected"),
+                    format!("found the name `{word}` where an operator or the end was expected{}", respelling(word)),
                     start,
                 )),
             };
@@ -365,6 +397,17 @@ mod tests {
         assert_eq!(tokens("child :: p:a")[0], Token::AxisName("child"));
         assert_eq!(tokens("count (x)")[0], Token::CallName("", "count"));
         assert_eq!(tokens("été"), [Token::Name("", "été")]);
+    }
+
+    #[test]
+    fn the_message_is_written_as_the_root() {
+        for (text, expected) in [
+            ("$msg/a[b = '$msg']", "/a[b = '$msg']"),
+            ("$msg and count($msg //a) * $msg", "(/) and count( //a) * (/)"),
+            ("$msg[a]/b | $msgs", "(/)[a]/b | $msgs"),
+        ] {
+            assert_eq!(without_message(text), expected);
+        }
     }
 
     #[test]

@@ -1,8 +1,11 @@
 //! Filters that are valid but most likely do not mean what their authors think.
 
+mod absolute;
+
 use super::ast::{CompareOp, ConstantRef, Expr, ExprId, Function, Query, Type};
 use super::display::Printer;
 use super::mistyped::type_error;
+use crate::library::search::Search;
 use crate::library::text::{lost_symbols, lower_case, upper_case, words};
 
 /// A part of a filter that may mislead; found from the form alone, so once for all filters of a signature.
@@ -16,6 +19,14 @@ pub enum Doubt {
     Untyped(ExprId, ExprId),
     /// The slot of a phrase of `sx:contains-words`.
     Phrase(u32),
+    /// The slot of the search of `sx:search`.
+    Search(u32),
+    /// The slot of a string that is the whole filter.
+    Constant(u32),
+    /// A filter that is `true()` or a number.
+    Always,
+    /// A path with a predicate in which a path starts from the root.
+    Absolute(ExprId),
     /// An operation whose operands never fit.
     Mistyped(ExprId),
 }
@@ -48,15 +59,26 @@ pub fn doubts(query: Query<'_>, id: u32, into: &mut Vec<Doubt>) {
                     into.extend(query.list(list).filter_map(slot).map(Doubt::Phrase));
                 }
                 (Function::ContainsWords, _) => into.extend(slot(sought).map(Doubt::Phrase)),
+                (Function::Search, _) => into.extend(slot(sought).map(Doubt::Search)),
                 (Function::Contains | Function::StartsWith | Function::EndsWith, _) if changes_case(query, subject) => {
                     into.extend(slot(sought).map(|slot| Doubt::OtherCase(subject, slot)));
                 }
                 _ => {}
             }
         }
+        Expr::Path(..) if absolute::has_conditions(query, id) => into.push(Doubt::Absolute(id)),
         _ => {}
     }
     into.extend(type_error(query, id).map(|_| Doubt::Mistyped(id)));
+}
+
+/// The doubt about a filter as a whole.
+pub fn doubt_of_filter(query: Query<'_>) -> Option<Doubt> {
+    match query.expr(query.root) {
+        Expr::StringConstant(slot) => Some(Doubt::Constant(slot)),
+        Expr::NumberConstant(_) | Expr::Literal(..) => Some(Doubt::Always),
+        _ => (query.call(query.root) == Some(Function::True)).then_some(Doubt::Always),
+    }
 }
 
 impl Doubt {
@@ -71,6 +93,10 @@ impl Doubt {
             Doubt::Existence(comparison, nodes, truth) => Some(existence(printer, comparison, nodes, truth)),
             Doubt::Untyped(comparison, nodes) => Some(untyped(printer, comparison, nodes)),
             Doubt::Phrase(slot) => phrase(text(slot)?),
+            Doubt::Search(slot) => search(text(slot)?),
+            Doubt::Constant(slot) => constant(printer, text(slot)?),
+            Doubt::Always => always(printer),
+            Doubt::Absolute(path) => absolute::warning(printer, path),
             Doubt::Mistyped(id) => {
                 Some(format!("`{}` is always an error: {}", printer.text(id), type_error(printer.query, id)?))
             }
@@ -105,6 +131,32 @@ fn untyped(printer: Printer<'_>, comparison: ExprId, nodes: ExprId) -> String {
         "`{comparison}` is never true: a value comparison takes `{nodes}` as a string; write `xs:decimal({nodes})`, \
          or use =, < or >"
     )
+}
+
+/// `"python"`
+fn constant(printer: Printer<'_>, text: &str) -> Option<String> {
+    let written = printer.text(printer.query.root);
+    let advice = if Search::parse(text).is_ok() {
+        format!(": to search, write `sx:search(/, {written})`")
+    } else {
+        String::new()
+    };
+    (!text.is_empty()).then(|| format!("`{written}` is a string, which is true for every document{advice}"))
+}
+
+/// `true()`, `1`
+fn always(printer: Printer<'_>) -> Option<String> {
+    let written = printer.text(printer.query.root);
+    let is_true = written.parse::<f64>().map_or(written.contains("true"), |number| number.abs() > 0.0);
+    is_true.then(|| format!("`{written}` is true for every document: if you want them all, write `/*`"))
+}
+
+fn search(text: &str) -> Option<String> {
+    Search::parse(text).ok()?.terms().into_iter().find_map(|term| {
+        let (lost, searched) = (lost_symbols(term.written)?, term.pattern.trim());
+        let advice = if lost == "*" { "it has no wildcards" } else { "use contains() or matches() for symbols" };
+        Some(format!("sx:search() ignores {lost:?} and searches {:?} as {searched:?}: {advice}", term.written))
+    })
 }
 
 fn phrase(text: &str) -> Option<String> {

@@ -7,7 +7,7 @@ pub mod clauses;
 pub mod display;
 pub mod error;
 pub mod evaluate;
-mod lexer;
+pub(crate) mod lexer;
 pub(crate) mod lists;
 pub mod misleading;
 pub(crate) mod mistyped;

@@ -11,7 +11,7 @@ mod paths;
 pub(crate) mod steps;
 
 use super::ast::{ArithmeticOp, Axis, Cell, CompareOp, Constant, Expr, ExprId, NodeTest, Query, QueryBuilder};
-use super::error::{XPathError, XPathErrorKind};
+use super::error::{PREDICATE_AFTER_SLASH, XPathError, XPathErrorKind};
 use super::lexer::{Lexer, Token};
 use super::semantics::Type;
 use super::symbols::SymbolTable;
@@ -215,10 +215,15 @@ impl<'r> Parsing<'r> {
             return self.error(XPathErrorKind::Syntax, format!("the expression ends where {expected} was expected"));
         }
         if self.token == Token::Variable {
-            return self.error(XPathErrorKind::Variable, "found a variable reference; filters have no variables");
+            return self.error(
+                XPathErrorKind::Variable,
+                "found a variable reference; filters have no variables but `$msg`, the document",
+            );
         }
         let found: String = self.text[self.at..].chars().take(20).collect();
-        self.error(XPathErrorKind::Syntax, format!("found `{found}` where {expected} was expected"))
+        let is_after_slash = self.text[..self.at].trim_end().ends_with('/');
+        let advice = if self.token == Token::OpenBracket && is_after_slash { PREDICATE_AFTER_SLASH } else { "" };
+        self.error(XPathErrorKind::Syntax, format!("found `{found}` where {expected} was expected{advice}"))
     }
 
     fn advance(&mut self) -> Result<(), XPathError> {

@@ -28,7 +28,7 @@ const fn of_nodes(function: Function, least: usize) -> Signature {
 const CORE: usize = 27;
 
 /// The core function library, then later functions that fit the four types.
-const SIGNATURES: [Signature; CORE + 7] = [
+const SIGNATURES: [Signature; CORE + 8] = [
     converting(Function::Last, 0, 0),
     converting(Function::Position, 0, 0),
     of_nodes(Function::Count, 1),
@@ -63,6 +63,7 @@ const SIGNATURES: [Signature; CORE + 7] = [
     converting(Function::Matches, 2, 3),
     converting(Function::Replace, 3, 4),
     converting(Function::ContainsWords, 2, 2),
+    converting(Function::Search, 2, 2),
 ];
 
 /// The function that `xpath` calls by this prefix and local name.

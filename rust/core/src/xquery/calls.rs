@@ -5,7 +5,9 @@ use super::error::XQueryErrorKind;
 use super::parser::{Dialect, FN_URI, Parsed, Parser, XS_URI};
 use super::patterns::{first_invalid, has_pattern, text_of};
 use super::types::is_other_type;
+use crate::library::search::Search;
 use crate::library::{AtomicType, CODEPOINT_COLLATION, ItemType, Occurrence};
+use crate::xpath::error::respelling;
 
 /// Functions of XPath 3.1 that are not in the subset.
 const OTHER_FUNCTIONS: &str = "\
@@ -189,6 +191,9 @@ impl<'t> Parser<'t> {
         }
         self.check_arity(name, function.arity(), arguments.len(), start)?;
         self.check_regex(function, &arguments)?;
+        if function == Function::Search {
+            self.check_search(&arguments[1])?;
+        }
         if matches!(function, Function::Root | Function::Id | Function::Lang) {
             self.refuse_in_join(&format!("{name}()"), start)?;
         }
@@ -244,6 +249,16 @@ impl<'t> Parser<'t> {
             .or_else(|(argument, failure)| self.refuse_pattern(function, failure, arguments[argument].1))
     }
 
+    /// Refuses a search that is malformed, or no literal.
+    fn check_search(&self, (search, offset): &Argument) -> Parsed<()> {
+        let Some(text) = text_of(search) else {
+            let message = "this argument of sx:search() must be a string literal".to_owned();
+            return Err(self.error_at(XQueryErrorKind::Type, message, *offset));
+        };
+        let refusal = |cause| self.error_at(XQueryErrorKind::Syntax, format!("sx:search(): {cause}"), *offset);
+        Search::parse(text).map(drop).map_err(refusal)
+    }
+
     /// The document, by a call of `doc` or `document`.
     fn document_call(&mut self, name: &str, start: usize) -> Parsed<Expr> {
         if self.dialect == Dialect::XPath3 {
@@ -252,7 +267,9 @@ impl<'t> Parser<'t> {
         self.refuse_in_join(&format!("{name}()"), start)?;
         self.skip();
         if !matches!(self.byte(0), b'"' | b'\'') {
-            return Err(self.unsupported(&format!("{name}() of anything but a string literal"), start));
+            let mut error = self.unsupported(&format!("{name}() of anything but a string literal"), start);
+            error.message.push_str(respelling(&self.rest().chars().take(1).collect::<String>()));
+            return Err(error);
         }
         let uri = self.string_literal()?;
         self.expect(")")?;

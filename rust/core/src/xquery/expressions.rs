@@ -147,11 +147,21 @@ impl Parser<'_> {
                 }
             }
         }
-        let result = self.single()?;
+        let result = self.returned()?;
         self.variables.truncate(scope);
         self.node()?;
         self.deepen_cells(clauses.len() - 1)?;
         Ok(Expr::Flwor(Box::new(Flwor { clauses, result })))
+    }
+
+    /// What follows `return`. In a transformation it may stand in braces (ONYX, figure 5).
+    fn returned(&mut self) -> Parsed<Expr> {
+        if self.dialect != Dialect::XQuery || !self.take("{") {
+            return self.single();
+        }
+        let result = self.expression()?;
+        self.expect("}")?;
+        Ok(result)
     }
 
     fn for_clause(&mut self, clauses: &mut Vec<Clause>) -> Parsed<()> {

@@ -53,6 +53,11 @@ fn read<'t>(
     Ok((body, parser))
 }
 
+/// The primes with which a text begins. They may end the name of a join's variable, as in `x5'`.
+pub(crate) fn primes(text: &str) -> &str {
+    &text[..text.len() - text.trim_start_matches(['\'', '’', '′']).len()]
+}
+
 /// Whether an axis leads to nodes that are not below a node.
 pub(super) fn leaves_subtree(axis: Axis) -> bool {
     !matches!(axis, Axis::Attribute | Axis::Child | Axis::Descendant | Axis::DescendantOrSelf | Axis::SelfAxis)

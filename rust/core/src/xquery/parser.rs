@@ -6,9 +6,11 @@
 use super::ast::{Expr, Module, Name, Slot, Step, TypeOp};
 use super::calls::passes_on;
 use super::error::{XQueryError, XQueryErrorKind};
+use super::joined::primes;
 use crate::document::chars::{find_forbidden, name_run};
 use crate::document::{XML_URI, XMLNS_URI};
 use crate::xpath::alternatives::{in_words, is_ignoring, is_several};
+use crate::xpath::error::respelling;
 use crate::xpath::parser::QueryLimits;
 use std::borrow::Cow;
 
@@ -213,7 +215,7 @@ impl<'t> Parser<'t> {
         }
         let length = name_run(rest).max(rest.chars().next().map_or(1, char::len_utf8));
         let found: String = rest[..length].chars().take(20).collect();
-        self.syntax(format!("found {found:?} where {expected} is expected"))
+        self.syntax(format!("found {found:?} where {expected} is expected{}", respelling(&found)))
     }
 
     /// Counts a node of the tree.
@@ -423,7 +425,13 @@ impl<'t> Parser<'t> {
     pub(super) fn variable_name(&mut self) -> Parsed<Name> {
         self.expect("$")?;
         self.skip();
-        self.expanded_name("the name of a variable", false)
+        let mut name = self.expanded_name("the name of a variable", false)?;
+        let primes = if self.in_join { primes(self.rest()) } else { "" };
+        if !primes.is_empty() {
+            name.local = [&name.local, primes].concat().into();
+            self.at += primes.len();
+        }
+        Ok(name)
     }
 
     /// Brings a variable into scope.

@@ -5,6 +5,8 @@ use super::error::XQueryErrorKind;
 use super::joined::leaves_subtree;
 use super::parser::{Dialect, Parsed, Parser};
 use crate::xpath::alternatives::ANY;
+use crate::xpath::error::PREDICATE_AFTER_SLASH;
+use crate::xpath::lexer::MESSAGE;
 use crate::xpath::parser::steps::axis_named;
 
 /// What one step of a path is.
@@ -323,6 +325,11 @@ impl<'t> Parser<'t> {
         Ok(NodeTest::Name(self.tested_name(is_element)?))
     }
 
+    /// Whether a variable that the query does not bind stands for the document.
+    fn is_document(&self, name: &Name) -> bool {
+        name.uri.is_empty() && (&*name.local == MESSAGE || (&*name.local == "doc" && self.dialect == Dialect::XQuery))
+    }
+
     fn primary(&mut self) -> Parsed<Expr> {
         self.node()?;
         match self.byte(0) {
@@ -344,7 +351,7 @@ impl<'t> Parser<'t> {
                 match found {
                     Some((_, slot)) => Ok(Expr::Variable(*slot)),
                     None if self.in_join && name.uri.is_empty() => self.free_variable(name, start),
-                    None if &*name.local == "doc" && name.uri.is_empty() && self.dialect == Dialect::XQuery => {
+                    None if self.is_document(&name) => {
                         self.reads_context = true;
                         Ok(Expr::Root)
                     }
@@ -369,7 +376,13 @@ impl<'t> Parser<'t> {
             b'<' => self.nested(Self::direct_constructor),
             b'%' => Err(self.unsupported("annotations", self.at)),
             b'?' => Err(self.unsupported("lookups and partial function application", self.at)),
-            b'[' => Err(self.unsupported("arrays", self.at)),
+            b'[' => {
+                let mut error = self.unsupported("arrays", self.at);
+                if self.text[..self.at].trim_end().ends_with('/') {
+                    error.message.push_str(PREDICATE_AFTER_SLASH);
+                }
+                Err(error)
+            }
             b'`' => Err(self.unsupported("string constructors", self.at)),
             _ => Err(self.unexpected("an expression")),
         }

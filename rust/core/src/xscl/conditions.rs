@@ -5,8 +5,9 @@
 
 use super::ast::{Condition, Reference};
 use super::error::{Outcome, XsclError, XsclErrorKind};
-use super::lexer::Kind;
+use super::lexer::{Kind, name_end};
 use super::parser::Parser;
+use crate::xquery::joined::primes;
 use std::collections::HashMap;
 
 /// A condition whose variables are not resolved yet.
@@ -109,6 +110,13 @@ impl<'t> Parser<'t> {
                     return Err(self.error(XsclErrorKind::Variable, message, token.start));
                 }
                 Kind::Dollar => Some(" "),
+                Kind::Name if brackets == 0 => {
+                    // XPath's names have no primes.
+                    let end = name_end(self.text_of(number), 0);
+                    let primes = primes(&self.text_of(number)[end..]).len();
+                    text.replace_range(token.end - start - primes..token.end - start, &"_".repeat(primes));
+                    None
+                }
                 _ => self.connective(number).filter(|_| brackets == 0),
             };
             if let Some(replacement) = replacement {

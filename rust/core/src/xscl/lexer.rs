@@ -2,13 +2,14 @@
 
 use super::error::{Outcome, XsclError, XsclErrorKind};
 use crate::document::chars::{is_name_char, is_name_start, is_space};
+use crate::xquery::joined::primes;
 use crate::xquery::parser;
 use std::borrow::Cow;
 
 /// What sort of token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// A name where an operand may stand; also `p:name` and `p:*`.
+    /// A name where an operand may stand; also `p:name`, `p:*`, and a variable with primes.
     Name,
     /// A name where an operator may stand, and none of the three below.
     Word,
@@ -139,7 +140,10 @@ pub(super) fn tokens(text: &str, start: usize, most: usize) -> Outcome<Tokens<'_
             return Err(XsclError::new(XsclErrorKind::Limit, message, text, at));
         }
         let after_operand = list.last().is_some_and(|token| ends_operand(token.kind));
-        let (kind, end) = scan(text, at, after_operand)?;
+        let (kind, mut end) = scan(text, at, after_operand)?;
+        if may_be_variable(text, &list, kind, &text[at..end]) {
+            end += primes(&text[end..]).len();
+        }
         let number = list.len();
         let mut partner = number;
         match kind {
@@ -178,6 +182,18 @@ pub(super) fn tokens(text: &str, start: usize, most: usize) -> Outcome<Tokens<'_
         Cow::Owned(blanked)
     };
     Ok(Tokens { list, clean })
+}
+
+/// Whether a token after these may be a variable. No string can follow it, so an apostrophe behind it is a prime.
+fn may_be_variable(text: &str, before: &[Token], kind: Kind, word: &str) -> bool {
+    let is = |token: &Token, capitals| is_keyword(&text[token.start..token.end], capitals);
+    match (kind, before) {
+        (Kind::Name, _) => true,
+        (Kind::Word, [.., having, _, _, distinct]) => {
+            is(having, "HAVING") && is(distinct, "DISTINCT") && !matches!(word, "div" | "mod")
+        }
+        _ => false,
+    }
 }
 
 fn ends_operand(kind: Kind) -> bool {

@@ -12,7 +12,7 @@ use crate::xpath::error::XPathError;
 use crate::xpath::parser as xpath;
 use crate::xpath::semantics::{Type, static_type, uses_position};
 use crate::xpath::symbols::Symbols;
-use crate::xquery::joined::{Constructor, parse_constructor};
+use crate::xquery::joined::{Constructor, parse_constructor, primes};
 use crate::xquery::parser::StaticContext;
 use std::collections::HashMap;
 
@@ -189,10 +189,14 @@ impl<'t> Parser<'t> {
         Ok(())
     }
 
+    /// Whether a keyword comes next.
+    pub(super) fn is_at(&self, capitals: &str) -> bool {
+        matches!(self.kind(), Kind::Name | Kind::Word | Kind::And) && is_keyword(self.text(), capitals)
+    }
+
     /// Takes a keyword, if it comes next.
     pub(super) fn keyword(&mut self, capitals: &str) -> bool {
-        let is_word = matches!(self.kind(), Kind::Name | Kind::Word | Kind::And);
-        let found = is_word && is_keyword(self.text(), capitals);
+        let found = self.is_at(capitals);
         self.at += usize::from(found);
         found
     }
@@ -213,6 +217,9 @@ impl<'t> Parser<'t> {
 
     pub(super) fn stream_name(&mut self) -> Outcome<Box<str>> {
         if self.kind() != Kind::Literal {
+            if self.kind() == Kind::Name && !primes(&self.text()[name_end(self.text(), 0)..]).is_empty() {
+                return Err(self.unexpected("the name of a stream, which has primes only in quotes,"));
+            }
             return self.plain_name("the name of a stream").map(Box::from);
         }
         let quoted = self.text();

@@ -64,10 +64,14 @@ impl<'t> Parser<'t> {
                 );
             }
         };
+        self.blocks.push(OpenBlock { stream, nodes: Vec::new() });
+        if self.blocks.len() == 1 && (self.kind() == Kind::End || self.is_at("PUBLISH")) {
+            // A stream alone stands for each of its documents.
+            return self.add_node(0, None, "/*".to_owned(), None, offset).map(|_| ());
+        }
         if !matches!(self.kind(), Kind::Slash | Kind::SlashSlash) {
             return Err(self.unexpected("/ or // after the name of a stream"));
         }
-        self.blocks.push(OpenBlock { stream, nodes: Vec::new() });
         let text = self.text().to_owned();
         self.at += 1;
         self.steps(None, text)

@@ -441,7 +441,7 @@ fn refusals_say_where_and_why() {
         ("//a]", Kind::Syntax, 1, 4, "this ] closes nothing"),
         ("//a\u{1}", Kind::Syntax, 1, 4, "not allowed in XML"),
         // Blocks.
-        ("a", Kind::Syntax, 1, 2, "/ or // after the name of a stream"),
+        ("a JOIN{x = y, 1} b", Kind::Syntax, 1, 3, "/ or // after the name of a stream"),
         ("a[b]", Kind::Syntax, 1, 2, "/ or // after the name of a stream"),
         ("a:b//c", Kind::Syntax, 1, 1, "which has no colon"),
         ("''//c", Kind::Syntax, 1, 1, "the name of a stream is empty"),

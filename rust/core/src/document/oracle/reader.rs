@@ -17,7 +17,7 @@ use crate::document::limits::Limits;
 use crate::document::markup::{check_comment, split_instruction};
 use crate::document::reader::Scratch;
 use crate::document::tokens::NO_MARKUP;
-use crate::document::{Document, TreeBuilder};
+use crate::document::{Document, TreeBuilder, json};
 
 const DOCTYPE: &str = "<!DOCTYPE";
 
@@ -27,6 +27,9 @@ pub(super) fn parse(input: &[u8], limits: &Limits) -> Result<Document, DocumentE
         return Err(DocumentError::limit(0, "document_bytes", limits.document_bytes, input.len(), what).locate(""));
     }
     let source = encoding::decode(input)?;
+    if json::starts(&source) {
+        return Err(json::refusal(&source).locate(&source));
+    }
     let dtd = OnceCell::new();
     Reading::new(limits, &source, &dtd).and_then(Reading::document).map_err(|error| error.locate(&source))
 }

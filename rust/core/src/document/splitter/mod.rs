@@ -12,6 +12,7 @@
 //! in memory (here they pass through in pieces, and a record above the limit is skipped), and it gives what stands
 //! inside the markup, not the bytes of the source.
 
+mod cuts;
 mod markup;
 mod record;
 mod selection;
@@ -21,6 +22,7 @@ use std::io::Read;
 
 use super::chars::is_space;
 use super::limits::{Doctype, Limits};
+use cuts::{Cut, cuts};
 use markup::{Declarations, TagEnd, closes, doctype_end, name_of, raw_name, tag_end, uses_entities};
 use record::Open;
 pub use selection::Selection;
@@ -90,9 +92,13 @@ pub struct Splitter<R> {
     record: Option<Open>,
     ready: Option<Result<Record, SplitterError>>,
     records: u64,
-    /// The offsets of the records ahead that are known to have no end tag, ascending.
-    truncated: Vec<u64>,
+    /// The first [`KNOWN_NAMES`] different names of records.
+    names: Vec<Box<str>>,
+    /// The records ahead that are known to have no end tag, ascending.
+    cuts: Vec<Cut>,
     skipped: Option<String>,
+    /// Whether the outermost element follows other text in its line, as the `<main>` of a log does.
+    is_after_text: bool,
     root_seen: bool,
     finished: bool,
 }
@@ -108,6 +114,13 @@ impl<R> std::fmt::Debug for Splitter<R> {
 
 /// How the errors begin after which nothing is left to be read.
 const SOURCE_ENDS: &str = "the source ends";
+
+/// So many names are remembered by which the records after a broken record are recognised.
+const KNOWN_NAMES: usize = 16;
+
+/// A record is kept up to twice the limit and so many bytes more: only its end tag tells a record that is too large
+/// from a record that was cut off.
+const LOOKAHEAD_BYTES: usize = 1 << 20;
 
 type Step = Result<(), SplitterError>;
 
@@ -126,8 +139,10 @@ impl<R: Read> Splitter<R> {
             record: None,
             ready: None,
             records: 0,
-            truncated: Vec::new(),
+            names: Vec::new(),
+            cuts: Vec::new(),
             skipped: None,
+            is_after_text: false,
             root_seen: false,
             finished: false,
         }
@@ -161,15 +176,48 @@ impl<R: Read> Splitter<R> {
         self.take(bytes);
     }
 
-    /// Gives up the open record if it holds elements of its own name, and reads these again as records.
-    fn read_swallowed(&mut self, kind: SplitterErrorKind, reason: &str) -> bool {
-        let Some(record) = self.record.take_if(|record| record.swallowed().is_some()) else { return false };
-        if let Some((bytes, truncated)) = record.swallowed() {
-            self.window.unread(bytes);
-            self.truncated = truncated.to_vec();
-        }
-        self.ready = Some(Err(record.error(kind, format!("the record {reason}; the next '{}' is read", record.name))));
+    /// Gives up the open record if it has swallowed what follows it, and reads that again.
+    ///
+    /// A swallowed record that began within the last `undecided_bytes` may still get its end tag.
+    fn read_swallowed(&mut self, kind: SplitterErrorKind, reason: &str, undecided_bytes: usize) -> bool {
+        let Some(record) = self.record.as_ref().filter(|record| !record.dropped) else { return false };
+        let is_record = |name: &[u8]| {
+            self.names.iter().chain([&record.name]).any(|known| known.as_bytes() == name) || self.selection.names(name)
+        };
+        let is_ancestor = |name: &[u8]| self.ancestors.iter().any(|ancestor| ancestor.name.as_bytes() == name);
+        let found = cuts(&record.payload, is_record, is_ancestor);
+        let Some((own, later)) = found.split_first() else { return false };
+        // The payload has more bytes than the source only in its first tag, so offsets are counted from the end.
+        let (size, offset) = (record.payload.len() as u64, self.window.offset());
+        let decided = later.iter().filter(|cut| size - cut.start > undecided_bytes as u64);
+        self.cuts = decided.map(|cut| Cut { start: offset + cut.start - size, end: offset + cut.end - size }).collect();
+        self.window.unread(&record.payload[own.end as usize..]);
+        self.give_up(kind, reason);
         true
+    }
+
+    /// Ends the open record with an error, before the next tag.
+    fn give_up(&mut self, kind: SplitterErrorKind, reason: &str) {
+        let line = self.window.line();
+        let rest = self.window.rest();
+        let tag = String::from_utf8_lossy(&rest[..2 + raw_name(rest, 2).len()]);
+        let message = format!("the record {reason}, and is taken to end before '{tag}>' in line {line}");
+        self.ready = self.record.take().map(|record| Err(record.error(kind, message)));
+    }
+
+    /// Whether the open record has just been given up for its size. If it has swallowed nothing, its bytes are dropped.
+    fn ends_by_size(&mut self) -> bool {
+        let limit = self.limits.document_bytes;
+        let kept = limit.saturating_mul(2).saturating_add(LOOKAHEAD_BYTES);
+        if self.record.as_ref().is_none_or(|record| record.payload.len() <= kept) {
+            return false;
+        }
+        let reason = format!("is not closed within the {limit} bytes that the setting document_bytes allows");
+        let has_ended = self.read_swallowed(SplitterErrorKind::Limit, &reason, limit);
+        if let Some(record) = &mut self.record {
+            (record.dropped, record.payload) = (true, Vec::new());
+        }
+        has_ended
     }
 
     fn at_top_level(&self) -> bool {
@@ -178,10 +226,7 @@ impl<R: Read> Splitter<R> {
 
     /// Reads one piece of text or markup.
     fn step(&mut self) -> Step {
-        let limit = self.limits.document_bytes;
-        if self.record.as_ref().is_some_and(|record| record.payload.len() > limit) {
-            let reason = format!("is not closed within the {limit} bytes that the setting document_bytes allows");
-            self.read_swallowed(SplitterErrorKind::Limit, &reason);
+        if self.ends_by_size() {
             return Ok(());
         }
         if self.window.rest().is_empty() && !self.window.fill()? {
@@ -193,24 +238,29 @@ impl<R: Read> Splitter<R> {
             Some(b'<') => return self.markup(),
             Some(_) => {
                 let bytes = memchr::memchr(b'<', rest).unwrap_or(rest.len());
-                // Concatenated files keep their byte order marks.
-                let is_blank = |c| matches!(c, ' ' | '\t' | '\r' | '\n' | '\u{FEFF}');
-                if self.at_top_level() && !String::from_utf8_lossy(&rest[..bytes]).chars().all(is_blank) {
-                    self.pass_over(bytes);
-                } else {
-                    self.take(bytes);
-                }
+                if self.at_top_level() { self.outer_text(bytes) } else { self.take(bytes) }
             }
         }
         Ok(())
     }
 
+    /// Consumes text outside of all elements.
+    fn outer_text(&mut self, bytes: usize) {
+        // Concatenated files keep their byte order marks.
+        let is_blank = |c| matches!(c, ' ' | '\t' | '\r' | '\n' | '\u{FEFF}');
+        let text = String::from_utf8_lossy(&self.window.rest()[..bytes]);
+        if let Some(last) = text.chars().rfind(|c| *c == '\n' || !is_blank(*c)) {
+            self.is_after_text = last != '\n';
+        }
+        if text.chars().all(is_blank) { self.take(bytes) } else { self.pass_over(bytes) }
+    }
+
     fn end_of_source(&mut self) -> Step {
         let place = match (&self.record, self.ancestors.last()) {
             (Some(record), _) => format!("inside record {}", record.number),
-            (None, Some(ancestor)) => format!("inside the element '{}'", ancestor.name),
+            (None, Some(ancestor)) if !self.is_after_text => format!("inside the element '{}'", ancestor.name),
             (None, None) if !self.root_seen => "where an element is expected".into(),
-            (None, None) => {
+            (None, _) => {
                 self.finished = true;
                 return Ok(());
             }
@@ -220,8 +270,8 @@ impl<R: Read> Splitter<R> {
 
     /// Consumes bytes, which belong to the open record if there is one.
     fn take(&mut self, bytes: usize) {
-        if let Some(record) = &mut self.record {
-            record.append(&self.window.rest()[..bytes], self.limits.document_bytes);
+        if let Some(record) = self.record.as_mut().filter(|record| !record.dropped) {
+            record.payload.extend_from_slice(&self.window.rest()[..bytes]);
         }
         self.window.consume(bytes);
     }
@@ -268,6 +318,9 @@ impl<R: Read> Splitter<R> {
             // The end may begin in what is here already.
             let kept = rest.len().min(end.len() - 1);
             self.take(rest.len() - kept);
+            if self.ends_by_size() {
+                return Ok(());
+            }
             if !self.window.fill()? {
                 let end = String::from_utf8_lossy(end);
                 return Err(self.malformed(format!("{SOURCE_ENDS} where '{end}' is expected")));
@@ -297,7 +350,7 @@ impl<R: Read> Splitter<R> {
 
     /// Reads an XML declaration. A record that is still open was truncated.
     fn next_document(&mut self) -> Step {
-        if self.read_swallowed(SplitterErrorKind::NotWellFormed, "is not closed") {
+        if self.read_swallowed(SplitterErrorKind::NotWellFormed, "is not closed", 0) {
             return Ok(());
         }
         if let Some(record) = self.record.take() {
@@ -310,7 +363,7 @@ impl<R: Read> Splitter<R> {
             Err(error) if error.offset == 0 => return Err(error),
             checked => checked.err(),
         };
-        (self.doctype, self.root_seen) = (None, false);
+        (self.doctype, self.root_seen, self.is_after_text) = (None, false, false);
         self.take(end);
         Ok(())
     }
@@ -335,12 +388,8 @@ impl<R: Read> Splitter<R> {
         if raw_name(tag, 1 + usize::from(is_end_tag)) == record.name.as_bytes() {
             if is_end_tag {
                 is_closed = record.is_closed_by_end_tag();
-            } else if record.is_truncated {
-                let message = format!("the record is not closed; the next '{}' is read", record.name);
-                (self.ready, self.record) = (Some(Err(record.error(SplitterErrorKind::NotWellFormed, message))), None);
-                return;
-            } else {
-                record.enter_namesake(self.window.offset(), !is_whole || closes(tag));
+            } else if is_whole && !closes(tag) {
+                record.depth += 1;
             }
         }
         self.take(end);
@@ -400,9 +449,15 @@ impl<R: Read> Splitter<R> {
         let name_bytes = name.len() + 1;
         let mut payload = self.window.rest()[..name_bytes].to_vec();
         declarations.push_missing(self.ancestors.iter().rev().map(|ancestor| &ancestor.declarations), &mut payload);
-        let mut record = Open::new(self.records, (self.window.offset(), self.window.line()), name, payload);
-        record.is_truncated = self.truncated.binary_search(&record.offset).is_ok();
-        self.record = Some(record);
+        if self.names.len() < KNOWN_NAMES && !self.names.contains(&name) {
+            self.names.push(name.clone());
+        }
+        let offset = self.window.offset();
+        self.record = Some(Open::new(self.records, (offset, self.window.line()), name, payload));
+        if let Ok(known) = self.cuts.binary_search_by_key(&offset, |cut| cut.start) {
+            self.window.consume((self.cuts[known].end - offset) as usize);
+            return self.give_up(SplitterErrorKind::NotWellFormed, "is not closed");
+        }
         self.window.consume(name_bytes);
         self.take(end - name_bytes);
         if is_empty {
@@ -454,7 +509,7 @@ impl<R: Read> Iterator for Splitter<R> {
                 return None;
             }
             if let Err(mut error) = self.step() {
-                if self.read_swallowed(SplitterErrorKind::NotWellFormed, "is not closed") {
+                if self.read_swallowed(SplitterErrorKind::NotWellFormed, "is not closed", 0) {
                     continue;
                 }
                 if !error.message.starts_with(SOURCE_ENDS) {

@@ -50,6 +50,14 @@ impl Selection {
             }),
         }
     }
+
+    /// Whether a path ends in this name, whatever its namespace. A wildcard names nothing.
+    pub(super) fn names(&self, name: &[u8]) -> bool {
+        let Rule::Paths(paths) = &self.0 else { return false };
+        let local = name.rsplit(|byte| *byte == b':').next().unwrap_or(name);
+        let mut last_steps = paths.iter().filter_map(|path| path.steps.last()?.rsplit('}').next());
+        last_steps.any(|step| step != "*" && [name, local].contains(&step.as_bytes()))
+    }
 }
 
 /// Whether a step names the last of the open elements.

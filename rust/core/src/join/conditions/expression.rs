@@ -235,7 +235,11 @@ impl<'l> Lowering<'l> {
             Some(function) => format!("{}({argument})", function.name()),
             None => argument.to_owned(),
         };
-        let is_number = matches!(function, Some(Function::Count | Function::Sum));
+        self.called(reference, called, matches!(function, Some(Function::Count | Function::Sum)))
+    }
+
+    /// A constant that takes the value of an expression around a reference.
+    fn called(&mut self, reference: &Reference, called: impl Fn(&str) -> String, is_number: bool) -> (ExprId, Filled) {
         let need = Need { at: reference.at, path: called(&reference.path), text: called(&reference.text), is_number };
         let input = *self.inputs.entry((need.at, need.path.clone())).or_insert_with(|| {
             self.needs.push(need);
@@ -249,6 +253,15 @@ impl<'l> Lowering<'l> {
         let (constant, filled) = self.input(reference, function);
         self.scalars.push(filled);
         constant
+    }
+
+    /// A search reads the markup in its nodes, which tuples do not keep: it is decided when their document arrives.
+    fn search(&mut self, reference: &Reference, search: ExprId) -> ExprId {
+        let constants: Vec<ConstantRef<'_>> = self.builder.constants.iter().map(Constant::as_ref).collect();
+        let search = query_text(Query { root: search, ..self.query }, &constants, self.symbols, None);
+        let (found, filled) = self.called(reference, |nodes| format!("number(sx:search({nodes}, {search}))"), true);
+        self.scalars.push(filled);
+        self.call(Function::Boolean, &[found])
     }
 
     fn call(&mut self, function: Function, arguments: &[ExprId]) -> ExprId {
@@ -292,9 +305,10 @@ impl<'l> Lowering<'l> {
     }
 
     fn function(&mut self, function: Function, arguments: &[ExprId]) -> ExprId {
-        use Function::{Boolean, ContainsWords, Count, Exists, LocalName, Name, NamespaceUri, Not, Sum};
+        use Function::{Boolean, ContainsWords, Count, Exists, LocalName, Name, NamespaceUri, Not, Search, Sum};
         match (function, arguments.first().and_then(|first| self.reference(*first))) {
             (Count | Sum | Name | LocalName | NamespaceUri, Some(reference)) => self.scalar(reference, Some(function)),
+            (Search, Some(reference)) => self.search(reference, arguments[1]),
             (Exists, _) => self.truth(arguments[0]),
             (Boolean | Not, _) => {
                 let argument = self.truth(arguments[0]);

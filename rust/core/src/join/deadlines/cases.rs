@@ -4,7 +4,6 @@ use super::rows::{Allowance, Row};
 use super::shapes::{Member, Shape};
 use super::tree::{Point, VERSION, WINDOW};
 use super::watches::Partner;
-use crate::join::population::Population;
 use crate::join::state::State;
 use crate::join::tuple::Tuple;
 use smallvec::{SmallVec, smallvec};
@@ -94,7 +93,6 @@ impl State {
     /// is called once more, for a case without a row.
     pub(super) fn cases(
         &self,
-        population: &Population,
         shapes: &[Shape],
         is_next: bool,
         left: &Tuple,
@@ -102,14 +100,13 @@ impl State {
         mut each: impl FnMut(&mut Case<'_>) -> Option<()>,
     ) {
         let mut allowance = Allowance(self.settings.cost_limit);
-        let gap = |right: &Tuple| self.gap(population, is_next, left, right);
         for shape in shapes.iter().filter(|shape| shape.was_there(left.version)) {
             allowance.0 = allowance.0.max(LEAST_ALLOWANCE);
-            if self.cases_of(shape, is_next, left, partners, gap, &mut allowance, &mut each).is_none() {
+            if self.cases_of(shape, is_next, left, partners, &mut allowance, &mut each).is_none() {
                 let own = everything(shape, 0, left.version);
                 let unknown = |(partner, right): (usize, &Partner)| {
-                    let right = &self.tuples[right.tuple];
-                    let gap = gap(right);
+                    let (right, credit) = (&self.tuples[right.tuple], right.credit);
+                    let gap = right.time - left.time - credit;
                     let blocks = everything(shape, gap, right.version);
                     Match { partner, gap, row: None, satisfied: Some(blocks.clone()), blocks }
                 };
@@ -126,14 +123,12 @@ impl State {
         }
     }
 
-    #[allow(clippy::too_many_arguments)] // what a case is made of
     fn cases_of(
         &self,
         shape: &Shape,
         is_next: bool,
         left: &Tuple,
         partners: &[Partner],
-        gap: impl Fn(&Tuple) -> i64,
         allowance: &mut Allowance,
         each: &mut impl FnMut(&mut Case<'_>) -> Option<()>,
     ) -> Option<()> {
@@ -156,7 +151,7 @@ impl State {
             for (partner, right) in rights[from..].iter().take_while(|(_, right)| shape.right.key(right) == key) {
                 allowance.charge(MATCH)?;
                 let tuple = &self.tuples[partners[*partner].tuple];
-                let gap = gap(tuple);
+                let gap = tuple.time - left.time - partners[*partner].credit;
                 let mut blocks = everything(shape, gap, tuple.version);
                 put(&mut blocks[first_right..], shape.right.measures(right, &self.values));
                 let mut satisfied = Some(blocks.clone());

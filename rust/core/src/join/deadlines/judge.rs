@@ -45,6 +45,9 @@ pub(super) struct Verdict {
 impl State {
     /// Reports what is due for a watch, and sets its timer again or removes it. Time passes up to `now`.
     pub(in crate::join) fn wake(&mut self, population: &Population, id: WatchId, now: i64) -> Fired {
+        if self.hold(population, id) {
+            return Fired::default();
+        }
         let left = self.unpack(population, id);
         let watch = &self.watches.all[id];
         let Watch { awaited, due, end, .. } = *watch;
@@ -88,7 +91,7 @@ impl State {
         elapsed: i64,
     ) -> Verdict {
         let (left, mut verdict) = (&self.tuples[watch.left], Verdict::default());
-        self.cases(population, shapes, watch.awaited.is_next, left, &watch.partners, |case| {
+        self.cases(shapes, watch.awaited.is_next, left, &watch.partners, |case| {
             let mut members: SmallVec<[(Member, u64); 4]> = SmallVec::new();
             if !watch.awaited.is_next {
                 let shortest = &mut verdict.shortest;

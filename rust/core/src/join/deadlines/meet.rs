@@ -53,11 +53,28 @@ impl State {
         for left in self.neighbours(population, readers, id, &operands, false) {
             self.meet_watches(population, left, id);
         }
+        if self.watches.late.len() > 0 {
+            for left in self.late_requests(id, &operands) {
+                self.meet_watches(population, left, id);
+            }
+        }
+        if self.frontiers.keeps_replies() {
+            self.keep_reply(population, readers, id);
+        }
+        if self.is_late_for_others(time) {
+            self.watch_late(population, readers, id);
+            return self.watches.hold_outlived(id);
+        }
         for (awaited, shapes) in &readers.shapes {
-            self.open_watch(population, id, *awaited, shapes);
+            self.open_watch(id, *awaited, shapes);
         }
         if time < self.newest {
             for right in self.neighbours(population, readers, id, &self.rarest_operands(readers, id, true), true) {
+                self.meet_watches(population, id, right);
+            }
+        }
+        if !self.frontiers.is_empty() && !readers.shapes.is_empty() {
+            for right in self.note_waiting(population, readers, id, &self.rarest_operands(readers, id, true)) {
                 self.meet_watches(population, id, right);
             }
         }
@@ -65,7 +82,12 @@ impl State {
 
     /// For each key that a tuple has, left of an operator or right of it, the operand whose values the fewest tuples have.
     /// All equalities must hold, so that operand leads to all partners.
-    fn rarest_operands(&self, readers: &TimedReaders, id: TupleId, is_left: bool) -> SmallVec<[OperandId; 2]> {
+    pub(super) fn rarest_operands(
+        &self,
+        readers: &TimedReaders,
+        id: TupleId,
+        is_left: bool,
+    ) -> SmallVec<[OperandId; 2]> {
         let length = |operand: &&OperandId| -> usize {
             let packed = |value| self.watches.packed.with_value(self.values.key(value)).take(MANY).count();
             self.tuples[id]
@@ -82,7 +104,7 @@ impl State {
     }
 
     /// The tuples that share a value of some operands with a tuple and are within the longest window after it, if it `is_left`, or else
-    /// before it. The earliest comes first.
+    /// before it. The earliest comes first. A left tuple may also be later, if any has waited in a source.
     fn neighbours(
         &self,
         population: &Population,
@@ -92,7 +114,8 @@ impl State {
         is_left: bool,
     ) -> SmallVec<[TupleId; 4]> {
         let (tuple, mut found) = (&self.tuples[id], SmallVec::<[(i64, TupleId); 4]>::new());
-        let longest = if self.pauses.is_empty() { readers.longest } else { i64::MAX };
+        let longest = if self.has_plain_gaps() { readers.longest } else { i64::MAX };
+        let shortest = if is_left || self.watches.waited.is_empty() { 1 } else { i64::MIN };
         for operand in operands.iter().copied() {
             let edges = &population.parts().operands[operand];
             let partners = if is_left { &edges.as_left } else { &edges.as_right };
@@ -105,7 +128,7 @@ impl State {
                 for posting in self.values.postings(value) {
                     let time = self.heads[posting.tuple as usize].time;
                     let gap = if is_left { time - tuple.time } else { tuple.time - time };
-                    if (1..=longest).contains(&gap) && partners.contains_key(&posting.operand) {
+                    if (shortest..=longest).contains(&gap) && partners.contains_key(&posting.operand) {
                         found.push((time, posting.tuple));
                     }
                 }
@@ -116,10 +139,10 @@ impl State {
         found.into_iter().map(|(_, other)| other).filter(|other| self.is_settled(*other)).collect()
     }
 
-    fn open_watch(&mut self, population: &Population, id: TupleId, awaited: Awaited, shapes: &[Shape]) {
+    pub(super) fn open_watch(&mut self, id: TupleId, awaited: Awaited, shapes: &[Shape]) {
         let (left, mut shortest) = (&self.tuples[id], None);
         let from = self.shard.as_ref().filter(|_| !awaited.is_next).map_or(0, |shard| shard.shortest_open(left.time));
-        self.cases(population, shapes, awaited.is_next, left, &[], |case| case.shortest(from, &mut shortest));
+        self.cases(shapes, awaited.is_next, left, &[], |case| case.shortest(from, &mut shortest));
         if let Some(shortest) = shortest.filter(|_| self.watches.find(id, awaited).is_none()) {
             let longest = shapes.iter().map(Shape::longest).fold(0, i64::max);
             let due = if awaited.is_next { IDLE } else { left.time.saturating_add(shortest) };
@@ -130,12 +153,18 @@ impl State {
         }
     }
 
-    fn meet_watches(&mut self, population: &Population, left: TupleId, right: TupleId) {
+    pub(super) fn meet_watches(&mut self, population: &Population, left: TupleId, right: TupleId) {
         let (source, time) = (self.tuples[right].source, self.tuples[right].time);
         for is_next in [false, true] {
             let Some(id) = self.watches.find(left, Awaited { source, is_next }) else { continue };
             let watch = &self.watches.all[id];
-            let may_matter = time <= watch.end || !(is_next || self.pauses.is_empty());
+            let may_matter = if is_next {
+                time <= watch.end && self.tuples[left].time < time && !self.is_late_for_others(time)
+            } else if time <= self.tuples[left].time {
+                self.has_overtaken(id, right)
+            } else {
+                time <= watch.end || !self.has_plain_gaps()
+            };
             if may_matter && watch.partners.iter().all(|partner| partner.tuple != right) {
                 self.meet(population, id, right);
             }
@@ -151,9 +180,9 @@ impl State {
         let start = left.time + self.watches.delay(id);
         let from = if is_next { 0 } else { watch.due.saturating_sub(start) };
         let mut partners: SmallVec<[Partner; 4]> = SmallVec::from_slice(&watch.partners);
-        partners.push(Partner { tuple: right, is_waiting: false });
+        partners.push(Partner { tuple: right, is_waiting: false, credit: time - left.time - gap });
         let mut meeting = Meeting::default();
-        self.cases(population, shapes_of(population, left.source, watch.awaited), is_next, left, &partners, |case| {
+        self.cases(shapes_of(population, left.source, watch.awaited), is_next, left, &partners, |case| {
             for found in case.matches.iter().filter(|found| found.partner == new) {
                 let satisfied = found.satisfied.as_ref();
                 if is_next {
@@ -174,7 +203,7 @@ impl State {
         }
         partners[new].is_waiting = meeting.is_waiting;
         let end = if meeting.is_open_later { watch.end.max(time) } else { time };
-        partners.retain(|partner| self.tuples[partner.tuple].time <= end);
+        partners.retain(|partner| self.tuples[partner.tuple].time - partner.credit <= end);
         let due = match meeting.shortest {
             _ if is_next => self.first_waiting(&partners),
             Some(shortest) => start.saturating_add(shortest),

@@ -6,7 +6,9 @@
 //! one search. So nothing in a watch depends on the number of queries, nor on the order in which tuples came.
 
 mod cases;
+mod frontiers;
 mod judge;
+mod late;
 mod meet;
 mod packed;
 mod pauses;
@@ -17,6 +19,8 @@ mod shapes;
 mod tree;
 mod watches;
 
+pub use frontiers::Frontiers;
+pub(super) use late::HeardLate;
 pub use pauses::{Outages, Pauses};
 pub(super) use saved::Numbered;
 pub use shapes::TimedReaders;

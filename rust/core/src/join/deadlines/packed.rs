@@ -150,6 +150,11 @@ impl<'f> Flat<'f> {
         get_small(&mut Reader::new(bytes)).expect("a tuple that was packed")
     }
 
+    /// The timestamp.
+    pub(super) fn time(&self) -> i64 {
+        self.parts.iter().map(|part| part.time).fold(i64::MIN, i64::max)
+    }
+
     fn hashes(&self) -> impl Iterator<Item = u32> {
         self.cells.iter().filter(|cell| cell.is_posted).map(|cell| xxh3_64(cell.key) as u32)
     }
@@ -191,11 +196,12 @@ impl Packed {
 }
 
 impl State {
-    /// Packs the left tuple of a watch that alone needs it, if that is worth while. A bucket stores its tuples itself.
+    /// Packs the left tuple of a watch that alone needs it, if that is worth while. A bucket stores its tuples itself,
+    /// and a late request would be in postings once it is unpacked.
     pub(super) fn pack(&mut self, id: WatchId) {
         let watch = &self.watches.all[id];
         let is_large = self.tuple_bytes() > UNPACKED_BYTES.min(self.settings.state_bytes / 8);
-        if !is_large || !watch.partners.is_empty() || self.shard.is_some() {
+        if !is_large || !watch.partners.is_empty() || self.shard.is_some() || self.is_listed_late(id) {
             return;
         }
         let (left, tuple) = (watch.left, &self.tuples[watch.left]);
@@ -225,8 +231,8 @@ impl State {
         if bytes.is_empty() {
             return self.watches.all[id].left;
         }
-        let Flat { source, version, since, parts, bindings, cells } = self.watches.packed.remove(id, &bytes);
-        let time = parts.iter().map(|part| part.time).fold(i64::MIN, i64::max);
+        let flat = self.watches.packed.remove(id, &bytes);
+        let (time, Flat { source, version, since, parts, bindings, cells }) = (flat.time(), flat);
         let parts = parts.into_iter().map(|FlatPart { stream, id, time, root, text }| Part {
             document: self.find_or_enter(stream, id, time),
             root,

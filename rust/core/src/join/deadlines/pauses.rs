@@ -3,12 +3,14 @@
 //! A timer is set as if no further pause came. If it then fires too early, it is set again, and its watch remembers the
 //! delay. So a pause may be announced late, and no window is skipped or reported twice because of it.
 
+use super::packed::Flat;
 use super::watches::WatchId;
 use crate::index::bytes::{self, Reader, Writer};
 use crate::join::flows::Read;
 use crate::join::parts::{SourceId, SourceKind};
 use crate::join::population::Population;
 use crate::join::state::State;
+use crate::join::timers::Task;
 use crate::join::tuple::Tuple;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -31,6 +33,10 @@ pub struct Outages {
     pub lasting: Vec<(Option<String>, i64)>,
     /// The streams whose documents state their own time, which no outage has shifted.
     pub dated: Vec<String>,
+    /// The streams that have sources (None: all), and up to when these have been read (None: as far as before).
+    pub read: Vec<(Option<String>, Option<i64>)>,
+    /// Whether documents are about to be joined.
+    pub documents_follow: bool,
 }
 
 /// Starts and ends, in order and without overlaps.
@@ -108,14 +114,21 @@ pub struct Pauses {
     common: Spans,
     /// The pauses of the blocks that read a stream. They include `common`.
     by_stream: BTreeMap<Read, Spans>,
-    /// The streams whose documents state their own time, and the last change of a pause at which that was so.
-    dated: BTreeMap<Arc<str>, i64>,
+    /// The streams whose documents state their own time.
+    dated: BTreeSet<Arc<str>>,
+    /// The last [`Outages::now`]. It is not saved, since it serves only to show how far a lasting pause has come.
+    now: Option<i64>,
 }
 
 impl Pauses {
     /// Whether there is no pause.
     pub fn is_empty(&self) -> bool {
         self.common.0.is_empty() && self.by_stream.is_empty()
+    }
+
+    /// Whether the documents of a stream state their own time.
+    pub(super) fn is_dated(&self, stream: &str) -> bool {
+        self.dated.contains(stream)
     }
 
     fn of(&self, stream: &Read) -> &Spans {
@@ -140,7 +153,7 @@ impl Pauses {
 
     /// The pauses by which the documents of a stream (None: of any) may come later and still be partners.
     pub fn granted(&self, stream: Option<&str>) -> Vec<(i64, i64)> {
-        let is_dated = stream.map_or(!self.dated.is_empty(), |stream| self.dated.contains_key(stream));
+        let is_dated = stream.map_or(!self.dated.is_empty(), |stream| self.is_dated(stream));
         if is_dated { Vec::new() } else { self.of(&stream.map(Arc::from)).0.clone() }
     }
 
@@ -153,18 +166,12 @@ impl Pauses {
         let all = self.by_stream.values_mut().chain([&mut self.common, &mut self.down]);
         all.for_each(|spans| spans.expire(window, watermark));
         self.by_stream.retain(|_, spans| !spans.0.is_empty());
-        let earliest = self.earliest();
-        self.dated.retain(|_, time| earliest.is_some_and(|earliest| earliest <= *time));
     }
 
-    fn earliest(&self) -> Option<i64> {
-        self.all().filter_map(|spans| spans.0.first()).map(|span| span.0).min()
-    }
-
-    /// The pauses as a section of a saved state; empty without pauses.
+    /// The pauses as a section of a saved state; empty without pauses and dated streams.
     pub(in crate::join) fn save(&self) -> Writer {
         let mut writer = Writer::default();
-        if !self.is_empty() {
+        if !self.is_empty() || !self.dated.is_empty() {
             self.down.write(&mut writer);
             self.common.write(&mut writer);
             writer.length(self.by_stream.len());
@@ -173,10 +180,7 @@ impl Pauses {
                 spans.write(&mut writer);
             }
             writer.length(self.dated.len());
-            for (stream, time) in &self.dated {
-                writer.block(stream.as_bytes());
-                writer.signed(*time);
-            }
+            self.dated.iter().for_each(|stream| writer.block(stream.as_bytes()));
         }
         writer
     }
@@ -186,27 +190,22 @@ impl Pauses {
         let (down, common) = (Spans::read(reader)?, Spans::read(reader)?);
         let by_stream =
             reader.list(|reader| Ok((reader.option(Reader::text)?.map(Arc::from), Spans::read(reader)?)))?;
-        let dated = reader.list(|reader| Ok((Arc::from(reader.text()?), reader.signed()?)))?;
-        Ok(Pauses { down, common, by_stream: by_stream.into_iter().collect(), dated: dated.into_iter().collect() })
+        let dated = reader.list(|reader| reader.text().map(Arc::<str>::from))?.into_iter().collect();
+        Ok(Pauses { down, common, by_stream: by_stream.into_iter().collect(), dated, now: None })
     }
 }
 
 impl State {
-    /// Begins and ends pauses; returns whether that has changed anything that an answer may depend on.
+    /// Begins and ends pauses, and moves frontiers; returns whether that has changed anything that an answer may depend on.
     pub fn pause(&mut self, population: &Population, outages: &Outages) -> bool {
         if let Some((window, watermark)) = population.longest_timed_window().zip(self.watermark()) {
-            self.pauses.expire(window, watermark.saturating_sub(KEPT_US));
+            self.pauses.expire(window, self.fired_until(watermark).saturating_sub(KEPT_US));
         }
         let flows = self.flows(population);
-        let with_derived = |stream: &str| -> BTreeSet<Arc<str>> {
-            let mut streams = flows.downstream([None, Some(stream.into())]);
-            streams.insert(stream.into());
-            streams
-        };
         let (pauses, mut is_changed) = (&mut self.pauses, false);
         let mut lasting: BTreeMap<Read, i64> = BTreeMap::new();
         for (stream, since) in outages.lasting.iter().filter_map(|(stream, since)| Some((stream.as_ref()?, *since))) {
-            for read in with_derived(stream).into_iter().map(Some).chain([None]) {
+            for read in flows.with_derived(stream).into_iter().map(Some).chain([None]) {
                 pauses.by_stream.entry(read.clone()).or_insert_with(|| pauses.common.clone());
                 lasting.entry(read).and_modify(|known| *known = since.min(*known)).or_insert(since);
             }
@@ -220,13 +219,14 @@ impl State {
             outages.down.iter().for_each(|(from, to)| is_changed |= spans.add(*from, *to));
             is_changed |= spans.follow(since, outages.now);
         }
-        let Some(earliest) = pauses.earliest() else { return is_changed };
-        let dated: Vec<Arc<str>> = outages.dated.iter().flat_map(|stream| with_derived(stream)).collect();
-        is_changed |= dated.iter().any(|stream| !pauses.dated.contains_key(stream));
-        if is_changed {
-            pauses.dated.extend(dated.into_iter().map(|stream| (stream, outages.now.max(earliest))));
+        pauses.now = Some(outages.now);
+        let dated = outages.dated.iter().flat_map(|stream| flows.with_derived(stream)).collect();
+        let before = std::mem::replace(&mut pauses.dated, dated);
+        is_changed |= self.move_frontiers(population, outages);
+        if self.has_plain_gaps() {
+            self.pauses.dated.clear();
         }
-        is_changed
+        is_changed || self.pauses.dated != before
     }
 
     /// The pauses.
@@ -234,23 +234,57 @@ impl State {
         &self.pauses
     }
 
-    /// How much later than a left tuple a right one is. For an absence, the pauses that have held it up do not count.
-    #[inline]
-    pub(super) fn gap(&self, population: &Population, is_next: bool, left: &Tuple, right: &Tuple) -> i64 {
-        let gap = right.time - left.time;
-        if is_next || self.pauses.is_empty() {
-            return gap;
-        }
-        let stream = right.parts.last().and_then(|part| self.documents[part.document].stream.as_deref());
-        if self.pauses.dated.contains_key(stream.unwrap_or_default()) {
-            return gap;
-        }
-        (gap - self.pauses.of_source(population, right.source).within(left.time, right.time)).max(1)
+    /// Whether every gap is the difference of two timestamps.
+    pub(super) fn has_plain_gaps(&self) -> bool {
+        self.pauses.is_empty() && self.frontiers.is_empty()
     }
 
-    /// When a window of an absence ends, if the pauses that last end `now`. The watch is not packed.
-    pub(super) fn end_of_window(&self, population: &Population, id: WatchId, window: i64, now: i64) -> i64 {
+    /// How much later than a left tuple a right one is. For an absence, it does not count how long the right tuple may
+    /// have waited in a source or for the end of a pause. That is known only while the two first meet.
+    #[inline]
+    pub(super) fn gap(&self, population: &Population, is_next: bool, left: &Tuple, right: &Tuple) -> i64 {
+        if is_next || self.has_plain_gaps() {
+            return right.time - left.time;
+        }
+        let stream = self.stream_of(right);
+        if self.pauses.is_dated(stream) {
+            return (right.time - left.time).max(1);
+        }
+        let earliest = right.time.min(self.frontiers.of(Some(stream))).max(left.time);
+        (earliest - left.time - self.pauses.of_source(population, right.source).within(left.time, earliest)).max(1)
+    }
+
+    fn left_time(&self, id: WatchId) -> i64 {
         let watch = &self.watches.all[id];
-        self.pauses.of_source(population, watch.awaited.source).after(self.tuples[watch.left].time, window, now)
+        self.tuples.get(watch.left).map_or_else(|| Flat::of(&watch.packed).time(), |left| left.time)
+    }
+
+    /// When a window of an absence ends, if the pauses that last end `now`.
+    pub(super) fn end_of_window(&self, population: &Population, id: WatchId, window: i64, now: i64) -> i64 {
+        self.pauses.of_source(population, self.watches.all[id].awaited.source).after(self.left_time(id), window, now)
+    }
+
+    /// The latest moment that the state knows of.
+    pub(super) fn now(&self) -> i64 {
+        self.clock().max(self.pauses.now).unwrap_or(i64::MIN)
+    }
+
+    /// When the first timer is due, once the pauses so far have postponed it.
+    pub fn next_due(&self, population: &Population) -> Option<i64> {
+        let mut first: Option<i64> = None;
+        for timers in [&self.timers, &self.watches.held] {
+            for timer in timers.iter() {
+                if first.is_some_and(|first| first <= timer.due) {
+                    break;
+                }
+                let mut due = timer.due;
+                if let Task::Absence(id) = timer.task() {
+                    let window = due.saturating_sub(self.left_time(id) + self.watches.delay(id));
+                    due = due.max(self.end_of_window(population, id, window, self.now()));
+                }
+                first = Some(first.map_or(due, |first| first.min(due)));
+            }
+        }
+        first
     }
 }

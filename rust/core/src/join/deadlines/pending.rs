@@ -59,7 +59,7 @@ impl State {
             return waiting.map(|partner| self.tuples[partner.tuple].time).map(|due| (due, due - time)).collect();
         }
         let planned = (time + self.watches.delay(id)).saturating_add(window);
-        let due = self.end_of_window(population, id, window, self.clock().unwrap_or(time)).max(planned);
+        let due = self.end_of_window(population, id, window, self.now()).max(planned);
         (planned >= watch.due).then_some((due, window)).into_iter().collect()
     }
 }

@@ -8,6 +8,10 @@ use crate::join::state::State;
 
 /// The kind of an absence whose timer pauses have postponed. Other absences have 0, and `NEXT` has 1.
 const DELAYED: u8 = 2;
+/// Added to the kind of an absence whose request has waited in a source.
+const WAITED: u8 = 4;
+/// The kind of a partner that has a credit. Those that are waiting have 1, and others 0.
+const CREDITED: u8 = 2;
 
 /// What has a number that differs between a state and its saved form.
 #[derive(Clone, Copy, Debug)]
@@ -48,8 +52,12 @@ impl State {
             writer.option(left, Writer::small);
             writer.option(packed, |writer, flat| writer.block(&flat.write()));
             writer.small(right);
-            let delay = self.watches.delay(id);
-            writer.bytes.push(if delay > 0 { DELAYED } else { u8::from(watch.awaited.is_next) });
+            let (delay, waited) = (self.watches.delay(id), self.watches.waited.get(&id));
+            let kind = if delay > 0 { DELAYED } else { u8::from(watch.awaited.is_next) };
+            writer.bytes.push(kind | waited.map_or(0, |_| WAITED));
+            if let Some(since) = waited {
+                writer.signed(*since);
+            }
             if delay > 0 {
                 writer.signed(delay);
             }
@@ -61,7 +69,10 @@ impl State {
             writer.length(partners.len());
             for (tuple, partner) in partners {
                 writer.small(tuple);
-                writer.bytes.push(u8::from(partner.is_waiting));
+                writer.bytes.push(if partner.credit == 0 { u8::from(partner.is_waiting) } else { CREDITED });
+                if partner.credit != 0 {
+                    writer.signed(partner.credit);
+                }
             }
         }
     }
@@ -77,11 +88,13 @@ impl State {
             let packed =
                 reader.option(|reader| Flat::read(reader.block()?))?.and_then(|flat| renumbered(flat, &number));
             let (source, kind) = (number(Numbered::Source, reader.small()?), reader.take(1)?[0]);
+            let (waited, kind) = (if kind & WAITED == 0 { None } else { Some(reader.signed()?) }, kind & !WAITED);
             let (is_next, delay) = if kind == DELAYED { (false, Some(reader.signed()?)) } else { (kind != 0, None) };
             let (tie, due, end) = (reader.small()?, reader.signed()?, reader.signed()?);
             let partners = reader.list(|reader| {
-                let (tuple, is_waiting) = (number(Numbered::Tuple, reader.small()?), reader.take(1)?[0] != 0);
-                Ok(tuple.map(|tuple| Partner { tuple, is_waiting }))
+                let (tuple, kind) = (number(Numbered::Tuple, reader.small()?), reader.take(1)?[0]);
+                let credit = if kind == CREDITED { reader.signed()? } else { 0 };
+                Ok(tuple.map(|tuple| Partner { tuple, is_waiting: kind == 1, credit }))
             })?;
             let Some(source) = source else { continue };
             let watch = Watch::new(Awaited { source, is_next }, tie, due, end);
@@ -89,12 +102,15 @@ impl State {
                 (Some(left), None) => {
                     let id = self.add_watch(watch);
                     self.watches.delays.extend(delay.map(|delay| (id, delay)));
+                    self.watches.waited.extend(waited.map(|since| (id, since)));
                     self.watches.attach(id, left);
+                    self.list_late(id);
                     self.set_partners(id, &partners.into_iter().flatten().collect::<Vec<_>>());
                 }
                 (None, Some(flat)) => {
                     let id = self.add_watch(watch);
                     self.watches.delays.extend(delay.map(|delay| (id, delay)));
+                    self.watches.waited.extend(waited.map(|since| (id, since)));
                     self.watches.all[id].packed = self.watches.packed.add(id, &flat);
                 }
                 (None, None) => {}

@@ -4,8 +4,9 @@ use super::rows::Layout;
 use super::tree::{Tree, VERSION, WINDOW};
 use crate::join::bounds::Dimension;
 use crate::join::conditions::Form;
+use crate::join::flows::{Read, reads};
 use crate::join::names::{Name, Names};
-use crate::join::parts::{OperandId, QueryId, SourceId};
+use crate::join::parts::{OperandId, QueryId, Source, SourceId};
 use crate::join::population::Population;
 use crate::join::query::QueryKey;
 use crate::xscl::ast::OperatorKind;
@@ -107,19 +108,27 @@ impl Awaited {
 }
 
 /// The `NEXT` and absence queries that read a source.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct TimedReaders {
     /// Those that have it left of their operator.
     pub(super) shapes: BTreeMap<Awaited, Vec<Shape>>,
     /// The different sets of operands that are a key of its tuples: right of an operator, and left of one.
     pub(super) keys: [BTreeSet<Vec<OperandId>>; 2],
+    /// The streams of the left sides of the absences that await it.
+    pub(super) requests: BTreeSet<Read>,
     /// The longest window.
     pub longest: i64,
+    /// Whether any is a `NEXT`.
+    has_next: bool,
+    /// How many of the source's queries with bounds are among them.
+    bounded: usize,
 }
 
 impl TimedReaders {
     pub(in crate::join) fn new(population: &Population, source: SourceId) -> TimedReaders {
-        let mut readers = TimedReaders { shapes: BTreeMap::new(), keys: Default::default(), longest: 0 };
+        let bounded = population.parts().sources[source].bounded.iter().map(|id| &population.queries()[*id].key);
+        let bounded = bounded.filter(|key| key.left.is_some() && key.needs_time()).count();
+        let mut readers = TimedReaders { bounded, ..TimedReaders::default() };
         let mut numbers: HashMap<_, usize, FixedState> = HashMap::default();
         let mut groups: Vec<Vec<(Member, u64)>> = Vec::new();
         let chains = LazyCell::new(|| chain_versions(population));
@@ -127,6 +136,7 @@ impl TimedReaders {
             let query = &population.queries()[id];
             let key = &query.key;
             readers.longest = readers.longest.max(key.window);
+            readers.has_next |= key.kind == OperatorKind::Next;
             let dimensions: Vec<Dimension> = key.bounds.iter().map(|bound| bound.dimension).collect();
             let form = key.condition.as_ref().map(|condition| &condition.form);
             let shape = (key.left, Awaited::by(key), &key.edges, &key.outputs, dimensions, form);
@@ -135,6 +145,9 @@ impl TimedReaders {
                     [(false, Some(key.right)), (true, key.left)].iter().filter(|of| of.1 == Some(source))
                 {
                     readers.keys[usize::from(*is_left)].insert(key_operands(population, key, *is_left));
+                }
+                if key.right == source && key.kind == OperatorKind::Absence {
+                    readers.requests.extend(reads(population, key.left));
                 }
                 groups.push(Vec::new());
                 groups.len() - 1
@@ -154,5 +167,17 @@ impl TimedReaders {
             readers.shapes.entry(awaited).or_default().push(Shape::new(population, members));
         }
         readers
+    }
+
+    /// Whether the tuples of the source are requests: left sides of absences.
+    pub(super) fn opens_absences(&self) -> bool {
+        self.shapes.keys().any(|awaited| !awaited.is_next)
+    }
+
+    /// Whether no query but absences reads their source.
+    pub(super) fn are_only_absences(&self, source: &Source) -> bool {
+        let is_paired = !source.left.is_empty() || !source.right.is_empty() || source.followers > 0;
+        let has_others = !source.singles.is_empty() || !source.totals.is_empty() || source.bounded.len() > self.bounded;
+        !self.has_next && !is_paired && !has_others
     }
 }

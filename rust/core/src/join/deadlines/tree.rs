@@ -88,7 +88,11 @@ impl<T: Copy> Tree<T> {
     fn descend(&self, node: usize, range: Range<usize>, search: &mut Search<'_, impl FnMut(T, &[i64]) -> i64>) {
         let (wanted, unwanted) = (search.wanted, search.unwanted);
         let may_hold = |(least, most): (&[i64], &[i64]), longest: i64| {
-            !most[WINDOW] <= longest && reaches(wanted, least) && !unwanted.iter().any(|other| reaches(other, most))
+            // Only the part of a node that `wanted` reaches matters, or every node on its border would be opened.
+            let is_covered_by = |other: &&[i64]| {
+                most.iter().zip(wanted).zip(*other).all(|((most, wanted), limit)| most.min(wanted) <= limit)
+            };
+            !most[WINDOW] <= longest && reaches(wanted, least) && !unwanted.iter().any(is_covered_by)
         };
         search.steps += 1;
         if !may_hold(self.corners(node), search.longest) {

@@ -1,12 +1,13 @@
 //! The watches of a state, their timers, and the tuples that they keep from expiring.
 
+use super::late::LateRequests;
 use super::packed::{Flat, Packed};
 use super::shapes::{Awaited, Member};
 use crate::join::node_choice::Given;
 use crate::join::parts::SourceId;
 use crate::join::slab::Slab;
 use crate::join::state::State;
-use crate::join::timers::{TIMER_BYTES, Task, Timer};
+use crate::join::timers::{TIMER_BYTES, Task, Timer, Timers};
 use crate::join::tuple::{DocumentId, Tuple};
 use crate::join::values::TupleId;
 use foldhash::fast::FixedState;
@@ -30,6 +31,8 @@ pub(super) struct Partner {
     pub(super) tuple: TupleId,
     /// Whether it is in `NEXT` pairs that have not been reported.
     pub(super) is_waiting: bool,
+    /// By how much its gap is shorter than the timestamps say; see [`State::gap`].
+    pub(super) credit: i64,
 }
 
 /// A left tuple that waits for partners.
@@ -55,7 +58,7 @@ impl Watch {
         Watch { left: TupleId::MAX, packed: Box::default(), awaited, tie, due, end, partners: Box::default() }
     }
 
-    fn timer(&self, id: WatchId) -> Option<Timer> {
+    pub(super) fn timer(&self, id: WatchId) -> Option<Timer> {
         let task = if self.awaited.is_next { Task::Next(id) } else { Task::Absence(id) };
         (self.due != IDLE).then(|| Timer::new(self.due, task, self.tie))
     }
@@ -63,7 +66,7 @@ impl Watch {
 
 /// Why a tuple is kept for watches.
 #[derive(Clone, Copy, Debug, Default)]
-struct Pin {
+pub(super) struct Pin {
     watches: u32,
     /// The latest watch that has the tuple as its left one.
     own: WatchId,
@@ -79,6 +82,11 @@ pub struct Watches {
     pub(super) packed: Packed,
     /// By how much pauses have postponed the timers of absences.
     pub(super) delays: HashMap<WatchId, i64, FixedState>,
+    /// For the absences of requests that have waited in a source: since when they may have.
+    pub(super) waited: HashMap<WatchId, i64, FixedState>,
+    pub(super) late: LateRequests,
+    /// The timers that are due, but wait for a frontier. They are not among the timers of the state.
+    pub(in crate::join) held: Timers,
     /// The idle watches by their ends.
     idle: BTreeSet<(i64, WatchId)>,
     pins: HashMap<TupleId, Pin, FixedState>,
@@ -144,10 +152,12 @@ impl Watches {
 
     pub(in crate::join) fn memory_bytes(&self) -> usize {
         let own = self.all.count() * size_of::<Watch>() + self.idle.len() * TIMER_BYTES + self.packed.memory_bytes();
-        own + self.ids.len() * ENTRY_BYTES + self.partners * (size_of::<Partner>() + size_of::<(TupleId, Pin)>())
+        own + self.held.memory_bytes()
+            + (self.ids.len() + self.late.len()) * ENTRY_BYTES
+            + self.partners * (size_of::<Partner>() + size_of::<(TupleId, Pin)>())
     }
 
-    fn pin(&mut self, tuple: TupleId) -> &mut Pin {
+    pub(super) fn pin(&mut self, tuple: TupleId) -> &mut Pin {
         let pin = self.pins.entry(tuple).or_default();
         pin.watches += 1;
         pin
@@ -168,7 +178,11 @@ impl State {
         if !self.watches.delays.is_empty() {
             self.watches.delays.remove(&id);
         }
+        if !self.watches.waited.is_empty() {
+            self.watches.waited.remove(&id);
+        }
         if watch.packed.is_empty() {
+            self.unlist_late(id, watch.left);
             self.watches.ids.remove(&(watch.left, watch.awaited));
             self.watches.unpinned.push(watch.left);
         } else {
@@ -203,7 +217,7 @@ impl State {
     fn unlist(&mut self, id: WatchId) {
         let watch = &self.watches.all[id];
         match watch.timer(id) {
-            Some(timer) => self.timers.remove(timer),
+            Some(timer) => [&mut self.timers, &mut self.watches.held].into_iter().for_each(|own| own.remove(timer)),
             None => _ = self.watches.idle.remove(&(watch.end, id)),
         }
     }

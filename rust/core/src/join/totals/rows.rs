@@ -39,7 +39,8 @@ pub struct Rows {
     version: u64,
     /// Each with its key.
     rows: Vec<(Arc<Grouping>, String, Row)>,
-    /// The first value of each grouping that cannot be added, by the grouping's first query.
+    /// A value of each grouping that cannot be added, by the grouping's first query. Of several values, the one with
+    /// the smallest message is kept, so that buckets with a part of the document each can agree on it.
     unreadable: BTreeMap<QueryId, (Arc<Grouping>, TransformError)>,
     /// The groupings that the budget has left out, likewise.
     left_out: BTreeMap<QueryId, Arc<Grouping>>,
@@ -87,8 +88,11 @@ impl Rows {
                 match text.parse() {
                     Ok(number) => (last.binding, Value::Number(number)),
                     Err(why) => {
-                        let entry = self.unreadable.entry(grouping.queries[0]);
-                        entry.or_insert_with(|| (grouping.clone(), not_added(text, why)));
+                        let error = not_added(text, why);
+                        let other = self.unreadable.get(&grouping.queries[0]);
+                        if other.is_none_or(|(_, other)| error.to_string() < other.to_string()) {
+                            self.unreadable.insert(grouping.queries[0], (grouping.clone(), error));
+                        }
                         return;
                     }
                 }

@@ -13,6 +13,7 @@ mod strings;
 
 use super::failure::{Failure, Outcome};
 use super::function::Function;
+use super::search::{SearchedNodes, satisfies};
 use super::text::{fold, lower_case, upper_case, words};
 use super::value::{Atomic, Environment, Sequence, Text, effective_boolean, single};
 use arguments::Call;
@@ -79,6 +80,11 @@ pub fn call<'a>(
         F::Replace => call.replace().map(string),
         F::Tokenize => call.tokenize(),
         F::ContainsWords => call.contains_words().map(boolean),
+        F::SearchedWords => SearchedNodes::default().words(&call.take(0), call.environment).map(string),
+        F::Search => {
+            let words = SearchedNodes::default().words(&call.take(0), call.environment)?;
+            satisfies(&words, &call.needed_text(1)?, call.meter()).map(boolean)
+        }
 
         F::Number => call.number().map(single),
         F::Abs | F::Ceiling | F::Floor | F::Round | F::RoundHalfToEven => call.rounding().map(optional),

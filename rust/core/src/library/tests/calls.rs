@@ -148,7 +148,7 @@ fn functions_take_any_arguments_and_keep_to_their_table() {
 fn what_reads_a_long_text_is_charged_for_it() {
     let (document, long) = (document(), "1 ".repeat(10_000));
     let readers = "concat contains starts-with ends-with substring-before string-length normalize-space translate number \
-        lower-case matches replace tokenize sx:contains-words compare contains-token string-join string-to-codepoints \
+        lower-case matches replace tokenize sx:contains-words sx:search compare contains-token string-join string-to-codepoints \
         normalize-unicode encode-for-uri abs sum max deep-equal distinct-values index-of parse-ietf-date year-from-date";
     for function in readers.split_whitespace().map(|name| Function::named(name).unwrap()) {
         let mut arguments = vec![single(Atomic::Untyped(Text::Borrowed(&long))); function.arity().0.max(1)];

@@ -238,9 +238,12 @@ impl<'e> Translator<'e, '_> {
                 | Function::ContainsWords
                 | Function::EndsWith
                 | Function::Matches
+                | Function::Search
                 | Function::StartsWith),
                 arguments,
             ) => {
+                // Both fail only where their first argument does.
+                let function = if function == Function::Search { Function::ContainsWords } else { function };
                 let arguments: Vec<ExprId> = self.query().list(arguments).collect();
                 let (text, sought) = arguments.split_first()?;
                 let takes_many = matches!(function, Function::ContainsToken | Function::ContainsWords);

@@ -1,7 +1,7 @@
 //! Paths as the DTD lets them be written: a `//` to which it leaves only one way is that way.
 //!
 //! So `$figure//image` and `$figure/image` are one stream where images are children of figures and nowhere else below
-//! them (VLDB 2003 §4.3). Documents that do not agree with the DTD need other plans.
+//! them (VLDB 2003 §5.1). Documents that do not agree with the DTD need other plans.
 
 use super::{Operators, StreamId};
 use crate::schema::DOCUMENT;

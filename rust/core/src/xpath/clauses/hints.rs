@@ -1,7 +1,7 @@
 //! What helps where nothing was found: what the document has instead, and what the query could say.
 
 use super::{Explanation, shorten, true_for};
-use crate::document::Name;
+use crate::document::{JSON_ROOT, Name, NodeKind};
 use crate::xpath::alternatives::{admits, in_words};
 use crate::xpath::ast::{Axis, CompareOp, ConstantRef, Expr, ExprId, NONE, NodeTest, PathStart, Step};
 use crate::xpath::evaluate::NodeRef;
@@ -76,6 +76,11 @@ impl<'d> Explanation<'_, 'd, '_> {
                 other.map_or(case.clone(), |uri| format!("{case}; {}", self.namespace_hint(step.axis, uri, name))),
             );
         }
+        if document.is_json()
+            && let Some(hint) = self.json_hint(bare, local, nodes)
+        {
+            return Some(hint);
+        }
         let (axis, message) = match step.axis {
             Axis::Attribute => (Axis::Child, "is an element here, not an attribute: leave out `@`"),
             Axis::Child => (Axis::Attribute, "is an attribute here, not an element: write `@` before it"),
@@ -83,6 +88,31 @@ impl<'d> Explanation<'_, 'd, '_> {
         };
         let is_other = !self.names(Step { axis, ..bare }, nodes).is_empty();
         is_other.then(|| format!("`{local}` {message}"))
+    }
+
+    /// What the mapping of JSON did to the key that a step may mean.
+    fn json_hint(&mut self, step: Step, local: &str, nodes: &[NodeRef]) -> Option<String> {
+        if step.axis == Axis::Child && nodes == [NodeRef::ROOT] {
+            return Some(format!("the root element of JSON is `{JSON_ROOT}`: begin the path with `/{JSON_ROOT}`"));
+        }
+        let document = self.evaluator.document();
+        let axis = if step.axis == Axis::Attribute { Axis::Child } else { step.axis };
+        let found = self.step_nodes(nodes, Step { axis, test: NodeTest::Node, ..step }, 0).ok()?;
+        let letters = |name: &str| name.chars().filter(|c| c.is_alphanumeric()).collect::<String>().to_lowercase();
+        let wanted = letters(local);
+        found.iter().take(VALUES_COMPARED).find_map(|node| match document.node(node.id()).kind {
+            NodeKind::ProcessingInstruction if document.string_value(node.id()) == local => {
+                Some(format!("`{local}` is null in the document, and a key whose value is null has no element"))
+            }
+            NodeKind::Element => {
+                let name = &document.name(node.id()).local;
+                let is_escape = |part: &&str| part.len() == 5 && part.starts_with("x00");
+                let unescaped: String = name.split('_').filter(|part| !is_escape(part)).collect();
+                let is_meant = name.contains("_x00") && **name != *local && letters(&unescaped) == wanted;
+                is_meant.then(|| format!("a key that is no XML name is escaped: the document has `{name}`"))
+            }
+            _ => None,
+        })
     }
 
     /// The names of the nodes that a step selects, each once.

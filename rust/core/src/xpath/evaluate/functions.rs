@@ -4,7 +4,7 @@ use super::number::round;
 use super::value::{NodeList, NodeRef};
 use super::{Context, Evaluation};
 use crate::document::{NodeKind, XML_URI};
-use crate::library::{Outcome, Text, regex, text};
+use crate::library::{Atomic, Environment, Item, Outcome, Sequence, Text, regex, search, single, text};
 use crate::xpath::ast::{ExprId, Function, ListId, Type};
 use hashbrown::HashMap;
 
@@ -71,12 +71,38 @@ impl<'d> Evaluation<'_, 'd> {
                 }
                 false
             }
+            Function::Search => {
+                let words = self.searched_words(self.argument(arguments, 0), context)?;
+                let wanted = self.text(arguments, 1, context)?;
+                search::satisfies(&words, &wanted, &mut self.evaluator.meter)?
+            }
             Function::Lang => {
                 let wanted = self.text(arguments, 0, context)?;
                 self.has_language(context.node, &wanted)?
             }
             _ => false,
         })
+    }
+
+    /// The words that `sx:search` sees in the value of an expression of any type.
+    fn searched_words(&mut self, expr: ExprId, context: Context) -> Outcome<Text<'d>> {
+        let mut items = Sequence::new();
+        match self.type_of(expr) {
+            Type::NodeSet => {
+                for &node in self.nodes(expr, context)?.iter() {
+                    items.push(match node.is_namespace() {
+                        true => Item::Atomic(Atomic::String(self.string_of(node)?.into())),
+                        false => Item::Node(node.id()),
+                    });
+                }
+            }
+            kind if kind.is_sequence() => items = self.sequence(expr, context)?,
+            _ => items = single(Atomic::String(self.string(expr, context)?)),
+        }
+        let (document, evaluator) = (self.document, &mut *self.evaluator);
+        evaluator
+            .searched
+            .words(&items, &mut Environment { document, meter: &mut evaluator.meter, now: document.now() })
     }
 
     fn find(&mut self, text: &str, part: &str) -> Outcome<Option<usize>> {
@@ -150,6 +176,7 @@ impl<'d> Evaluation<'_, 'd> {
                 };
                 return node.map_or(Ok(Text::Borrowed("")), |node| self.name_of(function, node));
             }
+            Function::SearchedWords => return self.searched_words(self.argument(arguments, 0), context),
             Function::Concat => {
                 let mut joined = String::new();
                 for argument in self.query.list(arguments) {

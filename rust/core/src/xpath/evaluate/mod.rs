@@ -29,6 +29,7 @@ use super::ast::{Constant, ConstantRef, ExprId, Query, Step, Type};
 use super::lists::ElementLists;
 use super::symbols::DocumentSymbols;
 use crate::document::{Document, Limits, NodeId, Parser};
+use crate::library::search::SearchedNodes;
 use crate::library::{self, Atomic, DynamicError, Environment, Failure, Item, Meter, Outcome, Sequence};
 use hashbrown::HashMap;
 use memo::{LocalMemo, SharedMemo};
@@ -95,6 +96,7 @@ pub struct Evaluator<'d> {
     /// By slot. That a `let` failed matters only where its variable is used.
     variables: Vec<Outcome<Sequence<'d>>>,
     memo: SharedMemo<'d>,
+    searched: SearchedNodes,
     /// The first dynamic error that made a condition unknown.
     ignored: Option<Rc<DynamicError>>,
 }
@@ -112,6 +114,7 @@ impl<'d> Evaluator<'d> {
             visited: 0,
             variables: Vec::new(),
             memo: SharedMemo::default(),
+            searched: SearchedNodes::default(),
             ignored: None,
         }
     }
@@ -137,6 +140,11 @@ impl<'d> Evaluator<'d> {
     /// The document's elements by name.
     pub(crate) fn lists(&self) -> &ElementLists {
         self.lists.get_or_init(|| ElementLists::new(self.document, self.symbols))
+    }
+
+    /// The words of the nodes that were searched, which another evaluator of the document may take over.
+    pub(crate) fn searched(&mut self) -> &mut SearchedNodes {
+        &mut self.searched
     }
 
     /// What every evaluation may cost, in units.

@@ -217,7 +217,7 @@ impl<'d> Evaluation<'_, 'd> {
             Function::Count if self.type_of(self.argument(arguments, 0)) == Type::NodeSet => {
                 return integer(self.nodes(self.argument(arguments, 0), context)?.len());
             }
-            Function::True | Function::False | Function::Not | Function::Boolean => {
+            Function::True | Function::False | Function::Not | Function::Boolean | Function::Search => {
                 return Ok(single(Atomic::Boolean(self.boolean_call(function, arguments, context)?)));
             }
             _ => {}

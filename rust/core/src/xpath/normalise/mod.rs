@@ -9,6 +9,7 @@ mod comparisons;
 mod conditions;
 mod constants;
 mod paths;
+mod searches;
 mod sets;
 mod texts;
 mod variables;
@@ -47,9 +48,9 @@ pub fn normalise(builder: &mut QueryBuilder, root: ExprId, symbols: &dyn SymbolT
     let casts = |to| (0..cells as u32).any(|id| matches!(query.as_expr(id), Some(Expr::Cast(own, ..)) if own == to));
     let (has_floats, has_months) =
         (casts(AtomicType::Float), casts(AtomicType::Duration) || casts(AtomicType::YearMonthDuration));
-    // The parser has checked their patterns.
-    let has_patterns =
-        (0..cells as u32).any(|id| matches!(query.call(id), Some(Function::Matches | Function::Replace)));
+    // The parser has checked their patterns and searches.
+    let has_patterns = (0..cells as u32)
+        .any(|id| matches!(query.call(id), Some(Function::Matches | Function::Replace | Function::Search)));
     let limit = GROWTH * cells + ROOM;
     let mut normaliser =
         Normaliser { builder, symbols, fuel: Cell::new(limit), reads_constants: has_patterns, has_floats, has_months };

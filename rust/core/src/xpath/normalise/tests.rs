@@ -31,6 +31,10 @@ fn spellings_of_xpath_end_in_one_form() {
         ("/a[(b = 1) = false()]", "/a[not(b = 1)]"),
         ("/a/b[position() = 2]", "/a/b[2]"),
         ("/a[not(normalize-space(b) != 'x')]", "/a[normalize-space(b) = 'x']"),
+        (
+            "/a[sx:search(b, 'Café -tea')]",
+            "/a[contains(sx:searched-words(b), ' cafe ') and not(contains(sx:searched-words(b), ' tea '))]",
+        ),
         ("/a[sx:contains-words(b, 'New  York!')]", "/a[b[contains(sx:words(.), ' new york ')]]"),
         // Columns hold neither of these.
         ("/a[b = 0 div 0][1 div (0 * -1) = c]", "/a[b = 0 div 0][c = -1{}]"),

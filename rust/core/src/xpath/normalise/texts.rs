@@ -16,6 +16,9 @@ impl Normaliser<'_> {
     ) -> Option<Truth> {
         let [subject, constant, rest @ ..] = arguments else { return None };
         let (subject, constant) = (*subject, *constant);
+        if function == Function::Search {
+            return self.search(subject, constant, wanted);
+        }
         if let (Function::ContainsWords, Expr::Sequence(phrases)) = (function, self.expr(constant)) {
             let mut junction = Junction::new(wanted);
             for phrase in Some(self.members(phrases)).filter(|phrases| !phrases.is_empty())? {

@@ -1,8 +1,9 @@
 //! Primary expressions (§3.1, §3.2): literals, parentheses, function calls.
 
 use super::{Finished, Parsing};
+use crate::library::search::Search;
 use crate::library::{Failure, regex};
-use crate::xpath::ast::{Constant, Expr, ExprId, Function};
+use crate::xpath::ast::{Constant, Expr, ExprId, Function, NONE, PathStart};
 use crate::xpath::error::{XPathError, XPathErrorKind};
 use crate::xpath::lexer::Token;
 use crate::xpath::semantics::{self, Type};
@@ -20,6 +21,10 @@ impl Parsing<'_> {
                 self.advance()?;
                 let value = digits.parse().unwrap_or(f64::NAN);
                 Ok(leaf(self.parser.builder.number(value), Type::Number))
+            }
+            Token::Message => {
+                self.advance()?;
+                Ok(leaf(self.parser.builder.expr(Expr::Path(PathStart::Root, NONE)), Type::NodeSet))
             }
             Token::Open => {
                 self.advance()?;
@@ -81,7 +86,7 @@ impl Parsing<'_> {
         if count < signature.least || count > signature.most {
             return Err(self.error_at(XPathErrorKind::WrongArguments, wrong_arguments(signature, count), at));
         }
-        if matches!(signature.function, Function::Matches | Function::Replace) {
+        if matches!(signature.function, Function::Matches | Function::Replace | Function::Search) {
             self.check_pattern(signature.function, &self.parser.operands[base..], &places)?;
         }
         self.advance()?;
@@ -93,7 +98,7 @@ impl Parsing<'_> {
         Ok(part)
     }
 
-    /// XPath 1.0 has no dynamic errors, so pattern, replacement and flags are literals, and checked here.
+    /// XPath 1.0 has no dynamic errors, so pattern, replacement, flags and searches are literals, and checked here.
     fn check_pattern(&self, function: Function, arguments: &[ExprId], places: &[usize]) -> Result<(), XPathError> {
         let builder = &self.parser.builder;
         let mut literals = SmallVec::<[&str; 3]>::new();
@@ -102,10 +107,15 @@ impl Parsing<'_> {
                 Some(Constant::String(text)) => literals.push(text),
                 _ => {
                     let name = function.name();
-                    let message = format!("this argument of {name}() must be a string literal; xpath3 can compute it");
+                    let advice = if function == Function::Search { "" } else { "; xpath3 can compute it" };
+                    let message = format!("this argument of {name}() must be a string literal{advice}");
                     return Err(self.error_at(XPathErrorKind::Type, message, *at));
                 }
             }
+        }
+        if function == Function::Search {
+            let refusal = |cause| self.error_at(XPathErrorKind::Syntax, format!("sx:search(): {cause}"), places[1]);
+            return Search::parse(literals[0]).map(drop).map_err(refusal);
         }
         let flags = |number: usize| literals.get(number).copied().unwrap_or("");
         let checked = match function {

@@ -11,7 +11,7 @@ impl Parsing<'_> {
     /// A path or filter expression.
     pub(super) fn path(&mut self) -> Result<Finished, XPathError> {
         match self.token {
-            Token::Literal(_) | Token::Number(_) | Token::Open | Token::Variable => self.filter(),
+            Token::Literal(_) | Token::Number(_) | Token::Open | Token::Message | Token::Variable => self.filter(),
             Token::CallName(prefix, local)
                 if !(prefix.is_empty() && (is_node_type(local) || is_later_node_type(local))) =>
             {

@@ -109,7 +109,9 @@ impl<'r> Parsing<'r> {
         };
         let named = self.token;
         self.advance()?;
-        if let (Token::Name("", word @ ("for" | "some" | "every" | "let")), Token::Variable) = (named, self.token) {
+        if let (Token::Name("", word @ ("for" | "some" | "every" | "let")), Token::Variable | Token::Message) =
+            (named, self.token)
+        {
             let message = format!("`{word} $…` is XPath 2.0 or later");
             return Err(self.error(XPathErrorKind::NotXPath1, message));
         }

@@ -68,6 +68,13 @@ impl<'a> Weakener<'a> {
         if let Some((text, phrase)) = self.word_search(function, arguments) {
             return value.then(|| self.words(text, phrase));
         }
+        if let Some((text, pattern)) = self.searched_term(function, arguments) {
+            let search = |this: &mut Self, text: ExprId| this.has_words(text, pattern, true);
+            return value.then(|| match self.of_any_node(text, search) {
+                Truth::Always => self.of_text(text, search),
+                found => found,
+            });
+        }
         let test = match function {
             Function::Contains => Test::Contains,
             Function::StartsWith => Test::StartsWith,
@@ -88,6 +95,13 @@ impl<'a> Weakener<'a> {
         let Expr::Call(Function::Words, list) = self.resolved(*subject) else { return None };
         let phrase = self.text_constant(*phrase).filter(|phrase| words(phrase) == *phrase)?;
         Some((self.query.list(list).next()?, phrase.trim()))
+    }
+
+    /// The text and the pattern of a call that is the normal form of a term of `sx:search`.
+    pub(super) fn searched_term(&self, function: Function, arguments: &[ExprId]) -> Option<(ExprId, &'a str)> {
+        let (Function::Contains, [subject, pattern]) = (function, arguments) else { return None };
+        let Expr::Call(Function::SearchedWords, list) = self.resolved(*subject) else { return None };
+        Some((self.query.list(list).next()?, self.text_constant(*pattern)?))
     }
 
     /// As [`Self::text_condition`], for a comparison; `None` unless it is one of a text in lower or upper case with the constant `b`.
@@ -236,21 +250,27 @@ impl<'a> Weakener<'a> {
             {
                 return Truth::When(this.out.call(Function::ContainsWords, &[text, phrase]));
             }
-            let mut found = if words.is_ascii() { Truth::Always } else { Truth::Never };
-            for word in words.split_ascii_whitespace() {
-                let (lower, word) = (this.translated(text, CAPITALS, &CAPITALS.to_lowercase()), this.out.string(word));
-                let is_there = Truth::When(this.out.call(Function::Contains, &[lower, word]));
-                found = this.and(found, is_there);
-            }
-            // Any other character may be normalised to letters, or be ignored between them.
-            let rest = this.translated(text, PLAIN, "");
-            let rest = this.translated(rest, "\"", "");
-            let is_unusual = Truth::When(this.out.call(Function::NormalizeSpace, &[rest]));
-            this.or(found, is_unusual)
+            this.has_words(text, &words, false)
         };
         match self.of_any_node(subject, search) {
             Truth::Always => self.of_text(subject, search),
             found => found,
         }
+    }
+
+    /// A condition of XPath 1.0 that is true wherever a text of the result has these words.
+    fn has_words(&mut self, text: ExprId, words: &str, reads_html: bool) -> Truth {
+        let mut found = if words.is_ascii() { Truth::Always } else { Truth::Never };
+        for word in words.split_ascii_whitespace() {
+            let (lower, word) = (self.translated(text, CAPITALS, &CAPITALS.to_lowercase()), self.out.string(word));
+            let is_there = Truth::When(self.out.call(Function::Contains, &[lower, word]));
+            found = self.and(found, is_there);
+        }
+        // Any other character may be normalised to letters, or be ignored between them.
+        let plain = if reads_html { PLAIN.replace(['<', '&'], "") } else { PLAIN.to_owned() };
+        let rest = self.translated(text, &plain, "");
+        let rest = self.translated(rest, "\"", "");
+        let is_unusual = Truth::When(self.out.call(Function::NormalizeSpace, &[rest]));
+        self.or(found, is_unusual)
     }
 }

@@ -145,7 +145,8 @@ impl Weakener<'_> {
     /// `is_strict`: by the rules of XPath 3.1.
     fn same_call(&mut self, function: Function, list: ListId, is_strict: bool) -> Option<Same> {
         use Function::*;
-        let is_added = matches!(function, LowerCase | UpperCase | EndsWith | Matches | Replace | ContainsWords);
+        let is_added =
+            matches!(function, LowerCase | UpperCase | EndsWith | Matches | Replace | ContainsWords | Search);
         let is_known =
             is_core(function) || matches!(function, Exists | Empty) || is_added && self.target == Target::Extended;
         let reads_focus =
@@ -158,7 +159,13 @@ impl Weakener<'_> {
             let (text, phrase) = (self.same(text).filter(|text| self.is_one(text.id))?, self.string(phrase)?);
             return Some(Same { id: self.out.call(ContainsWords, &[text.id, phrase]), ..text });
         }
-        let has_constants = matches!(function, Matches | Replace | ContainsWords);
+        if let Some((text, pattern)) = self.searched_term(function, &given).filter(|_| self.target == Target::Extended)
+        {
+            let search = crate::library::search::Search::of_pattern(pattern)?;
+            let (text, search) = (self.same(text)?, self.string(&search)?);
+            return Some(Same { id: self.out.call(Search, &[text.id, search]), ..text });
+        }
+        let has_constants = matches!(function, Matches | Replace | ContainsWords | Search);
         if has_constants && given[1..].iter().any(|id| self.text_constant(*id).is_none()) {
             return None;
         }
@@ -172,7 +179,7 @@ impl Weakener<'_> {
             Substring => self.kind(ids[0]).is_text() && ids[1..].iter().all(|id| self.kind(*id) == Type::Number),
             _ => (has_constants || takes_texts(function)) && all(Type::is_text),
         };
-        let takes_several = !is_strict || matches!(function, Count | Exists | Empty | ContainsWords);
+        let takes_several = !is_strict || matches!(function, Count | Exists | Empty | ContainsWords | Search);
         let is_total =
             arguments.iter().all(|argument| argument.is_total && (takes_several || self.is_one(argument.id)));
         let function = match function {

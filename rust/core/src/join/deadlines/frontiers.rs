@@ -1,0 +1,317 @@
+//! Frontiers: how far the sources of streams have been read. A runner that tells them gets no absence that the delay of a
+//! source could explain.
+//!
+//! - A deadline is *held* until the frontiers of its awaited stream have passed it, wherever the watermark is.
+//! - A document that is stamped with its arrival may have happened at any time since the frontier of its stream. So a
+//!   reply counts from that frontier on, and a request is also answered by the replies of other streams since then.
+//! - The replies since the frontier of a stream of requests are kept, also for requests that are [late](super::late).
+
+use super::pauses::Outages;
+use super::shapes::TimedReaders;
+use super::watches::WatchId;
+use crate::index::bytes::{self, Reader, Writer};
+use crate::join::doubts::of_definition;
+use crate::join::flows::{Read, reads};
+use crate::join::names::Names;
+use crate::join::parts::OperandId;
+use crate::join::population::Population;
+use crate::join::state::State;
+use crate::join::tuple::Tuple;
+use crate::join::values::{TupleId, ValueId};
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+/// The replies that wait for their requests take at most `state_bytes` divided by this.
+const SHARE: usize = 4;
+/// For so long after downtime, publishers are expected to repeat what they could not send: 15 minutes.
+const RETRIES_US: i64 = 900_000_000;
+
+/// How far the sources of one stream have been read.
+#[derive(Debug)]
+struct Frontier {
+    /// None for sources that may bring every stream.
+    stream: Read,
+    /// The stream, and those that are derived from it.
+    reach: BTreeSet<Arc<str>>,
+    /// All that the sources had before this time has been published.
+    time: i64,
+}
+
+impl Frontier {
+    /// Whether the sources may lead to documents of a stream (None: of any).
+    fn feeds(&self, stream: Option<&str>) -> bool {
+        self.stream.is_none() || stream.is_none_or(|stream| self.reach.contains(stream))
+    }
+}
+
+/// The frontiers of the streams that absences read, and the replies that may have overtaken their requests.
+#[derive(Debug, Default)]
+pub struct Frontiers {
+    /// Whether the state has absences, and a runner that tells it of sources.
+    pub(in crate::join) is_used: bool,
+    all: Vec<Frontier>,
+    /// The replies by timestamp. Each is pinned.
+    replies: BTreeSet<(i64, TupleId)>,
+    by_value: BTreeSet<(ValueId, i64, TupleId)>,
+    bytes: usize,
+    /// The timestamp of the newest reply that may have overtaken its request, and for which there was no room.
+    forgotten: Option<i64>,
+    /// All replies with a later timestamp are kept. None while no late request is expected.
+    kept_since: Option<i64>,
+    /// After downtime: until when publishers may repeat documents.
+    retried_until: Option<i64>,
+}
+
+impl Frontiers {
+    /// Whether no stream that an absence reads has a source.
+    pub(super) fn is_empty(&self) -> bool {
+        self.all.is_empty()
+    }
+
+    /// How far a stream (None: every stream) has been read.
+    pub(super) fn of(&self, stream: Option<&str>) -> i64 {
+        self.all.iter().filter(|own| own.feeds(stream)).map(|own| own.time).fold(i64::MAX, i64::min)
+    }
+
+    /// Whether replies may have to be kept.
+    pub(super) fn keeps_replies(&self) -> bool {
+        !self.all.is_empty() || self.kept_since.is_some()
+    }
+
+    /// Whether all replies after a timestamp are kept.
+    pub(super) fn has_replies_after(&self, time: i64) -> bool {
+        self.kept_since.is_some_and(|since| since <= time)
+    }
+
+    /// Whether a document of a stream with a timestamp is known to be possibly on its way.
+    pub(super) fn expects(&self, stream: &str, time: i64) -> bool {
+        self.of(Some(stream)) <= time || (self.retried_until.is_some() && self.has_replies_after(time))
+    }
+
+    /// The frontiers as a section of a saved state; empty unless they are used.
+    pub(in crate::join) fn save(&self) -> Writer {
+        let mut writer = Writer::default();
+        if self.is_used {
+            for time in [self.forgotten, self.kept_since, self.retried_until] {
+                writer.option(time, Writer::signed);
+            }
+            writer.length(self.all.len());
+            for Frontier { stream, reach, time } in &self.all {
+                writer.option(stream.as_deref(), |writer, stream| writer.block(stream.as_bytes()));
+                writer.length(reach.len());
+                reach.iter().for_each(|stream| writer.block(stream.as_bytes()));
+                writer.signed(*time);
+            }
+        }
+        writer
+    }
+
+    /// Reads what [`Frontiers::save`] wrote. [`State::keep_replies`] must follow.
+    pub(in crate::join) fn restore(reader: &mut Reader<'_>) -> bytes::Read<Frontiers> {
+        let mut time = || reader.option(Reader::signed);
+        let (forgotten, kept_since, retried_until) = (time()?, time()?, time()?);
+        let all = reader.list(|reader| {
+            let stream = reader.option(Reader::text)?.map(Arc::from);
+            let reach = reader.list(|reader| reader.text().map(Arc::<str>::from))?.into_iter().collect();
+            Ok(Frontier { stream, reach, time: reader.signed()? })
+        })?;
+        Ok(Frontiers { is_used: true, all, forgotten, kept_since, retried_until, ..Frontiers::default() })
+    }
+}
+
+impl State {
+    /// Moves the frontiers; returns whether it did. Unless documents follow, it does so only for the sake of a deadline.
+    pub(super) fn move_frontiers(&mut self, population: &Population, outages: &Outages) -> bool {
+        let (mut requests, mut awaited) = (BTreeSet::<Read>::new(), BTreeSet::<Read>::new());
+        for (source, _) in population.parts().sources.iter() {
+            if let Some(readers) = population.timed_readers(source).filter(|readers| !readers.requests.is_empty()) {
+                requests.extend(readers.requests.iter().cloned());
+                awaited.extend(reads(population, [source]));
+            }
+        }
+        let (flows, before) = (self.flows(population), &self.frontiers.all);
+        let all = outages.read.iter().map(|(stream, time)| {
+            let stream: Read = stream.as_deref().map(Arc::from);
+            let known = || before.iter().find(|own| own.stream == stream).map(|own| own.time);
+            let time = time.or_else(known).or(self.watermark()).unwrap_or(i64::MIN);
+            Frontier { reach: stream.as_deref().map(|name| flows.with_derived(name)).unwrap_or_default(), stream, time }
+        });
+        let feeds = |own: &Frontier, streams: &BTreeSet<Read>| streams.iter().any(|read| own.feeds(read.as_deref()));
+        let all: Vec<Frontier> = all.filter(|own| feeds(own, &requests) || feeds(own, &awaited)).collect();
+        let is_used = !awaited.is_empty();
+        let mut moves = vec![(i64::MIN, i64::MAX)];
+        let [old, new] = [before, &all].map(|all| all.iter().map(|own| (&own.stream, &own.reach)));
+        if is_used == self.frontiers.is_used && old.eq(new) {
+            let times = before.iter().zip(&all).map(|(old, new)| (old.time.min(new.time), old.time.max(new.time)));
+            moves = times.filter(|(from, to)| from < to).collect();
+        }
+        let has_timer =
+            |from, to| [&self.timers, &self.watches.held].iter().any(|own| own.within(from, to).next().is_some());
+        let retries = outages.down.iter().map(|(_, to)| to.saturating_add(RETRIES_US));
+        let retried_until = retries.chain(self.frontiers.retried_until).max().filter(|it| is_used && outages.now < *it);
+        if retried_until == self.frontiers.retried_until
+            && !moves.iter().any(|&(from, to)| outages.documents_follow || has_timer(from, to))
+        {
+            return false;
+        }
+        for timer in moves.into_iter().flat_map(|(from, to)| self.watches.held.within(from, to)).collect::<Vec<_>>() {
+            self.watches.held.remove(timer);
+            self.timers.insert(timer);
+        }
+        let (kept_since, watermark) = (self.frontiers.kept_since, self.watermark().unwrap_or(i64::MIN));
+        let unread = all.iter().filter(|own| feeds(own, &requests)).map(|own| own.time.min(watermark));
+        let wanted = unread.chain(retried_until.map(|_| i64::MIN)).min();
+        // What has been dropped does not come back.
+        self.frontiers.kept_since = wanted.map(|wanted| wanted.max(kept_since.unwrap_or(watermark)));
+        (self.frontiers.is_used, self.frontiers.all, self.frontiers.retried_until) = (is_used, all, retried_until);
+        if kept_since.is_none() && wanted.is_some() {
+            self.keep_replies(population);
+        }
+        let overtaken = requests.iter().map(|read| self.overtaken_since(read.as_deref(), None));
+        let needed = overtaken.chain(self.frontiers.kept_since).fold(i64::MAX, i64::min);
+        while self.frontiers.replies.first().is_some_and(|(time, _)| *time <= needed) {
+            self.drop_reply();
+        }
+        self.release_unpinned();
+        true
+    }
+
+    /// Holds a watch whose timer has been taken, if its awaited stream has not been read past the due time.
+    pub(super) fn hold(&mut self, population: &Population, id: WatchId) -> bool {
+        let watch = &self.watches.all[id];
+        if self.frontiers.is_empty() || watch.awaited.is_next {
+            return false;
+        }
+        let streams = reads(population, [watch.awaited.source]);
+        let is_held = streams.iter().any(|stream| self.frontiers.of(stream.as_deref()) <= watch.due);
+        if let Some(timer) = watch.timer(id).filter(|_| is_held) {
+            self.watches.held.insert(timer);
+        }
+        is_held
+    }
+
+    /// The stream of the document whose timestamp a tuple has.
+    pub(super) fn stream_of(&self, tuple: &Tuple) -> &str {
+        let latest = tuple.parts.iter().map(|part| &self.documents[part.document]).max_by_key(|own| own.time);
+        latest.and_then(|own| own.stream.as_deref()).unwrap_or_default()
+    }
+
+    /// After which time a reply may have overtaken a request, given their streams (None: any). Documents that may have
+    /// the same source keep their order, and so do requests that state their own time.
+    fn overtaken_since(&self, request: Option<&str>, reply: Option<&str>) -> i64 {
+        let undated =
+            self.frontiers.all.iter().filter(|own| own.stream.as_ref().is_some_and(|it| !self.pauses.is_dated(it)));
+        let own = undated.filter(|own| own.feeds(request) && reply.is_none_or(|reply| !own.feeds(Some(reply))));
+        own.map(|own| own.time).fold(i64::MAX, i64::min)
+    }
+
+    /// Whether a tuple is a reply that may have overtaken a request which is still in a source.
+    fn may_overtake(&self, population: &Population, id: TupleId) -> bool {
+        let tuple = &self.tuples[id];
+        let stream = Some(self.stream_of(tuple));
+        let mut requests = population.timed_readers(tuple.source).into_iter().flat_map(|readers| &readers.requests);
+        requests.any(|read| self.overtaken_since(read.as_deref(), stream) < tuple.time)
+    }
+
+    /// Keeps a tuple if it is a reply whose request may still be on its way.
+    fn add_reply(&mut self, population: &Population, readers: &TimedReaders, id: TupleId) {
+        let tuple = &self.tuples[id];
+        let is_needed = !readers.requests.is_empty()
+            && (self.frontiers.has_replies_after(tuple.time - 1) || self.may_overtake(population, id));
+        if is_needed && self.frontiers.replies.insert((tuple.time, id)) {
+            self.frontiers.by_value.extend(tuple.cells.iter().map(|cell| (cell.value, tuple.time, id)));
+            self.frontiers.bytes += tuple.kept_bytes();
+            self.watches.pin(id);
+        }
+    }
+
+    /// The same for a new tuple. The oldest replies make room for it.
+    pub(super) fn keep_reply(&mut self, population: &Population, readers: &TimedReaders, id: TupleId) {
+        self.add_reply(population, readers, id);
+        // Replies that only late requests could need must not fill the state, so they then go faster than they come.
+        let share = self.settings.state_bytes / SHARE;
+        let mut surplus = if self.memory_bytes() > self.settings.state_bytes - share { 2 } else { 0 };
+        while let Some((time, oldest)) = self.frontiers.replies.first().copied() {
+            if self.frontiers.bytes <= share && (surplus == 0 || self.may_overtake(population, oldest)) {
+                break;
+            }
+            if self.may_overtake(population, oldest) {
+                self.frontiers.forgotten = self.frontiers.forgotten.max(Some(time));
+            }
+            self.frontiers.kept_since = self.frontiers.kept_since.map(|since| since.max(time));
+            self.drop_reply();
+            surplus = (surplus - 1).max(0);
+        }
+    }
+
+    /// Keeps those of all tuples that are such replies.
+    pub(in crate::join) fn keep_replies(&mut self, population: &Population) {
+        let all = self.tuples.iter().take_while(|_| self.frontiers.keeps_replies());
+        for (id, source) in all.map(|(id, tuple)| (id, tuple.source)).collect::<Vec<_>>() {
+            if let Some(readers) = population.timed_readers(source) {
+                self.add_reply(population, readers, id);
+            }
+        }
+    }
+
+    /// Lets go of the oldest reply.
+    fn drop_reply(&mut self) {
+        let Some((time, id)) = self.frontiers.replies.pop_first() else { return };
+        self.tuples[id].cells.iter().for_each(|cell| _ = self.frontiers.by_value.remove(&(cell.value, time, id)));
+        self.frontiers.bytes -= self.tuples[id].kept_bytes();
+        self.watches.unpinned.push(id);
+    }
+
+    /// The kept replies with one of some timestamps that share a value of some operands with a request, earliest first.
+    pub(super) fn kept_replies(&self, id: TupleId, operands: &[OperandId], times: RangeInclusive<i64>) -> Vec<TupleId> {
+        let (from, to) = times.into_inner();
+        let cells = operands.iter().flat_map(|operand| self.tuples[id].cells_of(*operand));
+        let all =
+            cells.flat_map(|it| self.frontiers.by_value.range((it.value, from, 0)..=(it.value, to, TupleId::MAX)));
+        let replies: BTreeSet<(i64, TupleId)> = all.map(|(_, time, reply)| (*time, *reply)).collect();
+        replies.into_iter().map(|(_, reply)| reply).collect()
+    }
+
+    /// Notes in the new watches of a request since when it may have waited in a source, and gives the replies since then
+    /// that share a value of some operands with it. If there was no room for some replies, its absences are undecided.
+    pub(super) fn note_waiting(
+        &mut self,
+        population: &Population,
+        readers: &TimedReaders,
+        id: TupleId,
+        operands: &[OperandId],
+    ) -> Vec<TupleId> {
+        let (time, since) = (self.tuples[id].time, self.overtaken_since(Some(self.stream_of(&self.tuples[id])), None));
+        if time <= since {
+            return Vec::new();
+        }
+        for awaited in readers.shapes.keys().filter(|awaited| !awaited.is_next) {
+            let Some(watch) = self.watches.find(id, *awaited) else { continue };
+            self.watches.waited.insert(watch, since);
+            if self.frontiers.forgotten.is_some_and(|forgotten| since < forgotten) {
+                let root = Names::new(population).definition(population.parts().sources[awaited.source].definitions[0]);
+                self.doubt(population, of_definition(&root), [time + 1; 2], true);
+            }
+        }
+        self.kept_replies(id, operands, since..=time)
+    }
+
+    /// Whether a reply that is not later than the request of a watch may have followed it all the same.
+    pub(super) fn has_overtaken(&self, id: WatchId, reply: TupleId) -> bool {
+        let (request, reply) = (&self.tuples[self.watches.all[id].left], &self.tuples[reply]);
+        self.watches.waited.get(&id).is_some_and(|since| *since < reply.time)
+            && self.overtaken_since(Some(self.stream_of(request)), Some(self.stream_of(reply))) < i64::MAX
+    }
+
+    /// The earliest due time of a timer, whether it is held or not.
+    pub(in crate::join) fn first_due(&self) -> Option<i64> {
+        [&self.timers, &self.watches.held].into_iter().filter_map(|own| Some(own.first()?.due)).min()
+    }
+
+    /// The watermark, unless a deadline from before it is still open, or may still be opened.
+    pub(in crate::join) fn fired_until(&self, watermark: i64) -> i64 {
+        let open = self.first_due().filter(|_| self.frontiers.is_used);
+        open.into_iter().chain(self.frontiers.kept_since).fold(watermark, i64::min)
+    }
+}

@@ -1,0 +1,146 @@
+//! Late documents in a state that has frontiers. Only absences see them.
+//!
+//! A late reply ends the absences that are open. A late request opens its deadlines if the state still has all replies
+//! that may have followed it. The state keeps these while a source of requests is unread, and while publishers may be
+//! repeating what they could not send during downtime. So other streams do not cost a backlog its absences.
+
+use super::shapes::TimedReaders;
+use super::watches::WatchId;
+use crate::join::budget::Budget;
+use crate::join::parts::{OperandId, SourceId};
+use crate::join::population::Population;
+use crate::join::state::{Arrived, State, UNSEEN};
+use crate::join::tuple::NOT_POSTED;
+use crate::join::values::{TupleId, ValueId};
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+/// The watches of late requests. Their tuples are in no postings, where other operators would find them.
+#[derive(Debug, Default)]
+pub(super) struct LateRequests {
+    by_value: BTreeSet<(ValueId, WatchId)>,
+    /// The serials of the tuples of the latest late document that opens deadlines.
+    opening: Range<u64>,
+}
+
+impl LateRequests {
+    pub(super) fn len(&self) -> usize {
+        self.by_value.len()
+    }
+}
+
+/// How much of a late document has been heard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::join) enum HeardLate {
+    /// At most its replies.
+    Replies,
+    /// Also its requests, but it is too late for some reader.
+    Requests,
+    /// No reader misses it.
+    All,
+}
+
+impl State {
+    /// Whether a timestamp is late, in a state in which absences see late documents.
+    pub(in crate::join) fn is_late_for_others(&self, time: i64) -> bool {
+        self.frontiers.is_used && self.watermark().is_some_and(|watermark| time < watermark)
+    }
+
+    /// Keeps what absences can use of a late document, for [`State::commit`] to show it to their watches.
+    pub(in crate::join) fn hear_late(
+        &mut self,
+        population: &Population,
+        arrived: &Arrived<'_>,
+        budget: &mut Budget,
+    ) -> HeardLate {
+        let readers = || arrived.tuples.iter().filter_map(|witness| population.timed_readers(witness.source));
+        let opens = readers().any(TimedReaders::opens_absences)
+            && self.frontiers.has_replies_after(arrived.time)
+            && self.memory_bytes() + self.estimate(population, arrived) <= self.settings.state_bytes;
+        let first = self.serial + 1;
+        self.keep_late(population, arrived, budget, opens);
+        if opens {
+            self.watches.late.opening = first..self.serial + 1;
+        }
+        let is_expected = self.frontiers.expects(arrived.stream.as_deref().unwrap_or_default(), arrived.time);
+        let is_served = |source: SourceId| {
+            population.timed_readers(source).is_some_and(|readers| {
+                readers.are_only_absences(&population.parts().sources[source])
+                    && (opens || !readers.opens_absences())
+                    && (is_expected || readers.requests.is_empty())
+            })
+        };
+        if !arrived.tuples.is_empty() && arrived.tuples.iter().all(|witness| is_served(witness.source)) {
+            HeardLate::All
+        } else if opens {
+            HeardLate::Requests
+        } else {
+            HeardLate::Replies
+        }
+    }
+
+    /// Keeps the replies in a late document, and its requests if it `opens` deadlines.
+    pub(in crate::join) fn keep_late(
+        &mut self,
+        population: &Population,
+        arrived: &Arrived<'_>,
+        budget: &mut Budget,
+        opens: bool,
+    ) {
+        let document = self.enter(arrived);
+        let is_needed = |readers: &TimedReaders| !readers.requests.is_empty() || (opens && readers.opens_absences());
+        for witness in &arrived.tuples {
+            if population.timed_readers(witness.source).is_some_and(is_needed) {
+                let tuple = self.tuple(population, arrived, witness, document, &mut budget.cost);
+                let (serial, id) = (tuple.serial, self.keep_until(population, tuple, UNSEEN));
+                self.fresh.push((serial, id));
+            }
+        }
+        self.leave(document);
+    }
+
+    /// Opens the absences of a late tuple, if [`State::hear_late`] has decided so, and shows them the replies so far.
+    pub(super) fn watch_late(&mut self, population: &Population, readers: &TimedReaders, id: TupleId) {
+        if !self.watches.late.opening.contains(&self.tuples[id].serial) {
+            return;
+        }
+        for (awaited, shapes) in readers.shapes.iter().filter(|(awaited, _)| !awaited.is_next) {
+            self.open_watch(id, *awaited, shapes);
+            if let Some(watch) = self.watches.find(id, *awaited) {
+                self.list_late(watch);
+            }
+        }
+        let times = self.tuples[id].time + 1..=i64::MAX;
+        for reply in self.kept_replies(id, &self.rarest_operands(readers, id, true), times) {
+            self.meet_watches(population, id, reply);
+        }
+    }
+
+    /// Lets replies find a watch, if its request is in no postings.
+    pub(super) fn list_late(&mut self, id: WatchId) {
+        let cells = &self.tuples[self.watches.all[id].left].cells;
+        if cells.iter().all(|cell| cell.place == NOT_POSTED) {
+            self.watches.late.by_value.extend(cells.iter().map(|cell| (cell.value, id)));
+        }
+    }
+
+    /// Undoes [`State::list_late`], given the request of the watch.
+    pub(super) fn unlist_late(&mut self, id: WatchId, request: TupleId) {
+        if !self.watches.late.by_value.is_empty() {
+            self.tuples[request].cells.iter().for_each(|cell| _ = self.watches.late.by_value.remove(&(cell.value, id)));
+        }
+    }
+
+    /// Whether a watch that is not packed has a late request.
+    pub(super) fn is_listed_late(&self, id: WatchId) -> bool {
+        let first = self.tuples[self.watches.all[id].left].cells.first();
+        first.is_some_and(|cell| self.watches.late.by_value.contains(&(cell.value, id)))
+    }
+
+    /// The late requests that have a watch, and share a value of some operands with a reply.
+    pub(super) fn late_requests(&self, reply: TupleId, operands: &[OperandId]) -> BTreeSet<TupleId> {
+        let cells = operands.iter().flat_map(|operand| self.tuples[reply].cells_of(*operand));
+        let all = cells.flat_map(|cell| self.watches.late.by_value.range((cell.value, 0)..=(cell.value, WatchId::MAX)));
+        all.map(|(_, watch)| self.watches.all[*watch].left).collect()
+    }
+}

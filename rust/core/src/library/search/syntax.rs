@@ -1,0 +1,231 @@
+//! Searches: `python "machine learning" -snake OR (rust AND NOT game)`.
+//!
+//! Terms side by side are all needed, and `OR` binds less tightly. As in a search box, an unclosed quotation ends with
+//! the search, and punctuation that stands alone is ignored.
+
+use super::tokens::{first_address, located_words, pattern, searched_words};
+use super::visible::BREAK;
+use memchr::memmem;
+use std::iter::Peekable;
+use std::ops::Range;
+
+const MOST_DEPTH: usize = 16;
+const QUOTES: [char; 6] = ['"', '“', '”', '„', '«', '»'];
+
+/// A word or a phrase.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Term<'s> {
+    /// As it is written, without quotation marks.
+    pub written: &'s str,
+    /// What the words of a text contain if the text has the term.
+    pub pattern: String,
+    /// Whether the term has to be there; else it is excluded.
+    pub is_wanted: bool,
+}
+
+/// A search whose exclusions have been moved to its terms.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Search<'s> {
+    /// One term.
+    Term(Term<'s>),
+    /// All of several searches.
+    All(Vec<Search<'s>>),
+    /// Any of several searches.
+    Any(Vec<Search<'s>>),
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Token<'s> {
+    Term(&'s str, String),
+    Or,
+    And,
+    Not,
+    Open,
+    Close,
+}
+
+type Tokens<'s> = Peekable<std::vec::IntoIter<Token<'s>>>;
+
+impl<'s> Search<'s> {
+    /// Reads a search.
+    ///
+    /// # Errors
+    /// The cause, if the search is malformed or has no word.
+    pub fn parse(text: &'s str) -> Result<Search<'s>, String> {
+        let tokens = tokens(text)?;
+        if !tokens.iter().any(|token| matches!(token, Token::Term(..))) {
+            return Err(match tokens.iter().any(|token| matches!(token, Token::Or | Token::And | Token::Not)) {
+                true => "the search has only operators; put OR, AND or NOT in quotation marks to find the word".into(),
+                false if text.trim().is_empty() => "the search is empty".into(),
+                false => "the search has no word; use contains() for symbols".into(),
+            });
+        }
+        let mut tokens = tokens.into_iter().peekable();
+        let search = alternatives(&mut tokens, true, 0)?;
+        if tokens.next().is_some() { Err("the search has a `)` without a `(`".into()) } else { Ok(search) }
+    }
+
+    /// The search for nothing but the term with this pattern, if there is one.
+    pub fn of_pattern(wanted: &str) -> Option<String> {
+        (pattern(wanted).as_deref() == Some(wanted)).then(|| format!("\"{}\"", wanted.trim()))
+    }
+
+    /// All terms, from left to right.
+    pub fn terms(&self) -> Vec<&Term<'s>> {
+        match self {
+            Search::Term(term) => vec![term],
+            Search::All(parts) | Search::Any(parts) => parts.iter().flat_map(Search::terms).collect(),
+        }
+    }
+
+    pub(super) fn holds(&self, words: &str) -> bool {
+        match self {
+            Search::Term(term) => words.contains(&term.pattern) == term.is_wanted,
+            Search::All(parts) => parts.iter().all(|part| part.holds(words)),
+            Search::Any(parts) => parts.iter().any(|part| part.holds(words)),
+        }
+    }
+
+    /// The terms that a [visible text](super::visible_text) lacks, or has although they are excluded.
+    pub fn unmet(&self, text: &str) -> Vec<&Term<'s>> {
+        let words = searched_words(&text.replace('\n', BREAK));
+        self.terms().into_iter().filter(|term| words.contains(&term.pattern) != term.is_wanted).collect()
+    }
+
+    /// The bytes of a [visible text](super::visible_text) that are wanted terms, ascending and apart.
+    pub fn spans(&self, text: &str) -> Vec<Range<usize>> {
+        let (words, places) = located_words(&text.replace('\n', BREAK));
+        let place = |at: usize| &places[places.partition_point(|(start, _)| *start <= at) - 1].1;
+        let mut spans = Vec::new();
+        for Term { pattern, .. } in self.terms().into_iter().filter(|term| term.is_wanted) {
+            // Neighbours share the space between them, so that one is not part of what is looked for.
+            let (sought, length) = (pattern.trim_end(), pattern.trim_end().len());
+            let found = memmem::find_iter(words.as_bytes(), sought).filter(|at| words[*at..].starts_with(pattern));
+            spans.extend(found.map(|at| place(at + 1).start..place(at + length - 1).end));
+        }
+        spans.sort_by_key(|span| span.start);
+        spans.dedup_by(|later, earlier| {
+            let touches = later.start <= earlier.end;
+            if touches {
+                earlier.end = earlier.end.max(later.end);
+            }
+            touches
+        });
+        spans
+    }
+
+    fn joined(mut parts: Vec<Search<'s>>, is_any: bool) -> Search<'s> {
+        match parts.len() {
+            1 => parts.remove(0),
+            _ if is_any => Search::Any(parts),
+            _ => Search::All(parts),
+        }
+    }
+}
+
+fn tokens(text: &str) -> Result<Vec<Token<'_>>, String> {
+    let (mut tokens, mut rest) = (Vec::new(), text.trim_start());
+    while let Some(first) = rest.chars().next() {
+        let behind = &rest[first.len_utf8()..];
+        let (token, after) = match first {
+            '(' => (Some(Token::Open), behind),
+            ')' => (Some(Token::Close), behind),
+            '-' if behind.starts_with(|next: char| next.is_alphanumeric() || next == '(' || QUOTES.contains(&next)) => {
+                (Some(Token::Not), behind)
+            }
+            _ if QUOTES.contains(&first) => {
+                let (phrase, after) = behind.split_once(QUOTES).unwrap_or((behind, ""));
+                (term(phrase)?, after)
+            }
+            _ => match rest.split_at(word_length(rest)) {
+                ("OR" | "|" | "||", after) => (Some(Token::Or), after),
+                ("AND", after) => (Some(Token::And), after),
+                ("NOT", after) => (Some(Token::Not), after),
+                (word, after) => {
+                    // `-#tag` and `-.NET` are excluded, too.
+                    let (token, is_excluded) = (term(word)?, word.starts_with('-') && !word.starts_with("--"));
+                    tokens.extend((is_excluded && token.is_some()).then_some(Token::Not));
+                    (token, after)
+                }
+            },
+        };
+        if token.is_none() && tokens.last() == Some(&Token::Not) {
+            return Err(NOTHING_EXCLUDED.into());
+        }
+        tokens.extend(token);
+        rest = after.trim_start();
+    }
+    Ok(tokens)
+}
+
+const NOTHING_EXCLUDED: &str = "`-` or NOT in the search needs a word, a phrase or a group after it";
+
+/// The bytes of the word that a text begins with. It keeps its own parentheses, as `401(k)` does.
+fn word_length(text: &str) -> usize {
+    let mut open = 0_usize;
+    for (at, found) in text.char_indices() {
+        match found {
+            '(' if matches!(&text[..at], "OR" | "AND" | "NOT") => return at,
+            '(' => open += 1,
+            ')' if open > 0 => open -= 1,
+            _ if found == ')' || found.is_whitespace() || QUOTES.contains(&found) => return at,
+            _ => {}
+        }
+    }
+    text.len()
+}
+
+fn term(written: &str) -> Result<Option<Token<'_>>, String> {
+    if let Some(address) = first_address(written) {
+        let address: String = written[address].chars().take(60).collect();
+        return Err(format!("the search has the address {address:?}, but addresses are not searched; use contains()"));
+    }
+    Ok(pattern(written).map(|pattern| Token::Term(written, pattern)))
+}
+
+/// Terms with `OR` between them, up to a `)` or the end. Where they are not `wanted`, gives the opposite.
+fn alternatives<'s>(tokens: &mut Tokens<'s>, wanted: bool, depth: usize) -> Result<Search<'s>, String> {
+    let mut any = Vec::new();
+    loop {
+        let mut all = Vec::new();
+        while !matches!(tokens.peek(), None | Some(Token::Or | Token::Close)) {
+            let has_and = tokens.next_if_eq(&Token::And).is_some();
+            let is_missing = matches!(tokens.peek(), None | Some(Token::Or | Token::And | Token::Close));
+            if has_and && (all.is_empty() || is_missing) {
+                return Err("AND in the search needs a word on each side".into());
+            }
+            all.push(operand(tokens, wanted, depth)?);
+        }
+        let has_more = tokens.next_if_eq(&Token::Or).is_some();
+        if all.is_empty() {
+            let cause = match tokens.peek() {
+                _ if has_more || !any.is_empty() => "OR in the search needs a word on each side",
+                None => "the search has a `(` without a `)`",
+                Some(_) if depth == 0 => "the search has a `)` without a `(`",
+                Some(_) => "the search has parentheses without a word in them",
+            };
+            return Err(cause.into());
+        }
+        any.push(Search::joined(all, !wanted));
+        if !has_more {
+            return Ok(Search::joined(any, wanted));
+        }
+    }
+}
+
+fn operand<'s>(tokens: &mut Tokens<'s>, mut wanted: bool, depth: usize) -> Result<Search<'s>, String> {
+    while tokens.next_if_eq(&Token::Not).is_some() {
+        wanted = !wanted;
+    }
+    match tokens.next() {
+        Some(Token::Term(written, pattern)) => Ok(Search::Term(Term { written, pattern, is_wanted: wanted })),
+        Some(Token::Open) if depth == MOST_DEPTH => {
+            Err(format!("the search has more than {MOST_DEPTH} parentheses inside each other"))
+        }
+        Some(Token::Open) => {
+            let group = alternatives(tokens, wanted, depth + 1)?;
+            tokens.next().map(|_| group).ok_or_else(|| "the search has a `(` without a `)`".into())
+        }
+        _ => Err(NOTHING_EXCLUDED.into()),
+    }
+}

@@ -1,0 +1,154 @@
+//! The words of a visible text, as a search sees them: those of word search, without accents and without addresses.
+//!
+//! Korean joins particles to the word before them. So Hangul is parted from other letters, and a term that ends in
+//! Hangul may go on in the text.
+
+use super::visible::BREAK;
+use crate::library::words::{Role, role, words};
+use std::ops::Range;
+use unicode_normalization::UnicodeNormalization;
+
+fn is_hangul(letter: char) -> bool {
+    matches!(letter, '\u{1100}'..='\u{11ff}' | '\u{3131}'..='\u{318e}' | '\u{ac00}'..='\u{d7ff}')
+}
+
+/// Accents of Latin, Greek and Cyrillic, the optional vowels of Hebrew and Arabic, and the keycap around a digit.
+/// Other marks make other letters.
+fn is_accent(mark: char) -> bool {
+    matches!(mark, '\u{300}'..='\u{36f}' | '\u{591}'..='\u{5c7}' | '\u{64b}'..='\u{65f}' | '\u{670}' | '\u{20e3}')
+}
+
+/// Appends the words of a text without breaks and addresses, with a space around each.
+fn push_words(text: &str, found: &mut String) {
+    let words = words(text);
+    if words.is_ascii() {
+        return found.push_str(&words);
+    }
+    for word in words.split_ascii_whitespace() {
+        found.push(' ');
+        if word.is_ascii() {
+            found.push_str(word);
+            continue;
+        }
+        let mut before = ' ';
+        // `й` is a letter of its own.
+        let is_kept = move |letter: &char| {
+            let is_short_i = std::mem::replace(&mut before, *letter) == 'и' && *letter == '\u{306}';
+            is_short_i || !is_accent(*letter)
+        };
+        let mut was_hangul = None;
+        for letter in word.nfd().filter(is_kept).nfc() {
+            if was_hangul.replace(is_hangul(letter)) == Some(!is_hangul(letter)) {
+                found.push(' ');
+            }
+            match letter {
+                'æ' => found.push_str("ae"),
+                'œ' => found.push_str("oe"),
+                'ø' => found.push('o'),
+                'ł' => found.push('l'),
+                'đ' => found.push('d'),
+                'ħ' => found.push('h'),
+                _ => found.push(letter),
+            }
+        }
+    }
+    found.push(' ');
+}
+
+/// What the [words](searched_words) of a text contain if it has this word or phrase; none if that has no word.
+pub(super) fn pattern(term: &str) -> Option<String> {
+    let mut found = String::new();
+    push_words(term, &mut found);
+    if is_hangul(found.trim_end().chars().next_back()?) {
+        found.pop();
+    }
+    Some(found)
+}
+
+/// The first address in a text: `https://…`, `www.…`, `mailto:…`, `urn:…` or `tag:…,…`.
+pub(super) fn first_address(text: &str) -> Option<Range<usize>> {
+    let bytes = text.as_bytes();
+    memchr::memchr2_iter(b':', b'.', bytes).find_map(|at| {
+        let behind = &bytes[at + 1..];
+        if behind.first().is_none_or(u8::is_ascii_whitespace) {
+            return None;
+        }
+        let start = at - bytes[..at].iter().rev().take_while(|byte| byte.is_ascii_alphanumeric()).count();
+        let is = |name: &str| bytes[start..at].eq_ignore_ascii_case(name.as_bytes());
+        let is_address = match bytes[at] {
+            b'.' => is("www") && behind[0].is_ascii_alphanumeric(),
+            _ if is("tag") => behind.iter().take(256).take_while(|byte| **byte > b' ').any(|byte| *byte == b','),
+            _ => start < at && behind.starts_with(b"//") || is("mailto") || is("urn"),
+        };
+        is_address.then(|| start..at + address_length(&text[at..]))
+    })
+}
+
+/// The bytes of the rest of an address. Where no spaces are written, a sentence may go on directly behind it.
+fn address_length(text: &str) -> usize {
+    let mut before = ' ';
+    for (at, found) in text.char_indices() {
+        let goes_on = (before.is_ascii_alphanumeric() && (is_hangul(found) || role(found) == Role::Alone))
+            || (!found.is_ascii() && role(found) == Role::Separator);
+        if goes_on || found <= ' ' || matches!(found, '<' | '>' | '"') {
+            return at;
+        }
+        before = found;
+    }
+    text.len()
+}
+
+/// Calls `read` with the place and the text of each part between breaks and addresses.
+fn parts(text: &str, mut read: impl FnMut(usize, &str)) {
+    let mut start = 0;
+    for end in memchr::memchr_iter(BREAK.as_bytes()[0], text.as_bytes()).chain([text.len()]) {
+        let (block, mut at) = (&text[start..end], 0);
+        while let Some(address) = first_address(&block[at..]) {
+            read(start + at, &block[at..at + address.start]);
+            at += address.end;
+        }
+        if at < block.len() {
+            read(start + at, &block[at..]);
+        }
+        start = end + BREAK.len();
+    }
+}
+
+/// The words of a text with a space around each, and two spaces where no phrase goes on.
+pub(super) fn searched_words(text: &str) -> String {
+    let mut found = String::with_capacity(text.len() + 2);
+    parts(text, |_, part| push_words(part, &mut found));
+    found
+}
+
+/// The same, and where words begin among them, each with its bytes in the text.
+pub(super) fn located_words(text: &str) -> (String, Vec<(usize, Range<usize>)>) {
+    let (mut found, mut places, mut words) = (String::new(), Vec::new(), String::new());
+    parts(text, |offset, part| {
+        found.push(' ');
+        let mut start = 0;
+        while start < part.len() {
+            let end = start + piece_length(&part[start..]);
+            words.clear();
+            push_words(&part[start..end], &mut words);
+            if let Some(own) = words.strip_prefix(' ') {
+                places.push((found.len(), offset + start..offset + end));
+                found.push_str(own);
+            }
+            start = end;
+        }
+    });
+    (found, places)
+}
+
+/// The bytes of the first word of a text, or of the first character that is none.
+fn piece_length(text: &str) -> usize {
+    // Digits above and below the line may belong to a word.
+    let is_letter = |letter: char| role(letter) == Role::Letter || letter.is_numeric() && role(letter) != Role::Alone;
+    let Some(first) = text.chars().next() else { return 0 };
+    let goes_on = |next: char| {
+        matches!(role(next), Role::Mark | Role::Ignored)
+            || is_letter(first) && (is_letter(next) && is_hangul(first) == is_hangul(next) || matches!(next, '⁺' | '⁻'))
+    };
+    text.char_indices().skip(1).find(|(_, next)| !goes_on(*next)).map_or(text.len(), |(at, _)| at)
+}

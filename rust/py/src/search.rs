@@ -1,0 +1,41 @@
+//! What `sx:search` sees and finds, for showing it.
+
+use crate::arrow::Batches;
+use crate::errors::work;
+use crate::gil::released;
+use crate::registration::{Columns, given};
+use pyo3::exceptions::PyValueError;
+use pyo3::prelude::*;
+use sardonyx_core::library::search::{self, Search};
+use sardonyx_core::subscriptions;
+
+/// The searches of the `sx:search` calls in a table of subscriptions.
+#[pyfunction]
+pub(crate) fn searches(py: Python<'_>, table: Batches) -> PyResult<Vec<String>> {
+    work(py, || {
+        let columns = table.0.iter().map(Columns::new).collect::<PyResult<Vec<_>>>()?;
+        let mut found = Vec::new();
+        given(&columns, |given, _| found.extend(given.iter().flat_map(subscriptions::searches)));
+        Ok(found)
+    })
+}
+
+/// What a reader sees of a text that may be HTML.
+#[pyfunction]
+pub(crate) fn visible_text(py: Python<'_>, text: &str) -> String {
+    released(py, || search::visible_text(text))
+}
+
+/// The characters of a visible text that are wanted terms of a search.
+#[pyfunction]
+pub(crate) fn search_spans(py: Python<'_>, text: &str, search: &str) -> PyResult<Vec<(usize, usize)>> {
+    let search = Search::parse(search).map_err(PyValueError::new_err)?;
+    Ok(released(py, || {
+        let (mut bytes, mut characters) = (0, 0);
+        let mut counted = |at: usize| {
+            characters += text[std::mem::replace(&mut bytes, at)..at].chars().count();
+            characters
+        };
+        search.spans(text).into_iter().map(|span| (counted(span.start), counted(span.end))).collect()
+    }))
+}
