@@ -20,7 +20,7 @@ from sardonyx.kafka import clients
 from sardonyx.routing import Router
 from sardonyx.routing.entries import SILENT_KEY
 from sardonyx.routing.kafka import SiteSettings
-from sardonyx.routing.kafka.registrations import register
+from sardonyx.routing.kafka.control.registrations import register
 from sardonyx.routing.kafka.topics import create_topics
 from sardonyx.routing.kafka.worker import Worker
 from tests.support import forking

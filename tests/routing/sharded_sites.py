@@ -10,7 +10,7 @@ from typing import TypeVar
 import yaml
 
 from sardonyx.routing.kafka import SiteSettings
-from sardonyx.routing.kafka.shard_worker import ShardWorker
+from sardonyx.routing.kafka.data.shard_worker import ShardWorker
 from sardonyx.routing.kafka.topics import create_topics
 from sardonyx.routing.kafka.worker import Worker
 from tests.routing.kafka_sites import Sites

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pyarrow as pa
 
 from sardonyx.routing import Interests
-from sardonyx.routing.kafka import announcements
-from sardonyx.routing.kafka.announcements import Announcement, Announcements, OwnInterests
+from sardonyx.routing.kafka.control import announcements
+from sardonyx.routing.kafka.control.announcements import Announcement, Announcements, OwnInterests
 
 
 def table(*numbers: int) -> pa.Table:

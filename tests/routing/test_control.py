@@ -10,14 +10,15 @@ import pytest
 
 from sardonyx import Broker, Document, Subscription
 from sardonyx.routing import Router
-from sardonyx.routing.kafka import SiteSettings, announcer, registrations
-from sardonyx.routing.kafka.announcements import Announcement
+from sardonyx.routing.kafka import SiteSettings
+from sardonyx.routing.kafka.admin.state import link_router
 from sardonyx.routing.kafka.catalog import Catalog
-from sardonyx.routing.kafka.control import Control
-from sardonyx.routing.kafka.demand import Demand
-from sardonyx.routing.kafka.neighbours import ALL
-from sardonyx.routing.kafka.status import link_router
-from sardonyx.routing.kafka.tables import InterestsTopic, Records, RoutesTopic
+from sardonyx.routing.kafka.control import announcer, registrations
+from sardonyx.routing.kafka.control.announcements import Announcement
+from sardonyx.routing.kafka.control.demand import Demand
+from sardonyx.routing.kafka.control.neighbours import ALL
+from sardonyx.routing.kafka.control.plane import Control
+from sardonyx.routing.kafka.control.tables import InterestsTopic, Records, RoutesTopic
 from sardonyx.settings import BrokerSettings, Limits
 
 SITE = SiteSettings(site="a", clusters={"a": {}}, limits=Limits(query_depth=10))

@@ -7,9 +7,12 @@ import logging
 
 from sardonyx import Document
 from sardonyx.kafka import clients
-from sardonyx.routing.kafka import SiteSettings, catalog, status
-from sardonyx.routing.kafka.hosts import unsubscribe
-from sardonyx.routing.kafka.tables import SealedTable
+from sardonyx.routing.kafka import SiteSettings, catalog
+from sardonyx.routing.kafka.admin import state, status
+from sardonyx.routing.kafka.admin.check import check
+from sardonyx.routing.kafka.admin.explain import Taker, explain
+from sardonyx.routing.kafka.admin.hosts import unsubscribe
+from sardonyx.routing.kafka.control.tables import SealedTable
 from tests.routing.kafka_sites import Sites, until
 from tests.support.kafka_acls import USUAL
 
@@ -73,7 +76,7 @@ def test_only_what_is_not_covered_crosses_a_link(cluster, tmp_path, monkeypatch)
         for topic in ("routes", "interests"):
             sites.admin.recreate(sites.settings["a"].topic(topic))
         until(lambda: len(sites.records("a", "routes")) > 200 and held(workers["a"]) == expected, "a new copy")
-        until(lambda: len(status.interests(sites.settings["a"]).table.entries) == 201, "the site's own table")
+        until(lambda: len(state.interests(sites.settings["a"]).table.entries) == 201, "the site's own table")
 
 
 def test_all_sites_hear_all_queries_while_one_does_not_aggregate(cluster, tmp_path, caplog):
@@ -88,8 +91,8 @@ def test_all_sites_hear_all_queries_while_one_does_not_aggregate(cluster, tmp_pa
         sites.publish("a", [Document(f"x{turn}", b"<x/>"), Document(f"c{turn}", b"<c/>")])
         sites.publish("c", [Document(f"x{turn}", b"<x/>"), Document(f"a{turn}", b"<a/>")])
         until(lambda: len(sites.heard("a")) == len(sites.heard("c")) == turn + 1, "notifications at both ends")
-        takers = status.explain(a, Document("1", b"<c/>"))
-        assert takers == [status.Taker(c.site, b.site, "at-c", "/c")]
+        takers = explain(a, Document("1", b"<c/>"))
+        assert takers == [Taker(c.site, b.site, "at-c", "/c")]
 
     with sites.running("a", "b") as workers:
         for aggregate in (False, True, False):
@@ -107,7 +110,7 @@ def test_all_sites_hear_all_queries_while_one_does_not_aggregate(cluster, tmp_pa
                 exchange()
                 with caplog.at_level(logging.WARNING):
                     caplog.clear()
-                    assert list(status.check(a)) == []
+                    assert list(check(a)) == []
                 assert (f"because of {c.site}" in caplog.text) is not aggregate
     assert not any(one.key().startswith(b"x") for one in sites.records("a", f"link.{b.site}"))
 

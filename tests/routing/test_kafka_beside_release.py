@@ -7,7 +7,7 @@ import signal
 import pytest
 
 from sardonyx import Broker, Document, Subscription
-from sardonyx.routing.kafka import status
+from sardonyx.routing.kafka.admin.explain import explain
 from tests.routing.kafka_sites import Sites, until
 from tests.support.release_build import built
 
@@ -40,7 +40,7 @@ def test_a_site_of_the_release_routes_between_new_ones(cluster, tmp_path):
         def all_know():
             probe = Document("probe", f"<probe{turn}/>".encode())
             for name, settings in sites.settings.items():
-                takers = [taker for taker in status.explain(settings, probe) if taker.link]
+                takers = [taker for taker in explain(settings, probe) if taker.link]
                 wanted = len(settings.neighbours) if by_link else len(sites.settings) - 1
                 if [taker.query for taker in takers] != [f"/probe{turn}"] * wanted:
                     return False

@@ -23,10 +23,12 @@ from sardonyx.kafka.cluster import Cluster
 from sardonyx.kafka.connection import Connection
 from sardonyx.kafka.reader import Reader
 from sardonyx.routing import Router, Sites
-from sardonyx.routing.kafka import SiteSettings, links, status
-from sardonyx.routing.kafka.control import Control
-from sardonyx.routing.kafka.following import Follower
-from sardonyx.routing.kafka.outbox import route
+from sardonyx.routing.kafka import SiteSettings
+from sardonyx.routing.kafka.admin import status
+from sardonyx.routing.kafka.control.following import Follower
+from sardonyx.routing.kafka.control.plane import Control
+from sardonyx.routing.kafka.data import links
+from sardonyx.routing.kafka.data.outbox import route
 from sardonyx.service.connectors.kafka.records import message_of
 from tests.service.conftest import make
 from tests.support.kafka_admin import Administrator, until

@@ -14,7 +14,7 @@ import pytest
 import yaml
 
 from sardonyx import Document
-from sardonyx.routing.kafka.status import status
+from sardonyx.routing.kafka.admin.status import status
 from tests.routing.kafka_sites import Sites, until
 from tests.support.servers import kafka
 
@@ -81,14 +81,14 @@ class Flow:
         wanted["b"] = sorted([(name, "all") for name in names] + [(name, "even") for name in names[::2]])
         for site, expected in wanted.items():
             until(lambda s=site, e=expected: set(self.sites.heard(s)) >= set(e), f"all notifications at {site}")
-        until(self._is_drained, "that all records are read and committed")
+        until(self.is_drained, "that all records are read and committed")
         for process in workers:
             stop(process, self.sites)
         for site, expected in wanted.items():
             assert self.sites.heard(site) == expected
             assert self.sites.matched(site) == names
 
-    def _is_drained(self) -> bool:
+    def is_drained(self) -> bool:
         found = map(status, self.sites.settings.values())
         return all(one.waiting == 0 and all(link.waiting_here == 0 for link in one.links) for one in found)
 
@@ -200,7 +200,7 @@ def test_a_link_that_is_cut_loses_nothing(cluster: tuple[str, kafka.Line], tmp_p
         with line.open():
             flow.publish(20)
             until(lambda: len(flow.sites.heard("b")) >= 151, "all that waited")
-            assert ("of b", "own") in flow.sites.heard("b")
+            until(flow.is_drained, "that all records are read and committed")
     expected = [(f"{n:05}", "all") for n in range(100)] + [(f"{n:05}", "even") for n in range(0, 100, 2)]
     assert flow.sites.heard("b") == sorted([*expected, ("of b", "own")])
     assert flow.sites.matched("b") == sorted([f"{n:05}" for n in range(100)] + ["of b"])

@@ -14,8 +14,10 @@ from sardonyx import Document, Subscription
 from sardonyx.cli import main
 from sardonyx.errors import SettingsError
 from sardonyx.kafka import clients
-from sardonyx.routing.kafka import SiteSettings, status
-from sardonyx.routing.kafka.registrations import register, unregister
+from sardonyx.routing.kafka import SiteSettings
+from sardonyx.routing.kafka.admin import state, status
+from sardonyx.routing.kafka.admin.check import check
+from sardonyx.routing.kafka.control.registrations import register, unregister
 from sardonyx.routing.kafka.topics import create_topics, require_topics
 from sardonyx.routing.kafka.worker import Worker
 from tests.routing.kafka_sites import Sites, until
@@ -58,7 +60,7 @@ def test_topics_made_by_hand(cluster: Cluster, tmp_path: Path, caplog) -> None:
     sites.register("a", ("all", "/*"))
     assert status.status(settings).subscriptions == 1
     with sites.running():
-        until(lambda: not list(status.check(settings)), "the announcement")
+        until(lambda: not list(check(settings)), "the announcement")
         assert "no worker" not in route("check", file)
     assert "no worker" in route("check", file)
 
@@ -184,4 +186,4 @@ def test_a_program_that_may_only_write_can_register(cluster: Cluster, tmp_path: 
     principal = f"User:{user['sasl.username']}"
     sites.admin.grant(AclBinding(*one, "PREFIXED", principal, "*", "WRITE", "ALLOW") for one in resources)
     register(settings.model_copy(update={"clusters": {settings.site: user}}), [Subscription("all", "/*")])
-    until(lambda: "all" in status.registered(settings), "the subscription")
+    until(lambda: "all" in state.registered(settings), "the subscription")

@@ -14,7 +14,8 @@ from sardonyx.cli import main
 from sardonyx.errors import SettingsError
 from sardonyx.kafka import clients
 from sardonyx.routing.hosts import Host
-from sardonyx.routing.kafka import hosts, status
+from sardonyx.routing.kafka.admin import hosts, state
+from sardonyx.routing.kafka.admin.explain import explain
 from tests.routing.kafka_sites import Sites, until
 from tests.support.kafka_acls import USUAL
 from tests.support.servers import kafka
@@ -53,7 +54,7 @@ def subscribe(sites: Sites, site: str, queries: dict[str, str], *options: str, c
 
 
 def at(sites: Sites, site: str) -> dict[str, str]:
-    broker = status.registered(sites.settings[site])
+    broker = state.registered(sites.settings[site])
     return {name: broker[name].query for name in broker}
 
 
@@ -70,7 +71,7 @@ def test_near_and_by_content(sites: Sites) -> None:
     assert "2 subscriptions registered at b" in said
     assert "1 subscription registered at a" in said
     rare = Document("r", b"<rare/>")
-    until(lambda: bool(status.explain(sites.settings["c"], rare)), "the publishing site knows of the subscription")
+    until(lambda: bool(explain(sites.settings["c"], rare)), "the publishing site knows of the subscription")
     sites.publish("c", [rare])
     until(lambda: ("r", "rare") in sites.heard("a"), "a notification at the host")
 

@@ -7,6 +7,7 @@ import lzma
 import os
 import shutil
 import signal
+import warnings
 from itertools import groupby
 from pathlib import Path
 from typing import Any
@@ -15,16 +16,20 @@ import pytest
 
 from sardonyx import Broker
 from sardonyx.kafka import clients
-from sardonyx.routing.kafka import hosts, shard_status, status
-from sardonyx.routing.kafka.shard_worker import ShardWorker
-from tests.releases.writers import kafka as scenario
-from tests.releases.writers import shards
+from sardonyx.routing.kafka.admin import hosts, shard_status, status
+from sardonyx.routing.kafka.data.shard_worker import ShardWorker
 from tests.routing.kafka_sites import Sites, until
 from tests.routing.sharded_sites import running, set_shards
 from tests.support.servers import kafka
 
+with warnings.catch_warnings(action="ignore", category=DeprecationWarning):  # they use the releases' module paths
+    from tests.releases.writers import kafka as scenario
+    from tests.releases.writers import shards
+
 FIXTURE = Path(__file__).parents[1] / "releases" / "fixtures" / "f61aa92" / "kafka"
 SHARDS = FIXTURE.parents[1] / "9a070ee" / "shards"
+
+pytestmark = pytest.mark.filterwarnings("ignore:sardonyx.routing.kafka.* is deprecated")  # the releases' programs
 
 
 def saved(sites: Sites) -> dict[str, Any]:
@@ -161,7 +166,6 @@ def test_spark_continues_with_its_open_joins(restored: Sites) -> None:
     assert process.poll() is None, restored.errors()
 
 
-@pytest.mark.filterwarnings("ignore:sardonyx.routing.kafka.clients is deprecated")  # the release's program uses it
 def test_the_release_can_read_what_is_written(cluster: tuple[str, kafka.Line], tmp_path: Path) -> None:
     """On the release's topics, the same input leads to its records and offset metadata, with two headers more."""
     sites = Sites(tmp_path, cluster[0], scenario.LINKS, make="")

@@ -22,9 +22,10 @@ from confluent_kafka.admin import AclBindingFilter
 from sardonyx import Broker, Document, Subscription
 from sardonyx.cli import main
 from sardonyx.errors import SettingsError
-from sardonyx.routing.kafka import dispatcher, registrations, shard_worker
-from sardonyx.routing.kafka.shard_worker import ShardWorker
-from sardonyx.routing.kafka.status import status
+from sardonyx.routing.kafka.admin.status import status
+from sardonyx.routing.kafka.control import registrations
+from sardonyx.routing.kafka.data import dispatcher, shard_worker
+from sardonyx.routing.kafka.data.shard_worker import ShardWorker
 from sardonyx.routing.kafka.worker import Worker
 from tests.routing.kafka_sites import Sites, until
 from tests.routing.sharded_sites import running, set_shards
@@ -319,7 +320,7 @@ import sys, time
 from functools import partial
 from pathlib import Path
 from sardonyx.cli import main
-from sardonyx.routing.kafka import metrics
+from sardonyx.routing.kafka.admin import metrics
 from sardonyx.spark.sites import second_stage
 
 folder, match = Path(sys.argv[1]).parent, second_stage.match_saved

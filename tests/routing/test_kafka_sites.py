@@ -19,9 +19,11 @@ from sardonyx import Broker, Document, Subscription
 from sardonyx.cli import main
 from sardonyx.kafka import clients
 from sardonyx.routing import entries
-from sardonyx.routing.kafka import announcements, hosts, links, status
-from sardonyx.routing.kafka.metrics import serve
-from sardonyx.routing.kafka.registrations import unregister
+from sardonyx.routing.kafka.admin import hosts, state, status
+from sardonyx.routing.kafka.admin.metrics import serve
+from sardonyx.routing.kafka.control import announcements
+from sardonyx.routing.kafka.control.registrations import unregister
+from sardonyx.routing.kafka.data import links
 from sardonyx.routing.kafka.topics import create_topics
 from sardonyx.routing.kafka.worker import Worker
 from tests.releases.pages import FIXTURES, blocks, label, today
@@ -306,7 +308,7 @@ def test_a_kafka_that_does_not_answer_is_named_at_once(caplog: pytest.LogCapture
 def test_a_look_at_a_site_without_topics_ends(cluster: tuple[str, kafka.Line], tmp_path: Path) -> None:
     """Kafka's client would wait for them without end."""
     settings = Sites(tmp_path, cluster[0], [("a", "b")], make="").settings["a"]
-    for look in (status.status, status.registered, status.interests, hosts.known_hosts):
+    for look in (status.status, state.registered, state.interests, hosts.known_hosts):
         with pytest.raises(clients.KafkaException, match=r"there is no topic .* `sardonyx route topics FILE --create`"):
             look(settings)
 

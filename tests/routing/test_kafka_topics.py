@@ -10,7 +10,10 @@ import pytest
 
 from sardonyx import Document
 from sardonyx.kafka import clients
-from sardonyx.routing.kafka import catalog, sizes, status, worker
+from sardonyx.routing.kafka import catalog
+from sardonyx.routing.kafka.admin import state
+from sardonyx.routing.kafka.data import sizes
+from sardonyx.routing.kafka.data.routing_stage import RoutingStage
 from tests.routing.kafka_sites import Sites, until
 from tests.support.servers import kafka
 
@@ -65,8 +68,8 @@ def test_size_limits_apply_after_compression(sites: Sites, monkeypatch: pytest.M
 
 def test_recreated_inputs_lose_and_double_nothing(sites: Sites, monkeypatch: pytest.MonkeyPatch, caplog) -> None:
     """Each new topic is filled beyond the old offset before the worker looks at it."""
-    running, step = threading.Event(), worker._Membership.step
-    monkeypatch.setattr(worker._Membership, "step", lambda self: running.wait(0.1) and step(self))
+    running, step = threading.Event(), RoutingStage.step
+    monkeypatch.setattr(RoutingStage, "step", lambda self: running.wait(0.1) and step(self))
     topics, sent = (sites.settings["b"].topic("documents"), link_to_b(sites)), []
 
     def fill(topic: str, count: int) -> None:
@@ -109,7 +112,7 @@ def test_recreated_tables_and_outputs(sites: Sites, monkeypatch: pytest.MonkeyPa
             sites.admin.recreate(settings.topic(name))
         sites.register("b", *((f"new-{number}", "/a") for number in range(5)))
         until(lambda: len(workers["a"].router.wanted) == 6, "the neighbour knows the new subscriptions")
-        until(lambda: all(map(status.interests(settings).is_whole, settings.clusters)), "all is announced again")
+        until(lambda: all(map(state.interests(settings).is_whole, settings.clusters)), "all is announced again")
         sites.publish("a", [Document("2", b"<a/>")])
         until(lambda: len(sites.heard("b")) == 6, "notifications in the new topic")
     assert "register its subscriptions and sources again" in caplog.text
@@ -134,9 +137,9 @@ def test_interests_that_lack_parts_are_announced_again(sites: Sites) -> None:
         pass
     for topic in (a.topic("interests"), b.topic("interests")):
         sites.admin.send(topic, [(one.key(), None) for one in sites.admin.read(topic) if b"/" in one.key()])
-    assert not status.interests(a).is_whole(b.site)
+    assert not state.interests(a).is_whole(b.site)
     with sites.running():
-        until(lambda: all(status.interests(one).is_whole(b.site) for one in (a, b)), "all parts")
+        until(lambda: all(state.interests(one).is_whole(b.site) for one in (a, b)), "all parts")
 
 
 @BY_SITE
@@ -146,10 +149,10 @@ def test_a_change_that_is_announced_before_a_new_topic_is_noticed(
     monkeypatch.setattr(catalog, "WATCH_S", 0.2)
     settings = sites.settings["b"]
     with sites.running("b"):
-        until(lambda: status.interests(settings).is_whole(settings.site), "the announcement")
+        until(lambda: state.interests(settings).is_whole(settings.site), "the announcement")
         with monkeypatch.context() as patch:
             patch.setattr(catalog.TopicWatch, "recreated", lambda _: [])
             sites.admin.recreate(settings.topic("interests"))
             sites.register("b", ("new", "/a"))
-            until(lambda: settings.site in status.interests(settings).by_site, "the change")
-        until(lambda: status.interests(settings).is_whole(settings.site), "the unchanged parts, too")
+            until(lambda: settings.site in state.interests(settings).by_site, "the change")
+        until(lambda: state.interests(settings).is_whole(settings.site), "the unchanged parts, too")

@@ -13,10 +13,11 @@ from confluent_kafka import KafkaError, KafkaException, TopicPartition
 
 from sardonyx import Broker, BrokerSettings, Document
 from sardonyx.kafka import clients
+from sardonyx.kafka.clients import committed
 from sardonyx.kafka.records import Received
 from sardonyx.routing import Arrival, Interests, Partitions, Record, Router, Sites
 from sardonyx.routing.kafka import SiteSettings
-from sardonyx.routing.kafka.outbox import Outbox, committed, route
+from sardonyx.routing.kafka.data.outbox import Outbox, route
 from sardonyx.routing.shards import Handover, Tickets, match_handed
 from sardonyx.settings import Limits
 

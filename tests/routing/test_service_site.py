@@ -14,8 +14,8 @@ import pytest
 from sardonyx import Broker, Document, Subscription, routing
 from sardonyx.errors import SettingsError
 from sardonyx.kafka import clients, connection, reader
-from sardonyx.routing.kafka.outbox import route
-from sardonyx.routing.kafka.registrations import unregister
+from sardonyx.routing.kafka.control.registrations import unregister
+from sardonyx.routing.kafka.data.outbox import route
 from sardonyx.routing.records import SERVICE
 from sardonyx.service.site import exporting, registering
 from sardonyx.store.outbox import Outbox

@@ -8,9 +8,9 @@ import pytest
 
 from sardonyx import Subscription
 from sardonyx.kafka import clients
-from sardonyx.routing.kafka import shard_index
-from sardonyx.routing.kafka.registrations import unregister
-from sardonyx.routing.kafka.shard_index import ShardIndex
+from sardonyx.routing.kafka.control.registrations import unregister
+from sardonyx.routing.kafka.data import shard_index
+from sardonyx.routing.kafka.data.shard_index import ShardIndex
 from sardonyx.routing.kafka.topics import require_topics
 from sardonyx.routing.partitions import Partitions
 from sardonyx.subscriptions.tabular import table_of

@@ -18,10 +18,11 @@ from sardonyx.errors import SettingsError
 from sardonyx.kafka import clients
 from sardonyx.routing import Record
 from sardonyx.routing.kafka import SiteSettings
+from sardonyx.routing.kafka.admin.state import has_workers
+from sardonyx.routing.kafka.admin.status import status
 from sardonyx.routing.kafka.catalog import Catalog
-from sardonyx.routing.kafka.dispatcher import Dispatcher
-from sardonyx.routing.kafka.status import has_workers, status
-from sardonyx.routing.kafka.subscriptions import LocalSubscriptions
+from sardonyx.routing.kafka.control.subscriptions import LocalSubscriptions
+from sardonyx.routing.kafka.data.dispatcher import Dispatcher
 from tests.routing.kafka_sites import Sites, until
 from tests.support.servers import kafka
 

@@ -15,7 +15,7 @@ from sardonyx import Broker, BrokerSettings, Document, Subscription
 from sardonyx.kafka.records import Received
 from sardonyx.routing import Interests, Network, Router, Sites
 from sardonyx.routing.interests import conditions, filters_of
-from sardonyx.routing.kafka.announcements import Announcement, Announcements, OwnInterests
+from sardonyx.routing.kafka.control.announcements import Announcement, Announcements, OwnInterests
 from sardonyx.routing.records import arrivals
 from sardonyx.subscriptions import tabular
 from tests.property.profiles import SEED

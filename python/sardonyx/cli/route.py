@@ -28,7 +28,7 @@ from sardonyx.inputs.documents import FileReader
 from sardonyx.system.shutdown import end_within
 
 if TYPE_CHECKING:
-    from sardonyx.routing.kafka.shard_status import ShardsStatus
+    from sardonyx.routing.kafka.admin.shard_status import ShardsStatus
 
 _END_SECONDS = 10.0
 """A transaction in hand has so long to end."""
@@ -85,7 +85,7 @@ def run(file: Path, metrics: int | None, checkpoint: str | None, trigger: float,
         runner: Any
         failures: AbstractContextManager[None] = nullcontext()
         if checkpoint is None:
-            from sardonyx.routing.kafka.shard_worker import ShardWorker
+            from sardonyx.routing.kafka.data.shard_worker import ShardWorker
             from sardonyx.routing.kafka.worker import Worker
             from sardonyx.system.memory import tune_garbage_collector
 
@@ -98,7 +98,7 @@ def run(file: Path, metrics: int | None, checkpoint: str | None, trigger: float,
             runner, failures = SparkRunner(settings, checkpoint, trigger), spark_failures()
         stop_metrics: Callable[[], None] | None = None
         if metrics is not None:
-            from sardonyx.routing.kafka.metrics import serve
+            from sardonyx.routing.kafka.admin.metrics import serve
 
             stop_metrics = serve(metrics, settings.site, lambda: runner.progress.counts, lambda: runner.lag)
         try:
@@ -164,7 +164,7 @@ def source_(file: Path, source_id: str, remove: bool, **fields: Any) -> None:
       sardonyx route source london.yaml newsroom --stream news --documents-per-day 2000
     """
     with opened(file) as settings:
-        from sardonyx.routing.kafka import registrations
+        from sardonyx.routing.kafka.control import registrations
 
         if remove:
             registrations.unregister_source(settings, source_id)
@@ -183,7 +183,7 @@ def sources(file: Path, as_json: bool) -> None:
       sardonyx route sources london.yaml
     """
     with opened(file) as settings:
-        from sardonyx.routing.kafka.status import interests
+        from sardonyx.routing.kafka.admin.state import interests
 
         announced, sites = interests(settings).by_site, settings.sites.neighbours
     rows = [
@@ -250,13 +250,15 @@ def check(context: click.Context, file: Path) -> None:
       sardonyx route check london.yaml
     """
     with opened(file) as settings:
-        from sardonyx.routing.kafka import shard_status, status
+        from sardonyx.routing.kafka.admin import shard_status
+        from sardonyx.routing.kafka.admin.check import check as find_problems
+        from sardonyx.routing.kafka.admin.state import has_workers
 
-        problems = list(status.check(settings))
+        problems = list(find_problems(settings))
         # Both would report a Kafka that cannot be reached.
         if not any(problem.startswith(f"the Kafka of {settings.site} ") for problem in problems):
             problems += shard_status.check(settings)
-        if not problems and not status.has_workers(settings):
+        if not problems and not has_workers(settings):
             common.warn(f"no worker of {settings.site} is running. Unless the site runs on Spark, nothing is routed")
     for problem in problems:
         click.echo(problem)
@@ -279,8 +281,8 @@ def status(file: Path, as_json: bool) -> None:
       sardonyx route status london.yaml
     """
     with opened(file) as settings:
-        from sardonyx.routing.kafka import shard_status
-        from sardonyx.routing.kafka import status as reading
+        from sardonyx.routing.kafka.admin import shard_status
+        from sardonyx.routing.kafka.admin import status as reading
 
         found, second = reading.status(settings), shard_status.status(settings)
     if as_json:
@@ -351,12 +353,11 @@ def explain(
       sardonyx route explain london.yaml message.xml
     """
     with opened(file) as settings:
-        from sardonyx.routing.kafka import status as reading
-        from sardonyx.routing.kafka.cargo import cargo
+        from sardonyx.routing.kafka.admin import explain as reading
 
         given = read_one(document, stream, FileReader.of(record, None, settings.limits))
         takers = reading.explain(settings, given)
-        carried = [] if as_json else cargo(settings, given)
+        carried = [] if as_json else reading.link_payloads(settings, given)
     table = Table("link", "site", "subscription", "query")
     for taker in takers:
         if as_json:

@@ -65,8 +65,8 @@ def subscribe(
         raise click.UsageError("--near and --anywhere are mutually exclusive")
     with opened(file) as settings:
         from sardonyx.routing.hosts import Host
-        from sardonyx.routing.kafka import hosts
-        from sardonyx.routing.kafka.status import has_workers
+        from sardonyx.routing.kafka.admin import hosts
+        from sardonyx.routing.kafka.admin.state import has_workers
 
         reading = common.settings_from(limits=settings.limits)
         population = common.load_population(sources, namespaces, ignore_namespaces, reading)
@@ -124,7 +124,7 @@ def unsubscribe(context: click.Context, file: Path, subscription_ids: tuple[str,
       sardonyx route unsubscribe london.yaml big-orders books
     """
     with opened(file) as settings:
-        from sardonyx.routing.kafka import hosts
+        from sardonyx.routing.kafka.admin import hosts
 
         unknown = hosts.unsubscribe(settings, subscription_ids)
     for name in unknown:

@@ -111,6 +111,7 @@ class ChannelSettings(_Released, frozen=True):
     kafka: str | None = None
     topic: str | None = None
     tenants: tuple[str, ...] | None = None
+    sender_name: str | None = None
     confirm_all: bool = False
     confirmations_per_day: int = Field(default=100, ge=1)
     message_bytes: int | None = Field(default=None, ge=100)

@@ -53,6 +53,16 @@ NAMES: dict[str, dict[str, tuple[str, str]]] = {
         **_adapted("spark_pipeline", sink_totals="BatchReport.counts", PipelineError="pyspark.errors.PySparkException"),
         **_SOURCES,
     },
+    "sardonyx.routing.kafka.cargo": {
+        "cargo": ("routing.kafka.admin.explain:link_payloads", "sardonyx.routing.kafka.admin.explain.link_payloads")
+    },
+    "sardonyx.routing.kafka.control": _moved("routing.kafka.control.plane", "Control"),
+    "sardonyx.routing.kafka.outbox": {**_moved("kafka.clients", "committed"), **_moved("kafka.loop", "next_size")},
+    "sardonyx.routing.kafka.status": {
+        **_moved("routing.kafka.admin.state", "has_workers interests link_router link_tables queries_at registered"),
+        **_moved("routing.kafka.admin.explain", "Taker explain"),
+        **_moved("routing.kafka.admin.check", "check"),
+    },
     "sardonyx.subscriptions": _moved("broker", "check load_index open_broker"),
     "sardonyx.service.access": _moved("service.tenants.keys", "Key Keys"),
     "sardonyx.service.areas": _moved("service.areas.selection", "Areas select"),

@@ -50,6 +50,7 @@ __all__ = [
     "TopicPartition",
     "admin",
     "commit_with",
+    "committed",
     "concurrently",
     "consumer",
     "group_members",
@@ -134,6 +135,12 @@ _Item = TypeVar("_Item")
 _Result = TypeVar("_Result")
 
 _NO_ANSWER = (KafkaError._TIMED_OUT, KafkaError._TRANSPORT, KafkaError.REQUEST_TIMED_OUT)
+
+_COORDINATOR_MOVING = (
+    KafkaError.NOT_COORDINATOR,
+    KafkaError.COORDINATOR_NOT_AVAILABLE,
+    KafkaError.COORDINATOR_LOAD_IN_PROGRESS,
+)
 
 _CONSUMERS_ONLY = ("auto.offset.", "check.crcs", "fetch.", "group.", "heartbeat.", "max.poll.", "partition.assignment.",
                    "queued.", "session.")  # fmt: skip
@@ -310,6 +317,26 @@ def group_offsets(cluster: Mapping[str, Any], group: str, topic: str) -> dict[in
     found = asked.list_consumer_group_offsets([ConsumerGroupTopicPartitions(group)], request_timeout=WAIT_S)[group]
     places = found.result().topic_partitions
     return {place.partition: place.offset for place in places if place.topic == topic and place.offset >= 0}
+
+
+def committed(reader: Consumer, topic: str, partitions: Iterable[int]) -> dict[int, TopicPartition]:
+    """What the group of a consumer has committed; waits for open transactions, and for the group coordinator.
+
+    Raises `KafkaException`.
+    """
+    places = [TopicPartition(topic, number) for number in partitions]
+    deadline = time.monotonic() + WAIT_S
+    while True:
+        try:
+            found = reader.committed(places, WAIT_S) if places else []
+            for place in found:
+                if place.error is not None:
+                    raise KafkaException(place.error)
+            return {place.partition: place for place in found}
+        except KafkaException as error:
+            if error.args[0].code() not in _COORDINATOR_MOVING or time.monotonic() > deadline:
+                raise
+        time.sleep(0.1)
 
 
 def partitions(client: Consumer, topic: str, wait_s: float = WAIT_S) -> range:

@@ -29,8 +29,8 @@ QUERIES = pa.schema([*tabular.SCHEMA, *(pa.field(name, pa.string()) for name in 
 `steps` is null, or JSON with the steps that a site on the way may run (`restructuring`); it counts only with `needs`.
 """
 
-_BEYOND_XPATH_1 = r"(-case|ends-with|exists|matches|replace|contains-words)\s*\("
-"""Found in every `xpath` filter that calls a function which XPath 1.0 lacks, and in few others."""
+_BEYOND_XPATH_1 = r"(-case|ends-with|exists|matches|replace|contains-words|search)\s*\(|\$msg"
+"""Found in every `xpath` filter that has `$msg` or calls a function which XPath 1.0 lacks, and in few others."""
 
 
 def conditions(subscriptions: pa.Table) -> pa.Table:

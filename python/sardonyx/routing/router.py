@@ -7,6 +7,7 @@ from dataclasses import replace
 from itertools import groupby
 from pathlib import Path
 
+from sardonyx._core import is_json
 from sardonyx.broker import Broker, Routes
 from sardonyx.errors import GenerationError, SettingsError
 from sardonyx.generations import clean, publish_generation
@@ -187,6 +188,8 @@ class Router:
         report = self.broker.publish_many([arrival.document for arrival in arrivals], routes=routes)
         letters = list(report.dead_letters)
         unread, limits = _unread(letters), self.broker.settings.limits
+        if letters and not limits.json_documents:  # other sites may read JSON
+            unread.update(each.document.document_id for each in arrivals if is_json(each.document.payload or b""))
         records: list[Record] = []
         undecided = {one.document_id for one in letters if (one.subscription_id or "").startswith(SERVICE_PREFIX)}
         links: dict[tuple[object, ...], list[Hop]] = {}

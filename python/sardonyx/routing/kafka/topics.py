@@ -10,12 +10,12 @@ from confluent_kafka.cimpl import NewTopic
 from sardonyx.errors import SettingsError
 from sardonyx.kafka import clients
 from sardonyx.kafka.clients import LOG
-from sardonyx.routing.kafka.announcements import PART_BYTES
 from sardonyx.routing.kafka.ownership import foreign_group, foreign_topics
 from sardonyx.routing.kafka.progress import METADATA_BYTES, Progress
 from sardonyx.routing.kafka.settings import SiteSettings
 
 __all__ = [
+    "PART_BYTES",
     "compaction_lag_s",
     "create_topics",
     "keeps_records",
@@ -24,6 +24,9 @@ __all__ = [
     "requirements",
     "topic_problems",
 ]
+
+PART_BYTES = 900_000
+"""The largest record of a routing table. Kafka refuses records of a million bytes."""
 
 _TABLES = ("registrations", "interests", "routes", "partitioning")
 _HEADER_BYTES = 16_384

@@ -8,8 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from sardonyx.kafka.clients import Consumer, TopicPartition
-from sardonyx.routing.kafka.outbox import committed
+from sardonyx.kafka.clients import Consumer, TopicPartition, committed
 
 __all__ = ["GroupOffsets"]
 

@@ -27,18 +27,19 @@ from sardonyx.broker import Broker
 from sardonyx.errors import SettingsError
 from sardonyx.generations import pin, unpin
 from sardonyx.kafka import clients
-from sardonyx.kafka.clients import KafkaError, KafkaException, TopicPartition
+from sardonyx.kafka.clients import KafkaError, KafkaException, TopicPartition, committed
 from sardonyx.model import DeadLetter, Notification
 from sardonyx.routing import Record, Router
-from sardonyx.routing.kafka import SiteSettings, shard_status
+from sardonyx.routing.kafka import SiteSettings
+from sardonyx.routing.kafka.admin import shard_status
+from sardonyx.routing.kafka.admin.state import has_workers
 from sardonyx.routing.kafka.catalog import Catalog, TopicWatch, recreated_error
-from sardonyx.routing.kafka.control import Control
-from sardonyx.routing.kafka.dispatcher import Dispatcher
-from sardonyx.routing.kafka.ledger import Ledger, document_offsets
-from sardonyx.routing.kafka.outbox import Outbox, committed
+from sardonyx.routing.kafka.control.plane import Control
+from sardonyx.routing.kafka.control.subscriptions import held_by_router
+from sardonyx.routing.kafka.data.dispatcher import Dispatcher
+from sardonyx.routing.kafka.data.ledger import Ledger, document_offsets
+from sardonyx.routing.kafka.data.outbox import Outbox
 from sardonyx.routing.kafka.progress import Progress
-from sardonyx.routing.kafka.status import has_workers
-from sardonyx.routing.kafka.subscriptions import held_by_router
 from sardonyx.routing.kafka.topics import require_topics
 from sardonyx.routing.records import notification, refusal
 from sardonyx.routing.shards import Handover
@@ -228,7 +229,7 @@ class SparkRunner:
 
     def _connect(self) -> None:
         """Abort what a former runner left open, and load what was committed, by Spark or by workers."""
-        self._outbox = Outbox(self.settings, [f"{self.settings.group}-spark"], self._dispatcher.lanes)
+        self._outbox = Outbox(self.settings, [f"{self.settings.group}-spark"], self._dispatcher.partitions)
         self._inputs = find_inputs(self.settings, self._catalog)
         # Before anything else reads them, so that no change goes unnoticed.
         topics = map(self.settings.topic, ("documents", "links"))

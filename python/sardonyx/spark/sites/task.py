@@ -14,10 +14,11 @@ import pyarrow as pa
 
 from sardonyx.broker import Broker
 from sardonyx.inputs.containers import container_format
+from sardonyx.kafka.loop import next_size
 from sardonyx.kafka.records import Received, Record
 from sardonyx.notification_ids import IdRule
 from sardonyx.routing import Router, Sites
-from sardonyx.routing.kafka.outbox import next_size, route, routed
+from sardonyx.routing.kafka.data.outbox import route, routed
 from sardonyx.routing.records import arrivals
 from sardonyx.routing.shards import Handover, match_handed
 from sardonyx.settings import BrokerSettings, Limits

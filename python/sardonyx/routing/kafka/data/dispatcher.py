@@ -14,11 +14,11 @@ from contextlib import closing
 
 from sardonyx.errors import SettingsError
 from sardonyx.kafka.clients import LOG, KafkaException
-from sardonyx.routing.kafka.plans import Plans
-from sardonyx.routing.kafka.queues import Queues, runs_on
+from sardonyx.routing.kafka.control.subscriptions import LocalSubscriptions, SampledSubscriptions
+from sardonyx.routing.kafka.data.plans import Plans
+from sardonyx.routing.kafka.data.queues import Queues, runs_on
+from sardonyx.routing.kafka.data.shard_worker import Offload, ShardWorker
 from sardonyx.routing.kafka.settings import SiteSettings
-from sardonyx.routing.kafka.shard_worker import Offload, ShardWorker
-from sardonyx.routing.kafka.subscriptions import LocalSubscriptions, SampledSubscriptions
 from sardonyx.routing.partitions import Partitions
 from sardonyx.routing.shards import Handover
 
@@ -46,7 +46,7 @@ class Dispatcher:
         self._defers = bool(settings.neighbours) and settings.shards is None
         self._offload = offload
         self._settings, self._subscriptions, self._leads = settings, subscriptions, leads
-        self.lanes: dict[str, int] = {}
+        self.partitions: dict[str, int] = {}
         """The partition count of each queue that may be used."""
         self.plan: tuple[str, Partitions] | None = None
         """The current partitioning with its id, if there are shards."""
@@ -68,16 +68,16 @@ class Dispatcher:
         """Call it once the subscriptions are loaded."""
         settings = self._settings
         with closing(Queues(settings)) as queues:
-            lanes = queues.lanes()
-            denied = queues.denied("shard.0") if "shard.0" in lanes else None
-            if settings.shards is None and ("shard.0" not in lanes or denied is not None):
+            counts = queues.partition_counts()
+            denied = queues.denied("shard.0") if "shard.0" in counts else None
+            if settings.shards is None and ("shard.0" not in counts or denied is not None):
                 if self._defers:
                     missing = f"`sardonyx route topics FILE --create` creates the topic {settings.topic('shard.0')}"
                     LOG.warning("%s: forwarding waits for local transformations: %s", settings.site, denied or missing)
                 return
             if denied is not None:
                 raise SettingsError(denied)
-        self.lanes = lanes
+        self.partitions = counts
         if settings.shards is not None:
             with closing(Plans(settings)) as plans:
                 self.plan = plans.current(settings.shards)
@@ -85,13 +85,13 @@ class Dispatcher:
 
     def begin(self) -> None:
         """Call it after taking over partitions: documents that their former owner handed over come first."""
-        if self._settings.shards is not None or not self.lanes:
+        if self._settings.shards is not None or not self.partitions:
             return
         with closing(Queues(self._settings)) as queues:
             # Kafka drops the offsets of a group without members, so one stays for as long as there are records.
-            if used := [queue for queue, lanes in self.lanes.items() if queues.is_used(queue, lanes)]:
+            if used := [queue for queue, count in self.partitions.items() if queues.is_used(queue, count)]:
                 self._start_second()
-            self._has_backlog = not all(queues.is_drained(queue, self.lanes[queue]) for queue in used)
+            self._has_backlog = not all(queues.is_drained(queue, self.partitions[queue]) for queue in used)
 
     def handover(self) -> Handover | None:
         """How to hand over the next documents; None if the routing worker matches them."""
@@ -132,7 +132,7 @@ class Dispatcher:
             self._thread.join()
 
     def _is_costly(self) -> bool:
-        return self._defers and bool(self._subscriptions.transformations and self.lanes)
+        return self._defers and bool(self._subscriptions.transformations and self.partitions)
 
     def _start_second(self) -> None:
         if self._second is None:
@@ -176,7 +176,7 @@ class Dispatcher:
 
     def _stranded(self, queues: Queues) -> list[str]:
         """The queues in which records wait without a worker."""
-        self.lag = {queue: queues.waiting(queue, lanes) for queue, lanes in self.lanes.items()}
+        self.lag = {queue: queues.waiting(queue, count) for queue, count in self.partitions.items()}
         others = self.lag.keys() - (() if self._second is None else self._second.lag.keys())
         return [queue for queue, lag in self.lag.items() if lag and queue in others and not queues.has_workers(queue)]
 

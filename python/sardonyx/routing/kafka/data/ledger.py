@@ -17,8 +17,7 @@ from typing import NamedTuple
 
 from sardonyx.errors import SettingsError
 from sardonyx.kafka import clients
-from sardonyx.kafka.clients import Consumer, KafkaError, KafkaException, TopicPartition
-from sardonyx.routing.kafka.outbox import committed
+from sardonyx.kafka.clients import Consumer, KafkaError, KafkaException, TopicPartition, committed
 from sardonyx.routing.kafka.progress import METADATA_BYTES, Progress
 from sardonyx.routing.kafka.settings import SiteSettings
 from sardonyx.routing.kafka.topics import keeps_records

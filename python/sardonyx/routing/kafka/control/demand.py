@@ -13,7 +13,7 @@ from sardonyx.kafka import clients
 from sardonyx.model import Subscription
 from sardonyx.routing.aggregation import Aggregator
 from sardonyx.routing.interests import EVERYTHING, QUERIES, Change, Interests
-from sardonyx.routing.kafka.announcements import OwnInterests
+from sardonyx.routing.kafka.control.announcements import OwnInterests
 from sardonyx.routing.kafka.settings import SiteSettings
 from sardonyx.routing.sites import Sites
 from sardonyx.subscriptions import tabular

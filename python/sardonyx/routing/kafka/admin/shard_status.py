@@ -10,11 +10,11 @@ from itertools import islice
 
 from sardonyx.kafka import clients
 from sardonyx.model import Subscription
-from sardonyx.routing.kafka.following import AT_ONCE
-from sardonyx.routing.kafka.ledger import Ledger
-from sardonyx.routing.kafka.plans import Plans
-from sardonyx.routing.kafka.queues import Queues, runs_on
-from sardonyx.routing.kafka.registrations import Registration
+from sardonyx.routing.kafka.control.following import AT_ONCE
+from sardonyx.routing.kafka.control.registrations import Registration
+from sardonyx.routing.kafka.data.ledger import Ledger
+from sardonyx.routing.kafka.data.plans import Plans
+from sardonyx.routing.kafka.data.queues import Queues, runs_on
 from sardonyx.routing.kafka.settings import SiteSettings
 from sardonyx.routing.partitions import Partitions
 from sardonyx.routing.shards import POSSIBLE_VISITS, VISITS
@@ -73,10 +73,10 @@ def status(settings: SiteSettings) -> ShardsStatus | None:
                 name=queue,
                 subscriptions=sizes.get(queue),
                 received=None if queue == "verdicts" else counts[f"to {queue}"],
-                waiting=queues.waiting(queue, lanes),
+                waiting=queues.waiting(queue, count),
                 has_workers=queues.has_workers(queue),
             )
-            for queue, lanes in _readable(queues).items()
+            for queue, count in _readable(queues).items()
         )
     return ShardsStatus(paths, counts[VISITS] / counts[POSSIBLE_VISITS] if counts[POSSIBLE_VISITS] else None, rows)
 
@@ -87,18 +87,18 @@ def check(settings: SiteSettings) -> Iterator[str]:
     with closing(Queues(settings)) as queues:
         if needed and (denied := queues.denied("shard.0")) is not None:
             yield denied
-        for queue, lanes in _readable(queues).items():
+        for queue, count in _readable(queues).items():
             if queues.has_workers(queue):
                 continue
-            if queues.waiting(queue, lanes):
+            if queues.waiting(queue, count):
                 yield f"documents wait in {queue}, which has no worker: start {runs_on(queue)}"
             elif queue in needed:
                 yield f"{queue} has no worker: start {runs_on(queue)}"
 
 
 def _readable(queues: Queues) -> dict[str, int]:
-    lanes = queues.lanes()
-    return {} if not lanes or queues.denied(next(iter(lanes))) else lanes
+    counts = queues.partition_counts()
+    return {} if not counts or queues.denied(next(iter(counts))) else counts
 
 
 def _sizes(settings: SiteSettings, partitions: Partitions) -> dict[str, int]:

@@ -20,10 +20,10 @@ from sardonyx.kafka import clients
 from sardonyx.kafka.clients import LOG, KafkaError, KafkaException, TopicPartition
 from sardonyx.model import Subscription
 from sardonyx.routing.kafka.catalog import Catalog, TopicWatch
-from sardonyx.routing.kafka.following import AT_ONCE, POLL_S, follower
-from sardonyx.routing.kafka.registrations import Registration
+from sardonyx.routing.kafka.control.following import AT_ONCE, POLL_S, follower
+from sardonyx.routing.kafka.control.registrations import Registration
+from sardonyx.routing.kafka.control.subscriptions import LocalSubscriptions
 from sardonyx.routing.kafka.settings import SiteSettings
-from sardonyx.routing.kafka.subscriptions import LocalSubscriptions
 from sardonyx.routing.kafka.topics import compaction_lag_s
 from sardonyx.routing.partitions import Partitions
 from sardonyx.subscriptions import tabular

@@ -6,10 +6,10 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 
 from sardonyx.kafka import clients
+from sardonyx.kafka.catch_up import CatchUp
 from sardonyx.kafka.clients import LOG, Consumer, Message, TopicPartition
 from sardonyx.model import Subscription
-from sardonyx.routing.kafka.catch_up import CatchUp
-from sardonyx.routing.kafka.registrations import Registration, Source
+from sardonyx.routing.kafka.control.registrations import Registration, Source
 from sardonyx.routing.kafka.settings import SiteSettings
 
 __all__ = ["AT_ONCE", "POLL_S", "Follower", "follower", "registrations", "taken"]

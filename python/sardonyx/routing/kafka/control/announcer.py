@@ -12,13 +12,13 @@ from dataclasses import replace
 
 from sardonyx.kafka import clients
 from sardonyx.kafka.clients import LOG, KafkaException
-from sardonyx.routing.kafka.announcements import Announcement
 from sardonyx.routing.kafka.catalog import Catalog, TopicWatch
-from sardonyx.routing.kafka.demand import Demand
-from sardonyx.routing.kafka.following import POLL_S, Follower, registrations
-from sardonyx.routing.kafka.neighbours import ALL, Neighbour
+from sardonyx.routing.kafka.control.announcements import Announcement
+from sardonyx.routing.kafka.control.demand import Demand
+from sardonyx.routing.kafka.control.following import POLL_S, Follower, registrations
+from sardonyx.routing.kafka.control.neighbours import ALL, Neighbour
+from sardonyx.routing.kafka.control.tables import InterestsTopic, Records, RoutesTopic
 from sardonyx.routing.kafka.settings import SiteSettings
-from sardonyx.routing.kafka.tables import InterestsTopic, Records, RoutesTopic
 from sardonyx.routing.sites import Sites
 
 __all__ = ["Announcer"]

@@ -11,7 +11,7 @@ import json
 from collections.abc import Iterable, Mapping
 
 from sardonyx.routing.entries import Entries
-from sardonyx.routing.kafka.announcements import TABLE, Announcements
+from sardonyx.routing.kafka.control.announcements import TABLE, Announcements
 
 __all__ = ["Acknowledgements", "InterestsTopic", "Records", "RoutesTopic", "SealedTable"]
 

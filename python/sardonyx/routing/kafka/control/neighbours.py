@@ -6,9 +6,9 @@ from sardonyx.kafka.clients import LOG, close_in_time
 from sardonyx.routing import entries
 from sardonyx.routing.entries import Entries
 from sardonyx.routing.kafka.catalog import Catalog, TopicWatch
-from sardonyx.routing.kafka.following import Follower, taken
+from sardonyx.routing.kafka.control.following import Follower, taken
+from sardonyx.routing.kafka.control.tables import InterestsTopic, SealedTable
 from sardonyx.routing.kafka.settings import SiteSettings
-from sardonyx.routing.kafka.tables import InterestsTopic, SealedTable
 
 __all__ = ["ALL", "Neighbour"]
 

@@ -16,16 +16,16 @@ import pyarrow as pa
 from sardonyx.broker import Broker
 from sardonyx.errors import SardonyxError, SettingsError
 from sardonyx.kafka import clients
+from sardonyx.kafka.catch_up import CatchUp
 from sardonyx.kafka.clients import LOG, Consumer, KafkaException, Message
 from sardonyx.routing import entries
 from sardonyx.routing.interests import EVERYTHING, Interests
-from sardonyx.routing.kafka.announcer import Announcer
 from sardonyx.routing.kafka.catalog import Catalog, TopicWatch
-from sardonyx.routing.kafka.catch_up import CatchUp
-from sardonyx.routing.kafka.following import AT_ONCE, POLL_S, follower, registrations, taken
+from sardonyx.routing.kafka.control.announcer import Announcer
+from sardonyx.routing.kafka.control.following import AT_ONCE, POLL_S, follower, registrations, taken
+from sardonyx.routing.kafka.control.subscriptions import LocalSubscriptions
+from sardonyx.routing.kafka.control.tables import Acknowledgements, RoutesTopic
 from sardonyx.routing.kafka.settings import SiteSettings
-from sardonyx.routing.kafka.subscriptions import LocalSubscriptions
-from sardonyx.routing.kafka.tables import Acknowledgements, RoutesTopic
 from sardonyx.routing.kafka.topics import topic_problems
 from sardonyx.routing.router import Router
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
@@ -15,27 +14,16 @@ from sardonyx.kafka import clients
 from sardonyx.kafka.clients import Consumer, KafkaError, KafkaException, Message, TopicPartition
 from sardonyx.kafka.records import Received, Record
 from sardonyx.model import Document
+from sardonyx.routing.kafka.data.sizes import SizeLimits
 from sardonyx.routing.kafka.settings import SiteSettings
-from sardonyx.routing.kafka.sizes import SizeLimits
 from sardonyx.routing.records import Arrival, arrivals, dead_letter
 from sardonyx.routing.router import Router
 from sardonyx.routing.shards import LANE, TICKET, Handover, forwarder, with_letter
 
-__all__ = ["Outbox", "committed", "next_size", "route", "routed"]
-
-AT_ONCE = 1_000
-"""Most documents to route at once."""
-AT_ONCE_RECORDS = 100_000
-"""About so many records come of them, at most."""
+__all__ = ["Outbox", "route", "routed"]
 
 SHOWN = 1_000
 """Characters that are left of each text in a dead letter that would be too large."""
-
-_COORDINATOR_MOVING = (
-    KafkaError.NOT_COORDINATOR,
-    KafkaError.COORDINATOR_NOT_AVAILABLE,
-    KafkaError.COORDINATOR_LOAD_IN_PROGRESS,
-)
 
 
 def route(
@@ -52,14 +40,14 @@ def route(
     if handover is None:
         arrived, refused = arrivals(received, router.site, sources)
         return routed(router, arrived) + refused
-    arrived, refused, lanes = [], [], []
-    for lane, run in groupby(received, lambda one: one.partition):
+    arrived, refused, partitions = [], [], []
+    for partition, run in groupby(received, lambda one: one.partition):
         accepted, letters = arrivals(run, router.site, sources)
         arrived += accepted
         refused += letters
-        lanes += [lane] * len(accepted)
+        partitions += [partition] * len(accepted)
     records = routed(forwarder(router), arrived)
-    return records + handover.records(arrived, lanes, records) + refused
+    return records + handover.records(arrived, partitions, records) + refused
 
 
 def routed(router: Router, arrived: Sequence[Arrival]) -> list[Record]:
@@ -76,46 +64,21 @@ def routed(router: Router, arrived: Sequence[Arrival]) -> list[Record]:
         return [dead_letter(name, "internal", f"{type(error).__name__}: {error}")]
 
 
-def next_size(before: int, records: int) -> int:
-    """How many documents to route at once after `before` of them led to so many records, all of which are in memory."""
-    return max(1, min(AT_ONCE_RECORDS * before // max(records, 1), 10 * before, AT_ONCE))
-
-
-def committed(reader: Consumer, topic: str, partitions: Iterable[int]) -> dict[int, TopicPartition]:
-    """What the group of a consumer has committed; waits for open transactions, and for the group coordinator.
-
-    Raises `KafkaException`.
-    """
-    places = [TopicPartition(topic, number) for number in partitions]
-    deadline = time.monotonic() + clients.WAIT_S
-    while True:
-        try:
-            found = reader.committed(places, clients.WAIT_S) if places else []
-            for place in found:
-                if place.error is not None:
-                    raise KafkaException(place.error)
-            return {place.partition: place for place in found}
-        except KafkaException as error:
-            if error.args[0].code() not in _COORDINATOR_MOVING or time.monotonic() > deadline:
-                raise
-        time.sleep(0.1)
-
-
 class Outbox:
     """Writes the records of documents at a site, with the progress of its group."""
 
-    def __init__(self, settings: SiteSettings, names: Sequence[str], lanes: Mapping[str, int] | None = None) -> None:
+    def __init__(self, settings: SiteSettings, names: Sequence[str], queues: Mapping[str, int] | None = None) -> None:
         """`names` are those of producers that this process takes over: what others left open under them is undone.
 
-        `lanes` are the partition counts of the topics between the stages that it writes to. Raises `KafkaException`.
+        `queues` has the partition counts of the topics between the stages that it writes to. Raises `KafkaException`.
         """
         self._links = settings.topic("links")
         self._topics = {topic: settings.topic(topic) for topic in ("notifications", "matched", "dead-letters")}
         self._topics |= {f"link.{site}": settings.topic(f"link.{site}") for site in settings.neighbours}
-        self._lanes = dict(lanes or {})
-        self._topics |= {queue: settings.topic(queue) for queue in self._lanes}
+        self._queues = dict(queues or {})
+        self._topics |= {queue: settings.topic(queue) for queue in self._queues}
         self._oversized: set[bytes] = set()
-        """Tickets of the open transaction whose document has become a dead letter."""
+        """The correlation ids (header `ticket`) of the documents that have become dead letters in this transaction."""
         cluster = settings.cluster()
         self._sizes = SizeLimits(cluster, self._topics.values())
         self._was_refused = False
@@ -175,11 +138,12 @@ class Outbox:
         """Hand a record to the producer, or a dead letter for one that is too large; returns what to count it as."""
         topic, key, value, headers = record
         more: dict[str, Any] = {"headers": list(headers)}
-        ticket = None
+        correlation_id = None
         if topic not in self._topics:
-            topic, _, lane = topic.partition(LANE)
-            more["partition"], ticket = int(lane) % self._lanes[topic], dict(headers).get(TICKET)
-            if ticket in self._oversized:
+            topic, _, partition = topic.partition(LANE)
+            more["partition"] = int(partition) % self._queues[topic]
+            correlation_id = dict(headers).get(TICKET)
+            if correlation_id in self._oversized:
                 return "verdicts"
         name = self._topics[topic]
         size = self._sizes.compressed(name, record)
@@ -192,10 +156,10 @@ class Outbox:
             clients.send(self._producer, name, value, key, on_delivery=partial(self._delivered, name, size), **more)
         else:
             letter = _too_large(record, f"{size:,} bytes for {name}, which takes {self._sizes.limit(name):,}")
-            if (verdict := with_letter(record, _shortened(letter))) is not None:
-                return self._send(verdict)  # its ticket waits for it
-            if ticket is not None:
-                self._oversized.add(ticket)
+            if (result := with_letter(record, _shortened(letter))) is not None:
+                return self._send(result)  # the collector waits for a result of each shard
+            if correlation_id is not None:
+                self._oversized.add(correlation_id)
             return self._send(letter)
         return f"to {topic.removeprefix('link.')}" if topic.startswith(("link.", "shard.")) else topic
 

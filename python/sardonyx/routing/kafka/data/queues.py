@@ -65,7 +65,7 @@ class Queues:
         """Leave Kafka."""
         self._reader.close()
 
-    def lanes(self) -> dict[str, int]:
+    def partition_counts(self) -> dict[str, int]:
         """The partition count of each queue that exists, also of those that the settings no longer name."""
         there = self._admin.list_topics(timeout=clients.WAIT_S).topics
         pattern = re.escape(self._settings.topic("\0")).replace("\0", r"(shard\.\d+|verdicts)")
@@ -89,45 +89,47 @@ class Queues:
             return f"the groups with the prefix {self._settings.stage_group('')} need the ACL Read"
         return None
 
-    def is_used(self, queue: str, lanes: int) -> bool:
+    def is_used(self, queue: str, count: int) -> bool:
         """Whether it holds any record, read or not."""
-        return any(self._watermarks(queue, lane)[0] < end for lane, end in self._high_watermarks(queue, lanes).items())
+        ends = self._high_watermarks(queue, count)
+        return any(self._watermarks(queue, partition)[0] < end for partition, end in ends.items())
 
-    def head(self, queue: str, lane: int) -> Received | None:
+    def head(self, queue: str, partition: int) -> Received | None:
         """The first record of a partition whose results are not committed."""
-        return next(self._unread(queue, lane, self.positions(queue).get(lane))[1], None)
+        return next(self._unread(queue, partition, self.positions(queue).get(partition))[1], None)
 
-    def waiting(self, queue: str, lanes: int) -> int:
+    def waiting(self, queue: str, count: int) -> int:
         """The lag in offsets, which include transaction markers; 0 exactly if no record waits."""
         positions = self.positions(queue)
-        unread = (self._unread(queue, lane, positions.get(lane)) for lane in range(lanes))
+        unread = (self._unread(queue, partition, positions.get(partition)) for partition in range(count))
         return sum(lag for lag, records in unread if next(records, None) is not None)
 
-    def is_drained(self, queue: str, lanes: int) -> bool:
+    def is_drained(self, queue: str, count: int) -> bool:
         """Whether nothing waits, not even in a transaction that is open, or committed and not yet visible."""
-        is_stable = all(
-            end <= self._watermarks(queue, lane)[1] for lane, end in self._high_watermarks(queue, lanes).items()
-        )
-        return is_stable and not self.waiting(queue, lanes)
+        ends = self._high_watermarks(queue, count)
+        is_stable = all(end <= self._watermarks(queue, partition)[1] for partition, end in ends.items())
+        return is_stable and not self.waiting(queue, count)
 
     def has_workers(self, queue: str) -> bool:
         """Whether its group has members; true also if Kafka does not say."""
         return clients.group_members(self._settings.cluster(), self._settings.stage_group(queue)) != []
 
-    def _unread(self, queue: str, lane: int, position: Position | None) -> tuple[int, Iterator[Received]]:
-        oldest, end = self._watermarks(queue, lane)
+    def _unread(self, queue: str, partition: int, position: Position | None) -> tuple[int, Iterator[Received]]:
+        oldest, end = self._watermarks(queue, partition)
         start = max(oldest, (position and position.offset) or 0)
-        return end - start, self._read(queue, lane, start) if start < end else iter(())
+        return end - start, self._read(queue, partition, start) if start < end else iter(())
 
-    def _read(self, queue: str, lane: int, start: int) -> Iterator[Received]:
+    def _read(self, queue: str, partition: int, start: int) -> Iterator[Received]:
+        topic = self._settings.topic(queue)
         try:
-            yield from map(clients.received, clients.read_on(self._reader, self._settings.topic(queue), lane, start))
+            yield from map(clients.received, clients.read_on(self._reader, topic, partition, start))
         finally:
             self._reader.unassign()
 
-    def _high_watermarks(self, queue: str, lanes: int) -> dict[int, int]:
-        return clients.high_watermarks(self._admin, self._settings.topic(queue), range(lanes))
+    def _high_watermarks(self, queue: str, count: int) -> dict[int, int]:
+        return clients.high_watermarks(self._admin, self._settings.topic(queue), range(count))
 
-    def _watermarks(self, queue: str, lane: int) -> tuple[int, int]:
+    def _watermarks(self, queue: str, partition: int) -> tuple[int, int]:
         """The oldest offset, and the last stable one."""
-        return self._reader.get_watermark_offsets(TopicPartition(self._settings.topic(queue), lane), clients.WAIT_S)
+        place = TopicPartition(self._settings.topic(queue), partition)
+        return self._reader.get_watermark_offsets(place, clients.WAIT_S)

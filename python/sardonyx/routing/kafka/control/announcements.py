@@ -17,6 +17,7 @@ from zlib import crc32
 import pyarrow as pa
 
 from sardonyx.routing.interests import QUERIES, Change, Interests
+from sardonyx.routing.kafka.topics import PART_BYTES
 from sardonyx.subscriptions import tabular
 
 __all__ = ["TABLE", "Announcement", "Announcements", "OwnInterests"]
@@ -24,11 +25,8 @@ __all__ = ["TABLE", "Announcement", "Announcements", "OwnInterests"]
 PARTS = 1024
 """In how many parts the queries of a site lie; so a million make parts of about a thousand."""
 
-PART_BYTES = 900_000
-"""Kafka refuses records of a million bytes."""
-
 TABLE = b"~"
-"""Begins the keys of the site's aggregated table, see `sardonyx.routing.kafka.tables`."""
+"""Begins the keys of the site's aggregated table, see `sardonyx.routing.kafka.control.tables`."""
 
 _UNSAID = {"language": "xpath", **dict.fromkeys(tabular.FLAGS, False)}
 

@@ -18,10 +18,10 @@ from sardonyx.kafka.clients import KafkaError, KafkaException, TopicPartition
 from sardonyx.model import Document, Subscription
 from sardonyx.routing.hosts import Host, Place, choose_hosts, near
 from sardonyx.routing.interests import QUERIES, Interests, conditions, filters_of
-from sardonyx.routing.kafka.announcements import Announcements
-from sardonyx.routing.kafka.registrations import host_of, register, unregister, write_hosts
+from sardonyx.routing.kafka.admin.state import SHORT_S, interests, link_router, link_tables, queries_at
+from sardonyx.routing.kafka.control.announcements import Announcements
+from sardonyx.routing.kafka.control.registrations import host_of, register, unregister, write_hosts
 from sardonyx.routing.kafka.settings import SiteSettings
-from sardonyx.routing.kafka.status import SHORT_S, interests, link_router, link_tables, queries_at
 from sardonyx.routing.kafka.topics import require_registrations
 from sardonyx.routing.parts import IN_PARTS
 from sardonyx.routing.records import arrivals

@@ -14,14 +14,14 @@ from sardonyx.errors import SettingsError
 from sardonyx.kafka import clients
 from sardonyx.kafka.clients import LOG
 from sardonyx.kafka.records import Received, Record
-from sardonyx.routing.kafka.outbox import routed
-from sardonyx.routing.kafka.plans import Plans
+from sardonyx.routing.kafka.control.subscriptions import LocalSubscriptions
+from sardonyx.routing.kafka.data.outbox import routed
+from sardonyx.routing.kafka.data.plans import Plans
+from sardonyx.routing.kafka.data.queues import Position, Queues, runs_on
+from sardonyx.routing.kafka.data.shard_index import ShardIndex
+from sardonyx.routing.kafka.data.stage import Stage
 from sardonyx.routing.kafka.progress import Progress
-from sardonyx.routing.kafka.queues import Position, Queues, runs_on
 from sardonyx.routing.kafka.settings import SiteSettings
-from sardonyx.routing.kafka.shard_index import ShardIndex
-from sardonyx.routing.kafka.stage import Stage
-from sardonyx.routing.kafka.subscriptions import LocalSubscriptions
 from sardonyx.routing.kafka.topics import require_topics
 from sardonyx.routing.records import Arrival, dead_letter
 from sardonyx.routing.router import Router
@@ -41,7 +41,7 @@ WARN_S = 30.0
 
 
 class ShardWorker:
-    """Matches the documents of some shards, each on a thread; with shard 0 it also collects the verdicts of all."""
+    """Matches the documents of some shards, each on a thread; with shard 0 it also collects the results of all."""
 
     def __init__(
         self,
@@ -86,7 +86,7 @@ class ShardWorker:
         """As `run`, in the background; call `check` regularly, and `close`."""
         queues = Queues(self.settings)
         try:
-            there = queues.lanes()
+            there = queues.partition_counts()
             if 0 in self.matchers and "verdicts" in there:
                 self._stages.append(_Collector(self.settings, "verdicts"))
             for stage in self._stages:
@@ -137,7 +137,7 @@ class _Matcher(Stage):
         """By the id of their partitioning; more than one only while that changes."""
         self._used_at: dict[str, float] = {}
         self._current: str | None = None
-        self._lane_plans: dict[int, bytes] = {}
+        self._partition_plans: dict[int, bytes] = {}
         self._nothing, self._sites = Broker(settings.for_broker()), settings.sites
         self._look_at = self._warn_at = 0.0
         self._unreached = 0
@@ -148,15 +148,16 @@ class _Matcher(Stage):
             self.indexes.popitem()[1].close()
 
     def begin(self, positions: Mapping[int, Position]) -> None:  # noqa: ARG002
-        self._lane_plans = {}
+        self._partition_plans = {}
 
     def may_take(self, record: Received, queues: Queues) -> bool:
-        """A new partitioning moves subscriptions: other shards first finish the lane's earlier documents."""
-        plan, lane = header(record, PLAN), record.partition
-        if self._lane_plans.get(lane) == plan:
+        """A new partitioning moves subscriptions: other shards first finish the partition's earlier documents."""
+        plan, partition = header(record, PLAN), record.partition
+        if self._partition_plans.get(partition) == plan:
             return True
-        for queue, lanes in queues.lanes().items():
-            head = None if queue in (self.queue, "verdicts") or lane >= lanes else queues.head(queue, lane)
+        for queue, count in queues.partition_counts().items():
+            is_exempt = queue in (self.queue, "verdicts") or partition >= count
+            head = None if is_exempt else queues.head(queue, partition)
             if head is not None and header(head, PLAN) != plan and (head.sent_us or 0) < (record.sent_us or 0):
                 if plan:  # loaded meanwhile
                     self._index(plan.decode(errors="replace"))
@@ -168,7 +169,7 @@ class _Matcher(Stage):
                         self.settings.site, self.queue, queue, runs_on(queue),
                     )  # fmt: skip
                 return False
-        self._lane_plans[lane] = plan
+        self._partition_plans[partition] = plan
         return True
 
     def records(self, received: list[Received]) -> list[Record]:
@@ -236,12 +237,13 @@ class _Collector(Stage):
     """Writes once what several shards say of a document."""
 
     def begin(self, positions: Mapping[int, Position]) -> None:
-        self._tickets: defaultdict[int, Tickets] = defaultdict(Tickets)
-        self._replayed = {lane: position.offset or 0 for lane, position in positions.items()}
+        self._open: defaultdict[int, Tickets] = defaultdict(Tickets)
+        """By partition, the documents whose results are not all in."""
+        self._replayed = {partition: position.offset or 0 for partition, position in positions.items()}
 
     def records(self, received: list[Received]) -> list[Record]:
-        taken = ((one, self._tickets[one.partition].take(one)) for one in received)
+        taken = ((one, self._open[one.partition].take(one)) for one in received)
         return [record for one, record in taken if record is not None and one.offset >= self._replayed[one.partition]]
 
-    def replay(self, lane: int) -> int | None:
-        return self._tickets[lane].oldest
+    def replay(self, partition: int) -> int | None:
+        return self._open[partition].oldest

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Mapping
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass, field
 from typing import Any
 
 from sardonyx.kafka import clients
-from sardonyx.kafka.clients import LOG, Consumer, KafkaError, KafkaException, Message, TopicPartition
+from sardonyx.kafka.clients import LOG, Consumer, KafkaException, Message, TopicPartition
+from sardonyx.kafka.loop import Ends
 from sardonyx.kafka.records import Received
 from sardonyx.routing.kafka.catalog import Catalog
 from sardonyx.routing.kafka.settings import SiteSettings
@@ -35,47 +36,6 @@ class _Share:
 
 
 _Found = tuple[_Share, str, list[TopicPartition] | None]
-
-
-class Ends:
-    """How far a consumer has read its partitions, and how much is left as far as it knows."""
-
-    def __init__(self, reader: Consumer) -> None:
-        self._reader = reader
-        self._reached: dict[tuple[str, int], int] = {}
-        self.uncommitted: dict[int, int] = {}
-        """The next offset of each partition that has advanced; whoever commits them clears it."""
-
-    def forget(self) -> None:
-        """Begin anew with other partitions."""
-        self._reached.clear()
-        self.uncommitted.clear()
-
-    def records(self, messages: Iterable[Message], neighbour: str | None = None) -> list[Received]:
-        """The records among messages, which came over the link from `neighbour`.
-
-        Others say that there is nothing more for now. Raises `KafkaException` for an error, also if what was to be read
-        next is gone: then everything has to be looked up again, which says so.
-        """
-        found = []
-        for message in messages:
-            error = message.error()
-            if error is not None and error.code() != KafkaError._PARTITION_EOF:
-                raise KafkaException(error)
-            topic, partition, offset = clients.place_of(message)
-            # The ends of transactions count as offsets and are no records.
-            self._reached[topic, partition] = self.uncommitted[partition] = offset + 1 if error is None else offset
-            if error is None:
-                found.append(clients.received(message, neighbour))
-        return found
-
-    def lag(self) -> int:
-        """How many records wait."""
-        waiting = 0
-        for (topic, partition), reached in self._reached.items():
-            _, end = self._reader.get_watermark_offsets(TopicPartition(topic, partition), cached=True)
-            waiting += max(0, end - reached)
-        return waiting
 
 
 class Link:

@@ -1,0 +1,61 @@
+"""What is wrong with a site and its links."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from sardonyx.kafka import clients
+from sardonyx.kafka.clients import KafkaException
+from sardonyx.routing.kafka.admin.state import SHORT_S, interests
+from sardonyx.routing.kafka.settings import SiteSettings
+from sardonyx.routing.kafka.topics import topic_problems
+
+__all__ = ["check"]
+
+
+def check(settings: SiteSettings) -> Iterator[str]:
+    """What is wrong with a site: topics, neighbours, and whether all know the same links. Logs lesser risks."""
+
+    def problems(site: str) -> list[str]:
+        try:
+            return list(_problems(settings, site))
+        except KafkaException as error:
+            verb = "denies access" if error.args[0].code() in clients.DENIED else "cannot be reached"
+            return [f"the Kafka of {site} {verb}: {error.args[0].str()}"]
+
+    for found in clients.concurrently(problems, (settings.site, *settings.neighbours)):
+        yield from found
+
+
+def _problems(settings: SiteSettings, site: str) -> Iterator[str]:
+    there = clients.admin(settings.cluster(site)).list_topics(timeout=SHORT_S).topics
+    if site == settings.site:
+        yield from topic_problems(settings)
+        counts = [
+            len(there[topic].partitions) for topic in map(settings.topic, ("documents", "links")) if topic in there
+        ]
+        if len(set(counts)) > 1:
+            yield f"the topics documents and links need equal partition counts; they have {counts[0]} and {counts[1]}"
+        # Neighbours say it themselves; of all others this site has heard.
+        others = settings.sites.neighbours.keys() - set(settings.neighbours)
+    else:
+        for topic in (settings.topic(f"link.{settings.site}", site), settings.topic("interests", site)):
+            if topic not in there:
+                yield f"the Kafka of {site} has no topic {topic}, or its ACLs hide it"
+        others = {site}
+    if settings.topic("interests", site) not in there:
+        return
+    known_at = interests(settings, site)
+    if site == settings.site and settings.aggregate:
+        sites = settings.sites.neighbours.keys() - {site}
+        if flooding := sorted(other for other in sites if not known_at.all_aggregate([other])):
+            clients.LOG.warning(
+                "every site holds the queries of all sites, because of %s: version 0.1, no topic `routes`, or "
+                "`aggregate: false`", ", ".join(flooding),
+            )  # fmt: skip
+    for other in sorted(others):
+        announced = known_at.by_site.get(other)
+        if announced is None:
+            yield f"{other} has announced nothing yet: is a worker running there?"
+        elif announced.links != settings.sorted_links:
+            yield f"{other} has different `links`: {announced.links}, here {settings.sorted_links}"
