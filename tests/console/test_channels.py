@@ -7,7 +7,9 @@ import re
 
 import pytest
 import yaml
+from selenium.webdriver.common.action_chains import ActionChains
 from selenium.webdriver.common.by import By
+from selenium.webdriver.common.keys import Keys
 from selenium.webdriver.support.select import Select
 
 from sardonyx.service.connectors.apprise.channel import Channel
@@ -127,3 +129,34 @@ def test_forms_change_headers_and_the_kind_of_an_endpoint(mailbox, tmp_path):  #
         post("/desk/confirmation")
         assert "too many unanswered" in post("/desk/confirmation", 429)
         assert "mail: a@example.org" in client.get("/endpoints?q=a@example").text
+
+
+@pytest.mark.slow
+def test_a_test_message_leaves_the_password_in_the_form(phone, mailbox, tmp_path):  # noqa: F811
+    def add(base, code):
+        phone.open(f"{base}/sign-in?code={code}")
+        phone.open(f"{base}/channels")
+        typed = ("127.0.0.1", "None", str(mailbox.port), "ana", "wrong", "alerts@example.org")
+        phone.find("#host").click()
+        ActionChains(phone.driver).send_keys(Keys.TAB.join(typed)).perform()
+        press(phone, "Send a test", "Check user and password")
+        assert phone.faults() == []
+        phone.find("#password").clear()
+        phone.find("#password").send_keys("s3cret")
+        press(phone, "Send a test", "The test was sent to alerts@example.org")
+        assert service.stages.channels.usable_by(None) == []
+        phone.find("#password").send_keys(Keys.ENTER)
+        phone.wait_for("The channel mail is saved")
+        phone.open(f"{base}/channels/mail")
+        press(phone, "Send a test", "The test was sent")
+        assert "s3cret" not in phone.driver.page_source
+        assert phone.errors() == []
+
+    async def run():
+        async with listening(service):
+            await asyncio.to_thread(add, service.stages.channels.base_url, service.keys.sign_in_code())
+
+    service = make(tmp_path)
+    asyncio.run(run())
+    assert mailbox.subjects() == ["Test from Sardonyx"] * 2
+    assert mailbox.logins[-2:] == [("ana", "s3cret")] * 2

@@ -30,7 +30,17 @@ def test_every_page_and_form(streams, tmp_path, monkeypatch, repository):
                 assert response.status_code < 500, (method, path)
                 if method == "GET" and response.status_code == 200:
                     pages.add(path)
-    assert pages >= {"/", "/live", "/try", "/subscriptions", "/endpoints", "/dead-letters", "/keys", "/tenants"}
+    assert pages >= {
+        "/",
+        "/alerts/new",
+        "/live",
+        "/try",
+        "/subscriptions",
+        "/endpoints",
+        "/dead-letters",
+        "/keys",
+        "/tenants",
+    }
 
 
 @pytest.mark.slow

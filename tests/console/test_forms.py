@@ -179,6 +179,24 @@ def test_a_query_that_finds_nothing_gets_a_hint(browser: TestClient) -> None:
         assert hint in browser.post("/try", data={"stream": "alerts", **fields}).text
 
 
+def test_plain_words_get_the_offer_of_a_search(browser: TestClient) -> None:
+    feed = "<rss><channel><title>Rust</title><item><title>Python isn't out</title></item></channel></rss>"
+    for words, is_found in {
+        "python": True,
+        '"python"': True,
+        "'python out'": False,
+        "isn't out": True,
+        "rust": False,
+    }.items():
+        fields = {"query": words, "format": "rss", "pasted": feed}
+        assert "Search for these words" in browser.post("/try", data=fields).text
+        searched = browser.post("/try", data={**fields, "do": "search"}).text
+        assert "Search for these words" not in searched
+        assert ("This document matches" in searched) == is_found
+        assert ("found in &#34;Python isn&#39;t out&#34;" in searched) == is_found
+    assert "is true for every document" in browser.post("/try", data={"query": '"python"'}).text
+
+
 def test_prefixes_of_ones_own_are_kept(browser: TestClient, service: Service) -> None:
     prefixes = 'o = urn:orders:1 urn:orders:2\nany = "" urn:any'
     fields = {"do": "save", "query": "//o:order | //any:thing", "subscription_id": "orders", "prefixes": prefixes}

@@ -12,7 +12,7 @@ from selenium.webdriver.common.keys import Keys
 
 from sardonyx.profiles import Profile
 from tests.console.browser import Browser
-from tests.console.server import feed_of_alerts, fill_a_day, publish, put
+from tests.console.server import CAP, feed_of_alerts, fill_a_day, publish, put
 from tests.service.process import Process, serving
 
 pytestmark = pytest.mark.slow
@@ -26,6 +26,7 @@ TRIED = "//cap:info[cap:severity = 'Severe' and cap:urgency = 'Past']"
 PAGES = {
     "overview": "/",
     "live": "/live",
+    "alert-form": "/alerts/new?words=thunderstorm",
     "document": "/documents/4",
     "try": f"/try?stream=alerts&document=4&area=47.6,9.3+20&query={TRIED}",
     "try-error": "/try?stream=alerts&query=//cap:info[",
@@ -35,6 +36,10 @@ PAGES = {
     "endpoint": "/endpoints/press-desk",
     "dead-letters": "/dead-letters?kind=not_well_formed",
     "dead-letter": "/dead-letters/1",
+    "channels": "/channels?saved=mail",
+    "channels-chat": "/channels?kind=chat",
+    "channel": "/channels/push",
+    "sources": "/sources",
     "keys": "/keys",
     "problem": "/documents/999",
 }
@@ -48,6 +53,8 @@ def service(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Process]:
         sources = [{"feed": running.enter_context(feed_of_alerts(()))}]
         streams = {"alerts": {"profile": "cap", "sources": sources}, "news": {"profile": "rss"}}
         service = running.enter_context(serving(folder, streams=streams))
+        put(service, "/v1/channels/mail", {"kind": "mail", "host": "127.0.0.1", "sender_address": "alerts@example.org"})
+        put(service, "/v1/channels/push", {"kind": "push", "server": "http://127.0.0.1:9", "token": "tk_1"})
         put(service, "/v1/endpoints/press-desk", {"url": "http://127.0.0.1:9/hook"})
         area = {"type": "Polygon", "coordinates": [[[9, 47.4], [9.4, 47.4], [9.4, 47.7], [9, 47.7], [9, 47.4]]]}
         severe = "//cap:info[cap:severity = 'Severe']"
@@ -91,6 +98,29 @@ def test_a_page_is_usable_for_everybody_in_light_and_dark(
     assert signed_in.cut_off() == []
     expected = ["404 (Not Found)"] if name == "problem" else []
     assert [error for error in signed_in.errors() if not any(known in error for known in expected)] == []
+
+
+@pytest.mark.parametrize("width", [None, 390])
+def test_a_feed_is_previewed_added_and_removed_with_the_keyboard(
+    signed_in: Browser, service: Process, width: int | None
+) -> None:
+    def press(*keys: str) -> None:
+        ActionChains(signed_in.driver).send_keys(*keys).perform()
+
+    signed_in.set_width(width)
+    signed_in.open(service.url + "/sources")
+    with feed_of_alerts(CAP.samples()[:2]) as url:
+        signed_in.find("#url").send_keys(url)
+        press(*4 * Keys.TAB, Keys.ENTER)
+        signed_in.wait_for("Format: Public alerts (CAP) · 2 entries · into the stream alerts")
+        assert (signed_in.faults(), signed_in.cut_off()) == ([], [])
+        press(Keys.ENTER)
+        signed_in.wait_for("Added Alerts.")
+        assert (signed_in.faults(), signed_in.cut_off()) == ([], [])
+        signed_in.find("#followed summary").send_keys(Keys.ENTER)
+        press(Keys.TAB, Keys.ENTER)
+        signed_in.wait_for("1 source", "#source-list")
+    assert signed_in.errors() == []
 
 
 def test_what_a_payload_says_is_text_and_nothing_else(signed_in: Browser, service: Process) -> None:
@@ -208,7 +238,7 @@ def test_a_subscription_is_made_with_the_keyboard_alone(signed_in: Browser, serv
     go_to("#query")
     ActionChains(signed_in.driver).send_keys("//cap:info").perform()
     go_to("#subscription_id")
-    ActionChains(signed_in.driver).send_keys("by keyboard", Keys.TAB, Keys.TAB, Keys.TAB, Keys.ENTER).perform()
+    ActionChains(signed_in.driver).send_keys("by keyboard", *4 * [Keys.TAB], Keys.ENTER).perform()
     signed_in.wait_for("by keyboard", "h1")
 
 

@@ -115,3 +115,51 @@ async def _register(service: Process, client: aiohttp.ClientSession, receiver: R
     for name, fields in subscriptions.items():
         async with client.put(f"{address}/subscriptions/{name}", json=fields, headers=service.headers) as response:
             assert response.status == 201, await response.text()
+
+
+@pytest.mark.parametrize("store_url", ["sqlite", "postgresql"], indirect=True)
+def test_each_key_notifies_once_whenever_the_process_is_killed(tmp_path: Path, store_url: str | None) -> None:
+    start = partial(Process, tmp_path / "service", **({} if store_url is None else {"store": store_url}))
+    published = asyncio.run(_repeat_and_kill(start, 2))
+    with Store(store_url or tmp_path / "service" / "data" / "sardonyx.db") as store, store.reading() as connection:
+        told = [int(name) for name in connection.scalars(sa.select(tables.notification.c.document_id))]
+        suppressed = connection.scalar(sa.select(tables.suppressed_total.c.total))
+    assert sorted(map(_key, told)) == sorted(set(map(_key, range(published))))
+    assert suppressed == published - len(told)
+
+
+def _key(number: int) -> int:
+    """Half of the documents bring a new key, and the others repeat one from long before."""
+    return number // 2 if number % 2 else number // 8
+
+
+async def _repeat_and_kill(start: Callable[[], Process], kills: int) -> int:
+    """Returns how many documents were published."""
+    service, numbers, answered, is_over = await asyncio.to_thread(start), itertools.count(), set(), asyncio.Event()
+    async with AsyncExitStack() as stack, aiohttp.ClientSession(headers=service.headers) as client:
+        stack.callback(lambda: service.end(signal.SIGKILL))
+        fields = {"query": "/a", "once_per": "/a/@key"}
+        await client.put(f"{service.url}/v1/subscriptions/once", json=fields, raise_for_status=True)
+
+        async def publish() -> None:
+            while not is_over.is_set():
+                number = next(numbers)
+                while number not in answered:
+                    url = f"{service.url}/v1/streams/s/documents/{number}"
+                    try:
+                        async with client.put(url, data=f"<a key='{_key(number)}'/>") as response:
+                            assert response.status == 200, await response.text()
+                            answered.add(number)
+                    except aiohttp.ClientError:
+                        await asyncio.sleep(0.02)
+
+        publishers = [asyncio.create_task(publish()) for _ in range(PUBLISHERS)]
+        for is_last in [*kills * [False], True]:
+            before = len(answered)
+            await soon(lambda known=before: len(answered) > known + 50, 60)
+            if not is_last:
+                service.end(signal.SIGKILL)
+                service = await asyncio.to_thread(start)
+        is_over.set()
+        await asyncio.gather(*publishers)
+    return len(answered)

@@ -62,8 +62,9 @@ def test_every_route(address: tuple[str, dict[str, str]]) -> None:
         def check(case: schemathesis.Case) -> None:
             if case.query:
                 case.query.pop("follow", None)
-            if isinstance(case.body, dict) and isinstance(case.body.get("url"), str) and "//" in case.body["url"]:
-                # The service resolves endpoint URLs and posts to them, so they lead back to itself.
+            address = case.body.get("url") if isinstance(case.body, dict) else None
+            if isinstance(address, str) and ("//" in address or case.path.startswith("/v1/sources")):
+                # The service resolves and requests these, so they lead back to itself. A feed needs no scheme.
                 case.body["url"] = f"{url}/healthz"
             # Most texts are no queries, and are rightly refused.
             case.call_and_validate(headers=headers, timeout=30, excluded_checks=[positive_data_acceptance])

@@ -17,7 +17,7 @@ from aiohttp import web
 from sardonyx import Document
 from sardonyx.errors import SettingsError
 from sardonyx.service import ServiceSettings, outgoing, resolver
-from sardonyx.service.connectors.feed.fetching import REQUESTS_PER_HOST, FeedPool, Fetcher, FetchError, own_network
+from sardonyx.service.sources.fetching import REQUESTS_PER_HOST, FeedPool, Fetcher, FetchError, own_network
 from sardonyx.system.tls import ClientCertificate
 from tests.service.clock import SimulatedClock
 from tests.service.conftest import make, soon

@@ -9,6 +9,7 @@ from sardonyx import Document, Subscription
 from sardonyx.errors import SettingsError
 from sardonyx.service import Service, ServiceSettings
 from sardonyx.service.operations.backup import backup, restore
+from sardonyx.service.tenants.keys import Keys
 
 
 def use(settings):
@@ -38,6 +39,14 @@ def test_an_unfinished_or_outdated_key_file_is_replaced(content, tmp_path):
     service = Service(ServiceSettings(data=tmp_path))
     assert service.keys.find((tmp_path / "key").read_text().strip()).allows("admin")
     asyncio.run(service.close())
+
+
+def test_the_key_file_appears_only_with_its_key(tmp_path, monkeypatch):
+    make, was_there = Keys.make, []
+    monkeypatch.setattr(Keys, "make", lambda *given: was_there.append((tmp_path / "key").exists()) or make(*given))
+    asyncio.run(Service(ServiceSettings(data=tmp_path)).close())
+    assert was_there == [False]
+    assert (tmp_path / "key").stat().st_mode & 0o777 == 0o600
 
 
 def test_maintenance_and_restore_delete_only_their_own_files(tmp_path):

@@ -58,6 +58,7 @@ def test_content_encodings(client: TestClient) -> None:
         ("deflate", zlib.compress(DOCUMENT), 200),
         ("gzip", DOCUMENT, 200),
         ("UTF-8", DOCUMENT, 200),
+        ("gzip", packed + b"\r\n", 200),
         ("gzip", packed[:-4], 400),
         ("gzip", packed + b"junk", 400),
         ("br", packed, 415),

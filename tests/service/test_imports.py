@@ -32,6 +32,7 @@ PARQUET, ARROW = "application/vnd.apache.parquet", "application/vnd.apache.arrow
 XLSX = "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet"
 POINT = {"type": "Point", "coordinates": [9.25, 47.5]}
 OPTIONS = {"endpoint": "hook", "area": POINT, "delay_seconds": 1.5, "expect_every_seconds": 3600}
+OPTIONS |= {"once_per": "/*/@id", "once_per_seconds": 60}
 FIELDS = {"query": "//cap:info", "stream": "alerts", **OPTIONS}
 LONG = "/a[b = '" + "x" * 30_000 + "']"
 

@@ -70,6 +70,23 @@ def test_a_file_that_is_partly_uploaded_is_waited_for_and_a_gap_is_reported(tmp_
     asyncio.run(test())
 
 
+@pytest.mark.parametrize("missing", [9, 14], ids=["between records", "inside a record"])
+def test_an_uncompressed_file_that_is_partly_uploaded_is_fetched_again(tmp_path, missing):
+    async def test():
+        whole = b"<change><node n='1'/><node n='2'/></change>"
+        async with serving() as site, following(tmp_path, site.url + "/{n}", first=7) as (poll, service):
+            site.put("/7", whole[:-missing])
+            numbers, error = await poll()
+            assert not numbers
+            assert error.startswith(f"{site.url}/7 is fetched again: the source ends inside")
+            site.put("/7", whole)
+            site.put("/8", b"<change><node n='3'><node n='4'/></change>")  # complete, with a broken record
+            assert await poll() == ([1, 2, 4], None)
+            assert [each.document_id for each in service.dead_letters()] == [f"{site.url}/8#0"]
+
+    asyncio.run(test())
+
+
 def test_a_web_page_in_the_place_of_a_file_does_not_move_the_cursor(tmp_path):
     async def test():
         async with serving() as site, following(tmp_path, site.url + "/{n}", first=7) as (poll, _):

@@ -2,6 +2,7 @@
 
 import asyncio
 import gzip
+import json
 import os
 import re
 from contextlib import aclosing
@@ -38,12 +39,12 @@ class QueueSettings(SourceSettings, frozen=True):
         return Queue()
 
 
-def deliver(tmp_path, kind, payloads, query="/*", is_renamed=False, **options):
+def deliver(tmp_path, kind, payloads, query="/*", is_renamed=False, broker=None, **options):
     """After each payload, the documents that have notified; and in the end the dead letters."""
     (folder := tmp_path / "in").mkdir()
 
     async def run():
-        service, notified = make(tmp_path), []
+        service, notified = make(tmp_path, broker=broker or {}), []
         service.register(Subscription("s", query, "xpath3"))
         async with serving() as site, aclosing(service.stages.supervisor.shared):
             given = {"feed": {"feed": site.url}, "folder": {"folder": folder}, "queue": {}}[kind]
@@ -76,7 +77,7 @@ ONE, TWO, THREE, CHANGED = (b"<situation n='%s'/>" % name for name in (b"1", b"2
 @pytest.mark.parametrize("pack", [bytes, gzip.compress])
 @pytest.mark.parametrize("kind", KINDS)
 def test_a_record_notifies_once_wherever_it_stands(tmp_path, kind, pack, monkeypatch):
-    monkeypatch.setattr(decoding, "_PORTION_BYTES", 1)
+    monkeypatch.setattr(decoding, "PORTION_BYTES", 1)
     versions = [(ONE, TWO), (THREE, ONE, TWO), (THREE, ONE, TWO), (TWO, CHANGED), ()]
     payloads = [pack(snapshot(minute, *records)) for minute, records in enumerate(versions)]
     assert deliver(tmp_path, kind, payloads, record="situation") == ([[ONE, TWO], [THREE], [], [CHANGED], []], [])
@@ -123,7 +124,7 @@ def test_real_traffic_updates_notify_once_for_each_version(tmp_path, repository)
     again = [re.sub(rb"publicationTime>20", b"publicationTime>21", each) for each in files]
     versions = {each for file in files for each in re.findall(rb"<(?:\w+:)?situation .*?situation>", file, re.DOTALL)}
     page = (repository / "docs" / "guides" / "sources-records.md").read_text()
-    (query,) = re.findall(r"```text\n(.*?)\n```", page)
+    query = json.loads(re.search(r"--json '(.*?)'", page, re.DOTALL)[1])["query"]
     payloads = [each for pair in zip(files, again, strict=True) for each in pair]
     notified, letters = deliver(tmp_path, "feed", payloads, query, record="situation")
     assert sum(map(len, notified)) == sum(b'type="Accident"' in each for each in versions) > 5

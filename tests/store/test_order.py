@@ -6,7 +6,8 @@ from unittest.mock import patch
 import pytest
 import sqlalchemy as sa
 
-from sardonyx import Broker, Document, Notification
+from sardonyx import Document, Notification
+from sardonyx.document_batches import Batches
 from sardonyx.relational import install
 from sardonyx.store import Store, match_waiting, notifications, tables
 from tests.sql.test_embedded import insert
@@ -113,7 +114,7 @@ def test_waiting_documents_are_read_a_few_megabytes_at_a_time(start: Start) -> N
     way = start(Way, SOON)
     way.register(("z", "/a"))
     way.publish(*(Document(name, "<a/>") for name in "12345"))
-    spy = patch.object(Broker, "_match", autospec=True, side_effect=Broker._match)
+    spy = patch.object(Batches, "match", autospec=True, side_effect=Batches.match)
     with patch("sardonyx.store.waiting._BYTES", 8), spy as match:
         assert received(way) == "12345"
     assert [len(call.args[1]) for call in match.call_args_list] == [2, 2, 1]

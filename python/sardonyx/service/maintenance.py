@@ -62,7 +62,8 @@ class Maintenance:
 
     async def match_waiting(self) -> None:
         """Make the notifications of subscriptions that accept a delay, when it is over."""
-        await asyncio.to_thread(self._publishing.delayed.match_waiting)
+        async with self._log.releasing:
+            await asyncio.to_thread(self._publishing.delayed.match_waiting)
         self._log.look()
 
     async def fire_deadlines(self) -> None:
@@ -89,9 +90,8 @@ class Maintenance:
         gaps: dict[str, int] = {}
         try:
             up_to = await asyncio.to_thread(self._deletable)
-            await asyncio.to_thread(
-                retention.delete_old, self._store, stages.settings.keep_days, stages.clock.now(), gaps, up_to
-            )
+            keep_days = self._publishing.population.keep_days
+            await asyncio.to_thread(retention.delete_old, self._store, keep_days, stages.clock.now(), gaps, up_to)
         finally:
             for name in gaps:
                 _logger.warning(

@@ -6,7 +6,7 @@ import logging
 import threading
 from collections import Counter as Tally
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import cache
 
@@ -37,8 +37,8 @@ _log = logging.getLogger("sardonyx")
 class Metrics(Collector):
     """The metrics of one service, in the format of Prometheus. No label has a value for each subscription."""
 
-    def __init__(self, queries: Queries, streams: Iterable[str], broker: Callable[[], Broker], stalls: Stalls) -> None:
-        self._streams = set(streams)
+    def __init__(self, queries: Queries, streams: Container[str], broker: Callable[[], Broker], stalls: Stalls) -> None:
+        self._streams = streams
         self._uncounted: deque[tuple[list[_Outcome], float]] = deque()
         self._counting = threading.Lock()
         self.registry = CollectorRegistry()
@@ -82,8 +82,8 @@ class Metrics(Collector):
         """Count notifications that belong to no published document. Thread-safe."""
         self._notifications.inc(count)
 
-    def watch(self, runners: Iterable[Runner]) -> None:
-        """Add the failures and duplicates of sources. `runners` is read anew at each scrape."""
+    def watch(self, runners: Callable[[], Iterable[Runner]]) -> None:
+        """Add the failures and duplicates of sources. `runners` is called at each scrape."""
         self.registry.register(_Sources(runners))
 
     def published(self, published: Iterable[Published], seconds: float) -> None:
@@ -101,7 +101,7 @@ class Metrics(Collector):
                 rows, seconds = self._uncounted.popleft()
                 self._publishing.observe(seconds)
                 for stream, is_duplicate, refusal, notified, warning in rows:
-                    label = stream if stream in self._streams else "other"
+                    label = stream if stream and stream in self._streams else "other"
                     documents[label, "duplicate" if is_duplicate else refusal.kind if refusal else "accepted"] += 1
                     if not (is_duplicate or refusal):
                         notifications += notified
@@ -148,13 +148,13 @@ class _Flags(Collector):
 class _Sources(Collector):
     """How the sources fare. It does not need the store, which may be why they fail."""
 
-    def __init__(self, runners: Iterable[Runner]) -> None:
+    def __init__(self, runners: Callable[[], Iterable[Runner]]) -> None:
         self._runners = runners
 
     def collect(self) -> Iterator[Metric]:
         """Sources that share a name and a stream are added up."""
         failures, duplicates = Tally[tuple[str, str]](), Tally[tuple[str, str]]()
-        for each in self._runners:
+        for each in self._runners():
             failures[each.name, each.stream] += each.health.failures
             duplicates[each.name, each.stream] += each.health.duplicates
         for kind, name, text, counts in (
@@ -202,9 +202,10 @@ class _State(Collector):
             *((name, text, read()) for name, text, read in self.store_gauges),
             (
                 "sardonyx_notifications_waiting",
-                f"Pending notifications, counted up to {MANY:,} per endpoint.",
+                f"Pending notifications that are not held, counted up to {MANY:,} per endpoint.",
                 totals.waiting,
             ),
+            ("sardonyx_notifications_held", "Notifications that wait for a digest or in quiet hours.", totals.held),
             ("sardonyx_endpoints_failing", "Endpoints whose deliveries fail.", totals.failing),
             ("sardonyx_endpoints_paused", "Paused endpoints.", totals.paused),
         ):

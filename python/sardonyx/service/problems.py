@@ -23,6 +23,8 @@ from sardonyx.errors import (
 )
 from sardonyx.model import DeadLetter
 from sardonyx.service.accounts.account import ForbiddenStreamError
+from sardonyx.service.accounts.channels import ChannelConflictError
+from sardonyx.service.accounts.sources import SourceConflictError, UnknownSourceError
 from sardonyx.service.publishing.publisher import BusyError
 from sardonyx.service.tenants.throttle import ThrottledError
 from sardonyx.store.db.failures import DATABASE_ERRORS, VALUE_ERRORS, failure_of
@@ -120,6 +122,12 @@ def problem_of(error: Exception) -> Problem:
             return Problem(429, error.kind, error.message, {"Retry-After": str(error.retry_after)})
         case ForbiddenStreamError():
             return Problem(403, "scope", error.message)
+        case ChannelConflictError():
+            return Problem(409, error.kind, error.message)
+        case UnknownSourceError():
+            return Problem(404, "unknown_source", error.message)
+        case SourceConflictError():
+            return Problem(409, "source_conflict", error.message)
         case DisplacedError():
             return Problem(503, "not_active", error.message, {"Retry-After": "1"})
         case SardonyxError():

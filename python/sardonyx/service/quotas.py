@@ -19,19 +19,32 @@ class Quotas(Settings, frozen=True):
 
     subscriptions: int = Field(default=10_000, ge=0, le=10**9, description="Subscriptions, suspended ones included.")
     endpoints: int = Field(default=100, ge=0, le=10**9, description="Endpoints.")
+    feeds: int = Field(
+        default=0,
+        ge=0,
+        le=10**9,
+        description="Feeds that it adds to its `publish_streams`. With 0 it may add none, and those that it has rest.",
+    )
+    feed_interval_seconds: float = Field(
+        default=60, ge=1, le=7 * 86_400, description="The shortest polling interval of its feeds."
+    )
     joins: int = Field(
         default=100, ge=0, le=10**9, description="Of the subscriptions: joins, and readers of its derived streams."
     )
     keys: int = Field(default=100, ge=0, le=10**9, description="API keys, without browser sessions and feed keys.")
     event_streams: int = Field(default=100, ge=0, le=10**9, description="Concurrent event streams.")
     requests_per_second: float = Field(
-        default=50, ge=0.001, le=10**9, description="Requests of all its API keys; a burst may use ten seconds' worth."
+        default=50,
+        ge=0.001,
+        le=10**9,
+        description="Requests of all its API keys, and polls of its feeds; a burst may use ten seconds' worth.",
     )
     cpu_seconds_per_minute: float = Field(
         default=15,
         ge=0.001,
         le=10**9,
-        description="CPU time of its registrations, backtests, explanations, retries and over-budget subscriptions.",
+        description="CPU time of its registrations, backtests, explanations, retries, feeds and over-budget "
+        "subscriptions.",
     )
     cost_limit: int = Field(
         default=10_000_000,
@@ -42,6 +55,9 @@ class Quotas(Settings, frozen=True):
     )
     delay_seconds: float = Field(
         default=86_400, ge=0, le=10**12, description="The longest delay. Retention may keep all documents that long."
+    )
+    once_per_seconds: float = Field(
+        default=31 * 86_400, ge=0, le=10**12, description="The longest time for which `once_per` keeps a key."
     )
     join_window_seconds: float | None = Field(
         default=7 * 86_400, ge=0, le=10**12, description="The longest window of a join. `null` allows `INF`."
@@ -58,7 +74,8 @@ class Quotas(Settings, frozen=True):
         default=512 * _MIB,
         ge=1,
         le=2**50,
-        description="Stored notifications with their results, and dead letters; a burst may use a day's worth.",
+        description="Stored notifications with their results, dead letters, and the keys and suppressed repeats of "
+        "`once_per`; a burst may use a day's worth.",
     )
     buffered_bytes: int = Field(
         default=16 * _MIB,

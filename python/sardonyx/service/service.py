@@ -91,6 +91,7 @@ class Service(Account, OldService):
         """Begin to deliver. Raises `SettingsError` as `claim` does."""
         stages = self.stages
         await asyncio.to_thread(self.claim)
+        await stages.feeds.load()  # before any deadline can fire
         await asyncio.to_thread(adopt_stored, self.references)
         await asyncio.to_thread(stages.publishing.save_tenant_joins)
         await asyncio.to_thread(stages.publishing.start, stages.metrics.notified)

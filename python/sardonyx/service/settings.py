@@ -29,6 +29,7 @@ from sardonyx.compat.connector_settings import ChannelSettings, SourceSettings
 from sardonyx.errors import SettingsError
 from sardonyx.service import contracts
 from sardonyx.service.quotas import Quotas
+from sardonyx.service.schedules import zone_named
 from sardonyx.settings import BrokerSettings, Settings
 from sardonyx.store.reference_data.settings import LookupSettings
 from sardonyx.store.scope import Tenant
@@ -177,6 +178,9 @@ class ServiceSettings(Settings, frozen=True, serialize_by_alias=True, validate_b
         default=None,
         description="The URL that users see behind a reverse proxy, such as `https://example.org/alerts`. Links, "
         "redirects and the session cookie follow it. By default they follow each request.",
+    )
+    time_zone: Annotated[str, AfterValidator(lambda name: str(zone_named(name)))] = Field(
+        default="UTC", description="The IANA time zone that an endpoint's digests and quiet hours get if it names none."
     )
     trusted_proxies: tuple[IPv4Network | IPv6Network, ...] | None = Field(
         default=None,

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-from collections import defaultdict
+from collections import ChainMap, defaultdict
 from collections.abc import Sequence
 from functools import partial
 from operator import attrgetter
 
 from sardonyx.service.clock import Clock
+from sardonyx.service.connectors.apprise.stored import open_stored
 from sardonyx.service.connectors.kafka.cluster import clusters_of, site_of
 from sardonyx.service.connectors.webhook.transport import WebhookTransport
 from sardonyx.service.delivery.channels import Channels
@@ -20,6 +21,7 @@ from sardonyx.service.metrics import Metrics
 from sardonyx.service.publishing.remarks import Remarks
 from sardonyx.service.publishing.stage import Publishing
 from sardonyx.service.settings import ServiceSettings
+from sardonyx.service.sources.added import AddedFeeds
 from sardonyx.service.sources.supervisor import Supervisor
 from sardonyx.service.tenants.keys import Keys, read_key_file
 from sardonyx.service.tenants.registry import Tenants
@@ -60,6 +62,7 @@ class Stages:
         )
         self.claim = None if lock is None else Claim(store, settings.data, lock)
         search.prepare(store)
+        open_stored(store, self.channels)
 
         self.tenants = Tenants(store, settings, clock)
         self.keys = Keys(store, settings, clock)
@@ -68,14 +71,17 @@ class Stages:
         self.intake = Intake(store, settings, self.publishing)
         self.remarks = Remarks(population.streams)
         self.supervisor = Supervisor(settings, store, clock, self.intake)
+        self.feeds = AddedFeeds(self.supervisor, self.tenants)
         self.publishing.timekeeper.outages.progress = self.supervisor.progress
         self.identity = self.supervisor.shared.service_id
         self.log = Log(store, self.tenants.buffers_of)
-        self.metrics = Metrics(Queries(store), settings.streams, lambda: population.broker, self.log.stalls)
-        self.metrics.watch(self.supervisor.runners)
+        streams = ChainMap(dict(settings.streams), population.streams.added)
+        self.metrics = Metrics(Queries(store), streams, lambda: population.broker, self.log.stalls)
+        self.metrics.watch(lambda: self.supervisor.runners)
         self.facts = FactsReader(store, self.tenants, population)
         self.channels.context.identity, self.channels.context.facts_of = self.identity, self.facts.facts_of
         self.channels.context.pair_of = self.facts.pair_of
+        self.channels.context.searches_of = self.facts.searches_of
         tell = self.publishing.notices.about_endpoint
         self.delivery = Dispatcher(store, self.log, clock, self.channels, tell, self.metrics.answered)
 

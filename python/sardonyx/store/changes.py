@@ -93,11 +93,11 @@ def read_areas(connection: sa.Connection, since: int | None) -> dict[str, str | 
     return dict.fromkeys(removed) | {row.subscription_id: row.area for row in connection.execute(rows)}
 
 
-def first_with_area(connection: sa.Connection, since: int) -> str | None:
-    """The id of some subscription with an area that was registered after a version."""
+def first_with(connection: sa.Connection, option: str, since: int) -> str | None:
+    """The id of some subscription with an option, such as `area`, that was registered after a version."""
     known = tables.subscription.c
     found: str | None = connection.scalar(
-        sa.select(known.subscription_id).where(known.version > since, known.area.is_not(None)).limit(1)
+        sa.select(known.subscription_id).where(known.version > since, known[option].is_not(None)).limit(1)
     )
     return found
 

@@ -45,6 +45,9 @@ class Allowance(Protocol):
     def admit_letters(self, connection: sa.Connection, letters: Sequence[DeadLetter]) -> list[DeadLetter]:
         """Those of the dead letters of matching that are to be written."""
 
+    def charge(self, subscription_id: str, size: int) -> bool:
+        """Count other bytes that are stored for a subscription; False if there is no room."""
+
 
 def share_results(connection: sa.Connection, rows: list[Row], copies_bytes: int | None) -> list[Row]:
     """Store equal results of one document once if their copies would exceed a size; returns the rows without those."""

@@ -13,7 +13,7 @@ from sardonyx.model import DeadLetter, Notification
 
 __all__ = ["Details", "Outage", "OutageCause", "plain_details"]
 
-OutageCause = Literal["down", "failing", "backlog"]
+OutageCause = Literal["down", "failing", "backlog", "bypassed", "refused", "rebuilt"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,7 +21,9 @@ class Outage:
     """A time in which documents may not have reached the service."""
 
     cause: OutageCause
-    """`down` for the service itself; a source is `failing`, or has a `backlog`."""
+    """`down` for the service itself; a source is `failing`, or has a `backlog`.
+
+    An absence also names when a document `bypassed` the service or was `refused`, and when its state was `rebuilt`."""
     since: datetime
     """The last time at which all was known to be well."""
     until: datetime | None = None
@@ -37,9 +39,16 @@ class Outage:
         >>> print(Outage("failing", datetime(2026, 5, 1, 9), stream="shop"))
         A source of the stream shop has been failing since 2026-05-01 09:00:00 UTC.
         """
+        since = f"{self.since:%Y-%m-%d %H:%M:%S}"
+        of_stream = f" of the stream {self.stream}" if self.stream else ""
+        if self.cause == "bypassed":
+            return f"Another program has stored documents{of_stream} after {since} UTC, which joins did not get."
+        if self.cause == "refused":
+            return f"A document{of_stream} could not be joined at {since} UTC, and became a dead letter."
+        if self.cause == "rebuilt":
+            return f"The state of the join was rebuilt at {since} UTC, without some of the earlier documents."
         who = "A source" if self.source is None else f"The source {self.source}"
         who = "The service" if self.cause == "down" else f"{who} of the stream {self.stream}" if self.stream else who
-        since = f"{self.since:%Y-%m-%d %H:%M:%S}"
         if self.until is None:
             state = "has had unread documents" if self.cause == "backlog" else f"has been {self.cause}"
             return f"{who} {state} since {since} UTC."
@@ -64,7 +73,7 @@ class Details:
     total: str | None = None
     """Its total."""
     outages: tuple[Outage, ...] = ()
-    """The newest outages during the window of an absence: the awaited document may exist after all."""
+    """Why the awaited document of an absence may exist after all."""
     document: int | None = None
     """The number of the notification's document, which retention may delete before the notification."""
     stream: str | None = None

@@ -11,8 +11,9 @@ import sqlalchemy as sa
 
 from sardonyx.errors import SettingsError, SubscriptionFileError
 from sardonyx.store import tables
+from sardonyx.store.changes import first_with
 from sardonyx.store.db.catalog import Catalog
-from sardonyx.store.db.database import has_tenants
+from sardonyx.store.db.database import has_once_per, has_tenants
 from sardonyx.store.db.schema import check_not_newer, has_store
 from sardonyx.store.store import Store
 from sardonyx.system.locations import redacted
@@ -55,6 +56,11 @@ class StoreReader:
             if has_tenants(connection):
                 is_apart = known.suspended_at.is_(None) & (is_apart | known.is_isolated.is_not(None))
             return connection.scalar(sa.select(sa.func.count()).where(is_apart)) or 0
+
+    def has_once_per(self) -> bool:
+        """Whether a subscription has `once_per`, which only the service applies."""
+        with self.opened() as store, store.reading() as connection:
+            return has_once_per(connection) and first_with(connection, "once_per", 0) is not None
 
     def _open(self, given: str) -> Store:
         missing = SettingsError(f"{self.name} does not exist: check the URL, and on PostgreSQL its ?schema=NAME")

@@ -24,12 +24,14 @@ class Pause(NamedTuple):
     down: Sequence[tuple[int, int]]
     lasting: Sequence[tuple[str | None, int]]
     dated: Sequence[str]
+    read: Sequence[tuple[str | None, int | None]]
+    documents_follow: bool
 
     @staticmethod
     def of(text: str) -> Pause:
         """The inverse of `json.dumps`."""
-        down, lasting, dated = json.loads(text)
-        return Pause(list(map(tuple, down)), list(map(tuple, lasting)), dated)
+        down, lasting, dated, read, documents_follow = json.loads(text)
+        return Pause(list(map(tuple, down)), list(map(tuple, lasting)), dated, list(map(tuple, read)), documents_follow)
 
 
 class Advance(NamedTuple):

@@ -167,7 +167,7 @@ class JoinMemory(ABC):
         return None
 
     def pause(self, owner: str, time_us: int, pause: Pause) -> bool:
-        """Begin and end an owner's pauses; returns whether any changed. Then log that and `commit`, or `repair`."""
+        """Tell an owner's joins of outages; returns whether they changed. Then log that and `commit`, or `repair`."""
         broker = self._broker_of(owner)
         if is_changed := broker is not None and broker._session.state.pause(broker.index, time_us, *pause):
             self._uncommitted.add(owner)
@@ -245,8 +245,8 @@ class JoinMemory(ABC):
         """Let each owner's joins meet the documents and advances after a position; what they found is in the store.
 
         Documents count as arriving when they first did. `events` are what else happened to the joins, in the order of
-        their times. Each is repeated before the first document that did not arrive earlier. Advances before the
-        document `empty_until` are left out. Returns the owners whose state had no room for some documents.
+        their times. Each is repeated before the first document or advance that was not earlier. Advances before
+        the document `empty_until` are left out. Returns the owners whose state had no room for some documents.
         """
         full: set[str] = set()
         if not after:
@@ -257,13 +257,19 @@ class JoinMemory(ABC):
         advances = join_advances.after(self._store, first.advance, empty_until, owners)
         advance = next(advances, None)
         reception, due = Reception(self._settings, is_replay=True), deque(events)
+
+        def repeat(logged: Logged) -> None:
+            while due and due[0][0] <= logged.advance.advanced_at:
+                due.popleft()[1]()
+            self._repeat(owners[logged.advance.tenant], logged, after)
+
         while page := list(islice(stored, _REPLAYED)):
             start = 0
             for position, (number, document) in enumerate(page):
                 while advance is not None and advance.document < number:
                     full |= self._meet(page[start:position], after, reception)
                     start = position
-                    self._repeat(owners[advance.advance.tenant], advance, after)
+                    repeat(advance)
                     advance = next(advances, None)
                 while due and document.arrival is not None and due[0][0] <= document.arrival:
                     full |= self._meet(page[start:position], after, reception)
@@ -271,7 +277,7 @@ class JoinMemory(ABC):
                     due.popleft()[1]()
             full |= self._meet(page[start:], after, reception)
         while advance is not None:
-            self._repeat(owners[advance.advance.tenant], advance, after)
+            repeat(advance)
             advance = next(advances, None)
         return full
 
@@ -310,7 +316,7 @@ class JoinMemory(ABC):
             return
         now, allowed = self._now().timestamp(), self._streams([owner])
         complete_since: dict[str, float] = {}
-        for stream, days in self._keep_days.items():
+        for stream, days in dict(self._keep_days).items():  # another thread may add a stream
             if days is not None and (allowed is None or stream in allowed):
                 oldest = history.first_arrival(self._store, stream)
                 complete_since[stream] = min(now - days * 86_400, oldest.timestamp() if oldest else math.inf)
@@ -335,6 +341,8 @@ class JoinMemory(ABC):
 def _needs(broker: Broker, joins: Sequence[Registration]) -> Iterator[tuple[str, Collection[str] | None, float]]:
     """Each join's id, the streams that it depends on (None: any), and the POSIX time since which it needs them."""
     index, watermark_us = broker.index, broker._session.state.watermark_us
+    if watermark_us is not None and (due_us := broker._session.state.next_deadline_us) is not None:
+        watermark_us = min(watermark_us, due_us)  # it may wait for a source
     by_id = {each.subscription.subscription_id: each for each in joins}
     extents = {name: extent for name in by_id if (extent := index.join_extent(name)) is not None}
     windows_us = {name: math.inf if window_us is None else window_us for name, (_, window_us) in extents.items()}

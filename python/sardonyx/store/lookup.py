@@ -6,19 +6,21 @@ import hashlib
 import json
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
+from datetime import datetime
+from itertools import takewhile
 from typing import NamedTuple
 
 import sqlalchemy as sa
 
 from sardonyx.model import DeadLetter, Document
-from sardonyx.store import notifications, tables
+from sardonyx.store import notifications, once, tables, withholding
 from sardonyx.store.db import engines
 from sardonyx.store.db.database import Database
 from sardonyx.store.documents import is_storable, write_letters
-from sardonyx.store.publishing import Transaction
+from sardonyx.store.publishing import UNREADABLE, Transaction
 from sardonyx.store.scope import TENANT_NOTICES
 
-__all__ = ["Found", "Lookup", "StatedId"]
+__all__ = ["UNTIMED", "Found", "Lookup", "Missed", "StatedId"]
 
 StatedId = tuple[str | None, str]
 """A sender and the id that it gave."""
@@ -65,6 +67,17 @@ _KNOWN_IDS = {
     "postgresql": "SELECT document_id FROM document "
     "WHERE stream = %s AND document_id = ANY(ARRAY(SELECT json_array_elements_text(%s::json)))",
 }
+UNTIMED = ("timestamp", "future_timestamp")
+"""The kinds of dead letters about stored documents whose time joins cannot use."""
+_letter = tables.dead_letter.c
+_IS_REFUSED = _letter.kind.in_(sorted({*UNREADABLE, "document_differs"})) & _letter.subscription_id.is_(None)
+_ABOUT = (_letter.kind, sa.func.coalesce(_letter.stream, _document.stream), _letter.subscription_id)
+_MISSED = (
+    sa.select(*_ABOUT, sa.func.max(_letter.refused_at))
+    .outerjoin_from(tables.dead_letter, tables.document)
+    .where(_IS_REFUSED | _letter.kind.in_((*UNTIMED, "join_state")), _letter.refused_at >= sa.bindparam("since"))
+    .group_by(*_ABOUT)
+)
 _NO_BOUND = 2**63 - 1
 _REPEAT = "="
 """Begins the aliases that are repeat keys."""
@@ -75,6 +88,15 @@ class Found(NamedTuple):
 
     number: int
     document: Document
+
+
+class Missed(NamedTuple):
+    """The newest of some dead letters which say that joins lack documents."""
+
+    kind: str
+    stream: str | None
+    subscription_id: str | None
+    refused_at: datetime
 
 
 class Lookup:
@@ -107,6 +129,52 @@ class Lookup:
                     for name, number in connection.execute(_NUMBERS, asked):
                         found.setdefault(name, {})[stream] = number
         return found
+
+    def arrivals(self, numbers: Sequence[int]) -> dict[int, datetime]:
+        """By number, when stored documents were received."""
+        asked, found = sa.select(_document.number, _document.received_at), dict[int, datetime]()
+        with self._connection() as connection:
+            for start in range(0, len(numbers), _IDS):
+                rows = connection.execute(asked.where(_document.number.in_(numbers[start : start + _IDS])))
+                found.update((row.number, row.received_at) for row in rows)
+        return found
+
+    def around(
+        self, streams: Collection[str] | None, number: int, since: datetime, until: datetime | None, most: int
+    ) -> list[int] | None:
+        """The numbers of the documents of some streams, or of all, that were received since a time.
+
+        They end with `number`, or else at the time `until`. Returns None if there are more than `most`.
+        """
+        is_wanted = _document.stream.not_like(TENANT_NOTICES)
+        if streams is not None:  # through the index, the documents of several streams would all be sorted
+            is_wanted = (_document.stream if len(streams) == 1 else _document.stream + "").in_(streams)
+        asked = sa.select(_document.number, _document.received_at).where(is_wanted).limit(most + 1)
+        with self._connection() as connection:
+            rows = connection.execute(asked.where(_document.number <= number).order_by(_document.number.desc())).all()
+            found = [row.number for row in takewhile(lambda row: row.received_at >= since, rows)]
+            if until is not None:
+                rows = connection.execute(asked.where(_document.number > number).order_by(_document.number)).all()
+                found += (row.number for row in takewhile(lambda row: row.received_at <= until, rows))
+        return found if len(found) <= most else None
+
+    def documents(self, numbers: Sequence[int], most_bytes: int) -> list[Found] | None:
+        """Those of some documents that are stored; None if they are larger together than a size."""
+        found: list[Found] = []
+        with self._connection() as connection:
+            for start in range(0, len(numbers), _IDS):
+                is_wanted = _document.number.in_(numbers[start : start + _IDS])
+                size = connection.scalar(sa.select(sa.func.sum(sa.func.length(_document.payload))).where(is_wanted))
+                if (most_bytes := most_bytes - (size or 0)) < 0:
+                    return None
+                rows = connection.execute(tables.document.select().where(is_wanted))
+                found += (Found(it.number, Document(it.document_id, it.payload, it.stream or None)) for it in rows)
+        return found
+
+    def missed(self, since: datetime) -> list[Missed]:
+        """What dead letters since a time say of documents that joins did not get, or lost in a rebuild."""
+        with self._connection() as connection:
+            return [Missed(*row) for row in connection.execute(_MISSED, {"since": since})]
 
     def payloads(self, numbers: Sequence[int], most_bytes: int) -> Iterator[tuple[int, bytes]]:
         """Number and payload of those of some documents that are stored and no larger than a size, a few at a time."""
@@ -200,6 +268,38 @@ class Lookup:
             with self._connection(writes=True) as connection:
                 notifications.append(connection, notifications.Backlog.read(connection), rows, ())
 
+    def notify_once(self, groups: Sequence[tuple[Document, int, list[notifications.Row]]], keys_of: once.KeysOf) -> int:
+        """As `notify` for the rows of some documents, without repeats; returns how many are logged."""
+        with self._connection(writes=True) as connection:
+            rows = once.without_repeats(connection, keys_of, groups)
+            Lookup(connection).notify(rows)
+        return len(rows)
+
+    def former_rules(self) -> dict[tuple[str, int], once.Rule]:
+        """As `once.former_rules`."""
+        with self._connection() as connection:
+            return once.former_rules(connection)
+
+    def rule(self, subscription_id: str) -> once.Rule | None:
+        """The `once_per` of a subscription, if it has one."""
+        with self._connection() as connection:
+            return once.read_rules(connection, name=subscription_id).get(subscription_id)
+
+    def repeated(self, document: Document, name: str, keys_of: once.KeysOf) -> dict[str, int | None]:
+        """As `suppressed` for one subscription, if a document were published now. It writes nothing."""
+        with self._connection() as connection:
+            return once.Ledger(connection, keys_of, [(document, None, [name])]).repeats(0)
+
+    def suppressed(self, number: int) -> dict[str, int | None]:
+        """The subscriptions for which a document was a repeat, each with the number of the earlier document."""
+        with self._connection() as connection:
+            return once.suppressed_of(connection, number)
+
+    def withheld(self, numbers: Sequence[int]) -> set[int]:
+        """Those of some documents that were stored without notifying, as the backlog of a new source."""
+        with self._connection() as connection:
+            return withholding.among(connection, numbers)
+
     def add_letters(self, number: int, letters: Iterable[DeadLetter]) -> None:
         """Write further dead letters of a stored document."""
         with self._connection(writes=True) as connection:
@@ -214,9 +314,12 @@ class Lookup:
             return list(connection.scalars(asked.limit(limit)))
 
     def recipients(self, number: int) -> list[str]:
-        """The subscriptions that were notified of a document."""
+        """The subscriptions that were notified of a document, or would have been if it were no repeat.
+
+        Both get its cancellation, which may name no other document.
+        """
         with self._connection() as connection:
-            return notifications.recipients(connection, number)
+            return [*notifications.recipients(connection, number), *once.suppressed_of(connection, number)]
 
     def deferred_subscriptions(self, stream: str, words: Iterable[str], limit: int) -> list[str]:
         """Joins and delayed subscriptions that read a stream, and have one of some words in query or namespaces."""

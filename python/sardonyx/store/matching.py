@@ -6,7 +6,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from functools import cache
 
-from sardonyx.broker import Broker, documents_at_once
+from sardonyx.broker import Broker
+from sardonyx.document_batches import documents_at_once
 from sardonyx.errors import LimitError, SardonyxError
 from sardonyx.model import DeadLetter, Document, Notification
 from sardonyx.reports import PublishReport
@@ -56,7 +57,7 @@ class Matches:
 
         Once the matches have the `size` of `size_limit`, the other documents are `postponed`.
         """
-        report = broker._match(documents, None, None, None, broker.index.view(), shares, size_limit=size_limit)
+        report = broker._batches.match(documents, None, None, None, broker.index.view(), shares, size_limit=size_limit)
         names = [document.document_id for document in documents[: report.documents]]
         ids: dict[str, Sequence[str]] = dict(zip(names, report.ids(), strict=True))
         results = dict(zip(names, report.results(), strict=True))

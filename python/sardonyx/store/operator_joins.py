@@ -9,7 +9,8 @@ from contextlib import contextmanager
 from datetime import datetime
 from pathlib import Path
 
-from sardonyx.broker import Broker, _processors
+from sardonyx.broker import Broker
+from sardonyx.document_batches import processors
 from sardonyx.model import Document
 from sardonyx.store import SavedIndex, Store, join_advances
 from sardonyx.store.db.fence import fence_of
@@ -47,7 +48,7 @@ class OperatorJoins(JoinMemory):
     ) -> None:
         super().__init__(store, index.broker.settings.joins, keep_days, now)
         self._index, self._folder, self._name = index, folder, store.identity
-        self._threads = index.broker.settings.threads or _processors()
+        self._threads = index.broker.settings.threads or processors()
         self._saved_version = index.joins_version
         self._written: tuple[int, int, bytes] | None = None
         """The digest of the snapshot in the database, if the state descends from it."""

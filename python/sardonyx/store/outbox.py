@@ -25,6 +25,8 @@ _CURSOR, _JOINED, _RECEIVED = "site:cursor", "site:joined", "site:received"
 _BATCH_BYTES = 8 * 1024 * 1024
 _document, _item = tables.document.c, tables.source_item.c
 _IS_NOTED = sa.and_(_item.source_id == _RECEIVED, _item.stream == _document.stream, _item.item == _document.document_id)
+_IS_WITHHELD = sa.exists().where(tables.withheld.c.document == _document.number)
+"""Other sites would notify their subscribers of a backlog."""
 
 
 def is_shared(stream: str | None) -> bool:
@@ -118,7 +120,7 @@ class Outbox:
 
 def _read(connection: sa.Connection, after: int, last: int) -> list[Outgoing]:
     asked = (
-        sa.select(tables.document, _item.mark)
+        sa.select(tables.document, _item.mark, _IS_WITHHELD.label("is_withheld"))
         .outerjoin(tables.source_item, _IS_NOTED)
         .where(_document.number > after, _document.number <= last)
     )
@@ -128,7 +130,7 @@ def _read(connection: sa.Connection, after: int, last: int) -> list[Outgoing]:
         # A publisher may have taken the id between the note and the received document.
         is_received = row.mark is not None and row.mark == _digest(payload)
         document = Document(row.document_id, payload, row.stream or None, row.timestamp, arrival=row.received_at)
-        found.append(Outgoing(row.number, document, is_shared(row.stream) and not is_received))
+        found.append(Outgoing(row.number, document, is_shared(row.stream) and not (is_received or row.is_withheld)))
     return found
 
 

@@ -1,25 +1,27 @@
-"""The publish transaction: deduplicate, match, select recipients, write, and keep documents for delayed matching."""
+"""The publish transaction: deduplicate, match, select recipients, suppress repeats, write, and keep what waits."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from itertools import groupby
 from typing import NamedTuple
 
 import sqlalchemy as sa
 
 from sardonyx import errors
 from sardonyx.model import DeadLetter, Document, Notification
-from sardonyx.store import join_advances, notifications, tables
+from sardonyx.store import join_advances, notifications, tables, withholding
 from sardonyx.store.contents import Allowance, share_results, write_derived
 from sardonyx.store.db.database import has_details
 from sardonyx.store.details import Details, plain_details
 from sardonyx.store.documents import quarantine, refusal, write_documents, write_letters
 from sardonyx.store.matching import Matcher, Matches, Select
 from sardonyx.store.notifications import Backlog, FanOut, Row
+from sardonyx.store.once import KeysOf, Ledger, without_repeats
 from sardonyx.store.records import Published
 from sardonyx.store.waiting import let_wait
 
-_UNREADABLE = {
+UNREADABLE = {
     kind
     for cls in (
         errors.NotWellFormedError,
@@ -35,6 +37,8 @@ _UNREADABLE = {
 
 _ByCause = dict[str | None, list[Notification]]
 _Timed = Mapping[str, Details | None]
+_Selected = tuple[Document, int, list[Row], Sequence[str]]
+"""A document, its number, the complete rows that it has caused, and its other recipients."""
 
 
 class PublishPolicy(NamedTuple):
@@ -57,6 +61,10 @@ class PublishPolicy(NamedTuple):
     describe: Callable[[Sequence[Notification], list[DeadLetter]], Mapping[str, Details | None]] = plain_details
     """By id, the details of those notifications that were made because time passed; None for one that is not to be
     written. It may add dead letters."""
+    keys_of: KeysOf | None = None
+    """Without it, `once_per` suppresses nothing."""
+    backlog_of: Callable[[Document], withholding.SourceKey | None] | None = None
+    """The source of a document that is stored without notifying. Joins get such a document all the same."""
 
 
 class Transaction(NamedTuple):
@@ -120,19 +128,37 @@ class Transaction(NamedTuple):
                 new = [each for each in new if each.document_id in numbers]
             letters = [each for each in matches.letters if each.document_id not in refused]
             letters = letters if allowance is None else allowance.admit_letters(connection, letters)
-        backlog = Backlog.read(connection)
-        notified = self._notify(new, numbers, matches, backlog, letters)
+        backlog, notifying = Backlog.read(connection), new
+        waiting: Collection[int] = numbers.values()
+        if self.policy.backlog_of is not None and any(map(self.policy.backlog_of, new)):
+            notifying = self._withhold(new, numbers, matches, self.policy.backlog_of)
+            waiting = [numbers[each.document_id] for each in notifying]
+        notified = self._notify(notifying, numbers, matches, backlog, letters)
         undecided: dict[str, list[DeadLetter]] = {}
         if letters:
             for letter in letters:
                 undecided.setdefault(letter.document_id or "", []).append(letter)
             numbered = [(numbers.get(name), each) for name, own in undecided.items() for each in own]
             write_letters(connection, numbered, with_ids=True)
-        let_wait(connection, numbers.values(), self.version, backlog.shortest_delay)
+        let_wait(connection, waiting, self.version, backlog.shortest_delay)
         for document in new:
             name = document.document_id
-            about = (name, document.stream, self.generation, numbers[name], notified[name])
+            about = (name, document.stream, self.generation, numbers[name], notified.get(name, ()))
             published[name] = Published(*about, undecided=tuple(undecided.get(name, ())))
+
+    def _withhold(
+        self, new: Sequence[Document], numbers: Mapping[str, int], matches: Matches,
+        backlog_of: Callable[[Document], withholding.SourceKey | None],
+    ) -> list[Document]:  # fmt: skip
+        """Record the backlog among some documents, and drop the matches that it has caused; returns the others."""
+        sources = {each.document_id: source for each in new if (source := backlog_of(each))}
+        withholding.write(self.connection, {numbers[name]: source for name, source in sources.items()})
+        found = matches.notifications
+        caused = _by_cause([each for each in found if each.kind == "match"], numbers, {})
+        own = (each.notification_id for name in sources for each in caused.get(name, ()))
+        dropped = withholding.with_consequences(found, own)
+        matches.notifications = [each for each in found if each.notification_id not in dropped]
+        return [each for each in new if each.document_id not in sources]
 
     def _not_new(
         self, document: Document, refused: Mapping[str, DeadLetter], duplicates: Mapping[str, int]
@@ -155,7 +181,7 @@ class Transaction(NamedTuple):
 
     def _withdraw_unreadable(self, numbers: dict[str, int], matches: Matches) -> dict[str, DeadLetter]:
         """Take malformed documents out of the table and of `numbers`; finding them first would parse all twice."""
-        letters = [each for each in matches.letters if each.subscription_id is None and each.kind in _UNREADABLE]
+        letters = [each for each in matches.letters if each.subscription_id is None and each.kind in UNREADABLE]
         unreadable = {str(each.document_id): each for each in letters if each.document_id in numbers}
         if unreadable:
             delete = sa.delete(tables.document).where(tables.document.c.number == sa.bindparam("gone"))
@@ -179,15 +205,15 @@ class Transaction(NamedTuple):
         """
         timed = self.policy.describe(found.notifications, letters) if found.notifications else {}
         caused = _by_cause(found.notifications, numbers, timed) if found.notifications else {}
-        select, notified = self.policy.select, {}
+        notified: dict[str, tuple[str, ...]] = {}
         rows: list[Row] = []
         fan_outs: list[FanOut] = []
-        for document in new:
-            name, number = document.document_id, numbers[document.document_id]
-            ids, results = found.ids.get(name, ()), found.results.get(name)
-            complete = _rows(caused[name], numbers, found.earlier) if name in caused else []
-            if select is not None:
-                complete, ids = _selected(select, document, number, complete, ids)
+        selected: Iterable[_Selected] = self._select(new, numbers, found, caused)
+        if self.policy.keys_of is not None:
+            selected = self._without_repeats(list(selected), self.policy.keys_of, notified)
+        for document, number, complete, ids in selected:
+            name = document.document_id
+            results = found.results.get(name)
             if complete or results:
                 complete += [(number, name, each, results.get(each) if results else None, None) for each in ids]
                 own = self._admitted(document.stream, complete, letters)
@@ -200,13 +226,53 @@ class Transaction(NamedTuple):
             if ids:
                 fan_outs.append(FanOut(number, name, ids))
         if None in caused:
-            own = self._admitted(None, self._other_rows(caused[None], numbers, found.earlier, timed), letters)
+            own = self._admitted_others(self._other_rows(caused[None], numbers, found.earlier, timed), found, letters)
             _add(own, rows, fan_outs)
             told = {row[1] for row in own}
             self._keep_derived([each for each in found.derived if each.document_id in told], caused, numbers, timed)
         if rows or fan_outs:
             notifications.append(self.connection, backlog, rows, fan_outs)
         return notified
+
+    def _select(
+        self, new: Sequence[Document], numbers: Mapping[str, int], found: Matches, caused: _ByCause
+    ) -> Iterator[_Selected]:
+        select = self.policy.select
+        for document in new:
+            name, number = document.document_id, numbers[document.document_id]
+            ids = found.ids.get(name, ())
+            complete = _rows(caused[name], numbers, found.earlier) if name in caused else []
+            if select is not None:
+                complete, ids = _selected(select, document, number, complete, ids)
+            yield document, number, complete, ids
+
+    def _without_repeats(
+        self, selected: Sequence[_Selected], keys_of: KeysOf, notified: Mapping[str, Sequence[str]]
+    ) -> Iterator[_Selected]:
+        """The caller adds each document to `notified` before it takes the next: a refused row leaves no key."""
+        recipients = ((each, at, [*(row[2] for row in own), *ids] if own else ids) for each, at, own, ids in selected)
+        ledger = Ledger(self.connection, keys_of, recipients, self.policy.allowance)
+        for position, each in enumerate(selected):
+            if repeats := ledger.repeats(position):
+                document, number, complete, ids = each
+                kept = [row for row in complete if row[2] not in repeats]
+                yield document, number, kept, [name for name in ids if name not in repeats]
+            else:
+                yield each
+            ledger.note(position, notified[each[0].document_id])
+        ledger.write()
+
+    def _admitted_others(self, rows: list[Row], found: Matches, letters: list[DeadLetter]) -> list[Row]:
+        """Of the rows that time or derived documents have caused, those to write."""
+        if self.policy.keys_of is None or not found.derived:
+            return self._admitted(None, rows, letters)
+        derived = {each.document_id: each for each in found.derived}
+        by_document = groupby(rows, lambda row: row[1])
+        groups = [(derived.get(name) or Document(name, None), None, list(own)) for name, own in by_document]
+        keys_of, allowance = self.policy.keys_of, self.policy.allowance
+        return without_repeats(
+            self.connection, keys_of, groups, allowance, lambda own: self._admitted(None, own, letters)
+        )
 
     def _other_rows(
         self, found: Sequence[Notification], numbers: Mapping[str, int], earlier: Collection[str], timed: _Timed

@@ -97,11 +97,19 @@ class StoredSubscription:
     """Since when it is not matched; registering it again ends that."""
     suspended_reason: str | None = None
     """Why."""
+    once_per: str | None = None
+    """The XPath of the key by which repeats are suppressed."""
+    once_per_seconds: float | None = None
+    """For how long; None for a week."""
+    suppressed_count: int = 0
+    """How many repeats were suppressed, also before its last change."""
+    last_suppressed_at: datetime | None = None
+    """When the last one was."""
 
     @property
     def wishes(self) -> Delivery:
         """What the service does for it."""
-        return Delivery(self.endpoint, self.area, self.expect_every_seconds)
+        return Delivery(self.endpoint, self.area, self.expect_every_seconds, self.once_per, self.once_per_seconds)
 
     def matches_like(self, subscription: Subscription) -> bool:
         """Whether a subscription is stored as this one is; a prefix's namespaces come back as a list, not a tuple."""
@@ -239,6 +247,14 @@ class EndpointState:
     """`unsent`, `pending`, `confirmed` or `unsubscribed`; None if the recipient need not agree."""
     header_names: tuple[str, ...] = ()
     """The names of a webhook's custom headers."""
+    time_zone: str | None = None
+    """The IANA time zone of `digest_at` and `quiet_hours`."""
+    digest_at: tuple[str, ...] = ()
+    """The times of day at which it gets its notifications, such as `08:00`."""
+    quiet_hours: str | None = None
+    """When it gets nothing, such as `22:00-07:00`."""
+    held_until: datetime | None = None
+    """Until when its notifications are held for a digest, or by quiet hours."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -246,13 +262,15 @@ class DeliveryTotals:
     """Sums over all endpoints."""
 
     waiting: int
-    """Undelivered notifications, counted up to 10,000 for each endpoint."""
+    """Undelivered notifications that are not `held`, counted up to 10,000 for each endpoint."""
     failing: int
     """Endpoints whose last request failed."""
     paused: int
     """Endpoints that are paused."""
     unhealthy: int
     """Endpoints that are failing, paused or both."""
+    held: int = 0
+    """Notifications that are held for a digest, or by quiet hours; counted as `waiting` is."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -394,3 +412,5 @@ class SourceState:
     """Why the last look failed."""
     repairs: str | None = None
     """The kinds of faults that were repaired in its last response, separated by spaces."""
+    withheld_count: int | None = None
+    """How many documents its first poll has stored without notifying; None if that poll did notify."""

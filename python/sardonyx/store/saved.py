@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pyarrow as pa
 import pyarrow.compute as pc
+import sqlalchemy as sa
 
 from sardonyx.broker import Broker
 from sardonyx.errors import IndexFormatError
@@ -44,8 +45,8 @@ class SavedIndex:
     If the store was restored from a backup, the file is discarded: its version is ahead of the store's, or the store
     may have reached that version after the file was written. That goes by the file's modification time, so do not copy
     the file of a store that you restore. `on_areas` gets the areas of subscriptions (GeoJSON by id; None for one that
-    has none any more) before the broker matches them. Subscriptions with look-ups are in `refused`, unless it
-    `skips_lookups` for a caller that matches them. Thread-safe.
+    has none any more) before the broker matches them, and `on_refresh` then gets the connection that has read them.
+    Subscriptions with look-ups are in `refused`, unless it `skips_lookups` for a caller that matches them. Thread-safe.
 
     >>> import tempfile
     >>> with tempfile.TemporaryDirectory() as folder, Store() as store:
@@ -66,8 +67,9 @@ class SavedIndex:
         *,
         on_areas: Callable[[Mapping[str, str | None]], None] | None = None,
         skips_lookups: bool = False,
+        on_refresh: Callable[[sa.Connection], None] | None = None,
     ) -> None:
-        self._on_areas, self._has_areas = on_areas, False
+        self._on_areas, self._has_areas, self._on_refresh = on_areas, False, on_refresh
         self._store, self._skips_lookups = store, skips_lookups
         self._folder = local_path(folder, "the index folder")
         self._identity = store.identity
@@ -124,6 +126,8 @@ class SavedIndex:
             if self._on_areas and (areas := read_areas(connection, self.version if self._has_areas else None)):
                 self._on_areas(areas)
                 self._has_areas = True
+            if self._on_refresh:
+                self._on_refresh(connection)
             for table in map(self._without_unchanged_joins, changes.registered):
                 self.refused += load(self.broker, [self._without_skipped(table)])
                 has_new_joins |= "xscl" in table["language"].unique().to_pylist()

@@ -45,6 +45,22 @@ def save(
             connection.execute(_INSERT_ITEM, [{**key, "item": item, "mark": marks[item]} for item in marks])
 
 
+def begin_backlog(store: Store, source_id: str, stream: str, since: datetime) -> None:
+    """Record that a first poll has begun that does not notify."""
+    with store.writing() as connection:
+        connection.execute(
+            _UPDATE, {"name": source_id, "in_stream": stream, "backlog_since": since, "withheld_count": 0}
+        )
+
+
+def end_backlog(store: Store, source_id: str, stream: str) -> int:
+    """Record that the source notifies from now on; returns how many documents it has withheld."""
+    ended = _UPDATE.values(backlog_since=None, withheld_count=sa.func.coalesce(source.c.withheld_count, 0))
+    with store.writing() as connection:
+        counts = connection.scalars(ended.returning(source.c.withheld_count), {"name": source_id, "in_stream": stream})
+        return sum(counts)
+
+
 def set_followed(store: Store, is_followed: Callable[[str, str], bool], now: datetime) -> list[tuple[str, str]]:
     """Record which sources are followed, by id and stream; returns those that were followed until now.
 

@@ -23,10 +23,10 @@ from sardonyx.notification_ids import IdRule, NotificationIds
 from sardonyx.reports import PublishReport, RegisterReport
 from sardonyx.settings import BrokerSettings
 from sardonyx.store import tables
-from sardonyx.store.changes import Changes, first_with_area, load, read_changes
+from sardonyx.store.changes import Changes, first_with, load, read_changes
 from sardonyx.store.contents import as_notifications
 from sardonyx.store.db.catalog import Catalog
-from sardonyx.store.db.database import Database, has_details, may_drain, version_of
+from sardonyx.store.db.database import Database, has_details, has_once_per, may_drain, version_of
 from sardonyx.store.documents import arrived, key, refusal, runs, stored
 from sardonyx.store.matching import Matches
 from sardonyx.store.publishing import PublishPolicy, Transaction
@@ -182,8 +182,8 @@ class Store(Database):
         A duplicate, by stream and id, changes nothing and counts in `repetitions`; if its payload differs, that is a
         dead letter of kind `document_differs`. One whose id or stream the store cannot hold is a dead letter of kind
         `invalid_field`. `publisher` should know the subscriptions as they are now: a `Matcher` does, and
-        `SavedIndex.broker` after `refresh`. Those with look-ups are matched by the store itself. Areas need the
-        service; a warning is logged if a subscription has one.
+        `SavedIndex.broker` after `refresh`. Those with look-ups are matched by the store itself. Areas and
+        `once_per` need the service; a warning is logged if a subscription has either.
 
         Join state is in the broker, not in the store, and is not rolled back if writing fails. A new
         broker gets it from `Broker.restore_state`; publishing the documents again does not bring it back.
@@ -199,12 +199,8 @@ class Store(Database):
                 and may_drain(connection, tables.waiting_document)
                 and is_overtaken(connection, self._caught_up)
             )
-            if version != self._caught_up and (name := first_with_area(connection, self._caught_up)):
-                logging.getLogger("sardonyx").warning(
-                    "only the service applies areas: `Store.publish` notifies subscriptions such as %r by their query "
-                    "alone",
-                    name,
-                )
+            if version != self._caught_up:
+                self._warn_of_options(connection)
         if is_behind:
             notify_overtaken(self, getattr(publisher, "settings", None))
         self._caught_up = version
@@ -227,6 +223,17 @@ class Store(Database):
                 repetitions += sum(each.is_duplicate for each in answers)
         letters.sort(key=lambda letter: letter.kind != "invalid_field")
         return PublishReport(tuple(notifications), tuple(letters), len(given), repetitions)
+
+    def _warn_of_options(self, connection: sa.Connection) -> None:
+        options = {"area": "areas", "once_per": "once_per"} if has_once_per(connection) else {"area": "areas"}
+        for option, shown in options.items():
+            if name := first_with(connection, option, self._caught_up):
+                logging.getLogger("sardonyx").warning(
+                    "only the service applies %s: `Store.publish` notifies subscriptions such as %r by their query "
+                    "alone",
+                    shown,
+                    name,
+                )
 
     def advance(self, time: datetime, broker: Broker) -> PublishReport:
         """Call `Broker.advance`, and write the notifications and dead letters in one transaction.

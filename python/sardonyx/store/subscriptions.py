@@ -27,7 +27,7 @@ from sardonyx.reports import RegisterReport
 from sardonyx.store import notifications, tables
 from sardonyx.store.changes import ROWS, as_tables
 from sardonyx.store.db import bulk
-from sardonyx.store.db.database import Database, has_former_areas, has_tenants, is_in_force
+from sardonyx.store.db.database import Database, has_former_areas, has_once_per, has_tenants, is_in_force
 from sardonyx.store.documents import LONGEST_NAME, is_storable
 from sardonyx.store.prefixes import prefix_of
 from sardonyx.store.reference_data import admission
@@ -37,13 +37,17 @@ from sardonyx.store.tenants import Holdings
 from sardonyx.subscriptions import tabular
 from sardonyx.subscriptions.cautions import Cautions
 from sardonyx.subscriptions.duplicates import Registered, replaced
+from sardonyx.subscriptions.key_paths import KeyPath
 from sardonyx.subscriptions.sources import batches_of
 from sardonyx.subscriptions.tabular import FIELDS, Defaults, SubscriptionBatch
 
 _LONGEST_DELAY = timedelta(days=36_500)
 """Dates end in the year 9999."""
-_MAX_SECONDS = {"delay_seconds": _LONGEST_DELAY.total_seconds(), "expect_every_seconds": 1e10}
-OPTIONS = pa.schema({"endpoint": pa.string(), "area": pa.string(), **dict.fromkeys(_MAX_SECONDS, pa.float64())})
+_MAX_SECONDS = {"delay_seconds": _LONGEST_DELAY.total_seconds(), "expect_every_seconds": 1e10, "once_per_seconds": 1e10}
+_ONCE_PER = ("once_per", "once_per_seconds")
+OPTIONS = pa.schema(
+    dict.fromkeys(("endpoint", "area", "once_per"), pa.string()) | dict.fromkeys(_MAX_SECONDS, pa.float64())
+)
 """The optional columns of a row; where one is null or absent, the value of the whole call applies."""
 OMITTED = pa.field("omitted", pa.uint8())
 """A column of imports: bit n is set if the row lacks option n, whose stored value stays unless the call has one."""
@@ -71,6 +75,10 @@ class Delivery:
     """The area that documents must be about, as GeoJSON."""
     expect_every_seconds: float | None = None
     """If no document matches for this long, a notice is sent."""
+    once_per: str | None = None
+    """An XPath 1.0 expression for a key. A document with a key that has notified the subscription is suppressed."""
+    once_per_seconds: float | None = None
+    """For how long a key suppresses repeats after its notification; by default a week."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,7 +90,7 @@ class RegistrationPolicy:
     checks_references: bool = False
     """Whether endpoints must exist, and joins must form no cycle with stored ones."""
     row_options: bool = False
-    """Whether the columns `endpoint`, `area`, `delay_seconds` and `expect_every_seconds` of a batch count."""
+    """Whether the columns of `OPTIONS` in a batch count."""
     check_area: Callable[[str], object] = lambda _area: None
     """Raises `InvalidFieldError` for GeoJSON that is no valid area."""
     namespaces: Mapping[str, Callable[[str], Namespaces]] = field(default_factory=dict)
@@ -297,7 +305,7 @@ class Registration:
 
     def _effective(self, table: pa.Table) -> pa.Table:
         """The rows with the options of the whole call where they have none."""
-        for name in ("endpoint", "delay_seconds", "area"):
+        for name in ("endpoint", "delay_seconds", "area", *_ONCE_PER):
             if self._options[name] is not None:
                 filled = pc.fill_null(table[name], self._options[name])
                 table = table.set_column(table.column_names.index(name), name, filled)
@@ -312,6 +320,20 @@ class Registration:
     def _unfit_for_lookups(self, connection: sa.Connection, table: pa.Table) -> Iterator[tuple[int, SardonyxError]]:
         return admission.refusals(table, self._options, Holdings(connection))
 
+    def _wrong_once_per(self, connection: sa.Connection, table: pa.Table) -> Iterator[tuple[int, SardonyxError]]:
+        """It is checked with the options that an import keeps, which must fit the row's new language and prefixes."""
+        table = self._effective(table)
+        is_given = pc.or_(*(pc.is_valid(table[name]) for name in _ONCE_PER))
+        numbers = pc.indices_nonzero(is_given.combine_chunks())
+        if len(numbers) and not has_once_per(connection):
+            raise SettingsError("once_per needs an upgraded store; open it once as the owner of its tables")
+        rows = table.select([*_ONCE_PER, "language", "namespaces", "ignore_namespaces"]).take(numbers).to_pylist()
+        for number, row in zip(numbers.to_pylist(), rows, strict=True):
+            try:
+                _check_once_per(**row)
+            except InvalidFieldError as error:
+                yield number, error.with_traceback(None)
+
     def _unknown_endpoints(self, connection: sa.Connection, table: pa.Table) -> Iterator[tuple[int, SardonyxError]]:
         if missing := _missing_endpoints(connection, table["endpoint"].unique().to_pylist()):
             for row, name in enumerate(table["endpoint"].to_pylist()):
@@ -321,8 +343,9 @@ class Registration:
     def _write(self, parts: Iterable[pa.RecordBatch]) -> int:
         """Write staged rows in one transaction; returns the new version."""
         with _change(self._database) as (connection, incoming, version):
-            references = (self._unknown_endpoints, _delayed_joins, self._cycles, self._not_admitted)
-            checks = (*(references if self._policy.checks_references else ()), self._unfit_for_lookups)
+            references = [self._unknown_endpoints, _delayed_joins, self._cycles, self._not_admitted]
+            references = references if self._policy.checks_references else []
+            checks = (self._wrong_once_per, *references, self._unfit_for_lookups)
             shown = self._policy.scope.shown
             if self._policy.checks_references and _missing_endpoints(connection, [self._options["endpoint"]]):
                 raise InvalidFieldError(f"there is no endpoint {shown(self._options['endpoint'])!r}")
@@ -448,6 +471,18 @@ def _delayed_joins(_connection: sa.Connection, table: pa.Table) -> Iterator[tupl
     return _invalid(is_wrong, "a join cannot have a delay; clear the stored one with an empty delay_seconds")
 
 
+def _check_once_per(
+    once_per: str | None, once_per_seconds: float | None, language: str, namespaces: str | None, ignore_namespaces: bool
+) -> None:
+    if once_per is None:
+        raise InvalidFieldError("once_per_seconds needs once_per; give both, or clear both")
+    if language == "xscl":
+        raise InvalidFieldError("a join cannot have once_per; let it PUBLISH, and give that to a filter of its stream")
+    if once_per_seconds is not None and not 0 < once_per_seconds <= (most := _MAX_SECONDS["once_per_seconds"]):
+        raise InvalidFieldError(f"once_per_seconds must be positive and at most {most:,.0f}")
+    KeyPath.of(once_per, namespaces, ignore_namespaces).check()
+
+
 def _missing_endpoints(connection: sa.Connection, names: Iterable[str | None]) -> set[str]:
     wanted, known = {name for name in names if name is not None}, tables.endpoint.c.endpoint_id
     found = sa.select(known).where(known.in_(list(filter(is_storable, wanted))))
@@ -491,6 +526,8 @@ def _upsert(
     _keep_delayed(connection, version, tables.subscription.c.subscription_id.in_(sa.select(incoming.c.subscription_id)))
     # What was known of the former subscription of an id does not hold for the new one.
     known = tables.subscription.c
+    if not has_once_per(connection):
+        options = {name: value for name, value in options.items() if name not in _ONCE_PER}
     forgotten = ("first_matched_at", "last_matched_at", "silence_told_at")
     given = {"version": version, **options, "match_count": 0, **dict.fromkeys(forgotten)}
     values: dict[str, Any] = {
@@ -538,6 +575,7 @@ def _keep_delayed(connection: sa.Connection, version: int, changing: sa.ColumnEl
     known = tables.subscription.c
     columns = [*FIELDS, "delay_seconds", "version", "endpoint"]
     columns += ["area", "size_bytes"] if has_former_areas(connection) else []
+    columns += _ONCE_PER if has_once_per(connection) else ()
     rows = sa.select(*(known[name] for name in columns), sa.literal(version, sa.BigInteger)).where(
         known.delay_seconds.is_not(None), is_in_force(connection), changing
     )

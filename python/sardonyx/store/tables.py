@@ -34,6 +34,7 @@ __all__ = [
     "document",
     "document_alias",
     "endpoint",
+    "feed",
     "former_subscription",
     "held_notification",
     "join_advance",
@@ -42,16 +43,21 @@ __all__ = [
     "metadata",
     "notification",
     "notification_batch",
+    "once_key",
     "outage",
     "shared_result",
     "source",
     "source_item",
     "store",
+    "stream",
     "subscription",
+    "suppressed",
+    "suppressed_total",
     "tenant",
     "unregistered",
     "uptime",
     "waiting_document",
+    "withheld",
 ]
 
 metadata = MetaData(
@@ -141,6 +147,8 @@ subscription = Table(
     Column("suspended_at", MOMENT),
     Column("suspended_reason", Text),
     Column("size_bytes", NUMBER),
+    Column("once_per", Text),
+    Column("once_per_seconds", Double),
     sqlite_autoincrement=True,
 )
 """The subscriptions as they are now. `version` is the change that brought each one, `namespaces` a JSON object.
@@ -150,6 +158,7 @@ subscription = Table(
 `expect_every_seconds`. It counts the matches since the last change, some time after they happen.
 A suspended subscription is not matched. One that `is_isolated` is a tenant's join, which only the service matches.
 `size_bytes` is what a tenant's subscription counts against its quota; null if the service has not measured it.
+The service notifies once in `once_per_seconds` for each value of the XPath `once_per`.
 """
 
 _has_delay = subscription.c.delay_seconds.is_not(None)
@@ -168,8 +177,8 @@ _has_area = subscription.c.area.is_not(None)
 Index("subscription_area", subscription.c.number, sqlite_where=_has_area, postgresql_where=_has_area)
 _is_expected = subscription.c.expect_every_seconds.is_not(None)
 Index("subscription_expected", subscription.c.number, sqlite_where=_is_expected, postgresql_where=_is_expected)
-for _name, _column in (("isolated", subscription.c.is_isolated), ("suspended", subscription.c.suspended_at)):
-    _is_set = _column.is_not(None)
+for _name, _column in (("isolated", "is_isolated"), ("suspended", "suspended_at"), ("once_per", "once_per")):
+    _is_set = subscription.c[_column].is_not(None)
     Index(f"sardonyx_subscription_{_name}", subscription.c.number, sqlite_where=_is_set, postgresql_where=_is_set)
 
 unregistered = Table(
@@ -243,6 +252,8 @@ Index(
     sqlite_where=_is_delivered,
     postgresql_where=_is_delivered,
 )
+_is_timed = notification.c.details.is_not(None)
+Index("sardonyx_notification_timed", notification.c.document_id, sqlite_where=_is_timed, postgresql_where=_is_timed)
 
 notification_batch = Table(
     "notification_batch",
@@ -270,6 +281,7 @@ dead_letter = Table(
     Column("payload", LargeBinary),
     Column("endpoint", Text),
     Column("notification", NUMBER),
+    Index("sardonyx_dead_letter_kind", "kind", "refused_at"),
     sqlite_autoincrement=True,
 )
 """Documents that could not be processed, and subscriptions that could not be evaluated on one.
@@ -301,6 +313,8 @@ former_subscription = Table(
     Column("changed_at", MOMENT, nullable=False, server_default=_NOW),
     Column("area", Text),
     Column("size_bytes", NUMBER),
+    Column("once_per", Text),
+    Column("once_per_seconds", Double),
 )
 """Subscriptions with a delay that were replaced or removed by the change `until_version`: documents before it wait."""
 
@@ -330,6 +344,46 @@ held_notification = Table(
     Column("due_at", MOMENT, nullable=False, index=True),
 )
 """Notifications that are matched, but whose delay is not over. When one is due, all of its delay move to the log."""
+
+once_key = Table(
+    "sardonyx_once_key",
+    metadata,
+    *(Column(name, NUMBER, primary_key=True) for name in ("digest", "rule")),
+    Column("notified_ms", NUMBER, nullable=False),
+    Column("document", NUMBER),
+    sqlite_with_rowid=False,
+)
+"""The keys of `once_per` that subscriptions were notified of, with the arrival of that `document` in POSIX time.
+
+`digest` is a hash of the key, and comes first so that the recipients of one document share a page. `rule` is a hash of
+the subscription's number, `once_per` and area.
+"""
+
+suppressed = Table(
+    "sardonyx_suppressed",
+    metadata,
+    Column("document", NUMBER, ForeignKey("document.number", ondelete="CASCADE"), primary_key=True),
+    Column("subscription_id", Text, primary_key=True),
+    Column("repeats", NUMBER),
+    sqlite_with_rowid=False,
+)
+"""The notifications that `once_per` has suppressed. `repeats` is the earlier document, which may be deleted."""
+
+suppressed_total = Table(
+    "sardonyx_suppressed_total",
+    metadata,
+    Column("subscription", NUMBER, primary_key=True, autoincrement=False),
+    Column("total", NUMBER, nullable=False),
+    Column("last_at", MOMENT, nullable=False),
+)
+"""How many notifications of a subscription were suppressed. Publishing must not lock the subscription's own row."""
+
+withheld = Table(
+    "sardonyx_withheld",
+    metadata,
+    Column("document", NUMBER, ForeignKey("document.number", ondelete="CASCADE"), primary_key=True),
+)
+"""The documents that notified nobody, because they were the backlog of a new source."""
 
 shared_result = Table(
     "sardonyx_shared_result",
@@ -382,6 +436,9 @@ endpoint = Table(
     Column("recipient", Text),
     Column("confirmation", Text),
     Column("unsubscribe_token", Text),
+    *(Column(name, Text) for name in ("time_zone", "digest_at", "quiet_hours", "link_secret")),
+    Column("held_until", MOMENT),
+    Column("digest_up_to", NUMBER),
     Index("sardonyx_endpoint_unsubscribe_token", "unsubscribe_token"),
 )
 """Where the service delivers notifications: those up to the number `cursor` have arrived.
@@ -391,7 +448,18 @@ which is told when this one is paused. Notifications up to `gap_up_to` were dele
 Requests are also signed with `former_secret` until `former_secret_expires_at`; null: until the next rotation.
 `headers` is a JSON object. An endpoint with a `channel` has an empty `url`. `confirmation` is null where the
 `recipient` need not agree, and otherwise `unsent`, `pending`, `confirmed` or `unsubscribed`.
+`digest_at` has times of day with spaces between them. Notifications wait for the schedule until `held_until`, and
+those up to `digest_up_to` are then sent as a digest. `link_secret` signs the links to what a digest leaves out.
 """
+
+channel = Table(
+    "sardonyx_channel",
+    metadata,
+    Column("name", Text, primary_key=True),
+    *(Column(name, Text, nullable=False) for name in ("fields", "secret")),
+    Column("changed_at", MOMENT, nullable=False),
+)
+"""Channels beside those of the settings. `fields` is a JSON object; `secret` is the plain password, token or URL."""
 
 confirmation = Table(
     "sardonyx_confirmation",
@@ -435,11 +503,14 @@ source = Table(
     Column("failures", Integer, nullable=False, server_default="0"),
     Column("error", Text),
     Column("repairs", Text),
+    Column("backlog_since", MOMENT),
+    Column("withheld_count", NUMBER),
 )
 """What the service knows of feeds and folders that it reads.
 
 `source_id` is the path, or the URL without credentials. `repairs` names the faults repaired in the last response,
-separated by spaces.
+separated by spaces. `backlog_since` is when a first poll began that does not notify, until that poll is complete.
+`withheld_count` is how many documents it has stored without notifying.
 """
 
 source_item = Table(
@@ -454,6 +525,34 @@ source_item = Table(
 
 `item` is the hash of an entry or the name of a file, `mark` tells one content of it from another.
 """
+
+feed = Table(
+    "sardonyx_feed",
+    metadata,
+    *(Column(name, Text, primary_key=True) for name in ("source_id", "stream")),
+    *(Column(name, Text, nullable=False) for name in ("tenant", "url")),
+    Column("title", Text),
+    Column("every_seconds", Double, nullable=False),
+    Column("notify_backlog", Boolean, nullable=False),
+    Column("added_at", MOMENT, nullable=False),
+    Column("paused_at", MOMENT),
+    Column("removed_at", MOMENT),
+    Index("sardonyx_feed_tenant", "tenant"),
+)
+"""The feeds that were added through the API or the console. The operator is the empty tenant.
+
+The key is that of `source`; a tenant's `source_id` begins with its prefix. `url` has the credentials. A removed feed
+has an empty `url`, and stays as long as its items are remembered.
+"""
+
+stream = Table(
+    "sardonyx_stream",
+    metadata,
+    Column("stream", Text, primary_key=True),
+    Column("profile", Text),
+    Column("keep_days", Double),
+)
+"""The streams of such feeds. Only one that was made for a feed has settings here, which the settings file outranks."""
 
 api_key = Table(
     "api_key",

@@ -20,7 +20,7 @@ from sardonyx.store.sizes import bytes_of
 
 __all__ = ["ENDPOINT_COLUMNS", "WEIGHTS", "Holdings", "Registration", "delete", "delete_history", "save"]
 
-WEIGHTS = {"subscription_id": 8, "query": 32, "namespaces": 1, "stream": 1, "endpoint": 1, "area": 3}
+WEIGHTS = {"subscription_id": 8, "query": 32, "namespaces": 1, "stream": 1, "endpoint": 1, "area": 3, "once_per": 32}
 """How many bytes of memory a byte of each column of a subscription is estimated to take."""
 ENDPOINT_COLUMNS = ("url", "secret", "former_secret", "headers", "recipient")
 """What counts of an endpoint."""
@@ -203,7 +203,7 @@ def delete_history(database: Database, scope: Scope) -> None:
     """Delete a tenant's notifications, delivery attempts, dead letters and notices, some at a time."""
     last = sa.select(sa.func.max(_notification.number)).scalar_subquery()
     with database.writing() as connection:
-        for table in (tables.former_subscription, tables.held_notification):
+        for table in (tables.former_subscription, tables.held_notification, tables.suppressed):
             connection.execute(sa.delete(table).where(scope.owns(table.c.subscription_id)))
         # A log that ends before a reader's cursor would pass for a restored one.
         is_last = (_notification.number == last) & scope.owns(_notification.subscription_id)

@@ -35,12 +35,16 @@ class Heartbeat(NamedTuple):
 
 
 def load(database: Database) -> Heartbeat:
-    """The last heartbeat. A document that arrived afterwards also shows that the service ran."""
+    """The last heartbeat. A document that arrived afterwards also shows that the service ran.
+
+    Without either, publishers may have been waiting for the service since the last registration.
+    """
     newest = sa.select(_document.received_at).order_by(_document.number.desc()).limit(1)
     outages: dict[Origin, list[Outage]] = {}
     with database.reading() as connection:
         total_us, saved_at = connection.execute(tables.uptime.select()).first() or (0, None)
         running_at = max(filter(None, (saved_at, connection.scalar(newest))), default=None)
+        running_at = running_at or connection.scalar(sa.select(sa.func.max(tables.subscription.c.changed_at)))
         idle = {tenant: Idle(*times) for tenant, *times in connection.execute(tables.join_clock.select())}
         for row in connection.execute(tables.outage.select().order_by(_outage.place)):
             origin = (row.source or None, row.stream or None)

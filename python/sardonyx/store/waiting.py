@@ -28,6 +28,7 @@ from sardonyx.store.db.database import Database, has_extras, has_former_areas, i
 from sardonyx.store.documents import write_letters
 from sardonyx.store.matching import Matcher, Matches, Select
 from sardonyx.store.notifications import COLUMNS, Backlog, Row, flush, release, release_unread
+from sardonyx.store.once import KeysOf, Ledger
 from sardonyx.subscriptions.tabular import SCHEMA
 
 __all__ = ["Delayed", "catch_up", "is_overtaken", "let_wait", "match_waiting", "notify_overtaken"]
@@ -37,7 +38,7 @@ _BYTES = 32 * 1024 * 1024
 """Documents that are matched in one transaction, and their size."""
 _FEW_DOCUMENTS, _ROWS = 3, 50_000
 _SUBSCRIPTIONS = 200
-"""Subscriptions whose held notifications are logged in one transaction."""
+"""Subscriptions whose held notifications are logged in one transaction; fewer if these are more than `_ROWS`."""
 _KEPT = timedelta(days=1)
 """So long former subscriptions stay: somebody may be matching a document right now that will wait for them."""
 _NEVER = 2**62
@@ -64,6 +65,7 @@ class Former(NamedTuple):
 
     subscription: Subscription
     area: str | None
+    version: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,6 +99,7 @@ def match_waiting(
     before_commit: BeforeCommit | None = None,
     matcher_of: MatcherOf | None = None,
     allowance: Allowance | None = None,
+    keys_of: KeysOf | None = None,
 ) -> PublishReport:
     """Create the delayed notifications that are due, for all documents since each subscription's last run.
 
@@ -108,7 +111,7 @@ def match_waiting(
     documents, with its connection and the highest of their numbers. `matcher_of` replaces the matching: it gets the
     broker of one pass, a function from that broker's ids to those of the store, and one that says whether such a
     subscription was in force for a document. An `allowance` decides what is written for each owner; the report then
-    has only the number of documents.
+    has only the number of documents. `keys_of` reads the keys of `once_per`, which has no effect otherwise.
 
     >>> from sardonyx.store import Store
     >>> with Store() as store:
@@ -123,7 +126,7 @@ def match_waiting(
             due.add(Backlog.read(connection).shortest_delay or 0)
     if not due:
         return PublishReport((), (), 0)
-    matching = _Round(store, due, select, settings, result_copies_bytes, before_commit, matcher_of, allowance)
+    matching = _Round(store, due, select, settings, result_copies_bytes, before_commit, matcher_of, allowance, keys_of)
     matching.match_all()
     matching.release_due()
     former = tables.former_subscription
@@ -165,9 +168,11 @@ def catch_up(
     before_commit: BeforeCommit | None = None,
     matcher_of: MatcherOf | None = None,
     allowance: Allowance | None = None,
+    keys_of: KeysOf | None = None,
 ) -> None:
     """Match all waiting documents now, and hold their notifications; otherwise as `match_waiting`."""
-    _Round(store, set(), select, settings, result_copies_bytes, before_commit, matcher_of, allowance).match_all()
+    given = (select, settings, result_copies_bytes, before_commit, matcher_of, allowance, keys_of)
+    _Round(store, set(), *given).match_all()
 
 
 def _due_delays(connection: sa.Connection) -> set[float]:
@@ -221,9 +226,10 @@ class _Round:
         before_commit: BeforeCommit | None = None,
         matcher_of: MatcherOf | None = None,
         allowance: Allowance | None = None,
+        keys_of: KeysOf | None = None,
         only_overtaken: bool = False,
     ) -> None:
-        self._allowance = allowance
+        self._allowance, self._keys_of = allowance, keys_of
         self._before_commit, self._only_overtaken = before_commit, only_overtaken
         self._store, self._due, self._select, self._copies_bytes = store, due, select, result_copies_bytes
         self.notifications: list[Notification] = []
@@ -269,18 +275,15 @@ class _Round:
             self._match(numbers)
 
     def release_due(self) -> None:
-        """Log what is still held of the delays that are due."""
+        """Log what is still held of the delays that are due; all of one endpoint in one transaction."""
         with self._store.reading() as connection:
             due = self._due | _due_delays(connection)
-            held = sa.select(_held.subscription_id, _held.delay_seconds).distinct()
-            names = (
-                sorted(name for name, delay in connection.execute(held) if delay in due)
-                if has_extras(connection)
-                else []
-            )
-        for start in range(0, len(names), _SUBSCRIPTIONS):
+            kinds = (_held.subscription_id, _held.endpoint, _held.delay_seconds)
+            held = sa.select(*kinds, sa.func.count()).group_by(*kinds)
+            rows = connection.execute(held).all() if has_extras(connection) else []
+        for names in _together(sorted((end or "", name, count) for name, end, delay, count in rows if delay in due)):
             with self._store.writing() as connection:
-                self._log(connection, names[start : start + _SUBSCRIPTIONS])
+                self._log(connection, names)
 
     def _match(self, numbers: Sequence[int]) -> None:
         """Match some documents, and write what is found while they cease to wait: both or neither."""
@@ -301,15 +304,18 @@ class _Round:
             # A subscription may have been matched at once, shortly before it got its delay.
             pairs = sa.select(logged.document, logged.subscription_id).where(logged.document.in_(own))
             known = {(number, name) for number, name in connection.execute(pairs)}
-            found: list[dict[str, Any]] = []
+            selected = []
+            for at, row in enumerate(documents):
+                if row.number in own:
+                    document, recipients = self._recipients(row, matches.ids[str(at)], matches.results[str(at)])
+                    new = {name: each for name, each in recipients.items() if (row.number, name) not in known}
+                    selected.append((row, document, new))
             refused: list[tuple[int, DeadLetter]] = []
-            for at, document in enumerate(documents):
-                if document.number in own:
-                    recipients = self._recipients(document, matches.ids[str(at)], matches.results[str(at)])
-                    new = [each for name, each in recipients.items() if (document.number, name) not in known]
-                    found += self._rows(connection, document, new, refused)
+            found = self._all_rows(connection, selected, refused)
             can_hold = not self._only_overtaken and _can_hold(connection)
-            due = {row["subscription_id"] for row in found if row["delay_seconds"] in self._due or not can_hold}
+            # Those of an endpoint wait for `release_due`, so that no crash leaves a part of its digest in the log.
+            early = (row for row in found if row["delay_seconds"] in self._due and row["endpoint"] is None)
+            due = {row["subscription_id"] for row in (early if can_hold else found)}
             self._log(connection, due, [row for row in found if row["subscription_id"] in due])
             if held := [row for row in found if row["subscription_id"] not in due]:
                 connection.execute(sa.insert(tables.held_notification), held)
@@ -328,8 +334,28 @@ class _Round:
             self.letters += (letter for _, letter in letters)
         self.documents += len(own)
 
-    def _recipients(self, document: Any, places: Sequence[str], results: Mapping[str, str]) -> dict[str, _Recipient]:
-        """By id, the subscriptions to notify of a document; `places` are the broker's ids of those that match."""
+    def _all_rows(
+        self, connection: sa.Connection, selected: Sequence[tuple[Any, Delayed, dict[str, _Recipient]]],
+        refused: list[tuple[int, DeadLetter]],
+    ) -> list[dict[str, Any]]:  # fmt: skip
+        """As `_rows` for several documents, without repeats."""
+        named = ((document, row.number, list(own)) for row, document, own in selected)
+        ledger = self._keys_of and Ledger(connection, self._keys_of, named, self._allowance)
+        found: list[dict[str, Any]] = []
+        for position, (row, _, recipients) in enumerate(selected):
+            repeats = ledger.repeats(position) if ledger else {}
+            new = [each for name, each in recipients.items() if name not in repeats]
+            found += (rows := list(self._rows(connection, row, new, refused)))
+            if ledger:
+                ledger.note(position, [each["subscription_id"] for each in rows])
+        if ledger:
+            ledger.write()
+        return found
+
+    def _recipients(
+        self, document: Any, places: Sequence[str], results: Mapping[str, str]
+    ) -> tuple[Delayed, dict[str, _Recipient]]:
+        """A document, and by id the subscriptions to notify; `places` are the broker's ids of those that match."""
         matched: dict[str, _Recipient] = {}
         former: dict[str, Former] = {}
         for place in places:
@@ -337,15 +363,15 @@ class _Round:
             if _was_in_force(each, document) and each.subscription_id not in matched:
                 matched[each.subscription_id] = (each, results.get(place))
                 if each.until_version != _NEVER and place in self._broker:
-                    former[each.subscription_id] = Former(self._broker[place], each.area)
-        if self._select is None:
-            return matched
+                    former[each.subscription_id] = Former(self._broker[place], each.area, each.version)
         stream, arrival = document.stream or None, document.received_at
         given = Delayed(document.document_id, document.payload, stream, former=former, arrival=arrival)
+        if self._select is None:
+            return given, matched
         chosen = self._select(given, list(matched))
         for name in set(chosen).difference(matched):
             matched.update((name, (each, None)) for each in self._by_id.get(name, ()) if _was_in_force(each, document))
-        return {name: matched[name] for name in chosen if name in matched}
+        return given, {name: matched[name] for name in chosen if name in matched}
 
     def _rows(
         self, connection: sa.Connection, document: Any, recipients: Sequence[_Recipient],
@@ -403,6 +429,20 @@ def _parts(sizes: Iterable[Sequence[Any]], most: int) -> Iterator[list[int]]:
             numbers, total = [], 0
     if numbers:
         yield numbers
+
+
+def _together(held: Iterable[tuple[str, str, int]]) -> Iterator[set[str]]:
+    """Given sorted endpoints, subscriptions and their numbers of rows, the subscriptions for each transaction."""
+    names, total, last = set[str](), 0, ""
+    for endpoint, name, count in held:
+        is_full = len(names) >= _SUBSCRIPTIONS or total + count > _ROWS
+        if names and is_full and (endpoint != last or not endpoint):
+            yield names
+            names, total = set(), 0
+        names.add(name)
+        total, last = total + count, endpoint
+    if names:
+        yield names
 
 
 def _can_hold(connection: sa.Connection) -> bool:

@@ -114,7 +114,8 @@ def test_unescaped_text_adds_no_header_or_markup(mailed, mailbox):
     hostile = alert(info(event="A", description=text), info(language="x\nBcc: eve@example.org", event="B"))
     _, (_, body) = mailed(alert(info(event="A")), hostile)
     usual, mail = mailbox.mails
-    assert (mail.keys(), mail.recipients, mail.get_content_type()) == (usual.keys(), ["ana@example.org"], "text/plain")
+    assert (mail.keys(), mail.recipients) == (usual.keys(), ["ana@example.org"])
+    assert [part.get_content_type() for part in mail.iter_parts()] == ["text/plain", "text/html"]
     assert re.match(r"\[en-US]\nBcc: eve@example.org\nContent-Type: text/html\n<b>x\n\n\[x Bcc: .*]\nB\n", body)
 
 

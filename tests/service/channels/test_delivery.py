@@ -63,11 +63,12 @@ def test_a_mail_is_readable_and_a_document_adds_no_header(opened, settings, mail
 
     asyncio.run(run())
     first, second, third, fourth = mailbox.mails
-    assert (first["Subject"], first["To"], first["From"]) == ("Hail in Zürich", "ana@example.org", "alerts@example.org")
+    assert (first["Subject"], first["To"]) == ("Hail in Zürich", "ana@example.org")
+    assert first["From"] == "Sardonyx <alerts@example.org>"
     assert first.text == "Stay inside.\n\nhttps://example.org/a\n\nSubscription: storms"
     assert second.keys() == fourth.keys() == first.keys()
     assert fourth.text.startswith("note: a\n.\nQUIT")
-    assert (second.recipients, second.get_content_type()) == (["ana@example.org"], "text/plain")
+    assert (second.recipients, second.get_content_type()) == (["ana@example.org"], "multipart/alternative")
     assert second.text.startswith(HOSTILE.replace("\r", "").replace("<b>*now*</b>", "*now*"))
     assert max(map(len, second.raw.splitlines())) <= 998
     assert third["Subject"].replace("\u200b", "") == "=?utf-8?b?QQ==?="

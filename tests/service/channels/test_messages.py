@@ -42,7 +42,7 @@ def test_every_notification_is_in_a_message_that_fits(parts, layout):
         for number, (title, text, has_link) in enumerate(parts)
     ]
     while items:
-        title, body, count = compose(items, layout, "Unsubscribe")
+        (title, body, _), count = compose(items, layout, "Unsubscribe")
         assert len(f"{title}\n{body}".encode()) <= layout.size
         assert len(title.encode()) <= layout.title_size
         assert body.endswith("Unsubscribe")
@@ -54,12 +54,12 @@ def test_every_notification_is_in_a_message_that_fits(parts, layout):
 def test_a_long_text_is_shortened_and_its_link_stays():
     item = Item("Storm", "word " * 1000, "https://example.org/storm", "storms")
     body = "Storm\n\nword word word word wo…\n\nhttps://example.org/storm\n\n(shortened)"
-    assert compose([item], Layout(73, 0))[:2] == ("", body)
+    assert compose([item], Layout(73, 0))[0][:2] == ("", body)
 
 
 def test_a_document_that_two_subscriptions_match_is_shown_once():
     items = [Item("Storm", "Stay in.", "", name, "d1") for name in ("north", "severe")]
-    assert compose(items, Layout(1000, 100)) == ("Storm", "Stay in.\n\nSubscription: north, severe", 2)
+    assert compose(items, Layout(1000, 100)) == (("Storm", "Stay in.\n\nSubscription: north, severe", ""), 2)
 
 
 @pytest.mark.parametrize(
@@ -79,21 +79,21 @@ def test_results_are_readable(result, text):
 
 def test_a_digest_says_whether_it_is_shortened():
     items = [Item(f"Storm {number}", "word " * 100, document_id=str(number)) for number in range(2)]
-    assert "shortened" not in compose(items, Layout(2000, 100))[1]
-    assert compose(items, Layout(600, 100))[1].endswith("…\n\n(shortened)")
-    assert compose(items, Layout(100, 50))[1] == "Storm 0\n\nStorm 1\n\n(shortened)"
+    assert "shortened" not in compose(items, Layout(2000, 100))[0].body
+    assert compose(items, Layout(600, 100))[0].body.endswith("…\n\n(shortened)")
+    assert compose(items, Layout(100, 50))[0].body == "Storm 0\n\nStorm 1\n\n(shortened)"
 
 
 def test_a_link_is_whole_or_left_out():
     link = "https://example.org/a/long/path"
     item = Item("Storm " * 20, f"See {link} for more. " * 9, link)
     for size in range(40, 400):
-        _, body, _ = compose([item], Layout(size, 0))
+        body = compose([item], Layout(size, 0))[0].body
         assert body.startswith("Storm")
         assert set(re.findall(r"http\S*", body)) == ({link} if size >= 89 else set())
 
 
 def test_a_digest_shortens_the_instructions_of_its_alerts_last():
     items = [Item(name, f"{'Long. ' * 99}\nRun {name}.", essential=frozenset({f"Run {name}."})) for name in "AB"]
-    _, body, count = compose(items, Layout(600, 50, is_plain=True))
+    (_, body, _), count = compose(items, Layout(600, 50, is_plain=True))
     assert (count, body.count("…\nRun ")) == (2, 2)

@@ -77,7 +77,7 @@ SHOWS_HTML = re.compile("Flock|Mailgun|Pushover HTML|Ryver|Slack.*|Telegram")
 def deliver(channel, items, recipient=None, footer=""):
     """Send all items; yields those of each message."""
     while items:
-        title, body, count = compose(items, channel.layout(recipient), footer)
+        (title, body, _), count = compose(items, channel.layout(recipient), footer)
         outcome = asyncio.run(channel.send(recipient, title, body, {}, is_urgent=True))
         assert outcome.is_accepted, outcome
         yield items[:count]
@@ -178,7 +178,9 @@ def test_a_mail_fits_message_bytes_as_it_is_encoded(mailbox, script):
 
 def test_a_message_without_room_for_its_notification_is_not_sent(vendor):
     channel = Channel("c", ChannelSettings(url=SERVICES["Twilio"][0]))
-    title, body, _ = compose([Item("Storm")], channel.layout(None), f"Unsubscribe: https://example.org/{'x' * 125}")
+    (title, body, _), _ = compose(
+        [Item("Storm")], channel.layout(None), f"Unsubscribe: https://example.org/{'x' * 125}"
+    )
     outcome = asyncio.run(channel.send(None, title, body, {}))
     assert (outcome.status, outcome.is_unsent, vendor.requests) == (None, True, [])
     assert "raise message_bytes" in outcome.text

@@ -100,5 +100,12 @@ def rig(tmp_path, request):
         made.stop()
 
 
+@pytest.fixture
+def past(rig):
+    """The rig a week ago: a timestamp ahead of the machine's clock would not move the watermark."""
+    rig.clock.move(timedelta(days=-7))
+    return rig
+
+
 on_both = pytest.mark.parametrize("rig", ["sqlite", "postgresql"], indirect=True)
 for_both_owners = pytest.mark.parametrize("tenant", [None, "acme"])

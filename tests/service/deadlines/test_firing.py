@@ -94,7 +94,7 @@ def test_an_idle_service_with_nothing_due_logs_no_advance(rig):
     rig.publish(order(1))
     rig.idle(130)
     assert sum(each.startswith("INSERT INTO sardonyx_uptime") for each in statements) == 3
-    assert execute(rig, "SELECT * FROM sardonyx_join_advance") == []
+    assert execute(rig, "SELECT * FROM sardonyx_join_advance WHERE calls > 0 OR document > 0") == []
 
 
 def test_the_deadline_of_a_tenant_fires_while_only_other_streams_are_busy(rig):

@@ -121,7 +121,7 @@ def test_after_a_start_deadlines_wait_until_a_pushed_source_has_caught_up(rig):
 
 
 @on_both
-def test_an_absence_that_other_streams_force_names_the_outage_also_after_a_restart(rig):
+def test_other_streams_force_no_absence_and_it_names_the_outage_also_after_a_restart(rig):
     poll = start_with(rig, depot := Depot())
     rig.subscribe()
     poll()
@@ -131,12 +131,16 @@ def test_an_absence_that_other_streams_force_names_the_outage_also_after_a_resta
     rig.idle(20, poll)
     rig.crash()
     rig.clock.move(timedelta(seconds=15))
-    start_with(rig, depot)
-    rig.publish(Document("x", "<a/>", "other", at(61)))
+    poll, restarted = start_with(rig, depot), rig.clock.now()
+    rig.publish(Document("x", "<a/>", "other", at(100)))
+    rig.idle(20, poll)
+    assert rig.absent() == []
+    depot.is_up, depot.waiting = True, [ship(7, 100)]
+    rig.idle(9, poll)
     said = {each.cause: each for each in rig.told()[0].details.outages}
-    assert said.keys() == {"failing", "down", "backlog"}
+    assert said.keys() == {"failing", "down"}
     assert (said["failing"].source, said["failing"].since) == ("warehouse", began)
-    assert said["down"].until == rig.clock.now()
+    assert said["down"].until == restarted
     assert str(said["failing"]).startswith("The source warehouse of the stream depot was failing between ")
 
 

@@ -20,13 +20,6 @@ def seconds(count):
     return timedelta(seconds=count)
 
 
-@pytest.fixture
-def past(rig):
-    """The rig a week ago: a timestamp ahead of the machine's clock would not move the watermark."""
-    rig.clock.move(timedelta(days=-7))
-    return rig
-
-
 def undated(document):
     return replace(document, timestamp=None)
 
@@ -86,6 +79,8 @@ def test_replies_that_waited_for_the_service_are_in_time_also_through_further_re
     rig.idle(18, poll)
     for end, name in ((Rig.crash, 2), (Rig.stop, 3), (Rig.crash, 4)):
         end(rig)
+        if rig.store is not None:
+            rig.folder /= "standby"  # a process on another machine has only the database
         rig.clock.move(timedelta(hours=1))
         poll = start_with(rig, depot)
         other(rig)
@@ -132,7 +127,9 @@ def test_each_window_is_reported_once_although_a_pause_is_announced_late(past):
     began = rig.clock.now()
     poll()
     send(rig, order(1))
-    rig.idle(72, lambda: other(rig))
+    rig.idle(72)
+    poll()
+    rig.idle(27, lambda: other(rig))
     assert rig.absent() == ["o1"]
     depot.is_up = False
     poll()
@@ -140,8 +137,8 @@ def test_each_window_is_reported_once_although_a_pause_is_announced_late(past):
     depot.is_up = True
     poll()
     rig.service.stages.publishing._publisher.on_timed = (counts := []).append
-    rig.idle(130, lambda: other(rig))
-    assert (counts, certain(rig, "longer")) == ([1], [("o1", began + seconds(210), ())])
+    rig.idle(130, lambda: (poll(), other(rig)))
+    assert (counts, certain(rig, "longer")) == ([1], [("o1", began + seconds(120 + 45), ())])
 
 
 def test_a_pause_does_not_excuse_a_reply_whose_own_time_is_too_late(past):
@@ -176,9 +173,14 @@ def test_a_source_that_has_just_recovered_is_not_said_to_be_failing(rig):
     rig.publish(order(1))
     depot.is_up, depot.waiting = False, [ship(2, 61)]
     rig.idle(20, poll)
-    depot.is_up = True
+    depot.is_up, held = True, []
+
+    async def acknowledge(_batch):
+        held.extend(rig.service.deadlines().held)
+
+    depot.acknowledge = acknowledge
     poll()
-    (outage,) = rig.told()[0].details.outages
+    (outage,) = held
     assert "has had unread documents since" in str(outage)
 
 

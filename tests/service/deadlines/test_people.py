@@ -101,6 +101,12 @@ def test_routes_and_pages_show_what_is_pending_and_explain_it(site, is_tenant):
         question = {"subscription_id": "watch", "document": left, "others": [{"document": right}]}
         return user.ok("POST", "/v1/explain", question)["matched"]
 
+    explained = user.ok("POST", "/v1/explain", {"subscription_id": "watch", "document": 2, "others": [{"document": 4}]})
+    assert explained["deadlines"]["pending"] == [{"documents": ["o2"], "due": due}]
+    assert "deadlines" not in user.ok("POST", "/v1/explain", {"subscription_id": "plain", "document": 2})
+    stories = [user.get(f"/v1/documents/{number}/story")["notifications"] for number in (1, 2)]
+    assert [[each.get("kind") for each in story] for story in stories] == [[None, "absence"], [None]]
+    assert "No ship followed order 1" in user.get("/documents/1")
     assert (is_absent(2, 4), is_absent(3, 4)) == (True, False)
     tested = user.ok("POST", "/v1/backtest", {"draft": {"query": UNSHIPPED, "language": "xscl"}})
     assert (tested["matched"], tested["open_deadlines"]) == (1, 1)

@@ -1,4 +1,4 @@
-"""The page about message brokers is true."""
+"""The pages about message brokers are true."""
 
 import asyncio
 import re
@@ -17,7 +17,7 @@ from tests.support.servers.message_brokers import PASSWORD, USER
 
 @pytest.fixture
 def blocks(repository):
-    page = (repository / "docs" / "guides" / "service-queues.md").read_text()
+    page = "".join((repository / "docs" / "guides" / name).read_text() for name in ("queues.md", "service-queues.md"))
     return lambda language: re.findall(rf"```{language}\n(.*?)```", page, re.DOTALL)
 
 

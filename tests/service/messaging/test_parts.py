@@ -62,6 +62,15 @@ def test_a_service_does_not_start_with_a_wrong_channel(channel, message, tmp_pat
         make(tmp_path, channels={"c": channel})
 
 
+def test_two_mqtt_connections_cannot_share_a_session():
+    own = MQTT | {"client_id": "me"}
+    streams = {"a": {"sources": [own]}}
+    for other in ({"streams": streams | {"b": {"sources": [own | {"topic": "u"}]}}}, {"channels": {"c": own}}):
+        with pytest.raises(SettingsError, match="has the client_id 'me' too"):
+            ServiceSettings(**{"streams": streams} | other)
+    ServiceSettings(streams=streams, channels={"c": own | {"mqtt": "mqtt://127.0.0.1:2"}, "d": MQTT, "e": MQTT})
+
+
 def test_settings_show_no_secrets():
     login = {"mqtt": "mqtts://127.0.0.1:1", "username": "s3cret", "password": "s3cret", "key_password": "s3cret"}
     settings = ServiceSettings(streams={"s": {"sources": [MQTT | login | {"certificate_file": "me.pem"}]}})

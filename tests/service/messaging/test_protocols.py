@@ -10,11 +10,12 @@ import pytest
 
 from sardonyx import Document, Subscription
 from sardonyx.service.accounts import endpoints, tenants
+from sardonyx.service.contracts.sources import SourceSettings
 from sardonyx.store import Delivery
 from sardonyx.store.scope import Tenant
 from tests.service.conftest import soon
 from tests.service.messaging.conftest import documents, drained, following, put, quick_with
-from tests.support.queues import Queue, mqtt_client, rabbitmq_channel
+from tests.support.queues import SCHEMES, Queue, mqtt_client, rabbitmq_channel
 
 pytestmark = pytest.mark.slow
 
@@ -50,6 +51,41 @@ def test_a_lost_mqtt_session_is_logged(rabbitmq, tmp_path, caplog):
             async with following(tmp_path, queue.source(client_id=queue.name + client_id)) as service:
                 await drained(service, queue)
             assert caplog.text.count("has not kept the session") == warnings
+
+    asyncio.run(run())
+
+
+def test_an_earlier_topic_of_an_mqtt_session_is_logged(rabbitmq, tmp_path, caplog):
+    old, new = Queue(rabbitmq, "mqtt"), Queue(rabbitmq, "mqtt")
+
+    async def run():
+        for queue, warnings in ((old, 0), (new, 1)):
+            async with following(tmp_path, queue.source(client_id=old.name)) as service:
+                await drained(service, old)
+            assert caplog.text.count("choose another client_id") == warnings
+
+    asyncio.run(run())
+
+
+@pytest.mark.soak
+def test_a_link_that_is_not_read_outlasts_its_heartbeats(rabbitmq, monkeypatch):
+    monkeypatch.setattr("sardonyx.service.connectors.messaging.link._TICK_SECONDS", 0.1)
+    for protocol in SCHEMES:
+        monkeypatch.setattr(f"sardonyx.service.connectors.messaging.{protocol}.HEARTBEAT_SECONDS", 3)
+    queues = [Queue(rabbitmq, protocol).create() for protocol in SCHEMES]
+
+    async def error_after_pause(queue):
+        await (link := SourceSettings(**queue.source())._link("s", queue.name)).open()
+        link.pause(True)
+        await asyncio.sleep(17)  # two of Pika's checks
+        link.pause(False)
+        await asyncio.sleep(1)
+        error = link.error or await link.round_trip()
+        await link.close()
+        return error
+
+    async def run():
+        assert await asyncio.gather(*map(error_after_pause, queues)) == [None] * len(queues)
 
     asyncio.run(run())
 

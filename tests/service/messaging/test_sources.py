@@ -2,6 +2,7 @@
 
 import asyncio
 import gzip
+import re
 
 import pytest
 
@@ -20,6 +21,9 @@ from tests.service.messaging.conftest import (
     put,
     quick_with,
 )
+from tests.service.test_links import announcement
+from tests.service.test_source_state import shown
+from tests.support.feeds import serving
 from tests.support.servers.kafka import Line, free_port
 
 pytestmark = pytest.mark.slow
@@ -123,6 +127,7 @@ def test_a_source_reconnects_and_drops_the_messages_whose_acknowledgements_were_
     async def run():
         async with following(tmp_path, queue.create().source(port=port), connects=False) as service:
             assert f"cannot connect to 127.0.0.1:{port}: Connection refused" in await failure(service)
+            assert re.search(">failing<.*Connection refused", shown(service))
             with monkeypatch.context() as patch, line.open():
                 await connected(service)
                 patch.setattr(Link, "_flush", lambda *_: None)
@@ -134,6 +139,28 @@ def test_a_source_reconnects_and_drops_the_messages_whose_acknowledgements_were_
             with line.open():
                 assert await drained(service, queue) == [A, B, C, A]
                 await soon(lambda: service.sources()[0].error is None)
+                assert "failing" not in shown(service)
+
+    asyncio.run(run())
+
+
+@quick_with("mqtt")
+def test_a_message_whose_link_fails_outlasts_a_restart_and_its_repeat_is_a_duplicate(queue, tmp_path):
+    async def run():
+        async with serving() as site:
+            first, last = (announcement(f"{site.url}/{name}") for name in "ab")
+            source = queue.create().source(extract="wis2", link_prefixes=[site.url])
+            site.put("/a", A, 503)
+            async with following(tmp_path, source) as service:
+                await put(queue, first)
+                assert "a download is tried again" in await failure(service)
+            site.put("/a", A)
+            site.put("/b", B)
+            async with following(tmp_path, source) as service:
+                await soon(lambda: documents(service))
+                await put(queue, first, last)
+                await soon(lambda: B in payloads(service))
+                assert (payloads(service), service.dead_letters()) == ([A, B], [])
 
     asyncio.run(run())
 

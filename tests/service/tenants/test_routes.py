@@ -9,12 +9,14 @@ from urllib.parse import quote, unquote, unquote_plus, urlencode
 import pytest
 
 from sardonyx.service.access.rules import ANYBODY, OPERATOR, RULES
+from sardonyx.service.accounts.sources import _id
 from tests.service.tenants.conftest import JOIN, User, on_both
 
 SECRET = "s3cret"
 """In everything that the victim owns, and in the stream that only it reads."""
 VICTIM = f"{SECRET}-corp"
 HOOK = "http://127.0.0.1:9/"
+FEED = f"{HOOK}{SECRET}.rss"
 
 
 def routes_of(app):
@@ -36,7 +38,10 @@ def test_a_route_without_a_rule_is_closed_to_tenants(site):
 def furnish(site):
     """A tenant with one of everything."""
     operator, private = site.operator, f"{SECRET}-stream"
-    victim = site.tenant(VICTIM, ["shop", private], publish_streams=["shop"])
+    victim = site.tenant(VICTIM, ["shop", private], publish_streams=["shop"], feeds=1)
+    for user in (victim, operator):
+        user.ok("POST", "/v1/sources.opml?stream=shop", f"<opml><outline text='{SECRET}' xmlUrl='{FEED}'/></opml>")
+    assert {each["id"] for each in operator.get("/v1/sources")} == set(VALUES["source_id"])
     victim.ok("PUT", f"/v1/endpoints/{SECRET}-owner", {"url": HOOK + SECRET})
     victim.ok("PUT", "/v1/endpoints/hook", {"url": HOOK + SECRET, "owner": f"{SECRET}-owner"})
     victim.ok("POST", "/v1/endpoints/hook/pause")
@@ -50,6 +55,8 @@ def furnish(site):
     victim.subscribe(f"{SECRET}-suspended", "/*", stream="shop")
     victim.ok("POST", "/v1/feeds", {"subscription_id": "mine"})
     operator.subscribe(f"{SECRET}-operator", "/*")
+    channel = {"kind": "push", "server": HOOK, "token": SECRET, "tenants": [VICTIM]}
+    operator.ok("PUT", f"/v1/channels/{SECRET}-operator", channel)
     operator.ok("PUT", f"/v1/endpoints/{SECRET}-operator", {"url": HOOK + SECRET})
     operator.publish(private, f"{SECRET}-1", f"<{SECRET}><order><sku>K</sku></order></{SECRET}>")
     victim.publish("shop", "o1", "<order><sku>K</sku></order>")
@@ -65,10 +72,12 @@ def furnish(site):
 
 def holdings(operator):
     """Everything that is not the other tenant's."""
-    lists = ("subscriptions", "endpoints", "keys", "notifications", "dead-letters", "documents", "tenants")
+    lists = ("subscriptions", "endpoints", "keys", "notifications", "dead-letters", "documents", "tenants", "sources")
     rows = [row for name in lists for row in operator.get(f"/v1/{name}?limit=1000")]
+    rows.append(operator.get(f"/v1/channels/{SECRET}-operator"))
     varying = {"notifications", "usage", "match_count", "last_matched_at"}
-    rows = [{name: value for name, value in row.items() if name not in varying} for row in rows]
+    polled = {"status", "checked_at", "due_at", "failures", "error"}
+    rows = [{name: row[name] for name in row.keys() - (polled if "address" in row else varying)} for row in rows]
     return [row for row in rows if not re.search("other", json.dumps(row))]
 
 
@@ -77,9 +86,11 @@ STREAMS = ["shop", f"{SECRET}-stream", "notices", "pairs", f"@{VICTIM}:notices",
 VALUES = {
     "subscription_id": IDS,
     "endpoint_id": IDS,
+    "name": ["x", f"{SECRET}-operator"],
     "number": range(1, 7),
     "stream": STREAMS,
     "document_id": [f"{SECRET}-1"],
+    "source_id": [_id((prefix + FEED, "shop")) for prefix in ("", f"@{VICTIM}:")],
     "tenant_id": [VICTIM, "other"],
 }
 """For each parameter of a path what may reach the victim's; any other parameter is "x"."""
@@ -91,6 +102,7 @@ def variants():
     for at, (name, stream) in enumerate(zip(IDS, STREAMS, strict=True)):
         yield {"subscription_id": name, "subscription": name, "changes": name, "document": at + 1}
         yield {"stream": stream, "query": "/*", "draft": {"query": "/*", "stream": stream}, "do": "save"}
+        yield {"words": "K", "stream": stream, "to": f"endpoint:{name}", "name": name, "alert": name, "do": "save"}
         yield {"query": "/*", "endpoint": name, "url": HOOK, "owner": name, "endpoint_id": name}
         yield {"draft": {"query": "/*"}, "document": at + 1, "do": "discard", "kind": "dynamic_error"}
         yield {"draft": {"query": JOIN, "language": "xscl"}, "payload": "<a/>", "others": [{"document": at + 1}]}
@@ -102,7 +114,7 @@ def requests_of(route, schemas):
     (method,) = route.methods - {"HEAD"}
     names = re.findall(r"{(\w+)(?::\w+)?}", route.path)
     operation = schemas["paths"].get(route.path_format, {}).get(method.lower(), {})
-    body = re.search(r'"application/json": {.*?/schemas/(\w+)', json.dumps(operation.get("requestBody", {})))
+    body = re.search(r'"application/json": {.*?/schemas/([\w-]+)', json.dumps(operation.get("requestBody", {})))
     for values in itertools.product(*(VALUES.get(name, ["x"]) for name in names)):
         path = route.path_format.format(
             **{name: quote(str(each), safe="") for name, each in zip(names, values, strict=True)}
@@ -149,13 +161,13 @@ async def response_to(app, key, method, path, query, kind, body):
 def test_no_route_shows_or_changes_what_another_tenant_has(site):
     operator = site.start(streams={f"{SECRET}-stream": {"profile": "cap"}})
     furnish(site)
-    other = site.tenant("other", scopes=["admin"])
+    other = site.tenant("other", scopes=["admin"], publish_streams=["own"], feeds=1)
     before, schemas, statuses = holdings(operator), operator.get("/v1/openapi.json"), {}
     assert sum(SECRET in json.dumps(row) for row in before) > 20
     for route in site.client.app.router.routes:
         for request in requests_of(route, schemas):
             if not site.service.keys.find(other.key):  # it has revoked its own key
-                other = site.tenant("other")
+                other = site.tenant("other", publish_streams=["own"], feeds=1)
             status, text = site.client.portal.call(response_to, site.client.app, other.key, *request)
             statuses.setdefault(f"{request[0]} {route.path}", set()).add(status)
             assert status < 500, (request, text)

@@ -13,7 +13,8 @@ from sardonyx import Broker, Subscription
 from sardonyx.cli import codes, main
 from sardonyx.errors import UnsupportedError
 from sardonyx.relational import Matcher, install
-from sardonyx.routing.kafka import SiteSettings, registrations
+from sardonyx.routing.kafka import SiteSettings
+from sardonyx.routing.kafka.control import registrations
 from sardonyx.service.site.wanted import Wanted
 from sardonyx.store import SavedIndex
 from tests.service.conftest import make

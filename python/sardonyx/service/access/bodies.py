@@ -11,6 +11,7 @@ from typing import NamedTuple
 from starlette.types import Message, Receive
 
 from sardonyx.inputs.charsets import codec_of
+from sardonyx.inputs.compression import PADDING
 from sardonyx.service.problems import Problem
 
 __all__ = ["HUGE_BYTES", "LARGE_BYTES", "Body", "BodyLimit", "MemoryBudget", "Reservation"]
@@ -152,10 +153,13 @@ class _Inflater:
 
     def read(self, data: bytes, *, is_last: bool) -> bytes:
         self._first_byte = self._first_byte or data[:1]
-        if self._first_byte in (b"", b"<", b"{"):
+        if self._first_byte in (b"", b"<", b"{", b"["):
             return data  # a gateway has decoded it, and left the header
         data = self._pending + data
-        if self._stream.eof and data:  # the next gzip member
+        if self._stream.eof:  # padding may follow, and the next gzip member
+            if not (data := data.lstrip(PADDING)):
+                self._pending, self.has_more = b"", False
+                return b""
             self._stream = zlib.decompressobj(zlib.MAX_WBITS | 32)
         try:
             chunk = self._stream.decompress(data, _CHUNK_BYTES)

@@ -29,11 +29,21 @@ _ROUTES = {
         GET /static/{name}
         GET /confirm/{token}
         POST /confirm/{token}
+        GET /digest/{token}
         GET /unsubscribe/{token}
         POST /unsubscribe/{token}
     """,
     OPERATOR: """
         GET /metrics
+        GET /v1/channels/{name}
+        PUT /v1/channels/{name}
+        DELETE /v1/channels/{name}
+        POST /v1/channels/{name}/test
+        GET /channels
+        POST /channels
+        GET /channels/{name}
+        POST /channels/{name}
+        POST /channels/{name}/remove
         GET /v1/tenants
         GET /v1/tenants/{tenant_id}
         PUT /v1/tenants/{tenant_id}
@@ -67,6 +77,10 @@ _ROUTES = {
         GET /v1/notifications
         GET /v1/events
         GET /v1/feed.atom
+        GET /v1/sources
+        GET /v1/sources.opml
+        GET /v1/sources/{source_id}
+        GET /sources
         GET /v1/channels
         GET /v1/endpoints
         GET /v1/endpoints/{endpoint_id}
@@ -77,6 +91,7 @@ _ROUTES = {
         GET /documents/{number}
         GET /documents/{number}/payload
         GET /streams/{stream}/documents/{document_id:path}
+        GET /alerts/new
         GET /try
         POST /try
         GET /subscriptions
@@ -103,6 +118,7 @@ _ROUTES = {
         POST /v1/endpoints/{endpoint_id}/confirmation
         POST /v1/endpoints/{endpoint_id}/pause
         POST /v1/endpoints/{endpoint_id}/resume
+        POST /alerts/new
         POST /subscriptions/{subscription_id:text}
         POST /feed-address/{subscription_id:text}
         POST /remove-subscription/{subscription_id:text}
@@ -117,6 +133,17 @@ _ROUTES = {
         POST /dead-letters/{number}
     """,
     "admin": """
+        POST /v1/sources
+        POST /v1/sources/preview
+        POST /v1/sources.opml
+        DELETE /v1/sources/{source_id}
+        POST /v1/sources/{source_id}/pause
+        POST /v1/sources/{source_id}/resume
+        POST /sources
+        POST /sources/import
+        POST /sources/{source_id}/pause
+        POST /sources/{source_id}/resume
+        POST /sources/{source_id}/remove
         GET /v1/keys
         POST /v1/keys
         DELETE /v1/keys/{number}

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import replace
 from datetime import datetime, timedelta
@@ -23,19 +23,27 @@ from sardonyx.errors import (
     UnknownSubscriptionError,
     from_core,
 )
-from sardonyx.explanation import Explanation
+from sardonyx.explanation import Explanation, Part
 from sardonyx.model import DeadLetter, Document, Subscription, from_microseconds
 from sardonyx.profiles import Profile
 from sardonyx.reports import RegisterReport
 from sardonyx.service.accounts import backtesting, join_backtests, retries
 from sardonyx.service.accounts.imports import with_options
+from sardonyx.service.accounts.plain_words import misunderstanding
+from sardonyx.service.accounts.suppression import suppression
 from sardonyx.service.areas.geometry import read_area
 from sardonyx.service.contracts.messages import REPLAYS, Message
 from sardonyx.service.publishing.deadlines import largest_timestamp
 from sardonyx.service.publishing.identity import content_id
+from sardonyx.service.publishing.once import KeyReader
 from sardonyx.service.publishing.recipients import DraftRecipient
 from sardonyx.service.publishing.references import UNSTORED, References
-from sardonyx.service.publishing.registration_warnings import area_warning, deferred_warnings, stream_warning
+from sardonyx.service.publishing.registration_warnings import (
+    absence_warnings,
+    area_warning,
+    deferred_warnings,
+    stream_warning,
+)
 from sardonyx.service.publishing.timekeeper import OpenDeadlines
 from sardonyx.service.quotas import exceeded
 from sardonyx.service.settings import StreamSettings
@@ -90,11 +98,11 @@ class Account(Queries):
 
     @property
     def streams(self) -> Mapping[str, StreamSettings]:
-        """The configured streams; for a tenant, the shared ones that it may read."""
-        tenant = self.scope.tenant
-        return (
-            self.settings.streams if tenant is None else {each: self.settings.stream(each) for each in tenant.streams}
-        )
+        """The streams of the settings and of added feeds; for a tenant, the shared ones that it may read."""
+        tenant, known = self.scope.tenant, self._publishing.population.streams.known
+        if tenant is None:
+            return known
+        return {each: known.get(each) or self.settings.stream(each) for each in tenant.streams}
 
     @property
     def references(self) -> References:
@@ -167,6 +175,14 @@ class Account(Queries):
             self.stages.log.look()
             return published
         name, stream, payload = known
+        letter = await asyncio.to_thread(self.dead_letter, dead_letter)
+        if letter is not None and (source := self.stages.supervisor.extracting(stream, letter.message)):
+            result = await source.extract_again(Message(payload, name or "", stream=stream))
+            if isinstance(result, DeadLetter):
+                generation = self._publishing.population.broker.generation
+                return Published(name, stream, generation, refused=result, dead_letter=dead_letter)
+            await asyncio.to_thread(self.discard, dead_letter)  # a refused document has its own dead letter
+            return result
         # A name that the store cannot hold is not kept.
         message = Message(payload, document_id=name or content_id(payload))
         (again,) = await asyncio.to_thread(self.stages.intake.documents, message, stream, REPLAYS)
@@ -256,8 +272,16 @@ class Account(Queries):
         area = None if wishes is None else wishes.area
         if subscription.language == "xscl":
             warnings += join_backtests.warnings(self, self.settings.limits, subscription)
+            if (found := self._publishing.deadlines.find(self.scope.stored(name))) is not None:
+                readable, dated = (
+                    self._publishing.deadlines.readable(found[0]),
+                    self._publishing.timekeeper.pauses.dated,
+                )
+                warnings += absence_warnings(self.settings, found[2], readable, dated)
         else:
             warnings += backtesting.warnings(self, self.settings.limits, subscription, area, self.references)
+            if wishes is not None and wishes.once_per is not None:
+                warnings += backtesting.key_warnings(self, self.settings.limits, subscription, self._has_key(name))
         if (
             delay is not None
             or subscription.language == "xscl"
@@ -266,8 +290,16 @@ class Account(Queries):
             warnings += deferred_warnings(self._publishing.population.streams, subscription, self.streams)
         return Registered(name, report.generation, known is None, tuple(warnings))
 
+    def _has_key(self, subscription_id: str) -> Callable[[Document], bool]:
+        name, references = self.scope.stored(subscription_id), self.references
+        rule = references.lookup.rule(name)
+        reader = KeyReader({name: rule} if rule else {}, references, self.stages.tenants.budget)
+        return lambda document: bool(reader(document, [name]).digests)
+
     def _hinted(self, letter: DeadLetter, subscription: Subscription) -> DeadLetter:
-        """Say where a prefix comes from that only subscriptions of some stream know."""
+        """Say how to search for words, and where a prefix comes from that only subscriptions of some stream know."""
+        if letter.kind == "query_syntax" and (warning := misunderstanding(subscription, has_matches=False)):
+            return replace(letter, message=f"{letter.message}; {warning}")
         streams = [name for name, stream in self.streams.items() if stream.profile is not None]
         if letter.kind != "unbound_prefix" or not streams or self.profile(subscription.stream) is not None:
             return letter
@@ -363,8 +395,8 @@ class Account(Queries):
     ) -> Explanation:
         """Why a document does or does not satisfy a subscription; nothing changes.
 
-        `subscription` is the id of a registered one, whose area counts too, or a draft, for which `area` is GeoJSON.
-        `document` is the number of a stored one or any, and so are the `others` that a join takes, see
+        `subscription` is the id of a registered one, whose area and `once_per` count too, or a draft, for which `area`
+        is GeoJSON. `document` is the number of a stored one or any, and so are the `others` that a join takes, see
         `Broker.explain`. Raises `SubscriptionError`, `DocumentError`, `InvalidFieldError` and `QuotaError`.
         """
         number, by_log = document if isinstance(document, int) else UNSTORED, False
@@ -393,7 +425,19 @@ class Account(Queries):
             budget = self.owner.budget(len(document.payload or b""))
             said = backtesting.alone(self, subscription, budget).explain(document)
             said = replace(said, hints=(*said.hints, *unindexed)) if unindexed else said
-            return backtesting.with_recipient(said, self.recipient(subscription, area, by_log), document, number)
+            said = backtesting.with_recipient(said, self.recipient(subscription, area, by_log), document, number)
+            if is_registered and said.matched and (part := self.suppression(said.subscription_id, document, number)):
+                return replace(said, matched=bool(part.held), parts=(*said.parts, part))
+            return said
+
+    def suppression(self, subscription_id: str, document: Document, number: int) -> Part | None:
+        """Whether a match of a registered subscription is suppressed, and why; None if nothing could do that."""
+        return suppression(self, self.references, self.stages.tenants.budget, subscription_id, document, number)
+
+    def suppressed(self, number: int) -> list[str]:
+        """Its subscriptions for which a stored document was a repeat."""
+        names = Lookup(self.store).suppressed(number)
+        return sorted(self.scope.shown(name) for name in names if name.startswith(self.scope.prefix))
 
     def stored_bytes(self, documents: Iterable[Document | int]) -> int:
         """The size of those documents that are given by their numbers, without loading them."""
@@ -467,7 +511,8 @@ class Account(Queries):
 
     def sources(self) -> list[SourceState]:
         """All feeds and folders that were read, with the times of their last poll, also if that was not stored."""
-        return self.stages.supervisor.with_quiet_polls(super().sources())
+        found = self.stages.supervisor.with_quiet_polls(super().sources())
+        return [replace(each, source_id=self.scope.shown(each.source_id)) for each in found]
 
     def api_keys(self, after: int = 0, limit: int | None = None) -> list[Key]:
         """Its valid API keys, oldest first, after the number `after`; for the operator also those of tenants."""

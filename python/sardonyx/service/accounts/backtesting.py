@@ -17,6 +17,7 @@ from sardonyx.broker import Broker
 from sardonyx.errors import DocumentError, SubscriptionError
 from sardonyx.explanation import Explanation, Part
 from sardonyx.model import Document, Subscription
+from sardonyx.service.accounts.plain_words import misunderstanding
 from sardonyx.service.areas.geometry import read_area, swapped
 from sardonyx.service.publishing.recipients import DraftRecipient
 from sardonyx.service.publishing.references import References
@@ -256,13 +257,30 @@ def misplaced(
 def warnings(
     queries: Queries, limits: RequestLimits, subscription: Subscription, area: str | None, references: References
 ) -> list[str]:
-    """Warnings if a subscription matches none of the stored documents, or cannot read values. Not for joins."""
+    """Warnings if a subscription matches no stored document or every one, or cannot read values. Not for joins."""
     places = None if area is None else _Places(area, references)
     note, is_enough = (_all, lambda: True) if places is None else (places.note, places.is_enough)
     found = backtest(queries, limits, subscription, _TRIED_FOR_WARNING, note, is_enough)
-    unreadable = [str(each) for each in found.unreadable]
+    others = [*map(str, found.unreadable), *filter(None, [misunderstanding(subscription, found.matched > 0)])]
     if found.matched or not found.tried:
         hint = None if places is None else places.hint()
-        return [*([] if hint is None else [hint]), *unreadable]
+        return [*([] if hint is None else [hint]), *others]
     where = "" if subscription.stream is None else f" of the stream {subscription.stream}"
-    return ["; ".join([f"it matches none of the last {found.tried:,} documents{where}", *found.caveats]), *unreadable]
+    return ["; ".join([f"it matches none of the last {found.tried:,} documents{where}", *found.caveats]), *others]
+
+
+def key_warnings(
+    queries: Queries, limits: RequestLimits, subscription: Subscription, has_key: Callable[[Document], bool]
+) -> list[str]:
+    """A warning if `once_per` finds a key in none of the stored documents that a subscription matches."""
+    found: list[bool] = []
+
+    def note(document: Document, names: Sequence[str]) -> Sequence[str]:
+        if names and not any(found[-1:]):
+            found.append(has_key(document))
+        return names
+
+    backtest(queries, limits, subscription, _TRIED_FOR_WARNING, note, lambda: any(found[-1:]))
+    if any(found) or not found:
+        return []
+    return [f"once_per finds no key in the {_documents(len(found))} that it matches, and would suppress none of them"]

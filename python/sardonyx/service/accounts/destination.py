@@ -35,6 +35,7 @@ def columns_of(stages: Stages, endpoint_id: str, wanted: Destination, known: End
     if known is None or (known.url, known.channel, known.recipient) != (wanted.url, wanted.channel, wanted.recipient):
         # Neither failures nor consent at the former destination say anything of this one.
         values |= dict.fromkeys(("failing_since", "due_at", "confirmation", "unsubscribe_token")) | {"attempts": 0}
+        values["link_secret"] = None if wanted.channel is None else consent.new_token()
         if channel.transport.needs_confirmation(tenant, wanted.recipient):
             values |= {"confirmation": "unsent", "unsubscribe_token": consent.new_token()}
     if wanted.recipient and values.get("confirmation", known and known.confirmation) == "unsent":

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import Callable, Coroutine, Mapping
+from collections.abc import Callable, Coroutine, Mapping, Sequence
 from datetime import datetime
-from functools import wraps
+from functools import partial, wraps
 from typing import Any, ParamSpec, TypeVar
 
 from sardonyx.errors import SettingsError
@@ -16,6 +16,7 @@ from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.destination import Destination, check_destination, columns_of
 from sardonyx.service.delivery.attempts import Attempt
 from sardonyx.service.quotas import exceeded
+from sardonyx.service.schedules import Schedule
 from sardonyx.service.tenants.admission import check_endpoint
 from sardonyx.store import Delivery, Store
 from sardonyx.store.delivery import endpoints, log
@@ -46,24 +47,31 @@ def _in_turn(work: Callable[_Given, Coroutine[Any, Any, _Made]]) -> Callable[_Gi
 async def put(
     account: Account, endpoint_id: str, url: str | None = None, *, secret: str | None = None, owner: str | None = None,
     headers: Mapping[str, str] | None = None, channel: str | None = None, recipient: str | None = None,
+    digest_at: Sequence[str] = (), quiet_hours: str | None = None, time_zone: str | None = None, ask: bool = True,
 ) -> EndpointState:  # fmt: skip
     """Make an endpoint, which gets notifications from now on, or change one, which goes on where it is.
 
     A webhook has a `url`. Without `secret` or `headers` it keeps its own; a replaced secret signs too, for
     `former_secret_days`. Any other endpoint has a `channel`, and a new `recipient` may be asked to confirm. `owner` is
-    another endpoint, which is told when this one does not work. Raises `SettingsError`, and `QuotaError`, also
-    for too many confirmation requests.
+    another endpoint, which is told when this one does not work. `digest_at`, such as `["08:00"]`, and `quiet_hours`,
+    such as `"22:00-07:00"`, are in the `time_zone`, by default that of the settings. Without `ask`, the caller
+    calls `ask_to_confirm`. Raises `SettingsError`, and `QuotaError`, also for too many confirmation requests.
     """
     destination = Destination(url, secret, headers, channel, recipient)
-    state = await _put(account, endpoint_id, destination, owner)
-    if state.confirmation != "unsent":
+    read_schedule = partial(Schedule.of, time_zone or account.stages.settings.time_zone, digest_at, quiet_hours)
+    state = await _put(account, endpoint_id, destination, owner, read_schedule)
+    if state.confirmation != "unsent" or not ask:
         return state
     await ask_to_confirm(account, endpoint_id)
     return await _known(account, endpoint_id)
 
 
 @_in_turn
-async def _put(account: Account, endpoint_id: str, destination: Destination, owner: str | None) -> EndpointState:
+async def _put(
+    account: Account, endpoint_id: str, destination: Destination, owner: str | None,
+    read_schedule: Callable[[], Schedule],
+) -> EndpointState:  # fmt: skip
+    schedule = await asyncio.to_thread(read_schedule)  # in turn, so that changes keep their order
     name = account.scope.stored(endpoint_id)
     await asyncio.to_thread(check_destination, account.stages, name, destination)
     holder = account.account_of(name)  # the operator may name a tenant's
@@ -81,7 +89,7 @@ async def _put(account: Account, endpoint_id: str, destination: Destination, own
     values = await asyncio.to_thread(columns_of, account.stages, name, destination, known)
     if quotas is not None:
         await asyncio.to_thread(check_endpoint, Holdings(account.store), quotas, name, values)
-    values |= {"owner": owner, "changed_at": account.clock.now()}
+    values |= {"owner": owner, "changed_at": account.clock.now(), **schedule.columns()}
     await asyncio.to_thread(_tell_owner, account, name, owner)  # first, as a quota may refuse it
     await account.stages.delivery.change(name, endpoints.create if known is None else endpoints.update, **values)
     return await _known(account, endpoint_id)
@@ -145,7 +153,7 @@ async def resume(
     values: dict[str, Any] = dict.fromkeys(("tried_up_to", "failing_since", "due_at", "paused_at", "paused_reason"))
     values |= {"attempts": 0, "changed_at": account.clock.now()}
     if after is not None:  # otherwise the worker's cursor holds, which may be ahead of `known.cursor`
-        values["cursor"] = after
+        values |= {"cursor": after, "held_until": None, "digest_up_to": None}
     await account.stages.delivery.change(account.scope.stored(endpoint_id), endpoints.update, **values)
     return await _known(account, endpoint_id)
 

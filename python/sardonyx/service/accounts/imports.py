@@ -51,7 +51,7 @@ def _typed(batch: SubscriptionBatch) -> SubscriptionBatch:
 
 def _parsed(name: str, cell: str) -> str | float | None:
     """The value of a cell as a PUT would store it; raises `ValueError`."""
-    if name == "endpoint" or cell.isspace():
+    if name in ("endpoint", "once_per") or cell.isspace():
         return cell.strip() or None
     try:
         return as_cell(json.loads(cell)) or None if name == "area" else float(cell)

@@ -9,6 +9,7 @@ from sardonyx.model import DeadLetter, Document
 from sardonyx.service.accounts.backtesting import alone
 from sardonyx.service.areas.parts import PartSelector
 from sardonyx.service.areas.selection import Areas
+from sardonyx.service.publishing.once import KeyReader
 from sardonyx.service.publishing.recipients import Recipients
 from sardonyx.service.publishing.references import References, Streams
 from sardonyx.service.tenants.registry import Owner
@@ -57,7 +58,10 @@ def retry(queries: Queries, owner: Owner, streams: Streams, number: int, generat
     areas, stored_id = Areas(), subscription.subscription_id
     areas.update({stored_id: known.area})
     selector = PartSelector({stored_id: subscription}.get, lambda _, size: owner.budget(size))
-    recipients = Recipients(References(streams, Lookup(queries.store)), areas, selector)
+    references = References(streams, Lookup(queries.store))
+    rule = references.lookup.rule(stored_id)
+    keys_of = KeyReader({stored_id: rule} if rule else {}, references, selector.budget)
+    recipients = Recipients(references, areas, selector, keys_of)
     is_recipient = bool(found.ids[document.document_id]) and stored_id in recipients.select(document, [stored_id])
     for (undecided,) in recipients.undecided.values():
         return replace(published, refused=replace(undecided, subscription_id=name), dead_letter=number)
@@ -66,6 +70,8 @@ def retry(queries: Queries, owner: Owner, streams: Streams, number: int, generat
             return published
         lookup = Lookup(connection)
         if stored_id not in lookup.recipients(stored.number):
-            lookup.notify([row])
+            is_notified = lookup.notify_once([(document, stored.number, [row])], keys_of)
             recipients.forward(lookup)
+            if not is_notified:
+                return published
     return replace(published, subscriptions=(name,))

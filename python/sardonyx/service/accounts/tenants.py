@@ -6,6 +6,7 @@ import asyncio
 import re
 
 from sardonyx.errors import SettingsError
+from sardonyx.service.accounts import sources
 from sardonyx.service.accounts.account import Account
 from sardonyx.store import suspension, tenants
 from sardonyx.store.delivery import endpoints
@@ -18,20 +19,22 @@ __all__ = ["NAME", "put", "remove"]
 NAME = r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}"
 _STREAMS = 100
 _PAGE = 5_000
-_NOTHING = {"subscriptions": 0, "endpoints": 0, "keys": 0}
+_NOTHING = {"subscriptions": 0, "endpoints": 0, "keys": 0, "feeds": 0}
 """The quotas of a tenant that is being removed, whose requests may still be under way."""
 
 
 async def put(operator: Account, tenant: Tenant) -> Account:
-    """Create or replace a tenant. Its subscriptions to a stream that it loses are suspended.
+    """Create or replace a tenant. Its subscriptions and feeds are suspended where it loses a stream.
 
     Lower quotas remove nothing. Raises `SettingsError` for an invalid name, stream or quota, and for a name whose
     prefix is in use.
     """
     _check(tenant)
     operator.settings.quotas_of(tenant)
-    async with operator.stages.tenants.changing:
-        return await asyncio.to_thread(_put, operator, tenant)
+    async with operator.stages.tenants.changing, operator.stages.feeds.changing:
+        account = await asyncio.to_thread(_put, operator, tenant)
+        await operator.stages.feeds.follow(tenant.tenant_id)
+        return account
 
 
 def _put(operator: Account, tenant: Tenant) -> Account:
@@ -65,6 +68,7 @@ async def remove(operator: Account, tenant_id: str) -> bool:
         if stages.tenants.get(tenant_id) is None:
             return False
         account = await asyncio.to_thread(_put, operator, Tenant(tenant_id, quotas=_NOTHING))
+        await sources.remove_all(account)
         await asyncio.to_thread(stages.keys.remove_tenant, tenant_id, account.scope.prefix)
         await asyncio.to_thread(_unregister_all, operator, account)
         async with stages.changing_endpoints[account.scope.prefix]:

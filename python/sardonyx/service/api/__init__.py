@@ -4,7 +4,18 @@ from __future__ import annotations
 
 from starlette.routing import BaseRoute
 
-from sardonyx.service.api import documents, endpoints, keys, notifications, operations, subscriptions, tenants, trials
+from sardonyx.service.api import (
+    channels,
+    documents,
+    endpoints,
+    keys,
+    notifications,
+    operations,
+    sources,
+    subscriptions,
+    tenants,
+    trials,
+)
 from sardonyx.service.service import Service
 
 __all__ = ["routes"]
@@ -17,7 +28,9 @@ def routes(service: Service) -> list[BaseRoute]:
         subscriptions.router(),
         trials.router(),
         notifications.router(service),
+        channels.router(),
         endpoints.router(),
+        sources.router(),
         keys.router(),
         tenants.router(service),
         operations.router(service),

@@ -75,7 +75,7 @@ def router() -> APIRouter:
     ) -> Any:
         """Import subscriptions from CSV, TSV, Excel, JSON, JSON lines, YAML, Parquet or an Arrow stream.
 
-        A row has the fields of a PUT. If it lacks `endpoint`, `area`, `delay_seconds` or `expect_every_seconds`, the
+        A row has the fields of a PUT. If it lacks a delivery option, such as `endpoint`, `area` or `once_per`, the
         stored value stays. Publishing continues meanwhile. Refused rows are in the response, and stop nothing.
         """
         suffix, charset = _format(request.headers.get("content-type", ""))

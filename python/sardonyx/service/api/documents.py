@@ -7,6 +7,7 @@ from typing import Annotated, Any
 from fastapi import APIRouter, Path, Query, Request, Response
 from pydantic_core import to_json
 
+from sardonyx._core import is_json
 from sardonyx.model import is_unicode
 from sardonyx.service.access.rules import Caller
 from sardonyx.service.access.stored import download, turn_by_number
@@ -30,6 +31,12 @@ _UNSAFE = {
 
 Stream = Annotated[str, Path(min_length=1, max_length=200, description="The stream.")]
 Timestamp = Annotated[Time | None, Query(description="The event time, for joins.")]
+Record = Annotated[
+    str | None,
+    Query(
+        max_length=1000, description="Splits the body: the element or JSON key of a document, or `*` for JSON Lines."
+    ),
+]
 
 
 def fields_of(published: Published) -> dict[str, Any]:
@@ -94,7 +101,7 @@ def _summary(results: list[dict[str, Any]]) -> dict[str, Any]:
 def router(service: Service) -> APIRouter:
     """The routes of documents."""
     routes = APIRouter(prefix="/v1", tags=["documents"])
-    xml = {"application/xml": {"schema": {"type": "string"}}}
+    single = {"application/xml": {"schema": {"type": "string"}}, "application/json": {"schema": {}}}
     lines = {"application/x-ndjson": {"schema": {"type": "string"}}}
     packed = {"application/octet-stream": {"schema": {"type": "string", "format": "binary"}}}
 
@@ -102,7 +109,7 @@ def router(service: Service) -> APIRouter:
         "/streams/{stream}/documents/{document_id:path}",
         response_model=PublishedState,
         responses=documented(409, 429, 507),
-        openapi_extra={"requestBody": {"required": True, "content": xml}},
+        openapi_extra={"requestBody": {"required": True, "content": single}},
     )
     async def publish(
         account: Caller,
@@ -114,7 +121,8 @@ def router(service: Service) -> APIRouter:
         """Publish a document, which may be compressed.
 
         The response comes once the document and its notifications are committed. The same bytes again are a duplicate
-        and change nothing. Other bytes under the same id get 409, and malformed XML gets 422.
+        and change nothing. Other bytes under the same id get 409, and a malformed document gets 422.
+        JSON needs the setting `broker.limits.json_documents`.
         """
         return await publish_upload(account, Upload(service, request, _name(stream), document_id, timestamp))
 
@@ -122,17 +130,18 @@ def router(service: Service) -> APIRouter:
         "/streams/{stream}/documents",
         response_model=PublishedState | list[dict[str, Any]],
         responses=documented(409, 429, 507),
-        openapi_extra={"requestBody": {"required": True, "content": {**xml, **lines, **packed}}},
+        openapi_extra={"requestBody": {"required": True, "content": {**single, **lines, **packed}}},
     )
     async def publish_without_id(
-        account: Caller, stream: Stream, request: Request, timestamp: Timestamp = None
+        account: Caller, stream: Stream, request: Request, timestamp: Timestamp = None, record: Record = None
     ) -> Response:
         """Publish a document under the id that the stream's profile finds in it, or else under its hash.
 
         Or publish many: a zip or tar archive, or `application/x-ndjson` lines with `payload` and optionally
-        `document_id` and `timestamp`. The response is then a list, with a result or a problem for each member or line.
+        `document_id` and `timestamp`, or a body that `record` splits. The response is then a list, with a result or a
+        problem for each member, line or record.
         """
-        return await publish_upload(account, Upload(service, request, _name(stream), None, timestamp))
+        return await publish_upload(account, Upload(service, request, _name(stream), None, timestamp, record))
 
     @routes.get("/documents", response_model=list[DocumentState], responses=documented())
     def documents(
@@ -148,14 +157,17 @@ def router(service: Service) -> APIRouter:
         "/documents/{number}",
         dependencies=turn_by_number(Account.document_size),
         response_class=Response,
-        responses={**documented(404), 200: {"description": "The document", "content": xml}},
+        responses={**documented(404), 200: {"description": "The document", "content": single}},
     )
     def document(account: Caller, number: Number) -> Response:
         """The bytes of a document, as they were received."""
         found = account.document(number)
         if found is None:
             raise Problem(404, "unknown_document", f"there is no document number {number}")
-        return download(found.payload or b"", "application/xml", _UNSAFE, service.settings.data)
+        payload = found.payload or b""
+        return download(
+            payload, "application/json" if is_json(payload) else "application/xml", _UNSAFE, service.settings.data
+        )
 
     @routes.get(
         "/documents/{number}/story",

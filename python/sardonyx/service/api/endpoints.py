@@ -16,7 +16,6 @@ from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.tenants import NAME
 from sardonyx.service.api.models import (
     AttemptState,
-    ChannelState,
     EndpointFields,
     EndpointState,
     Number,
@@ -45,12 +44,6 @@ def router() -> APIRouter:
 
     async def require(account: Account, endpoint_id: str) -> None:
         await run_in_threadpool(known, account, endpoint_id)
-
-    @routes.get("/channels", response_model=list[ChannelState], responses=documented(), tags=tags)
-    def channels(account: Caller) -> Any:
-        """The channels for mail, chat and push that endpoints can name."""
-        usable = account.stages.channels.usable_by(account.tenant_id)
-        return [{"name": each.name, "takes_recipient": each.transport.takes_recipient} for each in usable]
 
     @routes.get("/endpoints", response_model=list[EndpointState], responses=documented(), tags=tags)
     async def read_all(

@@ -18,6 +18,7 @@ __all__ = ["MEDIA_TYPES", "count_lines", "read_lines"]
 
 MEDIA_TYPES = ("application/x-ndjson", "application/jsonl", "application/json-lines")
 
+_ADVICE = "; if each line is a JSON document, add ?record=* (that needs broker.limits.json_documents)"
 _NOT_BLANK = re.compile(rb"\S")
 _LONG_BYTES = 1024 * 1024
 _FLAT = re.compile(rb'(?:[^"]{0,1000}"[^"\\]*+(?:\\.[^"\\]*+)*+"){1,6}[^"]{0,1000}')
@@ -47,12 +48,12 @@ def read_lines(body: bytes, stream: str, document_bytes: int) -> Iterator[Docume
             payload, name = fields.pop("payload"), fields.pop("document_id", None)
             moment = fields.pop("timestamp", None)
             if fields:
-                raise ValueError(f"unknown field {next(iter(fields))[:100]!r}")
+                raise ValueError(f"unknown field {next(iter(fields))[:100]!r}{_ADVICE}")
             if payload is None and not name:
                 raise KeyError
             yield Document(name or "", payload, stream, None if moment is None else parse_time(str(moment)))
         except (ValueError, TypeError, AttributeError, KeyError, RecursionError) as error:
-            reason = "`payload` is missing" if isinstance(error, KeyError) else str(error)
+            reason = f"`payload` is missing{_ADVICE}" if isinstance(error, KeyError) else str(error)
             number = body.count(b"\n", 0, start) + 1
             raise Problem(422, "invalid_line", f"line {number}: {reason}", line=number) from None
 

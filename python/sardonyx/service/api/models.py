@@ -13,6 +13,7 @@ from sardonyx.model import Subscription, parse_time
 from sardonyx.service.delivery.timed import outage_fields
 from sardonyx.service.publishing.timekeeper import OpenDeadlines
 from sardonyx.store import Delivery
+from sardonyx.store.details import OutageCause
 from sardonyx.store.records import StoredSubscription
 
 
@@ -74,11 +75,19 @@ class Wishes(Model):
     expect_every_seconds: PositiveFloat | None = Field(
         default=None, description="If no document matches for this long, one notice is sent.", le=1e10
     )
+    once_per: str | None = Field(
+        default=None,
+        description="An XPath 1.0 expression for a key, with the subscription's prefixes. Further documents with a key "
+        "that has notified it are suppressed, except cancellations. Not for joins.",
+    )
+    once_per_seconds: PositiveFloat | None = Field(
+        default=None, description="For how long a key suppresses repeats; by default a week.", le=1e10
+    )
 
     def wishes(self) -> Delivery:
         """The same as the store has it."""
         area = None if self.area is None else json.dumps(self.area, separators=(",", ":"))
-        return Delivery(self.endpoint, area, self.expect_every_seconds)
+        return Delivery(self.endpoint, area, self.expect_every_seconds, self.once_per, self.once_per_seconds)
 
     @property
     def delay(self) -> timedelta | None:
@@ -101,6 +110,8 @@ class SubscriptionState(SubscriptionFields):
     silence_told_at: datetime | None = Field(description="When the notice for `expect_every_seconds` was sent.")
     suspended_at: datetime | None = Field(default=None, description="Since when it is suspended, and not matched.")
     suspended_reason: str | None = Field(default=None, description="Why.")
+    suppressed_count: Number = Field(default=0, description="How many repeats `once_per` has suppressed in all.")
+    last_suppressed_at: datetime | None = Field(default=None, description="When it suppressed the last one.")
 
     @classmethod
     def of(cls, stored: StoredSubscription) -> Self:
@@ -177,7 +188,10 @@ class DocumentState(Model):
 class OutageState(Model):
     """A time in which documents may not have reached the service."""
 
-    cause: Literal["down", "failing", "backlog"] = Field(description="`down` for the service, else the source's state.")
+    cause: OutageCause = Field(
+        description="`down` for the service; a source is `failing` or has a `backlog`. An absence also names when a "
+        "document `bypassed` the service or was `refused`, and when the join's state was `rebuilt` without some."
+    )
     since: datetime = Field(description="The last time before it at which all was well.")
     until: datetime | None = Field(description="The first such time after it; null while it lasts.")
     source: str | None = Field(description="The name of the source; null for tenants, and for the service itself.")
@@ -233,6 +247,7 @@ class StoryNotificationState(Model):
 class NotificationState(StoryNotificationState):
     """A notification, as endpoints and event streams receive it. The fields from `kind` on are for joins over time."""
 
+    content_type: Literal["application/json"] | None = Field(default=None, description="Set if `payload` is JSON.")
     kind: Literal["match", "absence", "total"] = Field(default="match", description="What happened.")
     due: datetime | None = Field(default=None, description="The deadline of an absence, or the time of a total.")
     summary: str | None = Field(default=None, description="What happened, as one line for people.")
@@ -240,7 +255,7 @@ class NotificationState(StoryNotificationState):
     key: dict[str, str] | None = Field(default=None, description="The key of a total without `SELECT`, by variable.")
     total: str | None = Field(default=None, description="That total, as an exact decimal.")
     outages: list[OutageState] = Field(
-        default=[], description="The newest three outages in the window of an absence, which may therefore be false."
+        default=[], description="Up to three reasons why an absence may be false, such as outages in its window."
     )
 
 
@@ -279,7 +294,9 @@ class StoryState(Model):
     """What happened to a document."""
 
     document: DocumentState = Field(description="The document.")
-    notifications: list[StoryNotificationState] = Field(description="Who was notified; at most 1,000.")
+    notifications: list[StoryNotificationState | NotificationState] = Field(
+        description="Who was notified, also of its absences and totals; at most 1,000."
+    )
     attempts: list[AttemptState] = Field(description="Their delivery attempts.")
     delivered_up_to: dict[str, Number] = Field(description="For each endpoint the last delivered notification.")
     dead_letters: list[LetterState] = Field(description="What went wrong.")
@@ -302,6 +319,13 @@ class _Destination(Model):
     owner: str | None = Field(default=None, description="Another endpoint, which is notified when this one fails.")
     channel: str | None = Field(default=None, description="For mail, chat or push, instead of `url`: the channel.")
     recipient: str | None = Field(default=None, description="A mail address, topic or number on that channel.")
+    digest_at: list[str] = Field(
+        default=[], description="Times of day, such as `08:00`. Notifications are held until the next of them."
+    )
+    quiet_hours: str | None = Field(default=None, description="When notifications are held, such as `22:00-07:00`.")
+    time_zone: str | None = Field(
+        default=None, description="The IANA time zone of both, such as `Europe/Zurich`. Null: the setting `time_zone`."
+    )
 
 
 class EndpointFields(_Destination):
@@ -323,6 +347,9 @@ class EndpointState(_Destination):
     due_at: datetime | None = Field(description="When the next attempt is.")
     paused_at: datetime | None = Field(description="When delivery was paused.")
     paused_reason: str | None = Field(description="Why.")
+    held_until: datetime | None = Field(
+        default=None, description="Until when its notifications are held for a digest, or by quiet hours."
+    )
     header_names: list[str] = Field(default=[], description="The names of its custom headers.")
     confirmation: Literal["unsent", "pending", "confirmed", "unsubscribed"] | None = Field(
         default=None,
@@ -411,6 +438,12 @@ class ExplanationState(Model):
         default=[],
         description="Values that it cannot read, look-alike characters that may make it miss, and whether it is slow.",
     )
+
+
+class TimedExplanationState(ExplanationState):
+    """The same for a registered join with `NEXT`, `NOT FOLLOWED BY` or `GROUP`."""
+
+    deadlines: DeadlinesState = Field(description="What is pending.")
 
 
 class Test(Model):

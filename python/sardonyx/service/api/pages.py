@@ -12,7 +12,7 @@ from pydantic_core import to_json
 
 from sardonyx.service.access.responses import Part, respond
 from sardonyx.service.accounts.account import Account
-from sardonyx.service.api.models import StoryNotificationState, StoryState
+from sardonyx.service.api.models import NotificationState, StoryNotificationState, StoryState
 from sardonyx.service.delivery.log import as_fields
 from sardonyx.service.problems import Problem
 from sardonyx.service.tenants.buffers import in_parts
@@ -38,7 +38,8 @@ def array_part(page: Page, write: Callable[[StoredNotification], bytes], opening
 
 
 def _in_story(notification: StoredNotification) -> bytes:
-    return to_json(StoryNotificationState(**as_fields(notification)))
+    state = StoryNotificationState if notification.details is None else NotificationState
+    return to_json(state(**as_fields(notification)))
 
 
 async def story_response(account: Account, number: int) -> Response:

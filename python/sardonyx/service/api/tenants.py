@@ -17,6 +17,7 @@ from sardonyx.service.accounts.account import Account
 from sardonyx.service.api.models import Model
 from sardonyx.service.problems import Problem, documented
 from sardonyx.service.service import Service
+from sardonyx.store import feeds
 from sardonyx.store.scope import Tenant
 from sardonyx.store.tenants import Holdings
 
@@ -51,6 +52,7 @@ def state_of(account: Account) -> TenantState:
         "subscriptions": account.subscription_count(),
         "joins": len(Holdings(account.store).isolated(account.scope.prefix)),
         "endpoints": account.endpoint_count(),
+        "feeds": feeds.count(account.store, tenant.tenant_id),
         "keys": sum(key.is_counted for key in account.api_keys()),
         "event_streams": throttle.open_streams,
         "join_state_bytes": account.stages.publishing.tenant_joins.state_bytes(account.scope.prefix),
@@ -106,7 +108,7 @@ def router(service: Service) -> APIRouter:
 
     @routes.delete("/tenants/{tenant_id}", status_code=204, response_class=Response, responses=documented(404))
     async def remove(tenant_id: Name) -> None:
-        """Remove a tenant with its keys, subscriptions, endpoints, notifications and dead letters."""
+        """Remove a tenant with its keys, subscriptions, endpoints, feeds, notifications and dead letters."""
         if not await management.remove(service, tenant_id):
             raise unknown(tenant_id)
 

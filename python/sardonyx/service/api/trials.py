@@ -15,7 +15,16 @@ from sardonyx.errors import InvalidFieldError
 from sardonyx.model import Document
 from sardonyx.service.access.rules import Caller
 from sardonyx.service.access.stored import turn
-from sardonyx.service.api.models import BacktestState, ExplanationState, OtherDocument, Question, Test, UnreadableState
+from sardonyx.service.api.models import (
+    BacktestState,
+    DeadlinesState,
+    ExplanationState,
+    OtherDocument,
+    Question,
+    Test,
+    TimedExplanationState,
+    UnreadableState,
+)
 from sardonyx.service.problems import documented
 from sardonyx.subscriptions.unreadable import Unreadable
 
@@ -27,7 +36,7 @@ def router() -> APIRouter:
     """The routes of trials."""
     routes = APIRouter(prefix="/v1", tags=["trials"])
 
-    @routes.post("/explain", response_model=ExplanationState, responses=documented(404))
+    @routes.post("/explain", response_model=TimedExplanationState | ExplanationState, responses=documented(404))
     async def explain(account: Caller, request: Request, question: Question) -> Any:
         """Why a document does or does not satisfy a subscription, part by part. Nothing changes."""
         documents = [_document(question, "document", question.arrival)]
@@ -36,7 +45,10 @@ def router() -> APIRouter:
             said = await run_in_threadpool(
                 lambda: account.explain(question.asked(), *documents, area=_text(question.area))
             )
+        name = question.subscription_id
+        pending = None if name is None else await run_in_threadpool(account.pending, name)
         return {
+            **({} if pending is None else {"deadlines": DeadlinesState.of(pending)}),
             "matched": said.matched,
             "query": said.query,
             "parts": [

@@ -1,4 +1,4 @@
-"""From the body of a publish request to its documents: unpack, decode, take out of envelopes. Nothing is repaired."""
+"""From the body of a publish request to its documents: unpack, split, take out of envelopes. Nothing is repaired."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from starlette.requests import ClientDisconnect, Request
 from sardonyx.errors import DocumentError, LimitError
 from sardonyx.inputs.charsets import apply_charset
 from sardonyx.inputs.containers import HEAD_BYTES, container_format
-from sardonyx.inputs.documents import FileReader
+from sardonyx.inputs.documents import FileReader, check_record
 from sardonyx.model import Document
 from sardonyx.service.access.bodies import HUGE_BYTES, LARGE_BYTES
 from sardonyx.service.access.validation import media_type
@@ -37,21 +37,28 @@ class Upload:
     """The documents of one request."""
 
     def __init__(
-        self, service: Service, request: Request, stream: str, document_id: str | None, timestamp: datetime | None
+        self,
+        service: Service,
+        request: Request,
+        stream: str,
+        document_id: str | None,
+        timestamp: datetime | None,
+        record: str | None = None,
     ) -> None:
-        """`document_id` is that of a PUT."""
+        """`document_id` is that of a PUT, and `record` splits a POST. Raises `SettingsError` for a wrong `record`."""
         self._service = service
         self._request = request
         self.stream = stream
         self._document_id = document_id
         self._timestamp = timestamp
-        self.is_lines = document_id is None and media_type(request) in lines.MEDIA_TYPES
+        self._record = None if record is None else check_record(record)
+        self.is_lines = document_id is None and record is None and media_type(request) in lines.MEDIA_TYPES
         self._start, self._has_more = b"", True
         self._unpacked_bytes = 0
         self.items: list[list[Document]] = []
-        """The documents of the body, or of each line or archive member. Only an envelope has several."""
+        """The documents of the body, or of each line, record or archive member. Only an envelope has several."""
         self.members: list[str] = []
-        """The path of each item in its archive."""
+        """The path of each item in its archive, and the number of a record."""
 
     async def start(self) -> Document | None:
         """Begin to receive. Returns the document of a small PUT with nothing to unpack; otherwise `read` follows."""
@@ -107,7 +114,9 @@ class Upload:
     def _split(self, body: bytes) -> None:
         is_packed = container_format(body[:HEAD_BYTES]) is not None
         count, reserve = 0, self._request.state.memory.add
-        for payload in self._unpacked(body) if is_packed else [body]:
+        if self._record is not None and not is_packed:
+            body = apply_charset(body, self._request.scope["state"]["content_type"], trust_document=True)
+        for payload in self._unpacked(body) if is_packed or self._record else [body]:
             for document in self._lines(payload) if self.is_lines else [self._decoded(payload)]:
                 found = self._contents(document)
                 count += len(found)
@@ -141,12 +150,13 @@ class Upload:
         for name, setting in _LOWERED_BY.items():
             if getattr(self._limits, name) < getattr(self._service.settings.broker.limits, name):
                 message = message.replace(f"broker.limits.{name}", setting)
+        place += "" if error.line is None else f", line {error.line}"
         return Problem(413 if isinstance(error, LimitError) else 422, error.kind, f"{place}: {message}")
 
     def _unpacked(self, body: bytes) -> Iterator[bytes]:
         count = 0
-        for count, item in enumerate(FileReader(limits=self._limits).items(body, "upload"), 1):
-            member = item.member.removeprefix("!/").encode("utf-8", "replace").decode()
+        for count, item in enumerate(FileReader(self._record, limits=self._limits).items(body, "upload"), 1):
+            member = item.suffix.removeprefix("!/").encode("utf-8", "replace").decode()
             if isinstance(item.payload, DocumentError):
                 raise self._unreadable(item.payload, member or "the body")
             if self._document_id is not None and count > 1:
@@ -156,7 +166,8 @@ class Upload:
                 self.members.append(member)
             yield item.payload
         if not count:
-            raise Problem(422, "invalid_request", "the archive is empty")
+            detail = "the archive is empty" if self._record is None else f"the body has no record {self._record!r}"
+            raise Problem(422, "invalid_request", detail)
 
     def _lines(self, body: bytes) -> Iterator[Document]:
         settings = self._service.settings
@@ -165,7 +176,8 @@ class Upload:
         return lines.read_lines(body, self.stream, settings.broker.limits.document_bytes)
 
     def _decoded(self, payload: bytes) -> Document:
-        if len(payload) <= self._service.settings.broker.limits.document_bytes:
+        # Records are UTF-8, whatever the body was.
+        if self._record is None and len(payload) <= self._service.settings.broker.limits.document_bytes:
             payload = apply_charset(payload, self._request.scope["state"]["content_type"], trust_document=True)
         return Document(self._document_id or "", payload, self.stream, self._timestamp)
 

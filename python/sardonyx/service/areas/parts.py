@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
-from sardonyx import _core
+from sardonyx import _core, json_as_xml
 from sardonyx.broker import Broker
 from sardonyx.inputs.payloads import single
 from sardonyx.model import FILTER_LANGUAGES, DeadLetter, Document, Namespaces, Subscription
@@ -156,6 +156,8 @@ def _copies(document: Document, path: PartPath, settings: BrokerSettings) -> lis
     There are none if parts cannot be cut out, because they are nested or come from an entity.
     """
     payload = single(document)[0]
+    if _core.is_json(payload):  # a value cannot be cut out of JSON without its key and comma
+        payload = json_as_xml(payload, settings.limits)
     text = payload if isinstance(payload, str) else _core.decode(payload)
     extents = _core.Document.parse(text, settings.limits.for_core(), payload).extents(*path)
     spans = [each for each in extents if each is not None]

@@ -18,7 +18,8 @@ from pydantic import AfterValidator, Field
 
 from sardonyx.broker import Broker
 from sardonyx.errors import DocumentError
-from sardonyx.inputs.documents import Item
+from sardonyx.inputs.documents import FileReader, Item
+from sardonyx.inputs.extraction import ends_as_json, with_json
 from sardonyx.model import Document
 from sardonyx.service.contracts.backoff import Backoff
 from sardonyx.service.contracts.messages import FILES, Message
@@ -77,6 +78,8 @@ class _File:
     path: str
     mark: str
     changed_at: float
+    arrived_at: float
+    """Moving a file into the folder keeps `changed_at`."""
 
 
 @dataclass(slots=True)
@@ -113,7 +116,9 @@ class FolderSource(Source):
         broker = context.shared.settings.broker
         self._intake, self._memory = context.shared.intake, context.memory
         self._decoder = self._intake.decoder(self._memory.source_id, settings)
-        self._reader = self._decoder.reader
+        self._has_messages = settings.extract is not None
+        """Whether the files are JSON messages, whose documents the runner extracts and splits."""
+        self._reader = FileReader(limits=with_json(broker.limits)) if self._has_messages else self._decoder.reader
         self._compares_by_file = settings.skip_repeated_records is None
         may_repeat = settings.record and settings.skip_repeated_records is False
         self._before_commit = _warn_of_moved_records if may_repeat else None
@@ -132,11 +137,18 @@ class FolderSource(Source):
         self.delay_seconds = 10 * (time.monotonic() - started)
         if error is None:  # otherwise the files that cannot be seen may still be there
             await asyncio.to_thread(self._memory.retain, found)
+        if (since := self._memory.backlog_since) is not None:
+            # A first poll that does not notify was interrupted. What has come since then is left for the next poll.
+            new = [file for file in new if file.arrived_at < since.timestamp()]
+        if error is not None and await asyncio.to_thread(os.access, self._memory.source_id, os.R_OK | os.X_OK):
+            yield Batch()  # the folder itself has been read
         batches = self._batches(new)
         while new and (batch := await asyncio.to_thread(next, batches, None)):
             yield Batch(batch.messages, policy=FILES, before_commit=self._before_commit)
             last = await asyncio.to_thread(self._intake.last_number)
             yield Batch(marks={name: f"{mark} {last}" for name, mark in batch.marks.items()})
+        is_unfinished = not self._unfinished.keys().isdisjoint(file.name for file in new)
+        self.lag_seconds = _SETTLED_SECONDS if is_unfinished else 0
         if fault := error or self._fault:
             raise SourceError(fault)
 
@@ -151,7 +163,7 @@ class FolderSource(Source):
             except OSError:
                 continue  # it is gone again
             name = os.fsencode(os.path.relpath(path, folder)).decode("utf-8", "backslashreplace")
-            files[name] = _File(name, path, _mark(status), status.st_mtime)
+            files[name] = _File(name, path, _mark(status), status.st_mtime, status.st_ctime)
         fault = next(iter(found.faults), None)
         return files, None if fault is None else f"{fault.filename}: {fault.strerror}"
 
@@ -230,6 +242,8 @@ class FolderSource(Source):
     def _ends_well(self, last: Item) -> bool:
         if isinstance(last.payload, DocumentError):
             return False
+        if self._has_messages:
+            return ends_as_json(last.payload)
         try:
             whole = Message(last.payload, "-")
             for document in [] if last.suffix else self._intake.read(whole, self._memory.stream, FILES):

@@ -12,12 +12,16 @@ from fastapi import Request, Response
 from starlette.routing import BaseRoute
 
 from sardonyx.service.console import (
+    alerts,
+    channels,
     consent,
     dead_letters,
+    digests,
     documents,
     endpoints,
     keys,
     sessions,
+    sources,
     subscriptions,
     tenants,
     trial,
@@ -37,6 +41,6 @@ def refusal_page(service: Service) -> Callable[[Request, Problem], Response]:
 def routes(service: Service) -> list[BaseRoute]:
     """All pages, and the files that they need."""
     pages = Pages(service)
-    parts = [part.router(service, pages) for part in (documents, subscriptions, sessions, tenants, consent)]
-    parts += [part.router(pages) for part in (trial, endpoints, dead_letters, keys)]
+    parts = [part.router(service, pages) for part in (documents, subscriptions, sessions, tenants, consent, digests)]
+    parts += [part.router(pages) for part in (alerts, trial, channels, endpoints, sources, dead_letters, keys)]
     return [route for part in (*parts, static_files(), not_found(pages)) for route in part.routes]

@@ -10,6 +10,7 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
+from sardonyx._core import is_json
 from sardonyx.broker import Broker
 from sardonyx.errors import SardonyxError
 from sardonyx.explanation import Part
@@ -106,7 +107,8 @@ def _nodes(
     queries: dict[str, str], text: str, namespaces: Namespaces | None, language: str = "xpath"
 ) -> dict[str, tuple[MatchedNode, ...]]:
     """The nodes that each query selects; what is no query selects nothing."""
-    broker = Broker(BrokerSettings.from_environment(node_limit=1000))  # an explicit limit cuts without a warning
+    # An explicit node limit cuts without a warning. The page itself reports JSON that the service refuses.
+    broker = Broker(BrokerSettings.from_environment(node_limit=1000, limits={"json_documents": True}))
     broker.register_many((name, query, language, namespaces) for name, query in queries.items())
     try:
         return {result.subscription_id: result.nodes for result in broker.match(text, nodes=True)}
@@ -144,11 +146,13 @@ def conditions_of(text: str, namespaces: Namespaces | None) -> list[Condition]:
 
 
 def _of_elements(leaves: Iterable[MatchedNode], names: dict[str, str], text: str) -> Iterator[Condition]:
+    has_tags = not is_json(text)
     for node in leaves:
         above = names.get(node.path.rpartition("/")[0])
         name, value = names.get(node.path), _literal(node.value)
         if name and above and value and node.start is not None:
-            yield Condition(above, f"{name} = {value}", node.start, text.find(">", node.start) + 1)
+            at = text.find(">", node.start) + 1 if has_tags else node.start
+            yield Condition(above, f"{name} = {value}", node.start, at)
 
 
 def _of_attributes(attributes: Iterable[MatchedNode], names: dict[str, str], text: str) -> Iterator[Condition]:

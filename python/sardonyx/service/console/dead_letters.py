@@ -15,7 +15,7 @@ from sardonyx.service.access.rules import Caller
 from sardonyx.service.access.stored import download, turn_by_number
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.console.rendering import HEADERS, Pages, place, route_class
-from sardonyx.service.console.source_text import Mark, as_text, lines
+from sardonyx.service.console.source_text import Mark, as_text, attachment, lines
 from sardonyx.service.publishing.identity import content_id
 from sardonyx.service.tenants.throttle import ThrottledError
 from sardonyx.store.records import Published, StoredLetter
@@ -131,7 +131,7 @@ def router(pages: Pages) -> APIRouter:
         known = account.dead_letter_payload(number)
         if known is None:
             raise HTTPException(404, f"the dead letter {number} holds no document")
-        headers = {**HEADERS, "Content-Disposition": f'attachment; filename="dead-letter-{number}.xml"'}
+        headers = {**HEADERS, "Content-Disposition": attachment(f"dead-letter-{number}", known[2])}
         return download(known[2], "application/octet-stream", headers, account.settings.data)
 
     async def correct(account: Account, number: int, text: str) -> Published | None:

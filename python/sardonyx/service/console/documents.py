@@ -12,18 +12,22 @@ from urllib.parse import quote
 from fastapi import APIRouter, Form, Header, HTTPException, Request
 from fastapi.responses import RedirectResponse, Response
 
+from sardonyx import json_as_xml
+from sardonyx._core import is_json
 from sardonyx.errors import DocumentError
 from sardonyx.model import Document
 from sardonyx.service.access.event_streams import EventStream
 from sardonyx.service.access.rules import Caller
 from sardonyx.service.access.stored import download, turn_by_number
 from sardonyx.service.accounts.account import Account
+from sardonyx.service.accounts.sources import may_add
 from sardonyx.service.api.models import Number
 from sardonyx.service.areas import selection as areas
 from sardonyx.service.console.drawing import drawn
 from sardonyx.service.console.rendering import HEADERS, Pages, place, route_class
-from sardonyx.service.console.source_text import as_text, lines
+from sardonyx.service.console.source_text import as_text, attachment, lines
 from sardonyx.service.console.summary import profile_of, streams
+from sardonyx.service.delivery import timed
 from sardonyx.service.service import Service
 from sardonyx.store.reading.activity import activity
 from sardonyx.store.reading.queries import MANY
@@ -34,6 +38,8 @@ __all__ = ["router"]
 
 _LOOK_SECONDS = 0.5
 _SHOWN = 50
+_TREE_BYTES = 100_000
+"""A larger JSON document is not also shown as XML."""
 _QUIET_LOOKS = 30
 """After so many looks without news a comment tells the browser, and everybody between, that the line still works."""
 
@@ -68,6 +74,9 @@ def router(service: Service, pages: Pages) -> APIRouter:
             activity=activity(account),
             sources=sources[:_SHOWN],
             has_more=len(sources) > _SHOWN,
+            has_sources=bool(keyed),
+            may_add_feeds=may_add(account),
+            has_channels=bool(account.stages.channels.usable_by(account.tenant_id)),
             documents=newest(account, 8),
             endpoints=account.endpoints(only_unhealthy=True, limit=5),
             suspended=account.subscriptions(only_suspended=True, limit=6),
@@ -151,9 +160,11 @@ def router(service: Service, pages: Pages) -> APIRouter:
             raise HTTPException(404, f"there is no document {number}; old ones are deleted after a while")
         pages.load_titles([story.document])
         payload = story.document.payload or b""
-        facts, warning, area, referenced = None, None, areas.DocumentArea(), []
+        facts, warning, area, referenced, tree = None, None, areas.DocumentArea(), [], None
         # A limit may have been lowered since it came.
         with suppress(DocumentError):
+            if is_json(payload) and len(payload) <= _TREE_BYTES:
+                tree = lines(json_as_xml(payload, service.settings.broker.limits), is_dense=True)
             profile = profile_of(account, story.document.stream, payload)
             if profile is not None:
                 facts, warning = profile.facts(payload), profile.mismatch(payload)
@@ -164,6 +175,9 @@ def router(service: Service, pages: Pages) -> APIRouter:
             request,
             "document.html",
             story=story,
+            is_withheld=bool(account.references.lookup.withheld([number])),
+            suppressed=account.suppressed(number),
+            timed=timed,
             facts=facts,
             warning=warning,
             referenced=referenced,
@@ -171,6 +185,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
             drawing=drawn([("document", area.shape)]),
             lines=text,
             left_out=left_out,
+            tree=tree,
         )
 
     @routes.get("/documents/{number}/payload", dependencies=turn_by_number(Account.document_size))
@@ -179,7 +194,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
         if found is None:
             raise HTTPException(404, f"there is no document {number}")
         # Not as XML, which a browser would interpret.
-        headers = {**HEADERS, "Content-Disposition": f'attachment; filename="document-{number}.xml"'}
+        headers = {**HEADERS, "Content-Disposition": attachment(f"document-{number}", found.payload or b"")}
         return download(found.payload or b"", "application/octet-stream", headers, service.settings.data)
 
     @routes.get("/streams/{stream}/documents/{document_id:path}")

@@ -17,6 +17,7 @@ from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.consent import TooManyConfirmationsError
 from sardonyx.service.console.rendering import Pages, place, route_class
 from sardonyx.service.delivery.attempts import Attempt
+from sardonyx.service.schedules import time_zones
 from sardonyx.store.reading.activity import batch_sizes
 
 __all__ = ["router"]
@@ -36,6 +37,9 @@ class _Fields:
     recipient: Text = ""
     headers: Text = ""
     clear_headers: Annotated[bool, Form()] = False
+    digest_at: Text = ""
+    quiet_hours: Text = ""
+    time_zone: Text = ""
 
     async def save(self, account: Account, endpoint_id: str) -> tuple[int, str] | None:
         """Create or change the endpoint; returns status and reason if that is refused."""
@@ -47,7 +51,15 @@ class _Fields:
                 raise SettingsError("choose the recipient's channel")
             else:
                 kind = {"url": self.url.strip(), "headers": self._headers()}
-            await endpoints.put(account, endpoint_id, owner=self.owner or None, **kind)
+            await endpoints.put(
+                account,
+                endpoint_id,
+                owner=self.owner or None,
+                digest_at=self.digest_at.replace(",", " ").split(),
+                quiet_hours=self.quiet_hours.strip() or None,
+                time_zone=self.time_zone.strip() or None,
+                **kind,
+            )
         except (SettingsError, QuotaError) as error:
             return 429 if isinstance(error, TooManyConfirmationsError) else 422, str(error)
         return None
@@ -67,6 +79,11 @@ Fields = Annotated[_Fields, Depends()]
 
 def _channels(account: Account) -> list[str]:
     return [each.name for each in account.stages.channels.usable_by(account.tenant_id)]
+
+
+def _zones(account: Account) -> tuple[str, tuple[str, ...]]:
+    """The default time zone, and all."""
+    return account.stages.settings.time_zone, time_zones()
 
 
 def router(pages: Pages) -> APIRouter:
@@ -100,6 +117,7 @@ def router(pages: Pages) -> APIRouter:
             error=error,
             given=given or known,
             channels=_channels(account),
+            zones=_zones(account),
             # Whoever has it can write notifications that seem to come from here.
             has_secret=request.state.key.allows("subscribe"),
         )
@@ -114,6 +132,7 @@ def router(pages: Pages) -> APIRouter:
             "unhealthy": unhealthy,
             "names": account.endpoint_names(),
             "channels": _channels(account),
+            "zones": _zones(account),
         }
         return pages(request, "endpoints.html", endpoints=found[:_ROWS], has_more=has_more, **form)
 

@@ -2,22 +2,57 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 from sardonyx.model import Subscription
 from sardonyx.service.accounts import backtesting
 from sardonyx.service.accounts.account import Account
+from sardonyx.service.accounts.plain_words import is_always_true, misunderstanding, words_of
 from sardonyx.service.console.rendering import counted
 from sardonyx.service.publishing.registration_warnings import area_warning
 from sardonyx.store.records import Backtest
 
-__all__ = ["ignored_area", "why_none"]
+__all__ = ["Offer", "ignored_area", "offer_of", "search_instead", "why_none"]
+
+
+@dataclass(frozen=True, slots=True)
+class Offer:
+    """The offer of a search, for a query that is only words or is always true."""
+
+    warning: str | None
+    """None where the warnings of the core say it."""
+    words: str | None
+
+
+def offer_of(draft: Subscription, has_matches: bool) -> Offer | None:
+    """None for a query that does what it seems to do, such as the name of a root element that documents have."""
+    warning = misunderstanding(draft, has_matches)
+    return Offer(warning, words_of(draft)) if warning or is_always_true(draft) else None
 
 
 def ignored_area(account: Account, draft: Subscription, area: str | None) -> list[str]:
     """The warning of registration, if a draft has an area and its stream cannot have any."""
     found = None if area is None else area_warning(account.stages.publishing.population.streams, draft.stream)
     return [] if found is None else [f"Note: {found}"]
+
+
+def search_instead(draft: Subscription) -> str | None:
+    """The filter that searches for the text of a draft, if that is nothing but words.
+
+    >>> search_instead(Subscription("draft", "python -snake"))
+    "sx:search(/, 'python -snake')"
+    >>> search_instead(Subscription("draft", "//python"))
+    """
+    if (words := words_of(draft)) is None:
+        return None
+    # A search reads both apostrophes alike, and this one does not end the literal.
+    words = words.replace("'", "’")
+    entries = [name for name in ("rss:item", "atom:entry") if name.partition(":")[0] in (draft.namespaces or {})]
+    if not entries:
+        return f"sx:search(/, '{words}')"
+    # The title of a feed is not part of its entries.
+    paths = " | ".join(f"//{name}" for name in entries)
+    return f"({paths})[sx:search(*, '{words}')]" if len(entries) > 1 else f"{paths}[sx:search(*, '{words}')]"
 
 
 def why_none(account: Account, draft: Subscription, area: str | None, backtest: Backtest) -> str | None:
@@ -38,6 +73,8 @@ def why_none(account: Account, draft: Subscription, area: str | None, backtest: 
         others = account.backtest(replace(draft, ignore_namespaces=True), payloads=False).matched
         if others:
             return f"{counted(others, 'document')} would match if namespaces were ignored. Is a prefix missing?"
-    if backtest.unreadable:
-        return None  # the page names the values
+    if backtest.unreadable or words_of(draft):
+        return None  # the page names the values, or offers a search
+    if "sx:search" in draft.query:
+        return "Is the spelling right? A search finds whole words only."
     return "Is the spelling right? Names and values are case-sensitive and must match exactly."

@@ -157,6 +157,7 @@ class Pages:
             key=key,
             tenant=None if key is None else key.tenant,
             can=lambda scope: key is not None and key.allows(scope),
+            may_have_sources=account is not None and (account.quotas is None or account.quotas.feeds > 0),
             has_tenants=key is not None and key.tenant is None and len(self._tenants) > 0,
             is_only_here=is_only_here(request),
             here=request.scope["path"][1:].partition("/")[0],

@@ -6,7 +6,9 @@ import re
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 
-__all__ = ["Line", "Mark", "Run", "as_text", "lines"]
+from sardonyx._core import is_json
+
+__all__ = ["Line", "Mark", "Run", "as_text", "attachment", "lines"]
 
 _SHOWN = 300_000
 """Characters of a document that are shown."""
@@ -24,6 +26,11 @@ _TOKEN = re.compile(
 _INSIDE = re.compile(
     r"""(?P<end>/?>) | (?P<name>[^\s<>"'/=]+) | (?P<value>"[^"]*"|'[^']*') | (?P<text>[\s=]+|.)""",
     re.DOTALL | re.VERBOSE,
+)
+_JSON_TOKEN = re.compile(
+    r"""(?P<name>"(?:[^"\\\n]|\\.)*+"(?=\s*+:)) | (?P<value>"(?:[^"\\\n]|\\.)*+"? | [^\s"{}\[\],:]+)
+    | (?P<tag>[{}\[\],]) | (?P<text>[\s:]+)""",
+    re.VERBOSE,
 )
 
 
@@ -77,41 +84,39 @@ def as_text(payload: bytes) -> str:
     name = "utf-8-sig" if declared is None else declared[1].decode()
     if payload[:2] in (b"\xff\xfe", b"\xfe\xff"):
         name = "utf-16"
+    elif b"\0" in payload[:2] and is_json(payload):
+        name = "utf-16-le" if payload[0] else "utf-16-be"
     try:
         return payload.decode(name, "replace")
     except (LookupError, UnicodeError):  # Python knows some that replace nothing, such as idna
         return payload.decode("utf-8", "replace")
 
 
-def lines(text: str, marks: Iterable[Mark] = ()) -> tuple[list[Line], int]:
+def attachment(name: str, payload: bytes) -> str:
+    """The `Content-Disposition` of a download, with the file extension of its format."""
+    return f'attachment; filename="{name}.{"json" if is_json(payload) else "xml"}"'
+
+
+def lines(text: str, marks: Iterable[Mark] = (), *, is_dense: bool = False) -> tuple[list[Line], int]:
     """The lines of a document with its marks, and how many characters are left out at the end.
 
-    A document whose lines are long gets a break before each element, which is not in its text.
+    A document that `is_dense`, or whose lines are long, gets a break before each element, which is not in its text.
 
     >>> found, left_out = lines("<a>\\n <b>5</b></a>", [Mark(5, 13, "held")])
     >>> [(run.text, run.kind, run.mark) for run in found[1].runs][1:4]
     [('<b', 'tag', 'held'), ('>', 'tag', 'held'), ('5', 'text', 'held')]
     """
     shown = text[:_SHOWN]
-    is_dense = any(len(line) > _DENSE for line in shown.split("\n"))
+    is_dense = is_dense or any(len(line) > _DENSE for line in shown.split("\n"))
     found: list[Line] = []
     runs: list[Run] = []
     number: int | None = 1
-    source_line, depth, indentation = 1, 0, 0
-    before, has_content = "", True
-    for run in _runs(shown, marks):
-        is_end = run.kind == "tag" and run.text.startswith("</")
-        is_start = run.kind == "tag" and run.text.startswith("<") and not is_end
-        depth -= is_end
-        if is_dense and runs and before.endswith(">") and run.text.startswith("<") and not (is_end and not has_content):
+    source_line, indentation = 1, 0
+    tokens, breaks = (_json_tokens, _json_breaks) if is_json(shown) else (_xml_tokens, _xml_breaks)
+    for run, depth in breaks(_runs(shown, tokens(shown), marks)):
+        if is_dense and runs and depth is not None:
             found.append(Line(number, indentation, tuple(runs)))
             runs, number, indentation = [], None, max(depth, 0)
-        if is_start or is_end:
-            has_content = is_end
-        depth += is_start
-        depth -= run.kind == "tag" and run.text == "/>"
-        has_content = has_content or run.text == "/>"
-        before = run.text
         first, *others = run.text.split("\n")
         runs.append(replace(run, text=first, is_last=run.is_last and not others))
         for place, other in enumerate(others, 1):
@@ -123,14 +128,40 @@ def lines(text: str, marks: Iterable[Mark] = ()) -> tuple[list[Line], int]:
     return found, len(text) - len(shown)
 
 
-def _runs(text: str, marks: Iterable[Mark]) -> Iterator[Run]:
+def _xml_breaks(runs: Iterable[Run]) -> Iterator[tuple[Run, int | None]]:
+    """Each run, with its indentation if a line may begin with it."""
+    depth, before, has_content = 0, "", True
+    for run in runs:
+        is_end = run.kind == "tag" and run.text.startswith("</")
+        is_start = run.kind == "tag" and run.text.startswith("<") and not is_end
+        depth -= is_end
+        may_break = before.endswith(">") and run.text.startswith("<") and not (is_end and not has_content)
+        yield run, depth if may_break else None
+        if is_start or is_end:
+            has_content = is_end
+        depth += is_start
+        depth -= run.kind == "tag" and run.text == "/>"
+        has_content = has_content or run.text == "/>"
+        before = run.text
+
+
+def _json_breaks(runs: Iterable[Run]) -> Iterator[tuple[Run, int | None]]:
+    """The same for JSON, where each key may begin a line."""
+    depth, before = 0, ""
+    for run in runs:
+        yield run, depth if run.kind == "name" and "\n" not in before else None
+        depth += (run.text == "{") - (run.text == "}")
+        before = run.text
+
+
+def _runs(text: str, tokens: Iterable[tuple[str, int, int]], marks: Iterable[Mark]) -> Iterator[Run]:
     """The tokens of a text, each with the innermost mark around it.
 
     Marks lie in each other or apart, as the nodes of a tree do, and begin and end where tokens do.
     """
     ahead = sorted(marks, key=lambda mark: (-mark.start, mark.end, mark.kind != "selected"))
     around: list[Mark] = []
-    for kind, start, end in _tokens(text):
+    for kind, start, end in tokens:
         while around and around[-1].end <= start:
             around.pop()
         while ahead and ahead[-1].start < end:
@@ -139,7 +170,11 @@ def _runs(text: str, marks: Iterable[Mark]) -> Iterator[Run]:
         yield Run(text[start:end], kind, mark.kind if mark else "", mark is not None and mark.end <= end, start)
 
 
-def _tokens(text: str) -> Iterator[tuple[str, int, int]]:
+def _json_tokens(text: str) -> Iterator[tuple[str, int, int]]:
+    return ((token.lastgroup or "text", *token.span()) for token in _JSON_TOKEN.finditer(text))
+
+
+def _xml_tokens(text: str) -> Iterator[tuple[str, int, int]]:
     """Kind, start and end of each token, in order and without gaps."""
     at = 0
     while at < len(text):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from datetime import timedelta
+from functools import partial
 
 from fastapi import APIRouter, HTTPException, Request
 from fastapi.responses import RedirectResponse, Response
@@ -10,18 +11,21 @@ from fastapi.responses import RedirectResponse, Response
 from sardonyx.errors import SardonyxError, SubscriptionError, UnknownSubscriptionError
 from sardonyx.service.access.rules import Caller
 from sardonyx.service.accounts.account import Account
+from sardonyx.service.accounts.alerts import alert_of
 from sardonyx.service.accounts.backtesting import alone, cautions
 from sardonyx.service.api.keys import make_feed_url
 from sardonyx.service.areas.geometry import read_area
 from sardonyx.service.console import joins
 from sardonyx.service.console.drawing import drawn
-from sardonyx.service.console.hints import ignored_area, why_none
+from sardonyx.service.console.hints import ignored_area, offer_of, why_none
 from sardonyx.service.console.rendering import Pages, place, route_class
 from sardonyx.service.console.summary import streams
 from sardonyx.service.delivery import timed
+from sardonyx.service.publishing.describing import duration
 from sardonyx.service.service import Service
 from sardonyx.service.tenants.throttle import ThrottledError
 from sardonyx.store.details import Details
+from sardonyx.store.once import DEFAULT_SECONDS
 from sardonyx.store.reading.matches import Matches, matches_of
 from sardonyx.store.records import Backtest, StoredSubscription
 
@@ -44,7 +48,11 @@ def _with_matches(account: Account, found: list[StoredSubscription]) -> list[tup
 def _is_silent(known: StoredSubscription, matches: Matches) -> bool:
     """Whether a reported silence lasts. The notice of a suspension sets `silence_told_at` too."""
     told = known.silence_told_at
-    return told is not None and known.suspended_at is None and (matches.last_at or told) <= told
+    return (
+        told is not None
+        and known.suspended_at is None
+        and max(matches.last_at or told, known.last_suppressed_at or told) <= told
+    )
 
 
 def _backtest(account: Account, known: StoredSubscription) -> tuple[Backtest | None, str | None]:
@@ -74,6 +82,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
             request,
             "subscriptions.html",
             found=_with_matches(account, found[:_ROWS]),
+            alert_of=partial(alert_of, account),
             suspended=suspended,
             is_silent=_is_silent,
             has_more=len(found) > _ROWS or not is_last,
@@ -111,12 +120,17 @@ def router(service: Service, pages: Pages) -> APIRouter:
             backtest, hint = _backtest(account, known)
         except SubscriptionError as refusal:  # such as a look-up that was withdrawn; the page can change or remove it
             notes, backtest, hint = [f"It cannot be matched: {refusal.message}"], None, None
+        has_matches = matches.since_change > 0 or (backtest is not None and backtest.matched > 0)
         return pages(
             request,
             "subscription.html",
             status=200 if error is None else 422,
             known=known,
+            alert=alert_of(account, known),
+            offer=offer_of(known.subscription, has_matches),
+            endpoint=None if known.endpoint is None else account.endpoint(known.endpoint),
             matches=matches,
+            window=duration(known.once_per_seconds or DEFAULT_SECONDS),
             is_silent=_is_silent,
             told=list(zip(told, (documents.get(each or 0) for each in numbers), details, strict=True)),
             timed=timed,

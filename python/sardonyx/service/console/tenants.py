@@ -29,9 +29,11 @@ _ROWS = 50
 _UNLIMITED = "unlimited"
 _LABELS = {
     "keys": "API keys",
+    "feed_interval_seconds": "Shortest polling interval (seconds)",
     "event_streams": "Open event streams",
     "cpu_seconds_per_minute": "CPU seconds per minute",
     "cost_limit": "Cost limit per document",
+    "once_per_seconds": "Window of once_per (seconds)",
     "join_window_seconds": "Join window (seconds)",
     "join_state_bytes": "Join state (bytes)",
     "subscription_bytes": "Size of subscriptions and endpoints (bytes)",

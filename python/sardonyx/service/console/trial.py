@@ -36,7 +36,7 @@ from sardonyx.service.areas.geometry import as_geojson, as_written, read_area
 from sardonyx.service.console.clauses import essential
 from sardonyx.service.console.conditions import Condition, conditions_of, marks, with_condition
 from sardonyx.service.console.drawing import Drawing, drawn
-from sardonyx.service.console.hints import ignored_area, why_none
+from sardonyx.service.console.hints import Offer, ignored_area, offer_of, search_instead, why_none
 from sardonyx.service.console.rendering import Pages, place, route_class
 from sardonyx.service.console.source_text import Line, Mark, as_text, lines
 from sardonyx.service.console.summary import streams
@@ -50,6 +50,7 @@ __all__ = ["router"]
 _OFFERED = 30
 """Stored documents that the page offers."""
 _DELAYS = {"": "at once", "600": "a digest within 10 minutes", "3600": "an hourly digest", "86400": "a daily digest"}
+_WINDOWS = {"3600": "an hour", "86400": "a day", "": "a week", "2592000": "30 days"}
 _SAMPLE = "sample "
 _NO_NAMESPACE = '""'
 """Among the namespaces of a prefix: names without one."""
@@ -71,6 +72,9 @@ class Fields:
     endpoint: str = ""
     delay: str | None = None
     """In seconds. None where the form has no such field: the delay stays."""
+    once_per: str | None = None
+    once_per_seconds: str | None = None
+    """Both are None where the form has no such field: they stay."""
     condition: str = ""
     changes: str = ""
     """The subscription that is being changed; what the page does not show of it stays."""
@@ -95,6 +99,7 @@ class Answer:
     backtest: Backtest | None = None
     hint: str | None = None
     """Why it may have matched nothing."""
+    offer: Offer | None = None
     cautions: list[str] = field(default_factory=list)
     """What registering it would warn of."""
     parts: list[Part] = field(default_factory=list)
@@ -109,6 +114,8 @@ class Answer:
     """What is wrong with the document."""
     is_elsewhere: bool = False
     """Whether the document is about another area."""
+    is_suppressed: bool = False
+    """Whether the saved subscription is not notified of a document that it matches."""
     follows: str | None = None
     """The earlier match that the document updates or cancels, if it is delivered only for that reason."""
     remarks: tuple[str, ...] = ()
@@ -146,6 +153,8 @@ def router(pages: Pages) -> APIRouter:
             if not request.state.key.allows("subscribe"):
                 raise HTTPException(403, "saving a subscription needs the scope 'subscribe'")
             return await asyncio.to_thread(trial.save, request, fields)
+        if button == "search":
+            fields = await asyncio.to_thread(trial.as_search, fields)
         if isinstance(value, str):
             fields.condition = value
         if button == "add" or value is not None:
@@ -197,6 +206,9 @@ class Trial:
             delays=_DELAYS
             if not fields.delay or fields.delay in _DELAYS
             else {**_DELAYS, fields.delay: f"a digest within {fields.delay} s"},
+            windows=_WINDOWS
+            if not fields.once_per_seconds or fields.once_per_seconds in _WINDOWS
+            else {**_WINDOWS, fields.once_per_seconds: f"{fields.once_per_seconds} s"},
             error=error,
         )
 
@@ -230,7 +242,9 @@ class Trial:
             area="" if known.area is None else as_written(known.area),
             subscription_id=subscription_id,
             endpoint=known.endpoint or "",
-            delay="" if known.delay_seconds is None else repr(known.delay_seconds).removesuffix(".0"),
+            delay=_as_choice(known.delay_seconds),
+            once_per=known.once_per or "",
+            once_per_seconds=_as_choice(known.once_per_seconds),
             changes=subscription_id,
         )
 
@@ -246,8 +260,13 @@ class Trial:
                 )
             area = as_geojson(fields.area) if fields.area.strip() else None
             known = self._changed(fields)
-            expected = None if known is None else known.expect_every_seconds
-            wishes = Delivery(fields.endpoint or None, area, expected)
+            wishes = replace(Delivery() if known is None else known.wishes, endpoint=fields.endpoint or None, area=area)
+            if fields.once_per is not None:
+                key = fields.once_per.strip() or None
+                window = _delay(fields.once_per_seconds or "", "the time of a key") if key else None
+                wishes = replace(
+                    wishes, once_per=key, once_per_seconds=None if window is None else window.total_seconds()
+                )
             kept = None if known is None else known.delay_seconds
             delay = _delay(str(kept or "") if fields.delay is None else fields.delay)
             self._account.register(self._draft(fields), wishes, delay, may_publish=request.state.key.allows("publish"))
@@ -261,6 +280,12 @@ class Trial:
         offered = conditions_of(text, self._draft(fields).namespaces)
         chosen = next((each for each in offered if str(each.start) == fields.condition), None)
         return fields if chosen is None else replace(fields, query=with_condition(fields.query, chosen), condition="")
+
+    def as_search(self, fields: Fields) -> Fields:
+        """The fields with a query that searches for the words which were typed."""
+        with suppress(SubscriptionError):
+            return replace(fields, query=search_instead(self._draft(fields)) or fields.query)
+        return fields
 
     def _profile(self, fields: Fields) -> Profile | None:
         own = self._account.profile(fields.stream)
@@ -309,11 +334,13 @@ class Trial:
         text = self._text(fields, profile)
         try:
             draft = self._draft(fields)
+            answer.offer = offer_of(draft, has_matches=False)  # also for words that are no XPath
             area = as_geojson(fields.area) if fields.area.strip() else None
             if ignored := ignored_area(self._account, draft, area):
                 area = None
             if draft.query:
                 answer.backtest = self._account.backtest(draft, area=area, payloads=False)
+                answer.offer = offer_of(draft, answer.backtest.matched > 0)
                 by_itself = alone(self._account, self._account.complete(draft))
                 answer.cautions = [*cautions(by_itself, draft.subscription_id), *ignored]
                 answer.hint = why_none(self._account, draft, area, answer.backtest)
@@ -331,6 +358,8 @@ class Trial:
                 elif draft.query and draft.language != "xscl":
                     budget = self._account.owner.budget(len(text))
                     answer.explanation = alone(self._account, self._account.complete(draft), budget).explain(document)
+                    if answer.explanation.matched:
+                        answer.offer = offer_of(draft, has_matches=True)
                     answer.parts = essential(answer.explanation.parts)
                     if draft.language in FILTER_LANGUAGES:
                         found, answer.value_lines = marks(
@@ -341,11 +370,20 @@ class Trial:
                 if answer.explanation is not None and (answer.is_elsewhere or not answer.explanation.matched):
                     earlier = self._account.recipient(draft, area).followed(document, number)
                     answer.follows = None if earlier is None else earlier.document.document_id
+                if answer.explanation is not None and (
+                    answer.follows or (answer.explanation.matched and not answer.is_elsewhere)
+                ):
+                    self._note_suppression(answer, fields, document, number)
             except (DocumentError, EvaluationError) as error:
                 answer.document_error = error
             answer.conditions = conditions_of(text, draft.namespaces or (profile.prefixes() if profile else None))
         answer.lines, answer.left_out = lines(text, found)
         return answer
+
+    def _note_suppression(self, answer: Answer, fields: Fields, document: Document, number: int) -> None:
+        if fields.changes and (part := self._account.suppression(fields.changes, document, number)) is not None:
+            answer.parts.append(part)
+            answer.is_suppressed = not part.held
 
     def _compare_areas(
         self, answer: Answer, profile: Profile, document: Document, number: int, draft: Subscription, area: str | None
@@ -362,11 +400,15 @@ class Trial:
             answer.drawing = drawn([("document", about.shape), ("subscription", read_area(area))])
 
 
-def _delay(seconds: str) -> timedelta | None:
+def _as_choice(seconds: float | None) -> str:
+    return "" if seconds is None else repr(seconds).removesuffix(".0")
+
+
+def _delay(seconds: str, name: str = "the delay") -> timedelta | None:
     try:
         return timedelta(seconds=float(seconds)) if seconds else None
     except (ValueError, OverflowError):
-        raise InvalidFieldError(f"the delay is {seconds!r}; it must be a number of seconds") from None
+        raise InvalidFieldError(f"{name} is {seconds!r}; it must be a number of seconds") from None
 
 
 def _number(text: str) -> int | None:

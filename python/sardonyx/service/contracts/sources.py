@@ -10,12 +10,13 @@ from collections.abc import AsyncGenerator, Callable, Collection, Mapping, Seque
 from dataclasses import KW_ONLY, dataclass, field
 from datetime import datetime, timedelta
 from functools import cached_property
-from typing import Annotated, Any, ClassVar, Literal, Protocol, TypeVar
+from typing import Annotated, Any, ClassVar, Literal, Protocol, Self, TypeVar
 
-from pydantic import AfterValidator, Field
+from pydantic import AfterValidator, Field, model_validator
 
 from sardonyx.errors import SardonyxError, SettingsError
 from sardonyx.inputs.documents import check_record
+from sardonyx.inputs.extraction import ANNOUNCEMENTS, check_extract
 from sardonyx.inputs.feeds.links import mask_tokens, split_credentials
 from sardonyx.model import Document
 from sardonyx.service.contracts.backoff import Backoff
@@ -28,6 +29,7 @@ __all__ = ["Batch", "Source", "SourceContext", "SourceError", "SourceSettings"]
 _T = TypeVar("_T")
 _THREADS = 8
 _UNSTORABLE = re.compile(r"[\0\ud800-\udfff]")
+_PREFIX = re.compile(r"https?://(?:[^/?#\s]*@)?(?:[\w.-]+|\[[0-9a-fA-F:.]+\])(?::\d{1,5})?(?:/[^?#*\s]*)?")
 _MESSAGE_TYPES = {
     "payload": (bytes, str),
     "name": (str,),
@@ -124,6 +126,8 @@ class Source(ABC):
     """The least time before the next call of `batches`, including the first."""
     duplicates_advice: str | None = "give each message its own id"
     """The remedy that the log names when duplicates are dropped. None if duplicates are expected."""
+    lag_seconds: float = 0
+    """After a poll: how old the documents may be that it has left for the next poll. Deadlines wait for them."""
     other_streams: Collection[str] = ()
     """The streams that its messages name, besides its own. Their deadlines wait for this source too."""
 
@@ -174,7 +178,7 @@ class SourceSettings(ConnectorSettings, frozen=True):
     """What becomes of a stream's sources with one name. `shared` ones have the same marks. `numbered` ones get each
     other's marks when the settings change, which is safe only if a mark says what the stream already has."""
     is_decoded_by_connector: ClassVar[bool] = False
-    """Whether the source's messages are already unpacked, and split by `record`."""
+    """Whether the source's messages are already unpacked, and split by `record`, unless `extract` is set."""
 
     record: Annotated[str, AfterValidator(check_record)] | None = Field(
         default=None, description="The element that is one document, if a message, file or response holds many."
@@ -184,6 +188,42 @@ class SourceSettings(ConnectorSettings, frozen=True):
         description="Whether a record is left out if the source has delivered an equal record before, as snapshots do. "
         "By default it is; a folder then compares only with earlier versions of the same file.",
     )
+    extract: str | None = Field(
+        default=None,
+        description="For JSON messages that hold their documents or link to them: the path of that field, such as "
+        "`/data/xml`, or the format `wis2` or `sarracenia`.",
+    )
+    link_prefixes: tuple[str, ...] = Field(
+        default=(), repr=False, description="For `extract`: the URLs of the servers or folders that links may lead to."
+    )
+    link_retry_seconds: float = Field(
+        default=600,
+        ge=0,
+        description="So long the source waits for a link whose server fails; then the message becomes a dead letter.",
+    )
+    notify_backlog: bool = Field(
+        default=True,
+        description="Whether what the first poll of a new feed or folder finds notifies. If not, it is only stored, "
+        "except alerts that are still in force.",
+    )
+
+    @model_validator(mode="after")
+    def _check_backlog(self) -> Self:
+        if not self.notify_backlog and self.poll_seconds is None:
+            raise self._refusal("notify_backlog: false is for sources that are polled, and this one has no first poll")
+        return self
+
+    @model_validator(mode="after")
+    def _check_extraction(self) -> Self:
+        if self.extract is not None:
+            check_extract(self.extract, follows_links=True)
+        elif self.link_prefixes:
+            raise self._refusal("link_prefixes needs extract")
+        if self.extract in ANNOUNCEMENTS and not self.link_prefixes:
+            raise self._refusal(f"extract: {self.extract} needs link_prefixes, the URLs that its links may lead to")
+        if not all(map(_PREFIX.fullmatch, self.link_prefixes)):
+            raise self._refusal("link_prefixes must be like https://example.org/data/, without a wildcard or a query")
+        return self
 
     @property
     def name(self) -> str:

@@ -7,7 +7,7 @@ sends a message, and says what came of it.
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import Any, ClassVar, Literal, Protocol
@@ -27,6 +27,7 @@ __all__ = [
     "CONFIRMATION_DAYS",
     "ChannelSettings",
     "Destination",
+    "Digest",
     "Endpoint",
     "LogEntry",
     "Outcome",
@@ -88,6 +89,22 @@ class Endpoint:
 
 
 @dataclass(frozen=True, slots=True)
+class Digest:
+    """Notifications that were delayed or held, or a long backlog: they belong in one message, however many."""
+
+    count: int
+    """How many they are."""
+    last: int
+    """The number of the last one."""
+    read: Callable[[], Iterator[StoredNotification]]
+    """Reads them in their order, a part at a time, with ids as the endpoint's tenant writes them. It blocks."""
+    most_shown: int | None = None
+    """After a refusal: how many of them the message may quote."""
+    urgent: frozenset[int] = frozenset()
+    """The numbers of undelayed notifications that fell among delayed ones. `read` gives these first."""
+
+
+@dataclass(frozen=True, slots=True)
 class OutgoingMessage:
     """What is sent to an endpoint in one attempt."""
 
@@ -101,6 +118,8 @@ class OutgoingMessage:
     """For a `gap`, the number of the last deleted notification."""
     link: str = field(default="", repr=False)
     """For a `confirmation`, the URL at which the recipient agrees."""
+    digest: Digest | None = None
+    """Only for a transport that `makes_digests`: all that the message is to cover. It begins with `notifications`."""
 
     @property
     def records(self) -> list[bytes]:
@@ -170,7 +189,7 @@ class Pair:
 
 @dataclass(slots=True)
 class TransportContext:
-    """What the service offers its transports. The last three fields are final only from the first `send` on."""
+    """What the service offers its transports. The fields from `identity` on are final only at the first `send`."""
 
     settings: Any
     """The `ServiceSettings`."""
@@ -183,6 +202,8 @@ class TransportContext:
     """Title, text and link of a notification's document, for a tenant or the operator. It blocks."""
     pair_of: Callable[[str | None, StoredNotification], Pair | None] = lambda *_: None
     """What has changed or held, for the default result of a join with `NEXT` or `WHERE`. It blocks."""
+    searches_of: Callable[[str | None, str], tuple[str, ...]] = lambda *_: ()
+    """What a subscription of a tenant or the operator looks for with `sx:search`. It blocks."""
 
 
 class Transport(ABC):
@@ -191,6 +212,8 @@ class Transport(ABC):
     Making a transport must connect to nothing: a standby makes one just to check its settings.
     """
 
+    service_name = ""
+    """What the console calls the service that it sends to. By default the name of the connector."""
     takes_recipient = False
     """Whether each endpoint gives a recipient. By default tenants may then use the channel."""
     is_per_tenant = False
@@ -199,6 +222,8 @@ class Transport(ABC):
     """The most JSON in a message of several notifications; None for no limit."""
     timeout_seconds: float | None = 60
     """An attempt that takes longer is cancelled, and retried. None if `send` has timeouts of its own."""
+    makes_digests = False
+    """Whether messages can have a `digest`. An outcome without a `count` then stands for all of the digest."""
     confirmations_per_day = 100
     """Unanswered confirmation requests of one tenant."""
 

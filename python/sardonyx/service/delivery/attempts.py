@@ -60,6 +60,8 @@ class Attempt:
             started, seconds = started + timedelta(seconds=max(seconds - outcome.seconds, 0)), outcome.seconds
         sent = message.notifications[: outcome.count]
         first, last = (sent[0].number, sent[-1].number) if message.notifications else (message.up_to, message.up_to)
+        if message.digest is not None and outcome.count is None:
+            last = message.digest.last
         return cls(outcome, first, last, started, timedelta(seconds=seconds), status, text)
 
     @property

@@ -5,15 +5,23 @@ from __future__ import annotations
 import asyncio
 import socket
 from collections.abc import Callable
+from dataclasses import dataclass
 from typing import Any
 
 from sardonyx.errors import SettingsError
 from sardonyx.service.clock import Clock
-from sardonyx.service.contracts.transports import Endpoint, Outcome, OutgoingMessage, Transport, TransportContext
+from sardonyx.service.contracts.transports import (
+    ChannelSettings,
+    Endpoint,
+    Outcome,
+    OutgoingMessage,
+    Transport,
+    TransportContext,
+)
 from sardonyx.service.delivery.attempts import Attempt, Supervised
 from sardonyx.service.settings import ServiceSettings
 
-__all__ = ["Channels", "Sender", "may_receive"]
+__all__ = ["Channels", "OpenChannel", "Sender", "may_receive"]
 
 
 def may_receive(row: Any) -> bool:
@@ -21,8 +29,29 @@ def may_receive(row: Any) -> bool:
     return row.confirmation in (None, "confirmed")
 
 
+@dataclass(frozen=True, slots=True)
+class OpenChannel:
+    """A channel's transport, and who may use it."""
+
+    channel: Supervised
+    tenants: tuple[str, ...] | None
+    service: str
+    """What it sends to, such as `Slack`."""
+
+    def allows(self, tenant: str | None) -> bool:
+        """Whether a tenant may use it, or the operator."""
+        transport = self.channel.transport
+        if tenant is None:
+            return not transport.is_per_tenant
+        # Otherwise all tenants would write to the operator's own chat or topic.
+        return transport.takes_recipient or transport.is_per_tenant if self.tenants is None else tenant in self.tenants
+
+
 class Channels:
-    """The channels that endpoints can name. Making it raises `SettingsError` and `MissingExtraError`."""
+    """The channels that endpoints can name. Making it raises `SettingsError` and `MissingExtraError`.
+
+    Any thread may look channels up while one thread at a time puts or drops them.
+    """
 
     def __init__(
         self, settings: ServiceSettings, clock: Clock, webhooks: Callable[[TransportContext], Transport]
@@ -32,10 +61,11 @@ class Channels:
         self.reserving = asyncio.Lock()
         """Held while a confirmation request is checked against the rate limits, and counted."""
         self._webhooks = Supervised("webhook", webhooks(self.context), clock, is_inline=True)
-        self._by_name = {
-            name: (Supervised(name, each.transport(name, self.context), clock), each.tenants)
-            for name, each in settings.channels.items()
-        }
+        self.changing = asyncio.Lock()
+        """Held while a stored channel is checked and written."""
+        self.problems: dict[str, str] = {}
+        """By name, why a stored channel could not be opened."""
+        self._by_name = {name: self.open(name, each) for name, each in settings.channels.items()}
 
     @property
     def base_url(self) -> str:
@@ -46,31 +76,45 @@ class Channels:
         """Let links lead to the port that the server has chosen."""
         self.context.base_url = _base_url(self.context.settings, port)
 
-    def _allows(self, name: str, tenant: str | None) -> bool:
-        channel, tenants = self._by_name[name]
-        transport = channel.transport
-        if tenant is None:
-            return not transport.is_per_tenant
-        # Otherwise all tenants would write to the operator's own chat or topic.
-        return transport.takes_recipient or transport.is_per_tenant if tenants is None else tenant in tenants
+    def open(self, name: str, settings: ChannelSettings) -> OpenChannel:
+        """A channel that nothing uses until it is `put`. Raises `SettingsError` and `MissingExtraError`."""
+        transport = settings.transport(name, self.context)
+        service = transport.service_name or settings.connector
+        return OpenChannel(Supervised(name, transport, self.context.clock), settings.tenants, service)
+
+    def put(self, opened: OpenChannel) -> None:
+        """Use a channel from the next message on. One that it replaces is not closed, and ends what it is sending."""
+        self._by_name = self._by_name | {opened.channel.name: opened}
+        self.problems.pop(opened.channel.name, None)
+
+    def drop(self, name: str) -> None:
+        """Forget a channel, as `put` does with one that it replaces."""
+        self._by_name = {other: each for other, each in self._by_name.items() if other != name}
+        self.problems.pop(name, None)
+
+    def get(self, name: str) -> OpenChannel | None:
+        """A channel, whoever may use it."""
+        return self._by_name.get(name)
 
     def usable_by(self, tenant: str | None) -> list[Supervised]:
         """The channels that a tenant may use, or the operator."""
-        return [channel for name, (channel, _) in self._by_name.items() if self._allows(name, tenant)]
+        return [each.channel for each in self._by_name.values() if each.allows(tenant)]
 
     def find(self, name: str | None, tenant: str | None) -> Supervised:
         """A channel; for None, webhooks. Raises `SettingsError`, alike for an unknown one and one of other tenants."""
         if name is None:
             return self._webhooks
-        if name not in self._by_name or not self._allows(name, tenant):
+        if (found := self.get(name)) is None or not found.allows(tenant):
+            if tenant is None and (problem := self.problems.get(name)):
+                raise SettingsError(f"the channel {name!r} cannot be used: {problem}")
             names = ", ".join(each.name for each in self.usable_by(tenant))
-            hint = f"there are: {names}" if names else "the operator sets `channels` in the service's settings"
+            hint = f"there are: {names}" if names else "the operator adds `channels` in the console or the settings"
             raise SettingsError(f"there is no channel {name!r}; {hint}")
-        return self._by_name[name][0]
+        return found.channel
 
     async def close(self) -> None:
         """Disconnect all transports."""
-        await asyncio.gather(self._webhooks.close(), *(channel.close() for channel, _ in self._by_name.values()))
+        await asyncio.gather(self._webhooks.close(), *(each.channel.close() for each in self._by_name.values()))
 
 
 def _base_url(settings: ServiceSettings, port: int) -> str:
@@ -94,6 +138,14 @@ class Sender:
             return self._channels.find(self._channel, self._tenant).transport.batch_bytes
         except SettingsError:
             return 0  # sending will say why
+
+    @property
+    def makes_digests(self) -> bool:
+        """As `Transport.makes_digests`."""
+        try:
+            return self._channels.find(self._channel, self._tenant).transport.makes_digests
+        except SettingsError:
+            return False
 
     async def send(self, kind: Any, **content: Any) -> Attempt:
         """Send an `OutgoingMessage` of some kind and content. Whatever goes wrong is in the attempt."""

@@ -15,10 +15,13 @@ from sardonyx.service.contracts.backoff import Backoff
 from sardonyx.service.delivery.attempts import Attempt
 from sardonyx.service.delivery.channels import Channels, Sender, may_receive
 from sardonyx.service.delivery.health import Health
+from sardonyx.service.delivery.holding import Holding
 from sardonyx.service.delivery.journal import Journal
 from sardonyx.service.delivery.log import Log
 from sardonyx.service.delivery.worker import Tell, Worker
+from sardonyx.service.schedules import Schedule
 from sardonyx.store import Store
+from sardonyx.store.channels import end_backoff
 from sardonyx.store.delivery import endpoints
 from sardonyx.store.delivery.endpoints import Progress
 
@@ -139,6 +142,26 @@ class Dispatcher:
                 if self._is_running:
                     self._start(endpoint_id)
 
+    async def retry_now(self, channel: str) -> None:
+        """End the backoff of a channel's failing endpoints, after the channel has changed."""
+        async with self._changing:
+            if not self._is_running:
+                return
+            await self._journal.write()
+            rows = await asyncio.to_thread(endpoints.load, self._store, channel=channel)
+            busy = {name for name, sending in self._sending.items() if sending.locked()}
+            names = {row.endpoint_id for row in rows if row.due_at is not None} - busy
+            stopped = {name: self._workers.pop(name) for name in names & self._workers.keys()}
+            for worker in stopped.values():
+                worker.cancel()
+            try:
+                await asyncio.gather(*stopped.values(), return_exceptions=True)
+                await self._journal.write()
+                await asyncio.to_thread(end_backoff, self._store, channel)
+            finally:
+                for name in stopped if self._is_running else ():
+                    self._start(name)
+
     async def test(self, endpoint_id: str) -> Attempt:
         """Send a message of the type `test`. Raises `SettingsError` for an unknown endpoint."""
         rows = await asyncio.to_thread(endpoints.load, self._store, endpoint_id=endpoint_id)
@@ -172,8 +195,9 @@ class Dispatcher:
                 if not may_receive(row):
                     return
                 progress, sender = progress or _progress(row), Sender(self._channels, row)
+                holding = Holding(Schedule.of_row(row), progress, self._store, self._log, self._clock, self._journal)
                 worker = Worker(
-                    progress, self._log, sender, self._clock, self._journal, self._health, self._tell, sending
+                    progress, self._log, sender, self._clock, self._journal, self._health, self._tell, sending, holding
                 )
                 await worker.run(empty_up_to)
             except Exception:  # noqa: BLE001  it is logged

@@ -8,7 +8,7 @@ from datetime import datetime
 
 from shapely.errors import GEOSException
 
-from sardonyx import _core
+from sardonyx import _core, json_as_xml
 from sardonyx.errors import DocumentError
 from sardonyx.inputs.feeds import entry_content
 from sardonyx.inputs.feeds.formats import ROOTS
@@ -19,6 +19,7 @@ from sardonyx.service.areas.geometry import read_area
 from sardonyx.service.areas.parts import PartSelector
 from sardonyx.service.areas.selection import document_area, relevant_parts
 from sardonyx.service.contracts.transports import Pair
+from sardonyx.service.delivery.passages import searches_in
 from sardonyx.service.delivery.text import cut
 from sardonyx.service.publishing.subscriptions import LiveSubscriptions
 from sardonyx.service.publishing.wording import Wording
@@ -54,6 +55,15 @@ class FactsReader:
         wording = None if known is None else Wording.of(known.subscription, self._population.broker.settings)
         return None if wording is None else wording.pair(result)
 
+    def searches_of(self, tenant: str | None, subscription_id: str) -> tuple[str, ...]:
+        """What a subscription looks for with `sx:search`."""
+        if (owner := self._tenants.get(tenant)) is None:
+            return ()
+        known = Queries(self._store, scope=owner.scope).subscription(subscription_id)
+        if known is None:
+            return ()
+        return searches_in(known.subscription.query, known.subscription.language, known.subscription.namespaces)
+
     def facts_of(self, tenant: str | None, notification: StoredNotification) -> Facts:
         """What a document says of itself, as far as it is known. Ids are as the tenant or operator writes them."""
         if (owner := self._tenants.get(tenant)) is None:
@@ -61,10 +71,10 @@ class FactsReader:
         queries, streams = Queries(self._store, scope=owner.scope), self._population.streams
         is_shared = owner.scope.tenant is None or notification.stream in owner.scope.tenant.streams
         profile = self._population.profile(notification.stream) if is_shared else None
-        is_known = profile is not None or any(
+        has_feeds = notification.stream in streams.added or any(
             each.connector == "feed" for each in streams.settings.stream(notification.stream).sources
         )
-        if not is_known:
+        if profile is None and not has_feeds:
             return _UNKNOWN
         payload = notification.payload  # what a join published has no number
         if (
@@ -94,7 +104,9 @@ class FactsReader:
         """The facts of the parts that the subscription is about: one may warn of drizzle, another of a flood."""
         if not profile.document.part:
             return profile.facts(payload)
-        text = _core.decode(payload)  # pieces of bytes would have to keep the declared encoding
+        # Pieces of bytes would have to keep the declared encoding, and pieces of JSON their keys and commas.
+        is_json = _core.is_json(payload)
+        text = json_as_xml(payload, self._population.broker.settings.limits) if is_json else _core.decode(payload)
         parts = document_area(profile, text, self._population.streams.geocodes.get(notification.stream)).parts
         every = shown = sorted(span for part in parts for span in part.spans)
         if len(every) < 2:

@@ -14,6 +14,7 @@ from typing import Any
 
 from pydantic_core import to_json
 
+from sardonyx._core import is_json
 from sardonyx.service.delivery.stalls import Stalls
 from sardonyx.service.delivery.timed import fields_of
 from sardonyx.service.tenants.buffers import FREE_BYTES, Buffer, Buffers, Lease
@@ -90,6 +91,8 @@ def as_fields(notification: StoredNotification) -> dict[str, Any]:
     if payload is not None and b"\0" not in payload and not _FOREIGN.match(payload):
         with suppress(UnicodeDecodeError):
             fields["payload"] = payload.decode("utf-8-sig")
+            if is_json(payload):
+                fields["content_type"] = "application/json"
     return fields
 
 
@@ -151,6 +154,11 @@ class Follower:
             self.position = min(self.position, before - 1)
         self._taken.release()
         self.fall_behind()
+
+    def skip_to(self, number: int) -> None:
+        """Hold nothing until the next `take`, which begins after a number."""
+        self.position = number
+        self.rest()
 
     async def take(self, limit: int = 100, *, waits: bool = True) -> list[Entry]:
         """The next notifications; waits for one if there is none. Empty at the end of the service.
@@ -247,6 +255,8 @@ class Log:
         self.is_closed = False
         self.stalls = Stalls()
         """Times what delivery asks of the store."""
+        self.releasing = asyncio.Lock()
+        """Held while delayed notifications are written, which takes many transactions."""
         self._store = store
         self._followers: dict[Filter, set[Follower]] = {}
         self._written = asyncio.Event()
@@ -336,6 +346,20 @@ class Log:
         """Offer what is new now."""
         async with self._reading:
             await self._catch_up()
+
+    async def settled_end(self) -> int:
+        """The end of the log, once it has all the delayed notifications that are being written now."""
+        async with self.releasing:
+            pass
+        # A rewind within this call would wait for the worker that makes it.
+        await asyncio.shield(self.catch_up())
+        return self.end
+
+    async def reach(self, number: int) -> None:
+        """Wait until `end` is at a committed number; on PostgreSQL an open transaction may hold it back."""
+        while self.end < number and not self.is_closed:
+            self.look()
+            await asyncio.sleep(0.1)
 
     async def _catch_up(self) -> None:
         up_to = await self.stalls.run("finding the end of the log", self._log_end.advance)

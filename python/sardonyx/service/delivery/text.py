@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Callable, Collection
 from xml.etree.ElementTree import Element, ParseError, fromstring
 
-__all__ = ["cut", "excerpt", "inert", "one_line", "plain", "readable", "shortened"]
+__all__ = ["cut", "excerpt", "inert", "one_line", "plain", "readable", "readable_json", "shortened"]
 
 _LEAST_CHARACTERS = 10
 """A shorter start of a line says nothing."""
@@ -131,6 +132,30 @@ def readable(xml: str) -> str:
         else:
             stack += reversed(element)
     return "\n".join(lines) or xml
+
+
+def readable_json(document: str) -> str:
+    """A JSON document as lines of keys and values; the members of an array repeat its key.
+
+    >>> print(readable_json('{"id": 7, "items": [{"name": "Tea & milk"}], "tags": ["hot", null, true]}'))
+    id: 7
+    name: Tea & milk
+    tags: hot
+    tags: true
+    """
+    try:
+        stack = [("", json.loads(document, object_pairs_hook=tuple, parse_int=str, parse_float=str))]
+    except (ValueError, RecursionError):
+        return document
+    lines = []
+    while stack:
+        key, value = stack.pop()
+        if isinstance(value, tuple | list):
+            stack += reversed(value) if isinstance(value, tuple) else ((key, each) for each in reversed(value))
+        elif value is not None:
+            text = value if isinstance(value, str) else json.dumps(value)
+            lines.append(f"{key}: {text}" if key else text)
+    return "\n".join(lines) or document
 
 
 def _local(name: str) -> str:

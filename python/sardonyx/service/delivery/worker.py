@@ -7,6 +7,7 @@ import logging
 from collections import deque
 from collections.abc import Awaitable, Callable
 from datetime import datetime, timedelta
+from functools import partial
 from typing import Any
 
 from sardonyx.service.clock import Clock
@@ -14,6 +15,7 @@ from sardonyx.service.contracts.backoff import Backoff
 from sardonyx.service.delivery.attempts import Attempt
 from sardonyx.service.delivery.channels import Sender
 from sardonyx.service.delivery.health import Health
+from sardonyx.service.delivery.holding import Holding
 from sardonyx.service.delivery.journal import Journal
 from sardonyx.service.delivery.log import Entry, Follower, Log
 from sardonyx.store.delivery.endpoints import Progress
@@ -40,10 +42,11 @@ class Worker:
 
     def __init__(
         self, progress: Progress, log: Log, sender: Sender, clock: Clock, journal: Journal, health: Health,
-        tell: Tell, sending: asyncio.Lock,
+        tell: Tell, sending: asyncio.Lock, holding: Holding,
     ) -> None:  # fmt: skip
         """The worker holds `sending` while it awaits an answer, and notes a delivery before it awaits anything else."""
         self._sending = sending
+        self._holding = holding
         self._progress = progress
         self._log = log
         self._sender = sender
@@ -75,12 +78,17 @@ class Worker:
         """Wait until the next attempt is due. Meanwhile the owner's other endpoints have this one's share of memory."""
         due_at = self._progress.due_at
         if due_at is not None and timedelta() < due_at - self._clock.now() < _IMPLAUSIBLE:
-            follower.rest(self._waiting[0].number if self._waiting else None)
-            self._waiting.clear()
+            self._rest(follower)
             await self._clock.sleep_until(due_at)
+
+    def _rest(self, follower: Follower) -> None:
+        follower.rest(self._waiting[0].number if self._waiting else None)
+        self._waiting.clear()
 
     async def _deliver_gap(self, follower: Follower, up_to: int) -> None:
         """Say that older notifications were deleted before they could be delivered."""
+        if await self._holding.holds(None, partial(self._rest, follower)):
+            return
         attempt = await self._send("gap", up_to=up_to)
         self._progress.tried_up_to = None
         if not attempt.is_taken:
@@ -105,16 +113,27 @@ class Worker:
         if self._waiting[0].number in self._ahead:
             self._arrived(0)
             return True
-        offered = self._batch()
-        attempt = await self._send("notifications", notifications=offered)
+        if await self._holding.holds(self._waiting[0], partial(self._rest, follower)):
+            return True
+        offered, digest = self._batch(), None
+        # A notification that may be the cause of refusals is tried alone.
+        if self._sender.makes_digests and self._size > 1:
+            most_shown = self._size if self._size < _MOST else None
+            last, digest = await self._holding.next_message(offered[0], min(self._ahead, default=None), most_shown)
+            offered = [each for each in offered if each.number <= last]
+        attempt = await self._send("notifications", notifications=offered, digest=digest)
         self._progress.tried_up_to = None
         count, is_refusal = len(offered[: attempt.outcome.count]), attempt.outcome.verdict == "refused"
         if attempt.is_taken:
             self._given_up = None
+            if attempt.last > offered[-1].number:
+                self._progress.cursor = attempt.last
+                self._waiting.clear()
+                follower.skip_to(attempt.last)
             self._arrived(count)
-        elif is_refusal and count > 1:
+        elif is_refusal and attempt.last > attempt.first:
             # Perhaps because of one of them.
-            self._size = count // 2
+            self._size = max(count // 2, 1)
         elif not (is_refusal and await self._goes_on_without(follower, attempt)):
             await self._failed(attempt)
         return True

@@ -15,10 +15,10 @@ from sardonyx.model import DeadLetter, Document
 from sardonyx.service.contracts.messages import Message
 from sardonyx.service.publishing.identity import content_id
 
-__all__ = ["Decoder", "size_of"]
+__all__ = ["PORTION_BYTES", "Decoder", "size_of"]
 
 _logger = logging.getLogger("sardonyx")
-_PORTION_BYTES = 16 * 1024 * 1024
+PORTION_BYTES = 16 * 1024 * 1024
 _DOCUMENT_BYTES = 4096
 """What a document counts beside its payload."""
 _WARNING_SECONDS = 60.0
@@ -44,7 +44,7 @@ class Decoder:
         for message in messages:
             for part in self._parts(message):
                 portion.append(part)
-                if (size := size + size_of(part.payload)) > _PORTION_BYTES:
+                if (size := size + size_of(part.payload)) > PORTION_BYTES:
                     yield portion
                     portion, size = [], 0
         if portion:

@@ -30,6 +30,7 @@ from sardonyx.store import Store, sources
 from sardonyx.store.documents import LONGEST_NAME, is_storable, refusal
 from sardonyx.store.lookup import Lookup
 from sardonyx.store.reading.queries import Queries
+from sardonyx.store.records import Published
 
 __all__ = ["Intake", "whole"]
 
@@ -46,6 +47,7 @@ class Intake:
         self._queries, self._limits = Queries(store), settings.broker.limits
         self._envelopes = EnvelopeMatcher(self._queries, publishing)
         self.repeats = Repeats(store, publishing.population.streams)
+        self.references = References(publishing.population.streams, Lookup(store))
         self.profile: Callable[[str | None], Profile | None] = publishing.population.profile
         """Gives the format of a stream, if it has one."""
 
@@ -107,8 +109,7 @@ class Intake:
         """The documents of a payload, without those in a stored envelope from the same link or file name."""
         if not any(map(was_wrapped, documents)):
             return documents
-        references = References(self._publishing.population.streams, Lookup(self._store))
-        return not_published_whole(references, stream, shortened(name), payload, documents)
+        return not_published_whole(self.references, stream, shortened(name), payload, documents)
 
     def decoder(self, name: str, source: SourceSettings) -> Decoder:
         """The decoder of the source with a name."""
@@ -117,6 +118,11 @@ class Intake:
     @cached_property
     def _reader(self) -> FileReader:
         return FileReader.of(None, self._settings.broker.dtd, self._limits)
+
+    @property
+    def orders_polls(self) -> bool:
+        """Whether the documents of a polled batch are published in the order of their times. Does not block."""
+        return self._publishing.has_joins
 
     def last_number(self) -> int:
         """The number of the newest document, for `Message.since`; 0 if there is none."""
@@ -131,28 +137,39 @@ class Intake:
         *,
         before: Callable[[Sequence[Document]], None] | None = None,
         decoder: Decoder | None = None,
+        results: list[Published] | None = None,
+        is_polled: bool = False,
+        mark: Callable[[Sequence[Document]], list[Document]] | None = None,
     ) -> int:
         """Commit the new documents and the dead letters of a source's messages; returns the number of duplicates.
 
         A `Document` is the result of an earlier `read`. `before` may block, and gets the new documents just before they
-        are stored. A `decoder` unpacks and splits the messages first. Raises `OSError` if the disk is nearly full,
-        `BusyError`, and `InvalidFieldError` if only the service may publish to `stream`. After an error, the same
-        messages can be published again.
+        are stored. A `decoder` unpacks and splits the messages first. `results` gets what became of each new document.
+        If the source `is_polled`, the documents are put into `Publishing.time_order`. `mark` may block, and replaces
+        the new documents.
+        Raises `OSError` if the disk is nearly full, `BusyError`, and `InvalidFieldError` if only the service may
+        publish to `stream`. After an error, the same messages can be published again.
         """
         self._publishing.tenants.require_open(stream)
         if decoder is not None and decoder.is_needed(messages):
             portions, duplicates = decoder.portions(messages), 0
             while portion := await asyncio.to_thread(next, portions, None):
-                duplicates += await self.publish(portion, stream, policy, before=before)
+                duplicates += await self.publish(
+                    portion, stream, policy, before=before, results=results, is_polled=is_polled, mark=mark
+                )
             return duplicates
-        documents, refused = await asyncio.to_thread(self._read_all, messages, stream, policy)
+        documents, refused = await asyncio.to_thread(self._read_all, messages, stream, policy, is_polled)
         duplicates = len(documents)
         for start in range(0, len(documents), _AT_A_TIME):
             some = documents[start : start + _AT_A_TIME]
             if new := await asyncio.to_thread(self._new, some, policy):
+                if mark is not None:
+                    new = await asyncio.to_thread(mark, new)
                 if before is not None:
                     await asyncio.to_thread(before, new)
-                await self._publishing.accept(new)
+                published = await self._publishing.accept(new)
+                if results is not None:
+                    results += published
                 duplicates -= len(new)
         if refused:
             await asyncio.to_thread(sources.quarantine_all, self._store, refused)
@@ -164,7 +181,7 @@ class Intake:
         return new
 
     def _read_all(
-        self, messages: Sequence[Message | Document], stream: str | None, policy: Policy
+        self, messages: Sequence[Message | Document], stream: str | None, policy: Policy, is_polled: bool
     ) -> tuple[list[tuple[Document, int]], list[_Refused]]:
         """The documents, each with its `since` and after those that it refers to; and the refused messages."""
         found: list[tuple[Document, int]] = []
@@ -186,6 +203,8 @@ class Intake:
                     documents = [self.repeats.with_key(each, message.idempotency_key) for each in documents]
                 # An envelope changes while most of its contents stay, and these are not news.
                 found += [(each, 0 if was_wrapped(each) else message.since) for each in documents]
+        if is_polled:
+            found = [found[at] for at in self._publishing.time_order([each for each, _ in found])]
         return [found[at] for at in causal_order([each for each, _ in found])], refused
 
     def _fault(self, message: Message) -> DeadLetter | None:

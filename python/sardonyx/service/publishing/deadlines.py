@@ -19,7 +19,7 @@ from sardonyx.store.matching import Matches
 from sardonyx.store.operator_joins import OperatorJoins
 from sardonyx.store.scope import prefix_in
 
-__all__ = ["Complete", "Deadlines", "largest_timestamp"]
+__all__ = ["Complete", "Deadlines", "largest_timestamp", "stated_times"]
 
 Complete = Callable[[str, Joined], Matches]
 """Given an owner and what its deadlines have fired, adds what subscriptions make of the published results."""
@@ -103,7 +103,7 @@ class Deadlines:
         return matches, is_cut
 
     def pause(self, owner: str, now: datetime, pause: Pause) -> list[Advance]:
-        """Begin and end an owner's pauses; returns what must be logged."""
+        """Tell an owner's joins of outages and sources; returns what must be logged."""
         if not self._memory(owner).pause(owner, now_us := to_microseconds(now), pause):
             return []
         self.has_fired = True
@@ -168,6 +168,19 @@ def largest_timestamp(settings: BrokerSettings, documents: Sequence[Document]) -
     no_joins = _core.Index(settings.limits.for_core(), settings.limits.cost_limit)
     session.publish(no_joins, session.reception.receive(documents, datetime.now(UTC)), together=True)
     return session.state.clock_us
+
+
+def stated_times(settings: BrokerSettings, documents: Sequence[Document]) -> dict[int, int]:
+    """By position, the timestamps in microseconds of those documents that have one, or say one that joins can read."""
+    times = {at: to_microseconds(each.timestamp) for at, each in enumerate(documents) if each.timestamp is not None}
+    declared = settings.joins.timestamps or ()
+    if unread := [at for at, each in enumerate(documents) if at not in times and each.stream in declared]:
+        session = JoinSession(settings.joins, settings.limits.cost_limit)
+        no_joins = _core.Index(settings.limits.for_core(), settings.limits.cost_limit)
+        arrived = session.reception.receive([documents[at] for at in unread], datetime.now(UTC))
+        found = session.state.witnesses(no_joins, *arrived.columns)["witnesses"].to_pydict()
+        times |= {unread[at]: time_us for at, time_us in zip(found["document"], found["timestamp_us"], strict=True)}
+    return times
 
 
 def _few(broker: Broker) -> int:

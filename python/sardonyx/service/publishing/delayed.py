@@ -11,6 +11,7 @@ from sardonyx.model import Document
 from sardonyx.service.areas.parts import PartSelector
 from sardonyx.service.clock import Clock
 from sardonyx.service.publishing.notices import Notices
+from sardonyx.service.publishing.once import KeyReader
 from sardonyx.service.publishing.recipients import Recipients
 from sardonyx.service.publishing.references import References
 from sardonyx.service.publishing.subscriptions import LiveSubscriptions
@@ -27,7 +28,7 @@ __all__ = ["DelayedMatching"]
 
 
 class DelayedMatching:
-    """Applies the areas, references and quotas of immediate matching. Thread-safe; its methods block."""
+    """Applies the areas, references, `once_per` and quotas of immediate matching. Thread-safe; its methods block."""
 
     def __init__(
         self, population: LiveSubscriptions, tenants: Tenants, notices: Notices, clock: Clock, settings: BrokerSettings,
@@ -48,7 +49,9 @@ class DelayedMatching:
         store = self._population.store
         delayed = cache(Queries(store).all_delayed)  # most calls need none
         selector = PartSelector(lambda name: delayed().get(name), self._tenants.budget)
-        recipients = Recipients(References(self._population.streams, Lookup(store)), self._population.areas, selector)
+        references, rules = References(self._population.streams, Lookup(store)), self._population.once.by_id
+        keys_of = KeyReader(rules, references, self._tenants.budget, cache(references.lookup.former_rules))
+        recipients = Recipients(references, self._population.areas, selector, keys_of)
         version = self._population.index.version
 
         def matcher_of(
@@ -72,6 +75,7 @@ class DelayedMatching:
             before_commit=lambda transaction, last: recipients.forward(Lookup(transaction), last),
             matcher_of=matcher_of if self._tenants else None,
             allowance=quota,
+            keys_of=keys_of,
         )
         if quota is not None and quota.suspended:
             self._notices.has_suspensions = True

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from datetime import datetime
+from datetime import UTC, datetime, timedelta
 from functools import cached_property
-from itertools import groupby, islice
+from itertools import chain, groupby, islice
 from operator import attrgetter
 from typing import Any, NamedTuple
 from xml.etree.ElementTree import ParseError, fromstring
@@ -18,19 +18,24 @@ from sardonyx.model import DeadLetter, Document, Notification
 from sardonyx.service.clock import Clock
 from sardonyx.service.publishing.deadlines import Deadlines
 from sardonyx.service.publishing.outages import seen_by
+from sardonyx.service.publishing.overtaking import downtime_before, overtaken
 from sardonyx.service.publishing.pauses import Window
 from sardonyx.service.publishing.recipients import Recipients
 from sardonyx.service.publishing.timekeeper import Timekeeper
 from sardonyx.service.publishing.wording import Key, Wording, short
 from sardonyx.settings import JoinSettings
 from sardonyx.store.details import Details, Outage
-from sardonyx.store.lookup import Lookup
+from sardonyx.store.lookup import UNTIMED, Lookup, Missed
+from sardonyx.store.withholding import with_consequences
 
-__all__ = ["Describer"]
+__all__ = ["Describer", "duration"]
 
 _OUTAGES = 3
 """Outages that a notification names."""
+_ROUNDING = timedelta(seconds=1)
+"""The time of a dead letter may be rounded down by so much."""
 _VALUE_CHARACTERS = 200
+_LONG_AGO = datetime(1970, 1, 1, tzinfo=UTC)
 _UNITS = ((86_400, "day"), (3600, "hour"), (60, "minute"), (1, "second"))
 _READ_BYTES = 1024 * 1024
 """A larger document is not read for a key."""
@@ -44,8 +49,11 @@ class _Join(NamedTuple):
     """The stream of their document, as it is stored; None if it may be any."""
     candidates: Collection[str] | None
     """The streams in which their document may be stored; None for all."""
+    owner: str
+    awaited: Collection[str] | None
+    """The streams on which its last block depends; None for all."""
     outages: Sequence[Outage]
-    """Those of its streams, the newest first."""
+    """Those of all its streams, the newest first."""
     opened: float
     """See `Describer._opened`."""
     wording: Wording | None
@@ -53,7 +61,7 @@ class _Join(NamedTuple):
 
 
 class Describer:
-    """The `PublishPolicy.describe` of one transaction. It also leaves out what is about another area."""
+    """The `PublishPolicy.describe` of one transaction. It leaves out what is about another area, or a backlog."""
 
     def __init__(
         self, deadlines: Deadlines, timekeeper: Timekeeper, lookup: Lookup, recipients: Callable[[], Recipients] | None,
@@ -69,7 +77,7 @@ class Describer:
         """How many notifications it has described."""
 
     def __call__(self, found: Sequence[Notification], letters: list[DeadLetter]) -> dict[str, Details | None]:
-        """By notification id, the details; None for a notification of a document outside the subscription's area."""
+        """By notification id, the details; None for a notification that is left out."""
         timed = [
             each
             for each in found
@@ -79,14 +87,26 @@ class Describer:
             return {}
         stored = self._lookup.numbers({each.document_id for each in timed}, self._streams(timed))
         said = {each.notification_id: self._details(each, stored.get(each.document_id, {})) for each in timed}
+        past = with_consequences(found, self._of_backlog(timed, said))
+        timed = [each for each in timed if each.notification_id not in past]
+        self._add_doubts([each for each in timed if each.kind == "absence"], said, letters)
         self._summarise(timed, said)
         elsewhere = self._elsewhere(timed, said, letters)
-        self.count += len(said) - len(elsewhere)
+        self.count += len(timed) - len(elsewhere)
         for each in found:  # a published absence is as doubtful as the absence
             origin = said.get(each.document_id)
             if origin is not None and origin.outages and each.notification_id not in said:
                 said[each.notification_id] = Details(each.kind, outages=origin.outages)
-        return {**said, **dict.fromkeys(elsewhere)}
+        return {**said, **dict.fromkeys((*elsewhere, *past))}
+
+    def _of_backlog(self, timed: Sequence[Notification], said: Mapping[str, Details]) -> Iterator[str]:
+        """The notifications of withheld documents, except absences that were not yet due when their document came."""
+        numbers = {each.notification_id: said[each.notification_id].document or 0 for each in timed}
+        arrivals = self._lookup.arrivals(list(self._lookup.withheld(list(set(numbers.values())))))
+        for each in timed:
+            arrival = arrivals.get(numbers[each.notification_id])
+            if arrival is not None and (each.kind != "absence" or each.due is None or each.due <= arrival):
+                yield each.notification_id
 
     @cached_property
     def _outages(self) -> list[Outage]:
@@ -107,13 +127,15 @@ class Describer:
             candidates = [stream]
         elif stream is not None:  # a tenant's derived stream, which may be named like a stream of the operator
             stream, candidates = owner + stream, []
-        outages = list(seen_by(self._outages, self._deadlines.streams_of(subscription_id), is_tenant=bool(owner)))
+        right, streams = outline["streams"][-1], self._deadlines.streams_of(subscription_id)
+        awaited = streams if right is None or outline["reads_derived"] else [right]
+        outages = list(seen_by(self._outages, streams, is_tenant=bool(owner)))
         opened = self._opened(outages, (outline["window_us"] or 0) / 1e6)
         wording = None
         with suppress(UnknownSubscriptionError):
             wording = Wording.of(broker[subscription_id], broker.settings)
         paused = Window(broker, outline, self._timekeeper.pauses.dated)
-        return _Join(outline, stream, candidates, outages, opened, wording, paused)
+        return _Join(outline, stream, candidates, owner, awaited, outages, opened, wording, paused)
 
     def _streams(self, timed: Sequence[Notification]) -> set[str] | None:
         joins = filter(None, map(self._join, {each.subscription_id for each in timed}))
@@ -129,12 +151,59 @@ class Describer:
         stream, number = own[0] if len(own) == 1 else (join.stream, None)
         window = None if join.outline["window_us"] is None else join.outline["window_us"] / 1e6
         details = Details(kind, due, window_seconds=window, document=number, stream=stream or None)
-        if kind == "absence":
-            return replace(details, outages=_during(join, due))
         if kind == "total":
             key, total = _key_and_total(notification.result)
             return replace(details, key=key, total=total)
         return details
+
+    def _add_doubts(
+        self, absences: Sequence[Notification], said: dict[str, Details], letters: Sequence[DeadLetter]
+    ) -> None:
+        """Add to absences the newest dead letter and the outages that may have hidden a partner."""
+        arrivals = self._lookup.arrivals([at for each in absences if (at := said[each.notification_id].document)])
+        opened: list[tuple[Notification, _Join, datetime | None, datetime]] = []
+        for each in absences:
+            if (join := self._join(each.subscription_id)) is not None and each.due is not None:
+                arrival = arrivals.get(said[each.notification_id].document or 0)
+                since = max(arrival or join.paused.opened(each.due), _LONG_AGO) - _ROUNDING
+                opened.append((each, join, arrival, since))
+        missed = self._missed(min(since for *_, since in opened), letters) if opened else []
+        retried = self._retried([(each, join, arrival) for each, join, arrival, _ in opened], said)
+        for each, join, arrival, since in opened:
+            lost = (_doubt(it, each.subscription_id, join) for it in missed if it.refused_at >= since)
+            during = islice(_during(join, each.due, arrival), _OUTAGES)
+            doubts = chain(islice(filter(None, lost), 1), retried.get(each.notification_id, ()), during)
+            if outages := tuple(dict.fromkeys(doubts))[:_OUTAGES]:
+                said[each.notification_id] = replace(said[each.notification_id], outages=outages)
+
+    def _retried(
+        self, absences: Sequence[tuple[Notification, _Join, datetime | None]], said: Mapping[str, Details]
+    ) -> dict[str, list[Outage]]:
+        """By notification id, the downtime because of which a request may have arrived after its reply."""
+        dated, found = set(self._timekeeper.pauses.dated), dict[str, list[Outage]]()
+        suspects: dict[tuple[str, Outage], dict[int, list[str]]] = {}
+        for each, join, arrival in absences:
+            details = said[each.notification_id]
+            is_stamped = (details.stream or "") not in dated
+            if is_stamped and arrival and details.document and (downtime := downtime_before(join.outages, arrival)):
+                requests = suspects.setdefault((each.subscription_id, downtime), {})
+                requests.setdefault(details.document, []).append(each.notification_id)
+        for (name, downtime), requests in suspects.items():
+            numbers: Collection[int] = requests
+            own, broker = self._joins[name], self._deadlines.find(name)
+            if own and broker and len(own.outline["operators"]) == 1 and not own.outline["reads_derived"]:
+                is_dated = bool(dated if own.awaited is None else dated.intersection(own.awaited))
+                numbers = overtaken(self._lookup, broker[1], name, requests, own.awaited, downtime, is_dated=is_dated)
+            found |= {each: [downtime] for number in numbers for each in requests[number]}
+        return found
+
+    def _missed(self, since: datetime, letters: Sequence[DeadLetter]) -> list[Missed]:
+        """As `Lookup.missed`, with some dead letters that are not written yet; the newest first."""
+        missed = self._lookup.missed(since)
+        if names := {str(each.document_id) for each in letters if each.kind in UNTIMED}:
+            streams = {stream for own in self._lookup.numbers(names, None).values() for stream in own}
+            missed += (Missed("timestamp", stream, None, datetime.now(UTC)) for stream in streams)
+        return sorted(missed, key=attrgetter("refused_at"), reverse=True)
 
     def _summarise(self, timed: Sequence[Notification], said: dict[str, Details]) -> None:
         """Add the summaries. A stored document is read only where a result does not show one value for each operand."""
@@ -197,7 +266,7 @@ def _is_clear(key: Key) -> bool:
 
 
 def _summarised(details: Details, join: _Join, notification: Notification, key: Key) -> Details:
-    within = "" if details.window_seconds is None else f" within {_duration(details.window_seconds)}"
+    within = "" if details.window_seconds is None else f" within {duration(details.window_seconds)}"
     if join.wording is None and details.kind == "absence":
         summary = f"Nothing followed document {short(notification.document_id, _VALUE_CHARACTERS)}{within}"
     elif join.wording is None:
@@ -209,27 +278,39 @@ def _summarised(details: Details, join: _Join, notification: Notification, key: 
     return replace(details, summary=summary)
 
 
-def _during(join: _Join, due: datetime | None) -> tuple[Outage, ...]:
+def _during(join: _Join, due: datetime | None, arrival: datetime | None) -> Iterator[Outage]:
     """The outages in a window. It counts both by the documents' time and by the clock, which differ for old data."""
+    opened = join.opened if arrival is None else min(join.opened, arrival.timestamp())
 
     def counts(outage: Outage) -> bool:
         if due is not None and join.paused.makes_up_for(outage, due):
             return False
+        if due is not None and outage.stream and join.awaited is not None and outage.stream not in join.awaited:
+            return join.paused.may_have_let_overtake(outage, due)
         until = math.inf if outage.until is None else outage.until.timestamp()
         is_in_window = due is not None and outage.since <= due and until >= join.paused.opened(due).timestamp()
-        return is_in_window or until > join.opened
+        return is_in_window or until > opened
 
-    return tuple(islice(filter(counts, join.outages), _OUTAGES))
+    return filter(counts, join.outages)
+
+
+def _doubt(missed: Missed, subscription_id: str, join: _Join) -> Outage | None:
+    """What a dead letter means for the absences of a join, if it concerns them."""
+    at = missed.refused_at
+    if missed.kind == "join_state":
+        return Outage("rebuilt", at, at) if missed.subscription_id in (subscription_id, join.owner or None) else None
+    is_awaited = join.awaited is None or missed.stream in join.awaited
+    return Outage("refused", at, at, stream=missed.stream or None) if is_awaited else None
 
 
 def _cut(text: str) -> str:
     return text if len(text) <= _VALUE_CHARACTERS else f"{text[: _VALUE_CHARACTERS - 1]}…"
 
 
-def _duration(seconds: float) -> str:
+def duration(seconds: float) -> str:
     """A window in its largest whole unit.
 
-    >>> _duration(172_800), _duration(5400), _duration(3600), _duration(0.25)
+    >>> duration(172_800), duration(5400), duration(3600), duration(0.25)
     ('2 days', '90 minutes', '1 hour', '0.25 seconds')
     """
     size, unit = next((each for each in _UNITS if seconds >= each[0] and not seconds % each[0]), _UNITS[-1])

@@ -16,10 +16,12 @@ from sardonyx.profiles import Facts, Profile
 from sardonyx.settings import Limits
 from sardonyx.store.documents import LONGEST_NAME, as_bytes
 from sardonyx.store.lookup import Lookup
+from sardonyx.store.withholding import SourceKey
 
 __all__ = [
     "Incoming",
     "ProfileOf",
+    "backlog_of",
     "causal_order",
     "content_id",
     "disambiguate",
@@ -50,6 +52,13 @@ class Incoming(Document):
     """The id that it has if it was stored before its profile could read the stated one."""
     repeat_key: str | None = None
     """What it has in common with its repeats, if these get other ids: a hash of `idempotency_key` and content."""
+    backlog_of: SourceKey | None = None
+    """The source in whose first poll it was found, if it is to be stored without notifying."""
+
+
+def backlog_of(document: Document) -> SourceKey | None:
+    """The `PublishPolicy.backlog_of` of the service."""
+    return document.backlog_of if isinstance(document, Incoming) else None
 
 
 def was_wrapped(document: Document) -> bool:
@@ -82,7 +91,7 @@ def incoming(
             return document
         # `replace` takes three times as long.
         read = (document.facts, document.has_stated_id, document.envelope_matches, document.was_wrapped)
-        others = (document.former_id, document.repeat_key)
+        others = (document.former_id, document.repeat_key, document.backlog_of)
         return Incoming(name, document.payload, stream, document.timestamp, *read, *others, arrival=arrival)
     if profile is None:
         return document

@@ -74,10 +74,9 @@ class Outages:
         for each in progress:
             if each.outage is not None and not each.is_starting:
                 self.add(each.outage)
-            elif (origin := (each.source, each.stream)) not in lasting:
-                own = self._known.get(origin)
-                if own and own[-1].until is None:
-                    self.add(replace(own[-1], until=now))
+        for origin, own in self._known.items():  # also those of a feed that was paused or removed
+            if origin[0] and origin not in lasting and own and own[-1].until is None:
+                self.add(replace(own[-1], until=now))
 
     def lasting(self) -> list[Outage]:
         """The outages of sources that last now."""

@@ -1,9 +1,10 @@
-"""`Pauses`: makes outages into pauses of the join states, which do not count towards the windows of absences."""
+"""`Pauses`: what the join states are told of outages and sources, so that neither is taken for silence."""
 
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 from datetime import datetime
+from functools import cache
 from typing import Any
 
 from sardonyx.broker import Broker
@@ -15,61 +16,91 @@ from sardonyx.store.uptime import Origin
 
 __all__ = ["Pauses", "Window"]
 
+_CATCHING_UP_US = 1_000_000
+"""The stamps of the documents that end an outage may be so much later than its end."""
+
 
 class Pauses:
-    """What the join states are to be told of outages. For the publishing thread, unless stated."""
+    """What the join states are to be told. For the publishing thread."""
 
     def __init__(self, dated: Collection[str]) -> None:
-        """`dated` are the streams whose documents are known to state their own time."""
-        self.dated = frozenset(dated)
-        self._told_dated: frozenset[str] | None = None
+        """`dated` are the streams whose documents are expected to state their own time."""
+        self._is_dated = dict.fromkeys(dated, True)
+        """By stream, whether its latest document has stated its own time."""
+        self.is_outdated = True
+        """Whether all states must be told before they get a document."""
         self._down: list[tuple[int, int]] = []
         """The downtime that the states have not been told."""
         self._lasting: dict[str | None, int] = {}
         self._read_at: dict[Origin, datetime] = {}
-
-    def note_dated(self, stream: str) -> None:
-        """Note that a document of a stream states its own time. For the event loop, before the document is queued."""
-        if stream not in self.dated:
-            self.dated |= {stream}
+        self._read: dict[str | None, datetime | None] = {}
 
     @property
-    def is_outdated(self) -> bool:
-        """Whether the states must be told before they get a document."""
-        return bool(self._down) or self._told_dated is not self.dated
+    def dated(self) -> list[str]:
+        """The streams whose documents state their own time. Thread-safe."""
+        return sorted(name for name, is_dated in self._is_dated.items() if is_dated)
+
+    def note_documents(self, is_dated: Mapping[str, bool]) -> None:
+        """Note, by stream, whether the documents that are about to be joined state their own time."""
+        if not is_dated.items() <= self._is_dated.items():
+            self._is_dated = {**self._is_dated, **is_dated}
+            self.is_outdated = True
+
+    def is_stamped(self, stream: str | None) -> bool:
+        """Whether the documents of a stream, or of all, are known to be stamped with their arrival."""
+        if stream is None:
+            return bool(self._is_dated) and not any(self._is_dated.values())
+        return self._is_dated.get(stream) is False
 
     def add_downtime(self, since: datetime, until: datetime) -> None:
         """Note a time in which the service took no documents."""
         self._down.append((to_microseconds(since), to_microseconds(until)))
+        self.is_outdated = True
 
-    def follow(self, progress: Sequence[Progress], started_at: datetime) -> None:
-        """Note which sources hold up their streams now. What was before the service's start is downtime, or past."""
-        self._lasting = {}
+    def note_reading(self, progress: Sequence[Progress]) -> None:
+        """Note how far the sources have been read. For one that fails, that is as far as before."""
+        self._read = {}
         for each in progress:
             origin = (each.source, each.stream)
             if each.read_up_to is not None:
                 self._read_at[origin] = each.read_up_to
+            own = self._read_at.get(origin)
+            others = self._read.get(each.stream, own)
+            self._read[each.stream] = own and others and min(own, others)
+
+    def read_up_to(self, streams: Collection[str] | None) -> dict[str | None, datetime | None]:
+        """For those of some streams that have sources, how far all of these have been read; None if unknown."""
+        return {name: at for name, at in self._read.items() if name is None or streams is None or name in streams}
+
+    def follow(self, progress: Sequence[Progress], started_at: datetime) -> None:
+        """Note which sources hold up their streams now. What was before the service's start is downtime, or past."""
+        self.note_reading(progress)
+        self._lasting = {}
+        for each in progress:
+            origin = (each.source, each.stream)
             if each.outage is not None and each.holds:
                 # Single entries may have been failing for much longer than the source.
                 since_us = to_microseconds(max(each.outage.since, started_at, self._read_at.get(origin, started_at)))
                 self._lasting[each.stream] = min(since_us, self._lasting.get(each.stream, since_us))
 
-    def for_streams(self, streams: Collection[str] | None, dated: frozenset[str]) -> Pause:
-        """What to tell a state whose joins read some streams, or all.
+    def for_streams(
+        self, streams: Collection[str] | None, read: Sequence[tuple[str | None, int | None]], *, documents_follow: bool
+    ) -> Pause:
+        """What to tell a state whose joins read some streams, or all, and have the frontiers `read`.
 
-        A source does not pause a `dated` stream, whose own timestamps tell how far it has been read.
+        A source does not pause a dated stream, whose own timestamps tell whether a document is in time.
         """
-        own = sorted(name for name in dated if streams is None or name in streams)
+        dated = [name for name in self.dated if streams is None or name in streams]
         lasting = [
             (name, since_us)
             for name, since_us in self._lasting.items()
-            if (not own if name is None else name not in dated and (streams is None or name in streams))
+            if (not dated if name is None else name not in dated and (streams is None or name in streams))
         ]
-        return Pause(self._down, lasting, own)
+        return Pause(self._down, lasting, dated, read, documents_follow)
 
-    def mark_told(self, dated: frozenset[str]) -> None:
+    def mark_told(self) -> None:
         """Note that the store has what all states were told."""
-        self._down, self._told_dated = [], dated
+        self._down, self.is_outdated = [], False
 
 
 class Window:
@@ -79,7 +110,8 @@ class Window:
         *self._left, right = outline["streams"]
         self._has_any_left = None in self._left or outline["reads_derived"]
         self._window_us = outline["window_us"] or 0
-        self._spans = [] if right in dated else broker._session.state.pauses(right)
+        self._dated, self._pauses = dated, cache(broker._session.state.pauses)
+        self._spans = [] if right in dated else self._pauses(right)
 
     def opened(self, due: datetime) -> datetime:
         """When a window began to count."""
@@ -95,12 +127,26 @@ class Window:
     def makes_up_for(self, outage: Outage, due: datetime) -> bool:
         """Whether the window was extended by an outage, so that the outage has hidden no partner.
 
-        That is not so if the outage may have held up the left document too, which its partner may then have overtaken.
+        That is not so if the outage may have held up the left document too: within one stream, its partner may then
+        have overtaken it.
         """
-        if outage.until is None:
+        if outage.until is None or outage.cause == "bypassed":
             return False
         since_us, until_us, due_us = map(to_microseconds, (outage.since, outage.until, due))
         is_left = outage.stream is None or self._has_any_left or outage.stream in self._left
         if is_left and since_us <= self._opened_us(due_us):
             return False
         return any(start_us <= since_us and until_us <= end_us <= due_us for start_us, end_us in self._spans)
+
+    def may_have_let_overtake(self, outage: Outage, due: datetime) -> bool:
+        """Whether an outage of a stream that is not awaited may have held up the left document without a frontier.
+
+        That is so if only some entries failed: the source then counts as read, and there is no pause.
+        """
+        since_us, opened_us = to_microseconds(outage.since), self._opened_us(to_microseconds(due))
+        if outage.cause == "bypassed" or outage.stream in self._dated or opened_us < since_us:
+            return False
+        until_us = opened_us if outage.until is None else min(to_microseconds(outage.until), opened_us)
+        spans = self._pauses(outage.stream)
+        is_paused = any(start_us <= since_us and until_us <= end_us for start_us, end_us in spans)
+        return not is_paused and opened_us - until_us <= _CATCHING_UP_US

@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import asyncio
 from bisect import bisect_left
-from collections.abc import Callable, Container, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Container, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from datetime import datetime
 from functools import partial
 from itertools import accumulate, takewhile
 from typing import Any
 
-from sardonyx.broker import documents_at_once
+from sardonyx.document_batches import documents_at_once
+from sardonyx.inputs.parsed import parsed
 from sardonyx.joins.session import Joined
 from sardonyx.model import Document, Notification
 from sardonyx.service.areas.parts import PartSelector
@@ -20,8 +21,9 @@ from sardonyx.service.publishing.batch import Batch
 from sardonyx.service.publishing.deadlines import Deadlines
 from sardonyx.service.publishing.delayed import DelayedMatching
 from sardonyx.service.publishing.describing import Describer
-from sardonyx.service.publishing.identity import Incoming
+from sardonyx.service.publishing.identity import Incoming, backlog_of
 from sardonyx.service.publishing.notices import Notices
+from sardonyx.service.publishing.once import KeyReader
 from sardonyx.service.publishing.recipients import Recipients
 from sardonyx.service.publishing.references import References
 from sardonyx.service.publishing.subscriptions import LiveSubscriptions
@@ -50,7 +52,7 @@ __all__ = ["BusyError", "OnCommit", "Publisher"]
 OnCommit = Callable[[Sequence[Published], float], None]
 """Gets a committed group and the seconds that it took, on the event loop."""
 
-_Request = tuple[Sequence[Document], Mapping[str, Sequence[str]] | None]
+_Request = tuple[Sequence[Document], Mapping[str, Sequence[str]] | None, Mapping[str, bool]]
 """The arguments of `Publisher.publish`."""
 
 _MANY_DOCUMENTS = 500
@@ -94,17 +96,17 @@ class Publisher:
         self._groups = GroupCommit(self._thread, self._write, on_commit, is_disconnect)
 
     def publish(
-        self, documents: Sequence[Document], also: Mapping[str, Sequence[str]] | None = None
+        self, documents: Sequence[Document], also: Mapping[str, Sequence[str]] | None, is_dated: Mapping[str, bool]
     ) -> asyncio.Future[list[Published]]:
         """Publish documents; the answer comes when all of them are on the disk.
 
-        `also` names, by the id of a document, subscriptions that are notified whatever they ask for. Raises `BusyError`
-        while too much waits.
+        `also` names, by the id of a document, subscriptions that are notified whatever they ask for. `is_dated` says
+        by stream whether the documents state their own time. Raises `BusyError` while too much waits.
         """
         if (waiting := self._groups.waiting_bytes) > _WAITING_BYTES:
             raise BusyError(f"documents of {waiting:,} bytes wait to be written")
         size = sum(len(document.payload or b"") for document in documents)
-        return self._groups.submit((documents, also), len(documents), size)
+        return self._groups.submit((documents, also, is_dated), len(documents), size)
 
     def between(self, work: Callable[[], None]) -> None:
         """Do something while nothing is published, and wait for it."""
@@ -113,7 +115,7 @@ class Publisher:
     async def settle(self) -> None:
         """Wait until the documents that wait now are written, or on their way through the publishing thread."""
         if self._groups.waiting_bytes:
-            await self._groups.submit(((), None), 0, 0)
+            await self._groups.submit(((), None, {}), 0, 0)
 
     def fire(self, due: Sequence[Due]) -> tuple[bool, bool]:
         """Fire the first of some deadlines in one transaction; returns whether any have fired, and whether some remain.
@@ -137,27 +139,22 @@ class Publisher:
             self._committed(0)
         return bool(matches.advances), bool(unfinished)
 
-    def pause(self, now: datetime) -> None:
-        """Tell all joins the outages of the last tick, and log the pauses that change. Call it within `between`."""
-        pauses, deadlines = self.timekeeper.pauses, self.deadlines
-        dated = pauses.dated
+    def pause(self, now: datetime, streams: Collection[str] = ()) -> None:
+        """Tell joins what `Timekeeper.pauses_for` gives, and log what that changes. Call it within `between`."""
+        told = self.timekeeper.pauses_for(streams)
         with self._undoing():
-            advances = [
-                advance
-                for owner, _ in deadlines.brokers()
-                for advance in deadlines.pause(owner, now, pauses.for_streams(deadlines.readable(owner), dated))
-            ]
+            advances = [advance for owner, each in told.items() for advance in self.deadlines.pause(owner, now, each)]
             if advances:
                 with self._transaction() as transaction:
                     transaction.advance(Matches(advances=advances))
         if advances:
             self._committed(0)
-        pauses.mark_told(dated)
+        self.timekeeper.mark_told(streams, told)
 
-    def _catch_up_pauses(self) -> None:
-        if (now := self.timekeeper.catch_up()) is not None:
+    def _catch_up_pauses(self, streams: Collection[str] = ()) -> None:
+        if (now := self.timekeeper.catch_up(streams)) is not None:
             self.repair()
-            self.pause(now)
+            self.pause(now, streams)
 
     def repair(self) -> None:
         """Restore the state of joins if a transaction has failed. Call it within `between`."""
@@ -181,16 +178,18 @@ class Publisher:
         population, tenants, index = self._population, self._tenants, self._population.index
         documents: list[Document] = []
         also: dict[str, Sequence[str]] = {}
-        for own, further in group:
+        is_dated: dict[str, bool] = {}
+        for own, further, dating in group:
             documents += own
             also |= further or {}
+            is_dated |= {name: each and is_dated.get(name, True) for name, each in dating.items()}
         batch = None
         for document in documents:
             if isinstance(document, Incoming) or population.profile(document.stream) is not None:
                 batch = Batch(documents, population.profile, index.broker.settings.limits)
                 break
         else:
-            documents = arrived(documents)
+            documents = arrived(self._with_trees(documents) if population.once.by_id else documents)
         if not documents:
             return []
         version = index.version
@@ -198,25 +197,38 @@ class Publisher:
             self._delayed.catch_up()
         self._caught_up = version
         self.repair()
-        self._catch_up_pauses()
+        self.timekeeper.pauses.note_documents(is_dated)
+        self._catch_up_pauses(is_dated.keys())
         with self._undoing(), self._transaction() as transaction:
             select: Select | None = None
             if batch is not None:  # only a profile tells the references and the areas of a document
                 references = References(population.streams, Lookup(transaction))
-                recipients = Recipients(references, population.areas, self._parts)
+                recipients = Recipients(references, population.areas, self._parts, transaction.policy.keys_of)
                 select = recipients.select
             if tenants and any(map(tenant_of, {each.stream for each in documents})):
                 select = tenants.confined(select or _select_all)
             if also:
                 select = partial(_select_also, select or _select_all, also)
             if select is not None:
-                transaction = transaction._replace(policy=transaction.policy._replace(select=select))
+                policy = transaction.policy._replace(select=select, backlog_of=None if batch is None else backlog_of)
+                transaction = transaction._replace(policy=policy)
             if batch is None:
                 published = [each for run in runs(documents) for each in transaction.publish(run, self._match)]
             else:
                 published = batch.publish(transaction, self._match, references, recipients)
+        self.timekeeper.bypassed.note(published)
         self._committed(max((each.number or 0 for each in published), default=0))
         return published
+
+    def _with_trees(self, documents: Sequence[Document]) -> list[Document]:
+        """Documents whose one parse serves matching and `once_per`."""
+        limits = self._population.broker.settings.limits
+        return [
+            Document(
+                it.document_id, it.payload and parsed(it.payload, limits), it.stream, it.timestamp, arrival=it.arrival
+            )
+            for it in documents
+        ]
 
     @contextmanager
     def _undoing(self) -> Iterator[None]:
@@ -236,7 +248,9 @@ class Publisher:
         version, broker = population.index.version, population.broker
         try:
             with self._store.writing(publishes=True) as connection:
-                describer = self._describer(connection)
+                describer, keys_of = self._describer(connection), None
+                if rules := population.once.by_id:
+                    keys_of = KeyReader(rules, References(population.streams, Lookup(connection)), tenants.budget)
                 policy = PublishPolicy(
                     quarantines=True,
                     answers_duplicates=True,
@@ -244,6 +258,7 @@ class Publisher:
                     document_bytes=broker.settings.limits.document_bytes,
                     allowance=quota,
                     describe=describer,
+                    keys_of=keys_of,
                 )
                 yield Transaction(connection, policy, version, broker.generation)
                 self._suspender.write(connection)

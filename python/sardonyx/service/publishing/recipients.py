@@ -20,6 +20,7 @@ from sardonyx.service.publishing.references import UNSTORED, References
 from sardonyx.settings import BrokerSettings
 from sardonyx.store.lookup import Found, Lookup, StatedId
 from sardonyx.store.notifications import Row
+from sardonyx.store.once import KeysOf
 from sardonyx.store.reference_data.alone import Alone
 from sardonyx.store.waiting import Delayed
 
@@ -71,7 +72,11 @@ class _AreaTest:
 class Recipients:
     """Selects the recipients of one batch of documents, in order, among the subscriptions that `selector` finds."""
 
-    def __init__(self, references: References, areas: Areas, selector: PartSelector) -> None:
+    def __init__(
+        self, references: References, areas: Areas, selector: PartSelector, keys_of: KeysOf | None = None
+    ) -> None:
+        """With `keys_of`, `forward` suppresses repeats."""
+        self._keys_of = keys_of
         self._references, self._areas, self._selector, self._find = references, areas, selector, selector.find
         self._unwritten: dict[tuple[str | None, str], Sequence[str]] = {}
         self._selected: dict[tuple[str | None, str], list[StatedId]] = {}
@@ -157,11 +162,14 @@ class Recipients:
             if referenced.intersection(stated)
             for found in lookup.by_ids(stream, [name]).values()
         ]
-        if pending:
-            lookup.notify(self._missed(pending, lookup, up_to))
+        if missed := pending and self._missed(pending, lookup, up_to):
+            if self._keys_of is None:
+                lookup.notify([row for _, _, rows in missed for row in rows])
+            else:
+                lookup.notify_once(missed, self._keys_of)
 
-    def _missed(self, pending: list[Found], lookup: Lookup, up_to: int) -> list[Row]:
-        """The notifications that the recipients of some documents lack of their successors, in causal order."""
+    def _missed(self, pending: list[Found], lookup: Lookup, up_to: int) -> list[tuple[Document, int, list[Row]]]:
+        """The successors of some documents in causal order, with their numbers and the notifications that they lack."""
         references = self._references
         notified = cache(lambda number: set(lookup.recipients(number)))
         documents: dict[int, Document] = {}
@@ -178,7 +186,8 @@ class Recipients:
                     own += [(number, document.document_id, name, results.get(name), None) for name in new]
                     pending.append(Found(number, document))
         numbers = sorted(rows)
-        return [row for at in causal_order([documents[each] for each in numbers]) for row in rows[numbers[at]]]
+        ordered = (numbers[at] for at in causal_order([documents[each] for each in numbers]))
+        return [(documents[number], number, rows[number]) for number in ordered]
 
     def _results(self, names: Iterable[str], document: Document) -> dict[str, str]:
         transformations = [each for each in map(self._find, names) if each and each.language == "xquery"]

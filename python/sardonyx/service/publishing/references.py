@@ -22,7 +22,7 @@ from sardonyx.service.areas.geocodes import Geocodes
 from sardonyx.service.areas.selection import DocumentArea, Part, document_area, union
 from sardonyx.service.publishing.envelope_facts import EnvelopeFacts
 from sardonyx.service.publishing.identity import Incoming, ProfileOf, content_id
-from sardonyx.service.settings import ServiceSettings
+from sardonyx.service.settings import ServiceSettings, StreamSettings
 from sardonyx.store.documents import as_bytes
 from sardonyx.store.lookup import Found, Lookup, StatedId
 
@@ -47,11 +47,18 @@ class Streams(NamedTuple):
     settings: ServiceSettings
     profile: ProfileOf
     geocodes: Mapping[str | None, Geocodes]
-    followed: frozenset[str]
+    followed: set[str]
     """The streams in which references count."""
     warnings: Counter[tuple[str | None, str]]
     """By stream and topic, how often `warn` was called."""
     envelope_facts: EnvelopeFacts
+    added: dict[str, StreamSettings]
+    """The streams to which feeds were added at run time. It only grows."""
+
+    @property
+    def known(self) -> dict[str, StreamSettings]:
+        """The streams of the settings, and then the added ones."""
+        return {**self.settings.streams, **self.added, **self.settings.streams}
 
     @classmethod
     def load(cls, settings: ServiceSettings, profile: ProfileOf) -> Streams:
@@ -61,13 +68,14 @@ class Streams(NamedTuple):
             settings,
             profile,
             {name: Geocodes(each.geocodes, each.geocode_properties) for name, each in streams if each.geocodes},
-            frozenset(
+            {
                 name
                 for name, each in streams
                 if each.follow_references and (own := profile(name)) and own.document.references
-            ),
+            },
             Counter(),
             EnvelopeFacts(),
+            {},
         )
 
     def warn(self, document: Document, topic: str, remark: str, advice: str = "") -> None:

@@ -3,17 +3,26 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from difflib import get_close_matches
+from typing import Any
 
 from sardonyx.inputs.envelopes import Envelope
 from sardonyx.model import Subscription
 from sardonyx.service.publishing.references import Streams
+from sardonyx.service.settings import ServiceSettings
 from sardonyx.store.lookup import Lookup
 from sardonyx.store.reading.queries import Queries
 from sardonyx.store.scope import NOTICES
 
-__all__ = ["area_warning", "deferred_warnings", "log_deferred", "removed_envelopes", "stream_warning"]
+__all__ = [
+    "absence_warnings",
+    "area_warning",
+    "deferred_warnings",
+    "log_deferred",
+    "removed_envelopes",
+    "stream_warning",
+]
 
 _logger = logging.getLogger("sardonyx")
 _MOST_LOGGED = 1000
@@ -21,7 +30,7 @@ _MOST_LOGGED = 1000
 
 def stream_warning(streams: Streams, queries: Queries, stream: str | None, has_area: bool) -> str | None:
     """A warning if a stream looks mistyped."""
-    configured = list(streams.settings.streams)
+    configured = list(streams.known)
     if not stream or not configured or stream in (*configured, NOTICES) or queries.documents(stream=stream, limit=1):
         return None
     meant = get_close_matches(stream.lower(), configured, 1)
@@ -32,7 +41,7 @@ def stream_warning(streams: Streams, queries: Queries, stream: str | None, has_a
 
 def area_warning(streams: Streams, stream: str | None) -> str | None:
     """A warning for a subscription with an area, if the documents of its stream cannot have areas."""
-    profiles = map(streams.profile, [stream] if stream else streams.settings.streams)
+    profiles = map(streams.profile, [stream] if stream else streams.known)
     if any(each and (each.document.area or each.document.geocode) for each in profiles):
         return None
     cause = f"the stream {stream!r} has no" if stream else "no stream has a"
@@ -54,13 +63,44 @@ def deferred_warnings(streams: Streams, subscription: Subscription, visible: Ite
     ]
 
 
+def absence_warnings(
+    settings: ServiceSettings, outline: Mapping[str, Any], readable: Collection[str] | None, dated: Collection[str]
+) -> list[str]:
+    """Warnings for an absence whose sources may bring requests in an order that the service cannot make up for.
+
+    `readable` are the streams that a block reads if it names none, and `dated` those that state their own time.
+    """
+    if "absence" not in outline["operators"]:
+        return []
+    *requests, awaited = outline["streams"]
+    warnings = []
+    for name, stream in settings.streams.items():
+        if (readable is not None and name not in readable) or not {None, name}.intersection(requests):
+            continue
+        sources = [part for each in stream.sources for part in each.parts()]
+        seconds = max((each.poll_seconds or 0 for each in sources), default=0)
+        if name in dated and len(requests) > 1 and seconds > settings.broker.joins.lateness.total_seconds():
+            warnings.append(
+                f"the documents of the stream {name!r} state their time and are polled every {seconds:g} s, so newer "
+                "documents of other sources can make them late, and a late document starts no chain; set "
+                "broker.joins.lateness to more than that interval"
+            )
+        elif name not in dated and len(sources) > 1 and awaited in (None, name):
+            warnings.append(
+                f"the stream {name!r} has several sources, and its documents are stamped with their arrival, so a "
+                "reply that overtakes its request does not count; give the replies a stream of their own, or "
+                "set broker.joins.timestamps"
+            )
+    return warnings
+
+
 def log_deferred(streams: Streams, queries: Queries, stream: str) -> None:
     """Log the `deferred_warnings` of a stream's stored subscriptions."""
     envelopes = removed_envelopes(streams, stream)
     words = [word for each in envelopes for word in (each.root, each.namespace.rstrip("*")) if word]
     for name in Lookup(queries.store).deferred_subscriptions(stream, words, _MOST_LOGGED):
         known = queries.subscription(name)
-        for warning in deferred_warnings(streams, known.subscription, streams.settings.streams) if known else ():
+        for warning in deferred_warnings(streams, known.subscription, streams.known) if known else ():
             _logger.warning("%s", warning)
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import errno
+import math
 import shutil
 import threading
 import time
@@ -14,6 +15,7 @@ from functools import partial
 
 from sardonyx.model import Document
 from sardonyx.service.clock import Clock
+from sardonyx.service.publishing.deadlines import stated_times
 from sardonyx.service.publishing.delayed import DelayedMatching
 from sardonyx.service.publishing.notices import Notices
 from sardonyx.service.publishing.outages import Progress
@@ -59,8 +61,8 @@ class Publishing:
         self.population = population = LiveSubscriptions(store, settings)
         self.notices = Notices(store, tenants, clock, self._enqueue)
         self.delayed = DelayedMatching(population, tenants, self.notices, clock, settings.broker, copies_bytes)
-        self.tenant_joins = TenantJoins(store, tenants, clock)
-        self.joins = OperatorJoins(store, population.index, settings.data / "joins", settings.keep_days, clock.now)
+        self.tenant_joins = TenantJoins(store, tenants, clock, population.keep_days)
+        self.joins = OperatorJoins(store, population.index, settings.data / "joins", population.keep_days, clock.now)
         self.joins.restore()
         self._publisher = Publisher(
             population, tenants, self.joins, self.tenant_joins, self.delayed, self.notices, clock, copies_bytes,
@@ -77,6 +79,7 @@ class Publishing:
         self._has_new_rule = start_id_rule(self.store, records=True)
         if self.settings.is_postgresql:
             self.population.refresh()
+            self.population.load_streams()
             self._publisher.between(self.joins.restore)
             self._follow_tenants(self.tenants.load(self.store))
             self._publisher.between(lambda: self.tenant_joins.reload(()))
@@ -143,7 +146,8 @@ class Publishing:
     def _enqueue(
         self, documents: Sequence[Document], also: Mapping[str, Sequence[str]] | None = None
     ) -> Awaitable[list[Published]]:
-        return self._publisher.publish(self._dated(documents) if self.has_joins else documents, also)
+        documents, is_dated = self._dated(documents) if self.has_joins else (documents, {})
+        return self._publisher.publish(documents, also, is_dated)
 
     @property
     def has_joins(self) -> bool:
@@ -167,12 +171,15 @@ class Publishing:
         )
         return fair(documents)
 
-    def _dated(self, documents: Sequence[Document]) -> list[Document]:
-        """Documents with the time of their arrival, if they say none: after a restart joins need it again."""
+    def _dated(self, documents: Sequence[Document]) -> tuple[list[Document], dict[str, bool]]:
+        """Documents with the time of their arrival, if they say none: after a restart joins need it again.
+
+        Also returns, by stream, whether all its documents say their time.
+        """
         said, now = self.settings.broker.joins.timestamps or {}, self.clock.now()
         if self._last_arrival - now > self.settings.broker.joins.ahead:
             self._last_arrival = now - _TICK  # the clock was wrong, and has been set back
-        dated = list(documents)
+        dated, is_dated = list(documents), dict[str, bool]()
         for place, each in enumerate(dated):
             if each.stream == NOTICES and (held_at := self.timekeeper.held_at()) is not None:
                 # An outage causes notices, and these must not fire the deadlines that wait for its end.
@@ -181,9 +188,20 @@ class Publishing:
                 # FOLLOWED BY needs a strictly later time.
                 self._last_arrival = max(now, self._last_arrival + _TICK)
                 dated[place] = replace(each, timestamp=self._last_arrival)
+                is_dated[each.stream or ""] = False
             elif each.stream != NOTICES and not prefix_in(each.stream):
-                self.timekeeper.pauses.note_dated(each.stream or "")
-        return dated
+                is_dated.setdefault(each.stream or "", True)
+        return dated, is_dated
+
+    def time_order(self, documents: Sequence[Document]) -> list[int]:
+        """The positions of one poll's documents in an order in which none makes another late for joins.
+
+        Those without a time of their own come last. Without joins, the order stays.
+        """
+        if len(documents) < 2 or not self.has_joins:
+            return list(range(len(documents)))
+        times = stated_times(self.settings.broker, documents)
+        return sorted(range(len(documents)), key=lambda at: times.get(at, math.inf))
 
     def check_room(self) -> None:
         """Raise `OSError` if the disk is nearly full."""
@@ -208,6 +226,7 @@ class Publishing:
         self.population.refresh()
         self._save_changed_joins()
         self._follow_tenants(prefixes)
+        self.timekeeper.frontiers.expire()
 
     def follow(self) -> None:
         """Apply what other processes changed, and suspend tenants' joins whose state is too large."""

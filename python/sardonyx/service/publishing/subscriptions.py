@@ -15,10 +15,17 @@ from sardonyx.errors import UnknownSubscriptionError
 from sardonyx.model import Subscription
 from sardonyx.profiles import Profile
 from sardonyx.service.areas.selection import Areas
+from sardonyx.service.publishing.once import Rules
 from sardonyx.service.publishing.references import Streams
-from sardonyx.service.settings import ServiceSettings
-from sardonyx.store import SavedIndex, Store
-from sardonyx.store.db.database import ROUNDING, installation_lags, rounding_in_database, undecidable_in_database
+from sardonyx.service.settings import ServiceSettings, StreamSettings
+from sardonyx.store import SavedIndex, Store, feeds
+from sardonyx.store.db.database import (
+    ROUNDING,
+    installation_lags,
+    is_matching_installed,
+    rounding_in_database,
+    undecidable_in_database,
+)
 from sardonyx.store.reference_data.following import StoredLookups
 from sardonyx.store.scope import Scope
 
@@ -26,18 +33,20 @@ __all__ = ["LiveSubscriptions"]
 
 _log = logging.getLogger("sardonyx")
 
+_REPEATED = "in-database matching ignores once_per, so documents that are inserted by SQL are never suppressed"
 _UPDATE_SECONDS = 2.0
 """How long a request waits for a lock to update in-database matching."""
 
 
 class LiveSubscriptions:
-    """The subscriptions of a store in memory, with their areas; kept current by `refresh`."""
+    """The subscriptions of a store in memory, with their areas and `once_per`; kept current by `refresh`."""
 
     def __init__(self, store: Store, settings: ServiceSettings) -> None:
-        self.areas = Areas()
+        self.areas, self.once = Areas(), Rules()
         self.index = SavedIndex(
-            store, settings.data / "index", settings.broker, on_areas=self._update_areas, skips_lookups=True
-        )
+            store, settings.data / "index", settings.broker, on_areas=self._update_areas, skips_lookups=True,
+            on_refresh=self.once.refresh,
+        )  # fmt: skip
         store.declare(settings.lookups)
         store.lookups.check()
         self.with_lookups = StoredLookups(store, store.lookups, settings.broker)
@@ -51,6 +60,20 @@ class LiveSubscriptions:
             name: Profile.load(it.profile) for name, it in settings.streams.items() if it.profile is not None
         }
         self.streams = Streams.load(settings, self.profile)
+        self.keep_days = settings.keep_days
+        """The retention of each stream, also of those that were made for feeds. It only grows."""
+        self.load_streams()
+
+    def load_streams(self) -> None:
+        """Take note of the streams to which feeds were added. One that the settings lack has its stored ones."""
+        streams = self.streams
+        for name, profile, keep_days in feeds.streams(self.store):
+            if profile is not None and name not in streams.settings.streams:
+                self._profiles[name] = own = Profile.load(profile)
+                streams.followed.update([name] if own.document.references else [])
+            streams.added[name] = StreamSettings(profile=profile, keep_days=keep_days)
+            if keep_days is not None:
+                self.keep_days.setdefault(name, keep_days)
 
     @property
     def count(self) -> int:
@@ -114,8 +137,14 @@ class LiveSubscriptions:
         letters = undecidable_in_database(self.store, subscription_id)
         undecided = [(str(each.subscription_id), each.message) for each in letters]
         rounding = [(name, ROUNDING) for name in rounding_in_database(self.store, subscription_id)]
+        once = [
+            name
+            for name in (list(self.once.by_id) if subscription_id is None else [subscription_id])
+            if name in self.once.by_id
+        ]
+        repeated = [(name, _REPEATED) for name in once] if once and is_matching_installed(self.store) else []
         warnings = []
-        for found in (undecided, rounding):
+        for found in (undecided, rounding, repeated):
             own = [(scope.shown(name), reason) for name, reason in found if name.startswith(scope.prefix)]
             more = f" (and {len(own) - 1:,} more in the store)" if len(own) > 1 else ""
             warnings += [f"subscription {name!r}{more}: {reason}" for name, reason in own[:1]]

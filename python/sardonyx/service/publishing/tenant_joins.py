@@ -38,9 +38,9 @@ class TenantJoins(JoinMemory):
     What changes or saves state must run where documents are published; the rest is thread-safe.
     """
 
-    def __init__(self, store: Store, tenants: Tenants, clock: Clock) -> None:
+    def __init__(self, store: Store, tenants: Tenants, clock: Clock, keep_days: Mapping[str, float | None]) -> None:
         self._tenants, settings = tenants, tenants.settings
-        super().__init__(store, settings.broker.joins, settings.keep_days, clock.now)
+        super().__init__(store, settings.broker.joins, keep_days, clock.now)
         self._patterns = Broker(within(settings.broker, settings.quotas))
         self._match_patterns = BrokerMatcher(self._patterns)
         self._reception = Reception(settings.broker.joins)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 
@@ -10,12 +10,15 @@ from sardonyx.broker import Broker
 from sardonyx.joins.idle import Idle, Uptime
 from sardonyx.model import from_microseconds, to_microseconds
 from sardonyx.service.clock import Clock
+from sardonyx.service.publishing.bypassed import Bypassed
 from sardonyx.service.publishing.deadlines import Deadlines
+from sardonyx.service.publishing.frontiers import Frontiers
 from sardonyx.service.publishing.outages import Outages, Progress, seen_by
 from sardonyx.service.publishing.pauses import Pauses
 from sardonyx.settings import JoinSettings, microseconds
 from sardonyx.store import Store, uptime
 from sardonyx.store.details import Outage
+from sardonyx.store.join_advances import Pause
 from sardonyx.store.join_state import tenant_key
 
 __all__ = ["Due", "OpenDeadlines", "Pending", "Timekeeper"]
@@ -62,13 +65,16 @@ class Timekeeper:
 
     def __init__(self, store: Store, deadlines: Deadlines, settings: JoinSettings, clock: Clock) -> None:
         self._store, self._deadlines, self._settings, self._clock = store, deadlines, settings, clock
-        self.outages, self.pauses = Outages(), Pauses(settings.timestamps or ())
+        self.outages, self.pauses, self.frontiers = Outages(), Pauses(settings.timestamps or ()), Frontiers()
+        self.bypassed = Bypassed(store)
         self._started_at = clock.now()
         self._longest_gap = max(settings.grace, _LEAST_GAP)
         self._uptime, self._saved_us = Uptime(microseconds(self._longest_gap)), 0
         self._running_at: datetime | None = None
         """The time of the last tick; None before `start`."""
         self._is_interrupted = False
+        self._joined_at = self._started_at
+        """When documents were last given to joins, or the service started."""
         self._idle: dict[str, Idle] = {}
         self._saved: dict[str, Idle] = {}
 
@@ -79,7 +85,7 @@ class Timekeeper:
         self._uptime.tick(to_microseconds(now))
         self._idle, self._saved, self._running_at = dict(beat.idle), dict(beat.idle), now
         self._deadlines.measure([owner for owner, _ in self._deadlines.brokers()])
-        self._started_at = now
+        self._started_at = self._joined_at = now
         self.outages.resume(beat.outages, now)
         if beat.running_at is not None and beat.running_at < now and self._deadlines.is_used:
             self.outages.add(Outage("down", beat.running_at, now))
@@ -88,6 +94,7 @@ class Timekeeper:
     def rest(self) -> None:
         """In place of `tick` while no join needs time to pass. Any thread may call it, but not during a tick."""
         self._uptime.pause()
+        self.bypassed.rest()
         self._running_at, self._is_interrupted = self._clock.now(), False
 
     def interrupt(self) -> None:
@@ -105,33 +112,76 @@ class Timekeeper:
         """All outages up to now, the newest first."""
         return [*self._downtime(now := self._clock.now()), *self.outages.all(now)]
 
-    def catch_up(self) -> datetime | None:
-        """Before documents are joined: if the pauses of the joins are outdated, `tick`, and return its time."""
-        now = self._clock.now()
-        if self._running_at is None or not (self.pauses.is_outdated or self._downtime(now)):
+    def catch_up(self, streams: Collection[str]) -> datetime | None:
+        """Before documents of some streams are joined: if joins must be told `pauses_for` them, returns the time."""
+        if self._running_at is None:
             return None
-        if self._deadlines.is_used:
+        now = self._clock.now()
+        if self._downtime(now) and self._deadlines.is_used:
             self.tick(now, self.outages.progress())
-        return now
+        self._joined_at = now
+        if self.pauses.is_outdated:
+            self.frontiers.expire()
+        if self.frontiers.renew(now) and self._deadlines.is_used:
+            self.pauses.note_reading(self.outages.progress())
+        return now if self.pauses.is_outdated or not self.frontiers.are_told(streams) else None
+
+    def pauses_for(self, streams: Collection[str]) -> dict[str, Pause]:
+        """By owner, what joins are to be told before documents of some streams; without streams, after a `tick`."""
+        told = {}
+        for owner, broker in self._deadlines.brokers():
+            readable = self._deadlines.readable(owner)
+            is_needed = self.frontiers.is_needed(owner, readable, streams)
+            if is_needed or not streams or self.pauses.is_outdated:
+                read = self.pauses.read_up_to(readable).items()
+                frontiers = [(name, self._frontier_us(owner, broker, name, at) if at else None) for name, at in read]
+                told[owner] = self.pauses.for_streams(readable, frontiers, documents_follow=is_needed)
+        return told
+
+    def mark_told(self, streams: Collection[str], told: Mapping[str, Pause]) -> None:
+        """Note that the store has the result of `pauses_for`."""
+        self.pauses.mark_told()
+        self.frontiers.mark_told(streams, (owner for owner, each in told.items() if each.documents_follow))
+
+    def _frontier_us(self, owner: str, broker: Broker, stream: str | None, read_at: datetime) -> int | None:
+        """The time of an owner's joins up to which a stream has been read; None if that is unknown."""
+        lag_us = max(microseconds((self._running_at or read_at) - read_at), 0)
+        idle = self.frontiers.read_after(owner, stream, self._idle_of(owner), self._uptime.total_us - lag_us)
+        if self.pauses.is_stamped(stream):
+            return to_microseconds(read_at)
+        if idle.clock_us is None or (time_us := self._time_us(broker, idle, lag_us)) is None:
+            return None
+        # `grace` is for the time that passes without documents, not for the watermark that documents have set.
+        return max(time_us, idle.clock_us - microseconds(self._settings.lateness))
+
+    def _idle_of(self, owner: str) -> Idle:
+        """An owner's `Idle` at the last tick."""
+        return self._idle.get(tenant_key(owner), Idle())
 
     def tick(self, now: datetime, progress: Sequence[Progress]) -> None:
         """Count the time up to `now`, when the sources had this progress."""
+        for stream in self.bypassed.streams():
+            self.outages.add(Outage("bypassed", min(self._running_at or now, now), now, stream=stream or None))
         for outage in self._downtime(now):
             self.outages.add(outage)
             self.pauses.add_downtime(outage.since, now)
+        before_us = self._uptime.total_us
         self._uptime.tick(to_microseconds(now))
         self._running_at, self._is_interrupted = now, False
+        joined_us = max(self._uptime.total_us - max(microseconds(now - self._joined_at), 0), before_us)
+        for owner, broker in self._deadlines.brokers():
+            idle = self._idle_of(owner).seeing(broker._session.state.clock_us, joined_us)
+            self._idle[tenant_key(owner)] = idle
         self.outages.follow(progress, now)
         self.pauses.follow(progress, self._started_at)
 
     def due(self, now: datetime, progress: Sequence[Progress]) -> list[Due]:
         """What may be due after a `tick` with these arguments, once the joins have its pauses."""
-        lags, total_us = _lags(progress, now), self._uptime.total_us
+        lags = _lags(progress, now)
         due: list[Due] = []
         for owner, broker in self._deadlines.brokers():
-            state, key = broker._session.state, tenant_key(owner)
-            idle = self._idle[key] = self._idle.get(key, Idle()).seeing(state.clock_us, total_us)
-            time_us, next_us = self._time_us(broker, idle), state.next_deadline_us
+            idle = self._idle_of(owner)
+            time_us, next_us = self._time_us(broker, idle), broker._session.state.next_deadline_us
             if time_us is not None and next_us is not None:
                 for lag_us, held in _horizons(lags, self._deadlines.readable(owner)) if next_us < time_us else ():
                     if (read_us := self._time_us(broker, idle, lag_us)) is not None and next_us < read_us:
@@ -166,11 +216,12 @@ class Timekeeper:
             self.outages.mark_saved()
 
     def state_of(self, owner: str) -> OpenDeadlines:
-        """The open deadlines of a tenant; for the operator, those of all. Thread-safe."""
+        """The open deadlines of a tenant; for the operator, those of all. Thread-safe; it blocks."""
         own = self._deadlines.broker(owner) if owner else None
         brokers = [broker for _, broker in self._deadlines.brokers()] if not owner else [own] if own else []
         states = [broker._session.state for broker in brokers]
-        first_us = min((due for each in states if (due := each.next_deadline_us) is not None), default=None)
+        times = (broker._session.state.next_due_us(broker.index) for broker in brokers)
+        first_us = min((due_us for due_us in times if due_us is not None), default=None)
         held = self._held(owner, self._deadlines.readable(owner)) if states else ()
         count = sum(each.stats()["join_deadlines"] for each in states)
         return OpenDeadlines(count, None if first_us is None else _moment(first_us), held)

@@ -9,7 +9,7 @@ from collections.abc import AsyncGenerator, Sequence
 
 from sardonyx.kafka import clients
 from sardonyx.kafka.connection import CHECK_SECONDS
-from sardonyx.routing.kafka.registrations import register, unregister
+from sardonyx.routing.kafka.control.registrations import register, unregister
 from sardonyx.routing.router import SERVICE_PREFIX
 from sardonyx.service.connectors.kafka.cluster import Site
 from sardonyx.service.connectors.kafka.source import KafkaLink

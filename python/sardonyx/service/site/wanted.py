@@ -98,7 +98,7 @@ def _for_profiles(stages: Stages, area_streams: Sequence[str | None]) -> Iterato
     """Filters for what may concern subscribers without matching: updates, cancellations and envelopes."""
     population = stages.publishing.population
     references = References(population.streams, Lookup(stages.store))
-    for stream, settings in stages.settings.streams.items():
+    for stream, settings in population.streams.known.items():
         if (profile := population.profile(stream)) is None:
             continue
         is_followed = references.are_followed(stream)

@@ -3,21 +3,25 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import Callable, Mapping
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, ParamSpec, TypeVar
 
 from sardonyx.service.clock import Clock
 from sardonyx.service.intake.intake import Intake
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.service.sources.memory import Memory
+from sardonyx.service.tenants.throttle import Throttle
 from sardonyx.store.store import Store
 
-__all__ = ["Context", "Shared"]
+__all__ = ["Context", "Shared", "Tenancy"]
 
 _P = ParamSpec("_P")
 _T = TypeVar("_T")
+_POLLS_OF_A_TENANT = 4
 
 
 @dataclass(slots=True)
@@ -49,6 +53,29 @@ class Shared:
 
 
 @dataclass(frozen=True, slots=True)
+class Tenancy:
+    """What the feeds of one tenant share."""
+
+    prefix: str
+    throttle: Throttle
+    polls: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(_POLLS_OF_A_TENANT))
+    """Held during a poll, which keeps a response in memory."""
+
+    def admit(self) -> None:
+        """Count a poll as a request. Raises `ThrottledError` while a rate is used up."""
+        self.throttle.admit()
+        self.throttle.require_cpu()
+
+    def charged(self, blocking: Callable[_P, _T], *args: _P.args, **kwargs: _P.kwargs) -> _T:
+        """Call a function, and charge its CPU time. A poll that has begun is never refused."""
+        started = time.thread_time()
+        try:
+            return blocking(*args, **kwargs)
+        finally:
+            self.throttle.charge(time.thread_time() - started)
+
+
+@dataclass(frozen=True, slots=True)
 class Context:
     """The `SourceContext` of one source."""
 
@@ -56,11 +83,15 @@ class Context:
     memory: Memory
     workers: AbstractAsyncContextManager[None]
     """Held while the source parses or stores."""
+    tenancy: Tenancy | None = None
+    """None for a source of the operator."""
 
     async def work(self, blocking: Callable[_P, _T], *args: _P.args, **kwargs: _P.kwargs) -> _T:
         """Call a blocking function as one of the workers."""
         async with self.workers:
-            return await asyncio.to_thread(blocking, *args, **kwargs)
+            if self.tenancy is None:
+                return await asyncio.to_thread(blocking, *args, **kwargs)
+            return await asyncio.to_thread(self.tenancy.charged, partial(blocking, *args, **kwargs))
 
     @property
     def stream(self) -> str:

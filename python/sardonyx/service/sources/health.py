@@ -3,18 +3,27 @@
 from __future__ import annotations
 
 import logging
+import re
 import time
 from datetime import datetime, timedelta
 
+from sardonyx.inputs.feeds.links import mask_tokens
+from sardonyx.inputs.feeds.repair import FORBIDDEN_CHARACTERS
 from sardonyx.service.clock import Clock
 
-__all__ = ["Health"]
+__all__ = ["Health", "printable"]
 
 _logger = logging.getLogger("sardonyx")
+_PASSWORD = re.compile(r"(?<=://)[^/\s@:]*:[^/\s]*@")
 _ERRORS_INTERVAL = timedelta(hours=1)
 _DUPLICATES_SECONDS = 60.0
 _REDELIVERY_SECONDS = 60.0
 """For so long after a start or a failure, duplicates are taken for messages that were not acknowledged."""
+
+
+def printable(text: str, characters: int = 1000) -> str:
+    """A source's text for the store and the console: short, and without secrets of URLs or control characters."""
+    return FORBIDDEN_CHARACTERS.sub("\ufffd", mask_tokens(_PASSWORD.sub("***@", text))[:characters])
 
 
 class Health:

@@ -46,6 +46,13 @@ class Memory:
         self.due_at: datetime | None = row.due_at
         self.checked_at: datetime | None = row.checked_at
         self.repairs: str | None = row.repairs
+        self.backlog_since: datetime | None = row.backlog_since
+        """When a first poll began that does not notify, until it is complete."""
+        has_partial_error = row.error is not None and not row.failures
+        self.was_polled = bool(row.succeeded_at or stored or has_partial_error or row.withheld_count is not None)
+        """Whether a poll had found anything, even an empty source, when this was loaded."""
+        self.has_had_backlog = row.withheld_count is not None
+        """Whether a poll that does not notify had begun by then, since the feed was last added."""
         self.quiet_poll: tuple[datetime, datetime] | None = None
         """When a poll found nothing new and was not stored, and when the next is due."""
         self._written: tuple[str | None, str | None] = (row.error, row.repairs)

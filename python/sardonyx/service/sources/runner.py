@@ -4,29 +4,33 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import re
 import time
-from collections.abc import Awaitable, Callable, Iterator
-from contextlib import nullcontext
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Sequence
+from contextlib import aclosing, nullcontext
 from dataclasses import replace
 from datetime import datetime, timedelta
-from typing import TypeVar
+from functools import partial
+from typing import Any, TypeVar
 
-from sardonyx.inputs.feeds.links import mask_tokens
-from sardonyx.inputs.feeds.repair import FORBIDDEN_CHARACTERS
+from sardonyx.errors import InvalidFieldError
+from sardonyx.model import DeadLetter, Document
 from sardonyx.service.contracts.backoff import Backoff
+from sardonyx.service.contracts.messages import FILES, MESSAGES, Message
 from sardonyx.service.contracts.sources import Batch, Source, SourceError
 from sardonyx.service.intake.decoding import Decoder
 from sardonyx.service.publishing.outages import Progress
 from sardonyx.service.publishing.publisher import BusyError
-from sardonyx.service.sources.context import Context, Shared
-from sardonyx.service.sources.health import Health
+from sardonyx.service.sources.context import Context, Shared, Tenancy
+from sardonyx.service.sources.extractor import Extractor
+from sardonyx.service.sources.first_poll import FirstPoll
+from sardonyx.service.sources.health import Health, printable
 from sardonyx.service.sources.memory import Memory
 from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.details import Outage
+from sardonyx.store.records import Published
 from sardonyx.system.threads import OwnThreads
 
-__all__ = ["Runner", "printable"]
+__all__ = ["Runner"]
 
 _logger = logging.getLogger("sardonyx")
 _RECONNECTING = Backoff(1, 10, is_linear=True)
@@ -40,14 +44,19 @@ _RECOVERY_SECONDS = 3.0
 _OVERDUE_SECONDS = 30.0
 """A source has a backlog if it has not caught up for so long, beyond two polling intervals."""
 _CLOSE_SECONDS = 5.0
-_PASSWORD = re.compile(r"(?<=://)[^/\s@:]*:[^/\s]*@")
 _END = Batch()
 _T = TypeVar("_T")
 
 
-def printable(text: str, characters: int = 1000) -> str:
-    """A source's text for the store and the console: short, and without secrets of URLs or control characters."""
-    return FORBIDDEN_CHARACTERS.sub("\ufffd", mask_tokens(_PASSWORD.sub("***@", text))[:characters])
+async def _written(blocking: Callable[..., _T], *arguments: Any) -> _T:
+    """Write a source's state. A cancellation waits for that, or it would overwrite what follows a source's removal."""
+    writing = asyncio.ensure_future(asyncio.to_thread(blocking, *arguments))
+    try:
+        return await asyncio.shield(writing)
+    except asyncio.CancelledError:
+        writing.add_done_callback(lambda done: done.cancelled() or done.exception())
+        await asyncio.wait([writing], timeout=_CLOSE_SECONDS)
+        raise
 
 
 class Runner:
@@ -63,21 +72,29 @@ class Runner:
         poll_seconds: float | None = None,
         workers: asyncio.Semaphore | None = None,
         decoder: Decoder | None = None,
+        extractor: Extractor | None = None,
         *,
         is_inbound: bool = True,
+        notifies_backlog: bool = True,
+        is_added: bool = False,
+        tenancy: Tenancy | None = None,
     ) -> None:
         """`name` and `stream` are its key in the store. `peer` and `poll_seconds` are those of `SourceSettings`.
 
-        Deadlines wait for a runner that `is_inbound`: one without which documents do not arrive.
+        Deadlines wait for a runner that `is_inbound`: one without which documents do not arrive. A feed that
+        `is_added` at run time has a backlog each time it is added, even if it was followed before.
         """
         self.name, self.stream, self.peer, self.is_inbound = name, stream, peer, is_inbound
         self.health = Health(name, stream, shared.clock, is_pushed=poll_seconds is None)
         self.memory: Memory | None = None
-        self._shared, self._make, self._poll_seconds = shared, make, poll_seconds
+        self._shared, self._make, self.poll_seconds = shared, make, poll_seconds
         self._workers, self._decoder = workers or nullcontext(), decoder
+        self.extractor = extractor
         self._source: Source | None = None
+        self.notifies_backlog, self._is_added, self._tenancy = notifies_backlog, is_added, tenancy
+        self._first_poll: FirstPoll | None = None
         self._threads = OwnThreads(f"source {name}")
-        self._report_at = 0.0
+        self._report_at, self._reporting = 0.0, asyncio.Lock()
         self._is_stopping = False
 
     async def run(self) -> None:
@@ -90,7 +107,8 @@ class Runner:
             while True:
                 await asyncio.sleep(max(wait, self._source.delay_seconds))
                 began = time.monotonic()
-                wait = await self._read_in_task()
+                async with nullcontext() if self._tenancy is None else self._tenancy.polls:
+                    wait = await self._read_in_task()
                 if not self.health.failures:
                     # Counted from the start of a poll: feeds that finish together after a backlog stay spread out.
                     wait -= (time.monotonic() - began) % wait
@@ -105,12 +123,17 @@ class Runner:
         shared = self._shared
         try:
             async with self._workers:
-                memory = await asyncio.to_thread(Memory, shared.store, shared.clock, self.name, self.stream)
+                memory = await _written(Memory, shared.store, shared.clock, self.name, self.stream)
             self.memory = memory
-            self._source = self._make(Context(shared, memory, self._workers))
+            is_known = memory.has_had_backlog if self._is_added else memory.was_polled
+            if memory.backlog_since is not None or not (self.notifies_backlog or is_known):
+                self._first_poll = FirstPoll(shared, memory)
+                if self.notifies_backlog:  # the setting was removed before the poll was complete
+                    await self._end_first_poll()
+            self._source = self._make(Context(shared, memory, self._workers, self._tenancy))
         except Exception as error:  # noqa: BLE001  it is shown, and must not end the source
             return await self._fail(error)
-        if self._poll_seconds is None or not memory.failures or memory.due_at is None:
+        if self.poll_seconds is None or not memory.failures or memory.due_at is None:
             return 0
         # A restart is no reason to bother a server that is in trouble. If the clock was set back meanwhile, this
         # waits no longer than was meant.
@@ -124,7 +147,9 @@ class Runner:
         assert memory is not None
         began, asked_at, is_first = time.monotonic(), self._shared.clock.now(), True
         try:
-            batches = source.batches()
+            if self._tenancy is not None:
+                self._tenancy.admit()
+            batches = source.batches() if self._first_poll is None else self._first_batches(source, self._first_poll)
             try:
                 while (batch := await self._in_time(source, "yield a batch", anext(batches, _END))) is not _END:
                     if not isinstance(batch, Batch):
@@ -134,7 +159,7 @@ class Runner:
                     memory.note(batch.marks)
                     await self._in_time(source, "acknowledge a batch", source.acknowledge(batch))
                     problem = batch.problem or problem
-                    if self._poll_seconds is None:
+                    if self.poll_seconds is None:
                         await self._note_working(batch, time.monotonic() - began)
                         is_quiet = not (batch.messages or is_first)
                         if (
@@ -150,18 +175,57 @@ class Runner:
             if self._is_stopping:
                 raise asyncio.CancelledError from error
             return await self._fail(error)
-        if self._poll_seconds is None:
+        if self.poll_seconds is None:
             return await self._fail(SourceError("the connection has ended"))
-        await self._report(problem, timedelta(seconds=self._poll_seconds), is_partial=True)
-        self.health.note_caught_up(asked_at, has_problem=problem is not None)
-        return self._poll_seconds
+        await self._report(problem, timedelta(seconds=self.poll_seconds), is_partial=True)
+        self.health.note_caught_up(asked_at - timedelta(seconds=source.lag_seconds), has_problem=problem is not None)
+        return self.poll_seconds
+
+    async def _first_batches(self, source: Source, first_poll: FirstPoll) -> AsyncGenerator[Batch, None]:
+        """The batches of a poll that does not notify. If the service fails or stops, the next poll goes on with that.
+
+        An error of the source after a batch ends it: the fault may last, and nothing would ever notify.
+        """
+        asked_at, has_begun = self._shared.clock.now(), False
+        try:
+            async with aclosing(source.batches()) as batches:
+                async for batch in batches:
+                    if not (has_begun or first_poll.is_over):
+                        await _written(first_poll.begin, asked_at)
+                    has_begun = True
+                    yield batch
+        except Exception as error:
+            if has_begun and not isinstance(error, DATABASE_ERRORS):
+                await self._end_first_poll()
+            raise
+        await self._end_first_poll()
+
+    async def _end_first_poll(self) -> None:
+        if self._first_poll is not None:
+            await _written(self._first_poll.end)
+            self._first_poll = None
+
+    async def extract_again(self, message: Message) -> Published | DeadLetter:
+        """Publish what the JSON of a dead letter holds or links to. Returns the first result, or why there is none.
+
+        Raises `InvalidFieldError` if nothing of it is new, and what `Intake.publish` raises.
+        """
+        assert self.extractor is not None
+        files = [each async for portion in self.extractor.portions([message]) for each in portion]
+        if faults := [each.fault for each in files if isinstance(each, Message) and each.fault is not None]:
+            return faults[0]
+        policy, results = MESSAGES if self.poll_seconds is None else FILES, list[Published]()
+        await self._shared.intake.publish(files, self.stream, policy, decoder=self._decoder, results=results)
+        if not results:
+            raise InvalidFieldError("its file has no document that is new to the stream; discard the dead letter")
+        return results[0]
 
     def progress(self, now: datetime) -> Iterator[Progress]:
         """How far it has been read, for each of its streams. Thread-safe."""
         health, outage, is_starting = self.health, None, False
         caught_up_at, failing_since = health.caught_up_at, health.failing_since
         since = caught_up_at or health.started_at
-        is_overdue = (now - since).total_seconds() > 2 * (self._poll_seconds or 0) + _OVERDUE_SECONDS
+        is_overdue = (now - since).total_seconds() > 2 * (self.poll_seconds or 0) + _OVERDUE_SECONDS
         if failing_since is not None:
             outage = Outage("backlog" if health.is_answering and caught_up_at is None else "failing", failing_since)
         elif caught_up_at is None or is_overdue:
@@ -195,22 +259,39 @@ class Runner:
                 await asyncio.wait([reading], timeout=_CLOSE_SECONDS)
 
     async def _publish(self, source: Source, batch: Batch) -> None:
-        """While the service is busy, the batch waits, and the source is asked for nothing more."""
-        decoder, duplicates, attempts = self._decoder, 0, 0
-        while batch.messages:
+        """While the service is busy or a link fails, the batch waits, and the source is asked for nothing more."""
+        decoder, extractor, duplicates = self._decoder, self.extractor, 0
+        if extractor is None:
+            duplicates = await self._commit(batch.messages, batch)
+        elif batch.messages:
+            async for files in extractor.portions(batch.messages, self._note_retry):
+                duplicates += await self._commit(files, batch)
+        are_expected = decoder is not None and decoder.reader.record is not None and decoder.skips_repeated_records
+        are_expected |= extractor is not None and extractor.expects_duplicates
+        self.health.note_duplicates(duplicates, None if are_expected else source.duplicates_advice)
+
+    async def _commit(self, messages: Sequence[Message | Document], batch: Batch) -> int:
+        """Publish messages of a batch; returns the number of duplicates."""
+        attempts, first_poll = 0, self._first_poll
+        mark = None if first_poll is None or first_poll.is_over else first_poll.mark
+        while messages:
             try:
                 async with self._workers:
                     duplicates = await self._shared.intake.publish(
-                        batch.messages, self.stream or None, batch.policy, before=batch.before_commit, decoder=decoder
-                    )
+                        messages, self.stream or None, batch.policy, before=batch.before_commit, decoder=self._decoder,
+                        is_polled=self.poll_seconds is not None, mark=mark,
+                    )  # fmt: skip
             except BusyError:
                 attempts += 1
                 await asyncio.sleep(_BUSY.seconds(attempts))
             else:
-                duplicates = 0 if attempts else duplicates  # an earlier attempt may have stored some
-                break
-        are_expected = decoder is not None and decoder.reader.record is not None and decoder.skips_repeated_records
-        self.health.note_duplicates(duplicates, None if are_expected else source.duplicates_advice)
+                return 0 if attempts else duplicates  # an earlier attempt may have stored some
+        return 0
+
+    async def _note_retry(self, reason: str) -> None:
+        async with self._reporting:
+            await self._report(f"a download is tried again: {reason}", _NEXT_REPORT, is_partial=True)
+        self._report_at = 0.0  # the end of the batch clears that
 
     async def _note_working(self, batch: Batch, connected_seconds: float) -> None:
         if self.health.failures and not batch.messages and connected_seconds < _RECOVERY_SECONDS:
@@ -226,10 +307,10 @@ class Runner:
         if reason is None and not self.health.failures:
             _logger.error("reading %s failed", self.health.name, exc_info=error)
         # The backoff of a polled source goes on after a restart.
-        failures = self.health.failures if memory is None or self._poll_seconds is None else memory.failures
+        failures = self.health.failures if memory is None or self.poll_seconds is None else memory.failures
         if source is not None and source.backoff is not None:
             backoff = source.backoff
-        elif (interval := self._poll_seconds) is None:
+        elif (interval := self.poll_seconds) is None:
             backoff = _RECONNECTING
         else:
             backoff = Backoff(interval, None if source is None else max(interval, _LONGEST_BACKOFF_SECONDS))
@@ -246,7 +327,7 @@ class Runner:
         try:
             if self.memory is not None:
                 async with self._workers:
-                    await asyncio.to_thread(self.memory.keep, error, wait, is_partial=is_partial)
+                    await _written(partial(self.memory.keep, error, wait, is_partial=is_partial))
         except Exception as failure:  # noqa: BLE001  the store may be what failed
             _logger.warning("the state of %s cannot be saved: %s", self.health.name, getattr(failure, "orig", failure))
 

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import contextvars
 import logging
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import aclosing
 from dataclasses import replace
 
@@ -14,7 +15,8 @@ from sardonyx.service.contracts.sources import SourceSettings
 from sardonyx.service.intake.intake import Intake
 from sardonyx.service.publishing.outages import Progress
 from sardonyx.service.settings import ServiceSettings
-from sardonyx.service.sources.context import Shared
+from sardonyx.service.sources.context import Shared, Tenancy
+from sardonyx.service.sources.extractor import Extractor
 from sardonyx.service.sources.runner import Runner
 from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.db.fence import DisplacedError
@@ -30,12 +32,15 @@ _WORKERS = 4
 
 
 class Supervisor:
-    """Each source has a `Runner` with a task of its own. `run` is for one event loop; any thread may call the rest."""
+    """Each source has a `Runner` with a task of its own. The methods that change runners are for one event loop."""
 
     def __init__(self, settings: ServiceSettings, store: Store, clock: Clock, intake: Intake) -> None:
         self.shared = Shared(settings, store, clock, intake)
         self.runners: list[Runner] = []
-        """Those of the settings. Others, such as the link to a site, are added before `run`."""
+        """Those of the settings. Others, such as the link to a site, are added before `run`. The list is
+        replaced when one is removed, since other threads read it."""
+        self._tasks: dict[Runner, asyncio.Task[None]] = {}
+        self._group: asyncio.TaskGroup | None = None
         self._is_running = False
         self._workers: dict[str, asyncio.Semaphore] = defaultdict(lambda: asyncio.Semaphore(_WORKERS))
         for stream, each in settings.streams.items():
@@ -46,21 +51,47 @@ class Supervisor:
                 is_first = source.equal_names != "numbered" or counts[name] == 1
                 self.add(name if is_first else f"{name} ({counts[name]})", stream, source)
 
-    def add(self, name: str, stream: str, source: SourceSettings) -> Runner:
-        """Make the runner of a source, whose state the store keeps under `name`."""
-        workers = None if source.poll_seconds is None else self._workers[source.connector]
-        decoder = None if source.is_decoded_by_connector else self.shared.intake.decoder(name, source)
-        runner = Runner(self.shared, name, stream, source.source, source.peer, source.poll_seconds, workers, decoder)
+    def add(
+        self, name: str, stream: str, source: SourceSettings, tenancy: Tenancy | None = None, *, is_added: bool = False
+    ) -> Runner:
+        """Make the runner of a source, whose state the store keeps under `name`. During `run` it starts at once.
+
+        A tenant's feed takes no worker from the operator's, and no deadline waits for it.
+        """
+        workers = None if source.poll_seconds is None else self._workers["" if tenancy else source.connector]
+        decoder, extractor = self.shared.intake.decoder(name, source), None
+        if source.extract is not None:
+            extractor = Extractor(self.shared, source, decoder)
+        own = None if source.is_decoded_by_connector and extractor is None else decoder
+        make, interval = source.source, source.poll_seconds
+        runner = Runner(
+            self.shared, name, stream, make, source.peer, interval, workers, own, extractor,
+            notifies_backlog=source.notify_backlog, is_inbound=tenancy is None, is_added=is_added, tenancy=tenancy,
+        )  # fmt: skip
         self.runners.append(runner)
+        if self._group is not None:
+            self._tasks[runner] = self._group.create_task(runner.run(), context=contextvars.Context())
         return runner
+
+    async def remove(self, runners: Collection[Runner]) -> None:
+        """Stop some runners, and wait until they have closed their sources."""
+        ended = set(runners)
+        self.runners = [each for each in self.runners if each not in ended]
+        if tasks := [self._tasks.pop(each) for each in ended if each in self._tasks]:
+            for task in tasks:
+                task.cancel()
+            await asyncio.wait(tasks)
 
     async def run(self) -> None:
         """Follow all sources until this is cancelled."""
         self._is_running = True
         try:
             async with aclosing(self.shared), asyncio.TaskGroup() as tasks:
-                for runner in self.runners:
-                    tasks.create_task(runner.run())
+                self._group, self._tasks = tasks, {each: tasks.create_task(each.run()) for each in self.runners}
+                try:
+                    await asyncio.Event().wait()
+                finally:
+                    self._group = None
         except Exception:
             _logger.exception("sources ended, and are not read until the service is restarted")
 
@@ -68,6 +99,11 @@ class Supervisor:
     def disconnected(self) -> list[Runner]:
         """The pushed sources that fail or are still connecting."""
         return [each for each in self.runners if self._is_running and each.health.is_disconnected]
+
+    def extracting(self, stream: str | None, fault: str) -> Runner | None:
+        """The source with `extract` that wrote a dead letter with this stream and text, if it is still followed."""
+        named = [each for each in self.runners if each.extractor is not None and fault.startswith(f"{each.name}: ")]
+        return next((each for each in named if each.stream == stream), named[0] if named else None)
 
     def faults(self) -> Iterator[str]:
         """What `/readyz` says of the sources."""
@@ -88,11 +124,15 @@ class Supervisor:
                 states[at] = replace(each, checked_at=times[0], succeeded_at=times[0], due_at=times[1])
         return states
 
+    def record_followed(self) -> list[tuple[str, str]]:
+        """Keep only the sources that have a runner on the overview and in the metrics; returns those taken off."""
+        followed, shared = {(each.name, each.stream) for each in self.runners}, self.shared
+        return set_followed(shared.store, lambda name, stream: (name, stream) in followed, shared.clock.now())
+
     def retire_others(self) -> None:
         """Take the sources of earlier runs off the overview and the metrics, unless they still have a runner."""
-        followed, shared = {(each.name, each.stream) for each in self.runners}, self.shared
         try:
-            ended = set_followed(shared.store, lambda name, stream: (name, stream) in followed, shared.clock.now())
+            ended = self.record_followed()
         except DisplacedError:
             return  # its successor's settings count
         except DATABASE_ERRORS as error:  # the service has to start on a full disk too

@@ -17,6 +17,7 @@ from sardonyx.service.quotas import Quotas, exceeded
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.service.tenants.sizes import is_too_large, subscription_bytes, too_large, too_much
 from sardonyx.store.documents import is_storable
+from sardonyx.store.once import DEFAULT_SECONDS
 from sardonyx.store.scope import NOTICES, Scope, prefix_in, tenant_of
 from sardonyx.store.sizes import size_of
 from sardonyx.store.tenants import ENDPOINT_COLUMNS, WEIGHTS, Holdings
@@ -78,7 +79,11 @@ def _prefixed_rows(table: pa.Table) -> Iterator[tuple[int, dict[str, Any]]]:
     """The rows that may concern a tenant, with their numbers."""
     is_prefixed = pc.or_kleene(*(pc.starts_with(table[name], "@") for name in ("subscription_id", "endpoint")))
     numbers = pc.indices_nonzero(is_prefixed.combine_chunks())
-    rows = table.select([*FIELDS, "endpoint", "delay_seconds", "area"]).take(numbers).to_pylist()
+    rows = (
+        table.select([*FIELDS, "endpoint", "delay_seconds", "area", "once_per", "once_per_seconds"])
+        .take(numbers)
+        .to_pylist()
+    )
     return zip(numbers.to_pylist(), rows, strict=True)
 
 
@@ -138,7 +143,7 @@ class _Admission:
         self._quotas, self._settings = settings.quotas_of(scope.tenant), settings.broker
 
     def refusals(self, rows: dict[int, dict[str, Any]]) -> _Refusals:
-        errors = dict(self._over_quota(rows)) | dict(self._delays(rows))
+        errors = dict(self._over_quota(rows)) | dict(self._delays(rows)) | dict(self._windows(rows))
         errors |= self._too_large({number: row for number, row in rows.items() if number not in errors})
         rows = {number: row for number, row in rows.items() if number not in errors}
         plain = (*self._shared, self._scope.prefix + NOTICES)
@@ -174,6 +179,12 @@ class _Admission:
                 yield number, too_much(total + growth, quotas)
             else:
                 total += growth
+
+    def _windows(self, rows: dict[int, dict[str, Any]]) -> _Refusals:
+        longest = self._quotas.once_per_seconds
+        for number, row in rows.items():
+            if row["once_per"] is not None and (seconds := row["once_per_seconds"] or DEFAULT_SECONDS) > longest:
+                yield number, exceeded("once_per_seconds", longest, f"keys would be kept for {seconds:,.0f} seconds")
 
     def _delays(self, rows: dict[int, dict[str, Any]]) -> _Refusals:
         delays = {number: row["delay_seconds"] for number, row in rows.items() if row["delay_seconds"] is not None}

@@ -33,7 +33,7 @@ SCOPES = {
 _SESSION = timedelta(days=30)
 _SESSIONS = 100
 """Sessions of one tenant, or of the operator; a further one ends the oldest."""
-_SUBSCRIBERS_PAGES = ("subscriptions", "feed-address", "remove-subscription", "endpoints")
+_SUBSCRIBERS_PAGES = ("alerts", "subscriptions", "feed-address", "remove-subscription", "endpoints")
 
 
 def needed(method: str, path: str) -> str | None:
@@ -45,7 +45,7 @@ def needed(method: str, path: str) -> str | None:
     if path in ("/healthz", "/readyz", "/sign-in", "/sign-out") or path.startswith("/static/"):
         return None
     page = path[1:].partition("/")[0]
-    if path.startswith(("/v1/keys", "/v1/tenants")) or page in ("keys", "tenants"):
+    if path.startswith(("/v1/keys", "/v1/tenants", "/v1/channels/")) or page in ("keys", "tenants", "channels"):
         return "admin"
     if method in ("GET", "HEAD", "OPTIONS") or path in ("/v1/explain", "/v1/backtest", "/try", "/another-browser"):
         return "read"
@@ -93,9 +93,9 @@ class Keys:
             for digest, key in keys.valid(store, clock.now()).items():
                 self._cache(digest, key)
             if self.find(read_key_file(self._file)) is None:
-                durable.write_bytes(self._file, b"")
-                self._file.chmod(0o600)
-                self._file.write_text(self.make("the file of the data folder", ["admin"]) + "\n")
+                with durable.replacing(self._file) as file:  # scripts wait for the file, and read it at once
+                    os.chmod(file.name, 0o600)
+                    file.write(f"{self.make('the file of the data folder', ['admin'])}\n".encode())
 
     def _cache(self, digest: str, key: Key) -> None:
         self._keys[digest] = self._by_number[key.number] = key

@@ -139,6 +139,11 @@ class StorageQuota:
                     self._strike(connection, owner, [letter])
         return admitted
 
+    def charge(self, subscription_id: str, size: int) -> bool:
+        """Count other bytes that are stored for a subscription; False, and nothing is counted, without room."""
+        throttle = self._tenants.owner_of(subscription_id).throttle
+        return throttle is None or self._take(throttle, size)
+
     def refund(self) -> None:
         """Take back all charges, since the transaction has failed."""
         for throttle, size in self._charged.items():

@@ -110,6 +110,10 @@ class Throttle:
         """Count CPU time that was spent for the tenant."""
         self._cpu.take(cpu_seconds, may_owe=True)
 
+    def require_cpu(self) -> None:
+        """Raise `ThrottledError` while earlier work is unpaid."""
+        self._refuse(self._cpu.take(0), "cpu_seconds_per_minute", "your queries took too much CPU time")
+
     @contextmanager
     def metered(self) -> Iterator[None]:
         """Charge this thread's CPU time in the block. Raises `ThrottledError` while earlier work is unpaid.
@@ -120,7 +124,7 @@ class Throttle:
             yield
             return
         with self._working:
-            self._refuse(self._cpu.take(0), "cpu_seconds_per_minute", "your queries took too much CPU time")
+            self.require_cpu()
             started, _thread.is_metered = time.thread_time(), True
             try:
                 yield

@@ -208,6 +208,11 @@ def has_details(connection: sa.Connection) -> bool:
     return connection.get_execution_options().get("has_tenants") or _has_column(connection, "notification", "details")
 
 
+def has_once_per(connection: sa.Connection) -> bool:
+    """Whether subscriptions have the columns of `once_per`. A store of a release is usable without an upgrade."""
+    return connection.get_execution_options().get("has_tenants") or _has_column(connection, "subscription", "once_per")
+
+
 def _has_column(connection: sa.Connection, table: str, column: str) -> bool:
     return column in connection.exec_driver_sql(f"SELECT * FROM {table} LIMIT 0").keys()  # noqa: SIM118
 
@@ -281,6 +286,14 @@ def rounding_in_database(database: Database, subscription_id: str | None = None)
     values = {"marked": f"%{MAY_ROUND}", "id": subscription_id}
     with database.reading() as connection:
         return list(connection.scalars(asked, values)) if _is_installed(database, connection) else []
+
+
+def is_matching_installed(database: Database) -> bool:
+    """Whether PostgreSQL matches what others insert."""
+    if database.engine.dialect.name != "postgresql":
+        return False
+    with database.reading() as connection:
+        return _is_installed(database, connection)
 
 
 def _is_installed(database: Database, connection: sa.Connection) -> bool:

@@ -27,6 +27,8 @@ class Progress:
     paused_at: datetime | None = None
     paused_reason: str | None = None
     gap_up_to: int | None = None
+    held_until: datetime | None = None
+    digest_up_to: int | None = None
 
 
 @dataclass(slots=True)
@@ -67,6 +69,9 @@ def rewind(store: Store, number: int) -> None:
     with store.writing() as connection:
         connection.execute(sa.update(tables.endpoint).where(_endpoint.cursor > number).values(cursor=number))
         connection.execute(sa.update(tables.endpoint).where(_endpoint.tried_up_to > number).values(tried_up_to=None))
+        connection.execute(
+            sa.update(tables.endpoint).where(_endpoint.digest_up_to > number).values(digest_up_to=number)
+        )
 
 
 def delete(store: Store, endpoint_id: str) -> None:

@@ -36,7 +36,7 @@ def copy_store(source: Path, target: Path, *, skip_numbers: bool = False) -> int
     if target.exists():
         raise SettingsError(f"{target} already exists; nothing is overwritten")
     aside = target.with_name(f".{target.name}-{uuid.uuid4().hex}")
-    # It holds the secrets of endpoints.
+    # It holds the secrets of endpoints and channels.
     aside.touch(mode=0o600)
     try:
         with _reading(source) as given, closing(sqlite3.connect(aside)) as copy:

@@ -138,6 +138,10 @@ def silent(store: Store, now: datetime, *, learnt: bool) -> list[Silence]:
     With `learnt` also those that used to match, and have not for ten times as long as usual, but at least a day.
     """
     last = sa.func.coalesce(_subscription.last_matched_at, _subscription.changed_at)
+    # A suppressed repeat has matched too.
+    total = tables.suppressed_total.c
+    repeated = sa.select(total.last_at).where(total.subscription == _subscription.number, total.last_at > last)
+    last = sa.func.coalesce(repeated.scalar_subquery(), last)
     moment = sa.literal(now, sa.DateTime(timezone=True))
     with store.reading() as connection:
 

@@ -1,4 +1,4 @@
-"""Retention: deletes old documents, notifications, attempts and dead letters."""
+"""Retention: deletes old documents, notifications, attempts, dead letters and keys of `once_per`."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from datetime import datetime, timedelta
 
 import sqlalchemy as sa
 
-from sardonyx.store import Store, join_advances, tables
+from sardonyx.store import Store, join_advances, once, tables
 from sardonyx.store.reading.history import last_document
 from sardonyx.store.reading.queries import next_stream
 from sardonyx.store.scope import NOTICES, prefix_in
@@ -22,6 +22,13 @@ _UNFINISHED = (tables.waiting_document, tables.notification_batch, tables.held_n
 
 _document, _told = tables.document.c, tables.notification.c
 _endpoint, _letter, _attempt = tables.endpoint.c, tables.dead_letter.c, tables.attempt.c
+_IS_ON_SCHEDULE = sa.and_(
+    _endpoint.time_zone.is_not(None),
+    _endpoint.paused_at.is_(None),
+    _endpoint.attempts == 0,
+    sa.func.coalesce(_endpoint.confirmation, "confirmed") == "confirmed",
+)
+"""Whether an endpoint's notifications wait only for its digest or the end of its quiet hours: about a day at most."""
 
 
 def delete_dead_letter(store: Store, dead_letter: int) -> None:
@@ -63,6 +70,7 @@ def delete_old(
         gaps.update(_delete_notifications(store, numbers))
     _delete_derived(store, month_ago)
     join_advances.delete_old(store, month_ago)
+    once.delete_expired(store, now)
 
 
 def _delete_derived(store: Store, before: datetime) -> None:
@@ -84,7 +92,13 @@ def _next_stream(store: Store, after: str | None) -> str | None:
 
 
 def _old_documents(store: Store, stream: str, now: datetime, days: float, limit: int, up_to: int | None) -> list[int]:
-    """The first documents of a stream that are too old, without those whose notifications are not made yet."""
+    """The first documents of a stream that are too old, without those whose notifications are not made yet, or held."""
+    held = sa.exists().where(
+        _told.document == _document.number,
+        _told.endpoint == _endpoint.endpoint_id,
+        _told.number > _endpoint.cursor,
+        _IS_ON_SCHEDULE,
+    )
     asked = sa.select(_document.number, _document.received_at).where(
         _document.stream == stream,
         # What came while the clock was ahead must not hold up what came later.
@@ -93,6 +107,8 @@ def _old_documents(store: Store, stream: str, now: datetime, days: float, limit:
     )
     before = now - timedelta(days=days)
     with store.reading() as connection:
+        if connection.scalar(sa.select(sa.exists().where(_IS_ON_SCHEDULE))):
+            asked = asked.where(~held)
         rows = connection.execute(asked.order_by(_document.number).limit(limit)).all()
     return [number for number, received in rows if received < before and (up_to is None or number <= up_to)]
 

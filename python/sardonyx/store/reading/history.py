@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
 from datetime import datetime, timedelta
 from typing import Any
@@ -46,6 +47,15 @@ def documents_after(store: Store, number: int, streams: Collection[str] | None) 
             stream = row.stream or None
             yield row.number, Document(row.document_id, row.payload, stream, row.timestamp, arrival=row.received_at)
         number = rows[-1].number
+
+
+def count_after(store: Store, number: int) -> tuple[Counter[str], int]:
+    """By stream, how many documents there are after a number; and the number of the last, or else the same number."""
+    stream = _document.stream + sa.literal_column("''")  # or the whole index on `stream` might be read
+    asked = sa.select(stream, sa.func.count(), sa.func.max(_document.number)).where(_document.number > number)
+    with store.reading() as connection:
+        rows = connection.execute(asked.group_by(stream)).all()
+    return Counter({name: count for name, count, _ in rows}), max((last for *_, last in rows), default=number)
 
 
 def last_document(store: Store, before: datetime | None = None) -> int:

@@ -67,9 +67,26 @@ _BACKLOG = (
     .limit(MANY)
 )
 _WAITING = sa.select(sa.func.count()).select_from(_BACKLOG.subquery()).label("waiting")
-_SUBSCRIPTION_BYTES = bytes_of(*(_subscription[name] for name in ("subscription_id", "query", "namespaces", "area")))
+_SUBSCRIPTION_BYTES = bytes_of(*_subscription["subscription_id", "query", "namespaces", "area", "once_per"])
+_SUPPRESSED = sa.select(tables.suppressed_total).where(tables.suppressed_total.c.subscription == _subscription.number)
+_STORED_SUBSCRIPTION = (
+    tables.subscription,
+    sa.func.coalesce(_SUPPRESSED.with_only_columns(tables.suppressed_total.c.total).scalar_subquery(), 0).label(
+        "suppressed_count"
+    ),
+    _SUPPRESSED.with_only_columns(tables.suppressed_total.c.last_at).scalar_subquery().label("last_suppressed_at"),
+)
 _ENDPOINT_BYTES = bytes_of(_endpoint.url, _endpoint.secret, _endpoint.headers, _endpoint.recipient)
 _IS_FAILING, _IS_PAUSED = _endpoint.attempts > 0, _endpoint.paused_at.is_not(None)
+
+
+def _notified_of(document: int) -> sa.CompoundSelect[tuple[int]]:
+    """The numbers of a document's notifications. Those that time has made name it only in their details."""
+    numbers, details = sa.select(_notification.number).correlate(None), _notification.details
+    name = sa.select(_document.document_id).where(_document.number == document).correlate(None).scalar_subquery()
+    is_named = sa.or_(*(details.contains(f'"document":{document}{end}') for end in ",}"))
+    timed = numbers.where(details.is_not(None), _notification.document_id == name, is_named)
+    return numbers.where(_notification.document == document).union_all(timed)
 
 
 class Queries:
@@ -122,7 +139,7 @@ class Queries:
         only_suspended: bool = False,
     ) -> Iterator[tuple[list[StoredSubscription], bool]]:
         """As `subscriptions`, in parts of about 1 MiB, each with whether it is the last. There is at least one."""
-        asked = self._subscriptions().order_by(_subscription.number)
+        asked = self._subscriptions(*_STORED_SUBSCRIPTION).order_by(_subscription.number)
         stream = None if stream is None else self.scope.stored_stream(stream)
         if search_for and not only_suspended:
             with self.store.reading() as connection:
@@ -181,7 +198,7 @@ class Queries:
 
     def subscription(self, subscription_id: str) -> StoredSubscription | None:
         """The subscription of this id, if there is one."""
-        asked = sa.select(tables.subscription).where(
+        asked = sa.select(*_STORED_SUBSCRIPTION).where(
             _subscription.subscription_id == self.scope.stored(subscription_id)
         )
         with self.store.reading() as connection:
@@ -252,10 +269,11 @@ class Queries:
         return found[1:]
 
     def sources(self) -> list[SourceState]:
-        """The feeds, folders and topics that the service follows; they are the operator's."""
-        if self.scope.tenant is not None:
-            return []
+        """The feeds, folders and topics that the service follows, with their stored ids; for a tenant, its feeds."""
         asked = sa.select(*(tables.source.c[name] for name in SourceState.__dataclass_fields__))
+        if self.scope.tenant is not None:
+            own = sa.select(tables.feed.c.source_id).filter_by(tenant=self.scope.tenant.tenant_id)
+            asked = asked.where(tables.source.c.source_id.in_(own))
         # A source that was taken out of the settings is no longer due.
         asked = asked.where(tables.source.c.due_at.is_not(None) | tables.source.c.checked_at.is_(None))
         with self.store.reading() as connection:
@@ -336,10 +354,11 @@ class Queries:
         for column, value in (
             (_notification.subscription_id, self.scope.stored(subscription_id)),
             (_notification.endpoint, self.scope.stored(endpoint)),
-            (_notification.document, document),
         ):
             if value is not None:
                 asked = asked.where(column == value)
+        if document is not None:
+            asked = asked.where(_notification.number.in_(_notified_of(document)))
         asked = asked.order_by(_notification.number.desc() if newest else _notification.number).limit(limit)
         with self.store.reading() as connection:
             page = read_page(connection, self.store.notification_ids, asked, most_bytes, longest=longest)
@@ -402,7 +421,9 @@ class Queries:
     def delivery_totals(self) -> DeliveryTotals:
         """The backlog and health of all endpoints, read with one statement."""
         counts = (sa.func.count().filter(each) for each in (_IS_FAILING, _IS_PAUSED, _IS_FAILING | _IS_PAUSED))
-        asked = self._endpoints(sa.func.sum(_WAITING), *counts).select_from(tables.endpoint)
+        is_held = _endpoint.held_until.is_not(None) & ~_IS_PAUSED
+        waiting, held = (sa.func.sum(_WAITING).filter(each) for each in (~is_held, is_held))
+        asked = self._endpoints(waiting, *counts, held).select_from(tables.endpoint)
         with self.store.reading() as connection:
             return DeliveryTotals(*(int(value or 0) for value in connection.execute(asked).one()))
 
@@ -520,6 +541,7 @@ def _as_attempt(row: Any) -> Attempt:
 
 def _as_endpoint(row: Any) -> EndpointState:
     fields = {name: getattr(row, name) for name in EndpointState.__dataclass_fields__.keys() - {"header_names"}}
+    fields["digest_at"] = tuple((row.digest_at or "").split())
     if row.channel is not None:
         fields.update(url=None, secret=None)
     return EndpointState(**fields, header_names=tuple(json.loads(row.headers or "{}")))

@@ -10,7 +10,7 @@ from dataclasses import replace
 from xml.sax.saxutils import quoteattr
 
 from sardonyx import _core
-from sardonyx.model import Document
+from sardonyx.model import Document, MatchedNode
 from sardonyx.settings import Limits
 from sardonyx.store.reference_data.queries import Values
 from sardonyx.subscriptions.lookups import Use, label
@@ -44,6 +44,9 @@ class Enrichment:
         """How many characters are left for long keys, also of further documents."""
         payload = document.payload or b""
         self._document = document
+        self._json = _core.Document.parse(payload, limits.for_core()) if _core.is_json(payload) else None
+        if self._json is not None:  # values are added as attributes, which only XML has
+            payload = self._json.serialize()
         self._text = payload if isinstance(payload, str) else _core.decode(payload)
         self._nodes: dict[Use, list[tuple[str, int, str]]] = {use: [] for use in uses}
         """Each key, where its values go, and what their names start with."""
@@ -132,7 +135,15 @@ class Enrichment:
             start = at
         return replace(self._document, payload="".join(pieces) + self._text[start:])
 
-    def original_offset(self, offset: int) -> int:
+    def original_node(self, node: MatchedNode) -> MatchedNode:
+        """A node of the enriched document, with its position in the original."""
+        if self._json is not None:
+            found = _selected(self._json, node.path, Limits())[0]
+            return replace(node, line=found["line"], start=found["start"], end=found["end"])
+        start, end = (None if at is None else self._original_offset(at) for at in (node.start, node.end))
+        return replace(node, start=start, end=end)
+
+    def _original_offset(self, offset: int) -> int:
         """An offset in the enriched document as one in the original, in the unit of `MatchedNode.start`."""
         for at, text in self._added:
             if offset <= at:

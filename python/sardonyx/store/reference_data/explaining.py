@@ -40,8 +40,7 @@ def as_written(said: Explanation, query: str, enrichment: Enrichment, values: Ma
     def original(node: MatchedNode) -> MatchedNode:
         if MARK in node.path:
             return MatchedNode(_ADDED_NODE.sub("", node.path), node.line, node.value)
-        start, end = (None if at is None else enrichment.original_offset(at) for at in (node.start, node.end))
-        return replace(node, start=start, end=end)
+        return enrichment.original_node(node)
 
     parts = []
     for part in _written(said.parts):

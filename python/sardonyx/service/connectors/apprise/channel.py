@@ -17,7 +17,7 @@ from uuid import uuid4
 from sardonyx.errors import MissingExtraError, SettingsError
 from sardonyx.service.connectors.apprise import wire
 from sardonyx.service.connectors.apprise.failures import capturing
-from sardonyx.service.connectors.apprise.messages import Layout
+from sardonyx.service.connectors.apprise.messages import Layout, Message
 from sardonyx.service.connectors.apprise.outcomes import Fault, Reply, failure_of, seconds_until_reset
 from sardonyx.service.connectors.apprise.pacing import Holds, Throttle
 from sardonyx.service.connectors.apprise.rendering import Rendering
@@ -37,6 +37,7 @@ _ADDRESS = re.compile(
 _NAME = re.compile(r"[+#@-]?\w[\w.-]{0,99}", re.ASCII)
 _UNREAD = re.compile(r"(do[-_.]?not|no)[-_.]?reply", re.IGNORECASE)
 _SAMPLES = ("recipient", "+12025550123", "recipient@example.org")
+_SENDER_NAME = "Sardonyx"
 _URGENT = 2
 """Threads for tests and confirmations, which a user waits for, and which must not queue behind notifications."""
 _LONGEST_INTERVAL = 10.0
@@ -109,6 +110,7 @@ class Channel:
             plugin = self._sample_plugin()
         except SettingsError as error:
             raise SettingsError(f"channels.{name}.url: {error}") from None
+        self.service_name = str(plugin.service_name)
         self._interval: float = plugin.request_rate_per_sec  # despite its name, in seconds
         self._warn_of_ignored_settings(plugin)
         if self.is_smtp:
@@ -197,9 +199,9 @@ class Channel:
 
     async def send(
         self, recipient: str | None, title: str, body: str, headers: Mapping[str, str], *, is_urgent: bool = False,
-        shipment: Shipment | None = None,
+        shipment: Shipment | None = None, html: str = "",
     ) -> Reply:  # fmt: skip
-        """Send plain text when a thread is free; `headers` are for SMTP. Every failure is in the reply.
+        """Send plain text when a thread is free; `headers` and `html` are for SMTP. Every failure is in the reply.
 
         The reply holds no secret. Pass the same `shipment` when a message is sent again. Cancelling returns at once.
         The thread then keeps its slot until it ends, but never delays the process's exit.
@@ -207,7 +209,7 @@ class Channel:
         shipment = shipment or Shipment()
         running, shipment.overdue = shipment.overdue, None
         if running is None or (running.done() and not running.result().is_accepted):
-            running = await self._start(recipient, title, body, headers, shipment, is_urgent=is_urgent)
+            running = await self._start(recipient, Message(title, body, html), headers, shipment, is_urgent=is_urgent)
         seconds = self.settings.timeout_seconds
         if (await asyncio.wait([running], timeout=seconds))[0]:
             reply = running.result()
@@ -228,7 +230,7 @@ class Channel:
         return replace(reply, is_channel_fault=self.takes_recipient and not fails_alone, cause=cause)
 
     async def _start(
-        self, recipient: str | None, title: str, body: str, headers: Mapping[str, str], shipment: Shipment,
+        self, recipient: str | None, message: Message, headers: Mapping[str, str], shipment: Shipment,
         *, is_urgent: bool,
     ) -> asyncio.Future[Reply]:  # fmt: skip
         """Wait for the throttle and a free slot, and start an attempt in a thread."""
@@ -255,13 +257,11 @@ class Channel:
             return done
         began = time.monotonic()
         self._throttle.delay(recipient, self._interval)  # the wait for a slot may have used up the interval
-        work = partial(self._send, recipient, title, body, headers, shipment)
+        work = partial(self._send, recipient, message, headers, shipment)
         in_daemon_thread(f"channel {self.name}", slots, work).add_done_callback(finish)
         return done
 
-    def _send(
-        self, recipient: str | None, title: str, body: str, headers: Mapping[str, str], shipment: Shipment
-    ) -> Reply:
+    def _send(self, recipient: str | None, message: Message, headers: Mapping[str, str], shipment: Shipment) -> Reply:
         """One attempt, in a thread of its own. The reply's text may hold secrets."""
         exchange = wire.Exchange(shipment.message_id, bool(re.search(r"[?&]redirect=", self._url)))
         with capturing() as report, wire.observing(exchange):
@@ -272,12 +272,15 @@ class Channel:
                 plugin = self._checked_plugin(recipient)
                 exchange.find_refusal = traits_of(str(plugin.service_name)).refusal
                 rendering = self._rendering(plugin)
-                if not rendering.fits(title, body):
+                if not rendering.fits(*message):
                     reason = f"the message cannot be shortened to the channel's size of {rendering.size}"
                     return Reply("retry", f"{reason}; raise message_bytes, or shorten public_url", is_unsent=True)
                 if self.is_smtp:
                     plugin.headers.update(headers)
-                if plugin.notify(**rendering.arguments(title, body)):
+                    name, address = plugin.from_addr
+                    plugin.from_addr = (self.settings.sender_name or name or _SENDER_NAME, address)
+                    exchange.text_part = message.body if message.html else None
+                if plugin.notify(**rendering.arguments(*message)):
                     return self._success(exchange)
             except Exception as error:  # noqa: BLE001  a traceback could show the URL
                 report.error = error

@@ -5,12 +5,14 @@ from __future__ import annotations
 import re
 from xml.etree.ElementTree import fromstring
 
+from sardonyx._core import is_json
 from sardonyx.service.connectors.apprise.messages import TEXT_CHARACTERS, Item
 from sardonyx.service.contracts.transports import TransportContext
 from sardonyx.service.delivery import timed
 from sardonyx.service.delivery.facts import written
 from sardonyx.service.delivery.log import as_fields
-from sardonyx.service.delivery.text import excerpt, plain, readable
+from sardonyx.service.delivery.passages import passage
+from sardonyx.service.delivery.text import excerpt, plain, readable, readable_json
 from sardonyx.store.records import StoredNotification
 from sardonyx.store.scope import NOTICES
 
@@ -19,10 +21,13 @@ __all__ = ["item_of"]
 _LINK = re.compile(r"https?://[^\s<>\"]{1,2000}", re.IGNORECASE)
 
 
-def item_of(context: TransportContext, tenant: str | None, shown: StoredNotification) -> Item:
+def item_of(
+    context: TransportContext, tenant: str | None, shown: StoredNotification, searches: tuple[str, ...] = ()
+) -> Item:
     """Title and link of the document's profile; the text is the result, the profile's text, or the document's.
 
-    An expired document says so in the title too, since a digest may have no room for texts.
+    An expired document says so in the title too, since a digest may have no room for texts. `searches` are those
+    of the subscription.
     """
     payload: str = as_fields(shown).get("payload", "")
     if shown.stream == NOTICES and shown.result is None and payload.startswith("<notice "):
@@ -31,7 +36,8 @@ def item_of(context: TransportContext, tenant: str | None, shown: StoredNotifica
         return Item(title, notice.text or "", document_id=shown.document_id)
     facts = context.facts_of(tenant, shown)
     own = "\n".join(facts.paragraphs)
-    text = readable(shown.result) if shown.result else own or ("" if facts.title else readable(payload))
+    as_lines = readable_json if is_json(payload) else readable
+    text = readable(shown.result) if shown.result else own or ("" if facts.title else as_lines(payload))
     link = (facts.link or "").strip()
     if not (_LINK.fullmatch(link) and link.isprintable()):
         link = "" if shown.document is None else f"{context.base_url}/documents/{shown.document}"
@@ -53,6 +59,7 @@ def item_of(context: TransportContext, tenant: str | None, shown: StoredNotifica
             expiry = f"{'Expired' if has_expired else 'Expires'} {written(facts.end)}"
             text = f"{expiry}\n{text}"
             essential.add(expiry)
+    matched = passage(plain(text), searches) if searches else ""
     # More than is shown, so that the message says that it is shortened.
     text = excerpt(plain(text), 2 * TEXT_CHARACTERS, essential) if essential else text[: TEXT_CHARACTERS + 1]
-    return Item(title, text, link, shown.subscription_id, shown.document_id, frozenset(essential))
+    return Item(title, text, link, shown.subscription_id, shown.document_id, frozenset(essential), searches, matched)

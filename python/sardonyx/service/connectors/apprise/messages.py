@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass, field, replace
+from typing import NamedTuple
 
+from sardonyx.service.connectors.apprise.mail import Item, page
 from sardonyx.service.delivery.text import cut, excerpt, inert, one_line, plain, shortened
 
-__all__ = ["TEXT_CHARACTERS", "Item", "Layout", "compose"]
+__all__ = ["TEXT_CHARACTERS", "Item", "Layout", "Message", "compose", "compose_digest"]
 
 TEXT_CHARACTERS = 20_000
 """The most of one notification's text that any message shows."""
@@ -18,19 +20,17 @@ _SHORTENED = "(shortened)"
 """The line that ends a message from which anything is left out."""
 _EXCERPTS = (TEXT_CHARACTERS, 1000, 200, 0)
 """Characters of each text in a digest, tried in turn."""
+_REPEAT_CHARACTERS = 10
+"""What a further notification of a document counts when a digest is gathered, so that their number is bounded."""
 
 
-@dataclass(frozen=True, slots=True)
-class Item:
-    """What a message says of one notification. All of it is untrusted."""
+class Message(NamedTuple):
+    """What is sent."""
 
     title: str
-    text: str = ""
-    link: str = ""
-    subscription_id: str = ""
-    document_id: str = ""
-    essential: frozenset[str] = frozenset()
-    """Lines of the text that are shortened last, such as what to do."""
+    body: str
+    html: str = ""
+    """The same as a whole HTML document, for a mail."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,39 +43,89 @@ class Layout:
     """The size of the title; 0 if it goes into the body."""
     is_plain: bool = False
     """Whether text is certain to be shown literally."""
-    accepts: Callable[[str, str], bool] | None = None
-    """Whether a title and body are within `size` as they will be sent, if that differs from their bytes."""
+    accepts: Callable[[str, str, str], bool] | None = None
+    """Whether title, body and HTML are within `size` as they will be sent, if that differs from their bytes."""
     title_length: Callable[[str], int] = field(default=lambda title: len(title.encode()))
     """The size of a title as it will be sent."""
 
-    def fits(self, title: str, body: str) -> bool:
+    has_html: bool = False
+    """Whether a message has an HTML part, which counts in `size`."""
+
+    def fits(self, title: str, body: str, html: str = "") -> bool:
         """Whether the channel shows all of a message."""
-        return self.accepts(title, body) if self.accepts else len(f"{title}\n{body}".encode()) <= self.size
+        return self.accepts(title, body, html) if self.accepts else len(f"{title}\n{body}{html}".encode()) <= self.size
 
 
-def compose(items: Sequence[Item], layout: Layout, footer: str = "") -> tuple[str, str, int]:
-    """Title and body of a message, and how many of the items, from the first on, it covers: at least one.
+def compose(items: Sequence[Item], layout: Layout, footer: str = "") -> tuple[Message, int]:
+    """A message, and how many of the items, from the first on, it covers: at least one.
 
     Texts are shortened before any item is left for the next message. `footer` is never shortened. If the footer
     leaves no room for a word of the first item, the message does not fit, and the channel refuses to send it.
 
-    >>> compose([Item("Storm", "Stay in."), Item("Flood", link="https://example.org/f")], Layout(100, 50))
-    ('Storm (and 1 more)', 'Storm\\nStay in.\\n\\nFlood\\nhttps://example.org/f', 2)
+    >>> message, count = compose([Item("Storm", "Stay in."), Item("Flood", link="https://f.org")], Layout(100, 50))
+    >>> message.title, message.body, count
+    ('Storm (and 1 more)', 'Storm\\nStay in.\\n\\nFlood\\nhttps://f.org', 2)
     """
     draft = _Draft(layout, footer)
-    if len(_merged(items)) > 1:
-        for characters in _EXCERPTS:
-            if draft.fits(message := draft.digest(items, characters)):
-                return *message, len(items)
-    count, too_many = 1, len(items) + 1
-    while too_many - count > 1:
-        middle = (count + too_many) // 2
-        if len(_merged(items[:middle])) == 1 or draft.fits(draft.digest(items[:middle], 0)):
-            count = middle
-        else:
-            too_many = middle
+    if message := draft.whole(items):
+        return message, len(items)
+    count = _most(1, len(items), lambda n: len(_merged(items[:n])) == 1 or draft.fits(draft.digest(items[:n], 0)))
     merged = _merged(items[:count])
-    return *(draft.digest(items[:count], 0) if len(merged) > 1 else draft.single(*merged[0])), count
+    return draft.digest(items[:count], 0) if len(merged) > 1 else draft.single(*merged[0]), count
+
+
+def compose_digest(
+    items: Iterable[Item], total: int, link_after: Callable[[int], str], layout: Layout, footer: str = ""
+) -> Message | None:
+    """One message for `total` items: as many as fit, and then "And N more" with a link. None if that link does not fit.
+
+    Only about as many items are read as the message can hold. `link_after` gives the link to what follows a number of
+    items.
+
+    >>> storms = (Item(f"Storm {number}") for number in range(50_000))
+    >>> compose_digest(storms, 50_000, "https://s.org/{}".format, Layout(60, 0)).body
+    'Storm 0\\n\\nStorm 1\\n\\nStorm 2\\n\\nAnd 49,997 more: https://s.org/3'
+    """
+    draft, first = _Draft(layout, footer), _gathered(items, layout.size)
+    if len(first) >= total and (message := draft.whole(first)):
+        return message
+
+    def showing(count: int) -> Message:
+        return draft.digest(first[:count], 0, total - count, link_after(count))
+
+    message = showing(_most(0, min(len(first), total - 1), lambda count: draft.fits(showing(count))))
+    return message if draft.fits(message) else None
+
+
+def _most(least: int, most: int, fits: Callable[[int], bool]) -> int:
+    """The greatest number that fits, or else `least`."""
+    while least < most:
+        middle = (least + most + 1) // 2
+        least, most = (middle, most) if fits(middle) else (least, middle - 1)
+    return least
+
+
+def _gathered(items: Iterable[Item], size: int) -> list[Item]:
+    """The first items, until their titles and links exceed a size, without the text that a digest has no room for."""
+    found: list[Item] = []
+    known: dict[tuple[str, int], Item] = {}
+    used, texts = 0, dict.fromkeys(_EXCERPTS, 0)
+    for item in items:
+        key = (item.document_id, hash((item.title, item.text, item.link)))
+        if key in known:
+            used += _REPEAT_CHARACTERS
+        else:
+            title, text = cut(one_line(item.title), 2 * _TITLE_CHARACTERS), plain(item.text)
+            used += min(len(title), _TITLE_CHARACTERS) + len(item.link) + 2
+            texts = {each: sum_ + min(len(text), each) for each, sum_ in texts.items()}
+            if found:  # more than is shown, so that the message says that it is shortened
+                room = max(each for each, sum_ in texts.items() if sum_ <= size)
+                text = excerpt(text, 2 * room + 2, item.essential)
+            known[key] = replace(item, title=title, text=text, essential=item.essential & set(text.split("\n")))
+        found.append(replace(known[key], subscription_id=item.subscription_id))
+        if used > size:
+            break
+    return found
 
 
 def _merged(items: Sequence[Item]) -> list[tuple[Item, list[str]]]:
@@ -97,6 +147,10 @@ def _source(subscription_ids: Sequence[str]) -> str:
     return names and f"Subscription: {cut(one_line(names), _TITLE_CHARACTERS)}"
 
 
+def _matched(passage: str) -> str:
+    return passage and f"Matched: {passage}"
+
+
 def _is_cut(item: Item, characters: int) -> bool:
     return len(one_line(item.title)) > _TITLE_CHARACTERS or len(plain(item.text)) > characters
 
@@ -107,46 +161,66 @@ class _Draft:
         self._footer = footer
         self._safe: Callable[[str], str] = str if layout.is_plain else inert
 
-    def fits(self, message: tuple[str, str]) -> bool:
+    def fits(self, message: Message) -> bool:
         return self._layout.fits(*message)
 
-    def digest(self, items: Sequence[Item], characters: int) -> tuple[str, str]:
+    def whole(self, items: Sequence[Item]) -> Message | None:
+        """All items in one message, with the longest texts that fit; None if not even their titles do."""
+        if len(merged := _merged(items)) == 1:
+            return self.single(*merged[0])
+        return next(filter(self.fits, (self.digest(items, characters) for characters in _EXCERPTS)), None)
+
+    def digest(self, items: Sequence[Item], characters: int, left_out: int = 0, link: str = "") -> Message:
         merged = _merged(items)
-        blocks = (
-            _join(
-                "\n",
-                cut(one_line(item.title), _TITLE_CHARACTERS),
-                excerpt(plain(item.text), characters, item.essential) if characters else "",
-                item.link,
+        blocks = [
+            (
+                replace(
+                    item,
+                    title=cut(one_line(item.title), _TITLE_CHARACTERS),
+                    text=excerpt(plain(item.text), characters, item.essential) if characters else "",
+                    passage=item.passage if characters else "",
+                ),
                 _source(names) if characters else "",
             )
             for item, names in merged
-        )
-        title = self._title(merged[0][0].title, f" (and {len(merged) - 1} more)") if self._layout.title_size else ""
+        ]
+        heading = f"{len(merged) + left_out:,} notifications"
+        first, suffix = (merged[0][0].title, f" (and {len(merged) + left_out - 1:,} more)") if merged else (heading, "")
+        title = self._title(first, suffix) if self._layout.title_size else ""
+        more = f"{f'And {left_out:,} more' if merged else heading}: {link}" if left_out else ""
         note = _SHORTENED if any(_is_cut(item, characters) for item, _ in merged) else ""
-        return title, _join("\n\n", self._safe("\n\n".join(blocks)), note, self._footer)
+        text = "\n\n".join(
+            _join("\n", each.title, _matched(each.passage), each.text, each.link, source) for each, source in blocks
+        )
+        html = page(heading, blocks, more, note, self._footer) if self._layout.has_html else ""
+        return Message(title, _join("\n\n", self._safe(text), more, note, self._footer), html)
 
-    def single(self, item: Item, subscription_ids: Sequence[str]) -> tuple[str, str]:
-        heading = cut(one_line(item.title), _TITLE_CHARACTERS)
+    def single(self, item: Item, subscription_ids: Sequence[str]) -> Message:
+        """One document. Its HTML part is left out before any of its text is."""
+        heading = whole_heading = cut(one_line(item.title), _TITLE_CHARACTERS)
         title = self._title(heading) if self._layout.title_size else ""
         if title == self._safe(heading):
             heading = ""
 
-        def message(*parts: str) -> tuple[str, str]:
-            return title, _join("\n\n", self._safe(_join("\n\n", *parts)), self._footer) or title
+        def message(*parts: str) -> Message:
+            return Message(title, _join("\n\n", self._safe(_join("\n\n", *parts)), self._footer) or title)
 
         text = excerpt(plain(item.text), TEXT_CHARACTERS, item.essential)
         note = _SHORTENED if _is_cut(item, TEXT_CHARACTERS) else ""
         for source in (_source(subscription_ids), ""):
-            if self.fits(whole := message(heading, text, item.link, source, note)):
-                return whole
+            if self.fits(whole := message(heading, _matched(item.passage), text, item.link, source, note)):
+                if not self._layout.has_html:
+                    return whole
+                block = replace(item, title=whole_heading, text=text), source
+                both = whole._replace(html=page("", [block], "", note, self._footer))
+                return both if self.fits(both) else whole
         # By importance: the start of the title, the link, the rest of the title, essential lines, the other text.
         least = "" if title else cut(heading, _LEAST_TITLE_CHARACTERS)
         link = item.link if self.fits(message(least, item.link, _SHORTENED)) else ""
         heading = shortened(heading, lambda start: self.fits(message(start, link, _SHORTENED)))
         if not (title or heading):
             return whole
-        text = excerpt(text, self._layout.size, item.essential)
+        text = excerpt(_join("\n\n", _matched(item.passage), text), self._layout.size, item.essential)
         text = shortened(text, lambda start: self.fits(message(heading, start, link, _SHORTENED)), item.essential)
         return message(heading, text, link, _SHORTENED)
 

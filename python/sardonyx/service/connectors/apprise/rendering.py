@@ -14,6 +14,10 @@ from sardonyx.service.connectors.apprise.services import traits_of
 __all__ = ["Rendering"]
 
 _MAIL_BYTES = 200_000
+_LEAST_HTML_BYTES = 10_000
+"""A smaller mail needs its room for the text."""
+_MIME_BYTES = 500
+"""The boundaries and headers of a mail's two parts."""
 _TITLE_MARKUP = 8
 """Room for what plugins put around a title when they join it to the body, such as `**` and a line break."""
 _LIST_ITEM = re.compile(r"^(?=([-+]|\d+[.)])(\s|$))", re.MULTILINE)
@@ -35,20 +39,23 @@ class Rendering:
         size: int = message_bytes or (_MAIL_BYTES if is_smtp else traits.size) or plugin.body_maxlen
         self.size = min(size, traits.cut_at or size)
         """The size of title and body together, in the service's unit."""
+        self._has_html = is_smtp and self.size >= _LEAST_HTML_BYTES and plugin.resolve_format("html") == "html"
         self._title_size: int = 4 * plugin.title_maxlen if is_smtp else max(plugin.title_maxlen, 0)
         # Mentions from the URL's `ping=` are appended to the text.
         self._added = traits.added + sum(len(str(each).encode()) + 2 for each in getattr(plugin, "ping", None) or ())
 
     def layout(self) -> Layout:
         """The limits for composing a message."""
-        return Layout(self.size, self._title_size, self._is_smtp, self.fits, self._title_length)
+        return Layout(self.size, self._title_size, self._is_smtp, self.fits, self._title_length, self._has_html)
 
-    def arguments(self, title: str, body: str) -> dict[str, Any]:
+    def arguments(self, title: str, body: str, page: str = "") -> dict[str, Any]:
         """The arguments of the plugin's `notify` for plain text that has no active markup.
 
         The text is given in the service's own format. Apprise's conversion would put backslashes into links for
-        Markdown, and for HTML make every space non-breaking.
+        Markdown, and for HTML make every space non-breaking. A mail's HTML `page` takes the place of the text.
         """
+        if page:
+            return {"title": title, "body": page, "body_format": "html", "overflow": "upstream"}
         if title and not self._title_size:
             title, body = "", f"{title}\n\n{body}"
         if self._plugin.body_max_line_count:  # Apprise would drop the further lines
@@ -60,10 +67,13 @@ class Rendering:
         body_format = None if self._traits.is_verbatim else self._format
         return {"title": title, "body": body, "body_format": body_format, "overflow": "upstream"}
 
-    def fits(self, title: str, body: str) -> bool:
-        """Whether the service gets all of a message."""
-        if len(title) + len(body) > self.size:  # preparing a long text takes time, and does not shrink it
+    def fits(self, title: str, body: str, page: str = "") -> bool:
+        """Whether the service gets all of a message, with its HTML `page`."""
+        if len(title) + len(body) + len(page) > self.size:  # preparing a long text takes time, and does not shrink it
             return False
+        if page:
+            parts = self._body_length(body) + self._body_length(page) + _MIME_BYTES
+            return self._title_length(title) + parts <= self.size
         arguments = self.arguments(title, body or ".")  # an empty body is an error to Apprise
         usual_maxlen = self._plugin.body_maxlen
         for call in self._plugin._build_send_calls(**arguments):

@@ -26,6 +26,11 @@ class AppriseSettings(ChannelSettings, frozen=True):
         description="An Apprise URL. `{recipient}`, in its path or after `to=`, stands for an endpoint's recipient; "
         "`mailtos://` needs none. `${NAME}` is an environment variable.",
     )
+    sender_name: str | None = Field(
+        default=None,
+        pattern=r"^[^\p{Cc}\p{Zl}\p{Zp}]{1,60}$",
+        description="For mail: the name beside the `from` address. `null`: the name in the URL, or else Sardonyx.",
+    )
     confirm_all: bool = Field(
         default=False, description="Whether every recipient must confirm, and not only the mail addresses of tenants."
     )
@@ -33,7 +38,7 @@ class AppriseSettings(ChannelSettings, frozen=True):
     message_bytes: int | None = Field(
         default=None,
         ge=100,
-        description="The size of a message. `null`: the service's limit; for mail 200,000, without its headers.",
+        description="The size of a message. `null`: the service's limit; for mail 200,000, text and HTML together.",
     )
     concurrency: int = Field(default=8, ge=1, le=256, description="Notification messages in flight, a thread each.")
     timeout_seconds: float = Field(default=60, gt=0, description="How long an attempt waits for the service.")

@@ -4,24 +4,29 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
-from collections.abc import Sequence
+import logging
+from collections.abc import Callable, Iterator
 from dataclasses import replace
+from functools import cache, partial
+from itertools import islice
 
 from sardonyx.errors import SettingsError
 from sardonyx.service.connectors.apprise.channel import Channel, Shipment, is_mail_address
 from sardonyx.service.connectors.apprise.items import item_of
-from sardonyx.service.connectors.apprise.messages import Item, Layout, compose
+from sardonyx.service.connectors.apprise.messages import Item, Layout, Message, compose, compose_digest
 from sardonyx.service.contracts.transports import (
     CONFIRMATION_DAYS,
     Destination,
+    Digest,
     Endpoint,
-    LogEntry,
     Outcome,
     OutgoingMessage,
     Transport,
     TransportContext,
 )
+from sardonyx.service.delivery.digests import Rest
 from sardonyx.service.delivery.text import inert
+from sardonyx.store.records import StoredNotification
 
 __all__ = ["AppriseTransport"]
 
@@ -36,19 +41,22 @@ _FIXED = {
 _ANY_LAYOUT = Layout(1000, 100)
 _SHIPMENTS = 200
 """Failed messages of one endpoint whose attempts are remembered."""
+_log = logging.getLogger("sardonyx")
 
 
 class AppriseTransport(Transport):
-    """Sends mail, chat and push messages. Several notifications become one digest, as far as the channel has room."""
+    """Sends mail, chat and push messages. Several notifications share a message, as far as the channel has room."""
 
     batch_bytes = None
+    makes_digests = True
     timeout_seconds = None  # the channel has its own, which leaves out the wait for a rate limit
 
     def __init__(self, channel: Channel, context: TransportContext) -> None:
         self._channel, self._context = channel, context
-        self.takes_recipient = channel.takes_recipient
+        self.service_name, self.takes_recipient = channel.service_name, channel.takes_recipient
         self.confirmations_per_day = channel.settings.confirmations_per_day
         self._composing = asyncio.Semaphore(_COMPOSING)
+        self._has_linked = False
 
     def check(self, destination: Destination) -> None:
         """As `Channel.check`."""
@@ -64,16 +72,16 @@ class AppriseTransport(Transport):
         """Compose and send one message; tests and confirmation requests do not queue behind notifications."""
         endpoint, is_urgent = message.endpoint, message.kind in ("test", "confirmation")
         if is_urgent:
-            title, body, count = await asyncio.to_thread(self._compose, message)
+            composed, count = await asyncio.to_thread(self._compose, message)
         else:
             async with self._composing:
-                title, body, count = await asyncio.to_thread(self._compose, message)
+                composed, count = await asyncio.to_thread(self._compose, message)
         headers = {"Auto-Submitted": "auto-generated"}  # RFC 3834: no out-of-office replies
         if message.kind != "confirmation" and (url := self._unsubscribe_url(endpoint)):
             headers["List-Unsubscribe"] = f"<{url}>"
             if url.lower().startswith("https://"):  # RFC 8058 requires it
                 headers["List-Unsubscribe-Post"] = "List-Unsubscribe=One-Click"
-        name, shipments = "" if is_urgent else _message_id(message, message.notifications[:count]), endpoint.state
+        name, shipments = "" if is_urgent else _message_id(message, count), endpoint.state
         shipment = shipments.pop(name, None) or (Shipment(name) if name else Shipment())
 
         channel, now = self._channel, self._context.clock.now()
@@ -81,7 +89,10 @@ class AppriseTransport(Transport):
             reason = f"not sent, since the service asked to wait until {now + wait:%Y-%m-%d %H:%M:%S} UTC"
             reply = Outcome("retry", reason, wait, seconds=0, is_channel_fault=True, is_unsent=True)
         else:
-            reply = await channel.send(endpoint.recipient, title, body, headers, is_urgent=is_urgent, shipment=shipment)
+            title, body, html = composed
+            reply = await channel.send(
+                endpoint.recipient, title, body, headers, is_urgent=is_urgent, shipment=shipment, html=html
+            )
             channel.holds.note(endpoint.recipient, self._context.clock.now(), reply.wait)
         if not reply.is_accepted:
             shipments[name] = shipment
@@ -93,23 +104,59 @@ class AppriseTransport(Transport):
         token = endpoint.row.unsubscribe_token
         return None if token is None else f"{self._context.base_url}/unsubscribe/{token}"
 
-    def _compose(self, message: OutgoingMessage) -> tuple[str, str, int]:
-        """Title, body, and how many notifications they cover."""
+    def _compose(self, message: OutgoingMessage) -> tuple[Message, int | None]:
+        """What is sent, and how many notifications it covers; None for all of a digest."""
         endpoint = message.endpoint
         try:
             layout = self._channel.layout(endpoint.recipient)
         except SettingsError:
             layout = _ANY_LAYOUT  # the settings have changed; sending will say so
         if message.kind == "confirmation":
-            return *_request(message, layout), 0
-        items = [item_of(self._context, endpoint.tenant, entry.shown) for entry in message.notifications]
+            return Message(*_request(message, layout)), 0
         footer = f"Unsubscribe: {url}" if (url := self._unsubscribe_url(endpoint)) else ""
+        if message.digest is not None and (whole := self._digest(message, message.digest, layout, footer)):
+            return whole, None
+        read = self._reader(endpoint)
+        items = [read(entry.shown) for entry in message.notifications]
         return compose(items or [_FIXED[message.kind]], layout, footer)
 
+    def _reader(self, endpoint: Endpoint) -> Callable[[StoredNotification], Item]:
+        """Makes the items of one message, and looks each subscription up once."""
+        searches_of = cache(partial(self._context.searches_of, endpoint.tenant))
+        return lambda shown: item_of(self._context, endpoint.tenant, shown, searches_of(shown.subscription_id))
 
-def _message_id(message: OutgoingMessage, sent: Sequence[LogEntry]) -> str:
+    def _digest(self, message: OutgoingMessage, digest: Digest, layout: Layout, footer: str) -> Message | None:
+        """None if the channel has no room for a link; the notifications then follow in further messages."""
+        endpoint, context = message.endpoint, self._context
+        if not (secret := endpoint.row.link_secret):
+            return None
+        start, numbers = message.notifications[0].number - 1, list[int]()
+        read = self._reader(endpoint)
+
+        def items() -> Iterator[Item]:
+            for shown in islice(digest.read(), digest.most_shown):
+                numbers.append(shown.number)
+                yield read(shown)
+
+        def link_after(count: int) -> str:
+            if not (self._has_linked or context.settings.public_url):
+                advice = "set public_url if its recipient cannot open that address"
+                _log.warning("a digest links to %s for what it has no room for; %s", context.base_url, advice)
+            self._has_linked = True
+            after = max(set(numbers[:count]) - digest.urgent, default=start)
+            left = digest.count - sum(number <= after for number in numbers[:count])
+            rest = Rest(endpoint.endpoint_id, after, digest.last, left)
+            return f"{context.base_url}/digest/{rest.token(secret)}"
+
+        return compose_digest(items(), digest.count, link_after, layout, footer)
+
+
+def _message_id(message: OutgoingMessage, count: int | None) -> str:
     """The same for a retry, also after a restart. A replay gets another, since mailboxes hide a known id."""
+    sent = message.notifications[:count]
     contents = [f"{each.number} {each.shown.notification_id}" for each in sent] or [message.kind, str(message.up_to)]
+    if message.digest is not None and count is None:
+        contents[1:] = [f"up to {message.digest.last}"]
     parts = (message.endpoint.endpoint_id, message.endpoint.row.changed_at.isoformat(), *contents)
     return hashlib.blake2b("\n".join(parts).encode(), digest_size=16).hexdigest()
 

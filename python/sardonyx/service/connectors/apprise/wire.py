@@ -1,7 +1,7 @@
 """The requests and mails that a plugin sends. Apprise neither shows responses nor lets a caller set a Message-ID.
 
-So `requests.Session.send` and `smtplib.SMTP.sendmail` are wrapped, once. Outside `observing`, and in other threads,
-the wrappers only pass the call on.
+So `requests.Session.send` and `smtplib.SMTP.sendmail` are wrapped, once, and so is the function with which Apprise
+derives a mail's text part from its HTML. Outside `observing`, and in other threads, the wrappers only pass the call on.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from contextvars import ContextVar
 from dataclasses import dataclass, field
 from email.header import Header, decode_header, make_header
 from functools import cache, wraps
+from importlib import import_module
 from typing import Any
 
 __all__ = ["Exchange", "install", "observing"]
@@ -29,6 +30,8 @@ class Exchange:
     """The part of a mail's Message-ID before the `@`."""
     allows_get_redirect: bool = False
     """Whether a redirect that repeats the request without its body counts as success."""
+    text_part: str | None = None
+    """The text beside a mail's HTML."""
     find_refusal: Callable[[Any], str] | None = None
     """The service's `Traits.refusal`."""
     refusal: str = ""
@@ -54,6 +57,7 @@ def install() -> None:
     """Wrap both transports."""
     _wrap_http()
     _wrap_smtp()
+    _wrap_text_part()
 
 
 def _wrap_http() -> None:
@@ -93,6 +97,19 @@ def _refusal(exchange: Exchange, response: Any) -> str:
         with suppress(ValueError, LookupError, TypeError):  # a response of another form leaves the status to decide
             return exchange.find_refusal(response.json()).strip()
     return ""
+
+
+def _wrap_text_part() -> None:
+    """Before the mail is built, and not on the wire: PGP may sign or encrypt it."""
+    mail: Any = import_module("apprise.plugins.email.base")
+    convert = mail.convert_between
+
+    @wraps(convert)
+    def observed(*given: Any, **options: Any) -> Any:
+        exchange = _current.get()
+        return convert(*given, **options) if exchange is None or exchange.text_part is None else exchange.text_part
+
+    mail.convert_between = observed
 
 
 def _wrap_smtp() -> None:

@@ -6,19 +6,21 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from urllib.parse import urljoin
 
+from sardonyx._core import is_json
 from sardonyx.errors import DocumentError
 from sardonyx.inputs.charsets import apply_charset
 from sardonyx.inputs.containers import container_format
 from sardonyx.inputs.documents import FileReader
 from sardonyx.inputs.feeds import Entry, read_feed
-from sardonyx.inputs.feeds.html_text import advertised_feed, is_html
+from sardonyx.inputs.feeds.html_text import advertised_feeds, is_html
+from sardonyx.inputs.json_records import JSON_IS_OFF
 from sardonyx.model import Document
 from sardonyx.profiles import Profile
-from sardonyx.service.connectors.feed.fetching import FetchError, Response
 from sardonyx.service.contracts.messages import FILES, Message
 from sardonyx.service.intake.decoding import Decoder
 from sardonyx.service.publishing.identity import fingerprint, shortened, was_wrapped
 from sardonyx.service.sources.context import Context
+from sardonyx.service.sources.fetching import FetchError, Response
 from sardonyx.settings import Limits
 
 __all__ = ["Contents", "ContentsReader", "is_served_as_page"]
@@ -56,16 +58,18 @@ class ContentsReader:
         unpacked = min(limits.unpacked_bytes, _UNPACKED_DOCUMENTS * limits.document_bytes)
         # Without records, entities are not declared: that would change the fingerprints of known members.
         reader, self._warn = decoder.reader if decoder.reader.record else FileReader(), decoder.warn
-        self._files = replace(reader, limits=limits.model_copy(update={"unpacked_bytes": unpacked}))
+        self.limits = limits.model_copy(update={"unpacked_bytes": unpacked})
+        self._files = replace(reader, limits=self.limits)
         # The configured limits apply to each entry, when it is published.
-        self._feed_limits = Limits(document_bytes=max(limits.document_bytes, Limits().document_bytes))
+        size = max(limits.document_bytes, Limits().document_bytes)
+        self._feed_limits = Limits(document_bytes=size, json_documents=limits.json_documents)
 
     def of_source(self, response: Response, name: str) -> Contents:
         """What the source's own URL gave. Raises `FetchError`, `DocumentError`."""
         try:
             contents = self._read(response, name, may_be_feed=True)
         except DocumentError as error:
-            if is_html(response.payload) and not _is_json(response) and b"<?xml" not in response.payload[1:4096]:
+            if is_html(response.payload) and b"<?xml" not in response.payload[1:4096]:
                 raise _web_page(response) from error
             raise
         if contents.is_document and is_served_as_page(response):
@@ -74,16 +78,23 @@ class ContentsReader:
 
     def of_link(self, response: Response, name: str) -> list[Document]:
         """What an entry's link gave. Raises `FetchError`, `DocumentError`."""
-        is_json = _is_json(response)
-        if is_json or is_served_as_page(response):
+        if (kind := self._other_format(response)) is not None:
             raise FetchError(
-                f"{name} is {'JSON' if is_json else 'HTML'}, and not a document of the format {self.linked_format}; "
+                f"{name} is {kind}, and not a document of the format {self.linked_format}; "
                 "for the entries themselves give the stream the profile rss or atom"
             )
         contents = self._read(response, name, may_be_feed=False)
         if contents.errors:
             raise DocumentError(contents.errors[0])
         return list(contents.documents.values())
+
+    def _other_format(self, response: Response) -> str | None:
+        """What a linked page is instead of a document: many servers offer the same alert as HTML or JSON."""
+        if not is_json(response.payload):
+            return "HTML" if is_served_as_page(response) else None
+        if (profile := self._intake.profile(self._stream)) is not None and profile.mismatch(response.payload):
+            return "JSON"
+        return None if self._files.limits.json_documents else JSON_IS_OFF
 
     def _read(self, response: Response, name: str, *, may_be_feed: bool) -> Contents:
         contents = Contents()
@@ -148,10 +159,6 @@ class ContentsReader:
         return True
 
 
-def _is_json(response: Response) -> bool:
-    return response.payload[:256].lstrip().startswith((b"{", b"["))
-
-
 def is_served_as_page(response: Response) -> bool:
     """XHTML that is served as XML is a document like any other."""
     return response.headers.get("Content-Type", "").lower().startswith("text/html") and is_html(response.payload)
@@ -159,6 +166,6 @@ def is_served_as_page(response: Response) -> bool:
 
 def _web_page(response: Response) -> FetchError:
     with suppress(ValueError):
-        if link := advertised_feed(response.payload):
+        for link, _ in advertised_feeds(response.payload.decode(errors="replace")):
             return FetchError(f"{response.url} is a web page; its feed is {urljoin(response.url, link)}")
     return FetchError(f"{response.url} is a web page, not a feed")

@@ -10,7 +10,7 @@ from sardonyx.inputs.feeds.links import split_credentials
 from sardonyx.model import DeadLetter
 from sardonyx.service.clock import Clock
 from sardonyx.service.contracts.messages import Message
-from sardonyx.service.sources.runner import printable
+from sardonyx.service.sources.health import printable
 
 __all__ = ["Losses"]
 

@@ -10,17 +10,21 @@ from typing import Any, Self
 
 from pydantic import Field, model_validator
 
-from sardonyx.errors import DocumentError
-from sardonyx.inputs.containers import unpack
+from sardonyx import _core
+from sardonyx.errors import DocumentError, NotWellFormedError
+from sardonyx.inputs.containers import HEAD_BYTES, container_format, unpack
+from sardonyx.inputs.extraction import ends_as_json
 from sardonyx.inputs.feeds.links import public_url
+from sardonyx.inputs.json_records import begins_like_json
 from sardonyx.model import DeadLetter
 from sardonyx.service.connectors.feed.contents import is_served_as_page
-from sardonyx.service.connectors.feed.fetching import FeedPool, FetchError, origin
 from sardonyx.service.connectors.feed.settings import PolledSettings
 from sardonyx.service.contracts.backoff import retry_after
 from sardonyx.service.contracts.messages import FILES, Message
 from sardonyx.service.contracts.sources import Batch, Source, SourceError
 from sardonyx.service.sources.context import Context
+from sardonyx.service.sources.fetching import FeedPool, FetchError, origin
+from sardonyx.settings import Limits
 
 __all__ = ["NumberedSettings", "NumberedSource"]
 
@@ -52,6 +56,10 @@ class NumberedSettings(PolledSettings, frozen=True):
             raise self._refusal("it must be an http or https URL with {n}, {n:04} or {path}")
         if self.state is None and self.first is None:
             raise self._refusal("it needs first, or state, to know where to begin")
+        if not self.notify_backlog:
+            raise self._refusal(
+                "notify_backlog: false is for feeds and folders; with state alone, old files are skipped"
+            )
         return self
 
     @property
@@ -136,11 +144,27 @@ class NumberedSource(Source):
         return None if response is None or is_served_as_page(response) else response.payload
 
     def _damage(self, payload: bytes) -> str | None:
-        """Why a file cannot be unpacked, as when it is only partly uploaded."""
+        """Why a file is incomplete or cannot be unpacked, as when it is only partly uploaded."""
+        limits, head = self._context.shared.settings.broker.limits, payload[:HEAD_BYTES]
+        if payload and container_format(head) is None:
+            if begins_like_json(head):
+                return None if ends_as_json(payload) else "its JSON is incomplete"
+            return _early_end(payload, self._settings.record or "*", limits)
         try:
-            for member in unpack(io.BytesIO(payload), self._context.shared.settings.broker.limits, lambda *_: None):
+            for member in unpack(io.BytesIO(payload), limits, lambda *_: None):
                 while member.content.read():
                     pass
         except DocumentError as error:
             return error.message
         return None if payload else "it is empty"
+
+
+def _early_end(payload: bytes, record: str, limits: Limits) -> str | None:
+    """Where XML ends too early. Its other faults would not heal, and are dead letters at once."""
+    try:
+        for _ in _core.Splitter(io.BytesIO(payload), record, limits=limits.for_core()):
+            pass
+    except DocumentError as error:
+        if isinstance(error, NotWellFormedError) and error.message.startswith("the source ends"):
+            return error.message
+    return None

@@ -9,8 +9,8 @@ from typing import Self
 
 from pydantic import Field, model_validator
 
-from sardonyx.service.connectors.feed.fetching import FeedPool, Fetcher
 from sardonyx.service.contracts.sources import SourceSettings
+from sardonyx.service.sources.fetching import FeedPool, Fetcher
 from sardonyx.system.tls import ClientCertificate
 
 __all__ = ["PolledSettings"]
@@ -49,7 +49,7 @@ class PolledSettings(SourceSettings, frozen=True):
         """The polling interval."""
         return self.every_seconds or 60.0
 
-    def fetcher(self, pool: FeedPool, url: str) -> Fetcher:
-        """Fetches a URL, and what that leads to."""
+    def fetcher(self, pool: FeedPool, url: str, tenant: str = "") -> Fetcher:
+        """Fetches a URL, and what that leads to, for the operator or the tenant with a prefix."""
         certificate = ClientCertificate.of(self.certificate_file, self.key_file, self.key_password)
-        return Fetcher(pool, url, self.headers, self.proxy, self.ca_file, certificate)
+        return Fetcher(pool, url, self.headers, self.proxy, self.ca_file, certificate, tenant=tenant)

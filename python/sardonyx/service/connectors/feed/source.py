@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import io
 import logging
 from collections.abc import AsyncGenerator, Mapping, Sequence
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from datetime import datetime, timedelta
 from typing import Any, NamedTuple, Self
 
@@ -13,12 +14,12 @@ from pydantic import Field, model_validator
 
 from sardonyx import _core
 from sardonyx.errors import DocumentError
+from sardonyx.inputs.extraction import Extracted, Link, extracted
 from sardonyx.inputs.feeds import Entry
 from sardonyx.inputs.feeds.links import first_link, public_url, split_credentials
 from sardonyx.model import Document
 from sardonyx.profiles import Profile
 from sardonyx.service.connectors.feed.contents import Contents, ContentsReader
-from sardonyx.service.connectors.feed.fetching import REQUESTS_PER_HOST, FeedPool, FetchError, Response
 from sardonyx.service.connectors.feed.losses import Losses
 from sardonyx.service.connectors.feed.settings import PolledSettings
 from sardonyx.service.connectors.feed.upgrade import published_before, warn_of_old_prefixes
@@ -27,6 +28,8 @@ from sardonyx.service.contracts.messages import ENTRIES, FILES, Message
 from sardonyx.service.contracts.sources import Batch, Source, SourceError
 from sardonyx.service.publishing.identity import fingerprint, shortened
 from sardonyx.service.sources.context import Context
+from sardonyx.service.sources.fetching import ACCEPT_XML, REQUESTS_PER_HOST, FeedPool, FetchError, Response
+from sardonyx.service.sources.links import Downloader
 
 __all__ = ["FeedSettings", "FeedSource"]
 
@@ -34,8 +37,6 @@ _logger = logging.getLogger("sardonyx")
 _LONGEST_WAIT_SECONDS = 3600
 _POLLS_TO_SKIP = Backoff(1, 60)
 """For a link that fails."""
-_ACCEPTED = "application/cap+xml, application/xml;q=0.9, text/xml;q=0.9, */*;q=0.5"
-"""Some servers have an alert in several forms, and send JSON unless they are told."""
 _ENTRIES_AT_A_TIME = 100
 _REPAIRS = 8
 """So often a document that cannot be read is fetched again, in some hours; then it becomes a dead letter."""
@@ -104,12 +105,18 @@ class FeedSource(Source):
         if settings.headers or self._name != settings.feed:
             # The name omits the account, and with another account's validators the server would hide new entries.
             self._memory.keep_validators_private()
-        self._url = settings.feed
+        self._url, self._extract = settings.feed, settings.extract
+        self._downloader, self._linked_version = Downloader(context.shared, settings), ("", "")
+        """The hash of the last response that was one message with a link, and what `_version` made of it."""
         self._has_checked_version = False
         self._repeats_records = settings.skip_repeated_records is False
         self._every = timedelta(seconds=seconds)
-        self._fetcher = settings.fetcher(pool, settings.feed)
+        tenant = "" if context.tenancy is None else context.tenancy.prefix
+        self._fetcher = settings.fetcher(pool, settings.feed, tenant)
+        self._id = self._memory.source_id.removeprefix(tenant)
+        """Names its documents, whose readers must not learn of the tenant."""
         decoder = self._intake.decoder(self._name, settings)
+        self._warn = decoder.warn
         self._contents = ContentsReader(
             context, decoder, repair=settings.repair, ignore_counters=settings.ignore_counters
         )
@@ -128,27 +135,18 @@ class FeedSource(Source):
             if response is None:
                 self._losses.note_unchanged()
                 return
-            contents, known = await self._work(self._parse, response)
+            if self._extract is None:
+                contents, known = await self._work(self._parse, response)
+                steps, errors = self._steps(response, contents, known), contents.errors
+            else:
+                steps, errors = self._messages(await self._work(self._parse_json, response, self._extract)), []
         except FetchError as failure:
             raise SourceError(str(failure), self._retry_after(failure)) from None
         except DocumentError as failure:
             raise SourceError(f"the feed cannot be read: {failure}") from None
-        repairs = " ".join(sorted(contents.repairs)) or None
-        if repairs not in (None, memory.repairs):
-            _logger.warning("the feed %s is not well-formed and was repaired: %s", memory.source_id, repairs)
-        memory.repairs = repairs
-        if contents.is_document:
-            ((version, document),) = contents.documents.items()
-            steps = self._whole(version, {memory.source_id: document})
-        elif self._repeats_records and not contents.entries:
-            records = {f"{memory.source_id}#{key}": each for key, each in contents.documents.items()}
-            steps = self._whole(fingerprint(response.payload), records)
-        else:
-            steps = self._parts(contents, known, response.url)
         async with aclosing(steps):
             async for batch in steps:
                 yield batch
-        errors = contents.errors
         # A conditional request would hide the entries that failed.
         validators = (response.headers.get(name, "") for name in ("ETag", "Last-Modified"))
         memory.etag, memory.last_modified = (
@@ -157,13 +155,67 @@ class FeedSource(Source):
         if errors:
             yield Batch(problem=errors[0] + (f" (and {len(errors) - 1} more)" if len(errors) > 1 else ""))
 
+    def _steps(self, response: Response, contents: Contents, known: set[str]) -> AsyncGenerator[Batch, None]:
+        """The batches for what a response holds."""
+        memory, repairs = self._memory, " ".join(sorted(contents.repairs)) or None
+        if repairs not in (None, memory.repairs):
+            _logger.warning("the feed %s is not well-formed and was repaired: %s", memory.source_id, repairs)
+        memory.repairs = repairs
+        if contents.is_document:
+            ((version, document),) = contents.documents.items()
+            return self._whole(version, {self._id: document.payload})
+        if self._repeats_records and not contents.entries:
+            records = {f"{self._id}#{key}": each.payload for key, each in contents.documents.items()}
+            return self._whole(fingerprint(response.payload), records)
+        return self._parts(contents, known, response.url)
+
+    def _parse_json(self, response: Response, extract: str) -> dict[str, Extracted]:
+        """The JSON messages of a response, each by the hash of its document, or else of its own text."""
+
+        def skip(suffix: str, reason: str) -> None:
+            self._warn(f"{self._name + suffix!r} is skipped: {reason}")
+
+        limits = self._contents.limits
+        found = list(extracted(io.BytesIO(response.payload), extract, limits, skip))
+        for each in found:
+            if isinstance(each.content, DocumentError) and not (each.suffix and each.message):
+                raise each.content
+        return {fingerprint(it.content if isinstance(it.content, bytes) else it.message or b""): it for it in found}
+
+    async def _messages(self, found: Mapping[str, Extracted]) -> AsyncGenerator[Batch, None]:
+        """The JSON messages that are new. The runner extracts their documents."""
+        name, known = self._id, self._memory.items
+        if alone := [(key, each) for key, each in found.items() if not each.suffix]:
+            async for batch in self._whole(await self._version(*alone[0]), {name: alone[0][1].message}):
+                yield batch
+        else:
+            # Several messages may link to one file.
+            repeats = None if self._repeats_records else f"a file of {name}"
+            new = [
+                Message(each.message, f"{name}#{key}", idempotency_key=None if each.name else repeats)
+                for key, each in found.items()
+                if key not in known
+            ]
+            yield Batch(new, marks=dict.fromkeys(found, _PUBLISHED), policy=FILES)
+            self._memory.retain(found)
+
+    async def _version(self, key: str, message: Extracted) -> str:
+        """The hash of the file that a changed message links to, or else `key`: a link may be new at every poll."""
+        if message.name or not isinstance(message.content, Link):
+            return key
+        if self._linked_version[0] != key:
+            self._linked_version = key, key
+            with suppress(FetchError):  # the runner tries again, and reports it
+                self._linked_version = key, fingerprint(await self._downloader.download(message.content, None))
+        return self._linked_version[1]
+
     def _retry_after(self, failure: FetchError) -> timedelta | None:
         wait = retry_after(failure.retry_after, self._clock.now())
         return None if wait is None else min(max(wait, self._every), timedelta(days=1))
 
     def _parse(self, response: Response) -> tuple[Contents, set[str]]:
         """What a response holds, and what an earlier release published of it."""
-        contents = self._contents.of_source(response, self._memory.source_id)
+        contents = self._contents.of_source(response, self._id)
         if contents.is_document or (self._repeats_records and not contents.entries):
             return contents, set()
         if contents.entries and self._contents.linked_format is None and not self._has_checked_version:
@@ -175,14 +227,14 @@ class FeedSource(Source):
             self._intake.repeats.check_unwrapped(self._stream, name, envelope, new)
         return contents, published
 
-    async def _whole(self, now: str, documents: Mapping[str, Document]) -> AsyncGenerator[Batch, None]:
+    async def _whole(self, now: str, payloads: Mapping[str, bytes | str | None]) -> AsyncGenerator[Batch, None]:
         """All documents of a response, by their names, whenever its hash `now` has changed."""
-        name = self._memory.source_id
+        name = self._id
         # The hash of what it said, and the last number of a document when that was published.
         before, _, number = (mark := self._memory.items.get(name, "")).partition(" ")
         if before != now:
             since = int(number or 0)
-            yield Batch([Message(each.payload, own, since=since) for own, each in documents.items()], policy=FILES)
+            yield Batch([Message(payload, own, since=since) for own, payload in payloads.items()], policy=FILES)
             mark = f"{now} {await self._work(self._intake.last_number)}"
         yield Batch(marks={name: mark})
         self._memory.retain({name})
@@ -198,8 +250,9 @@ class FeedSource(Source):
         new = [each for key, each in reversed(contents.entries.items()) if key not in known]
         failed: dict[str, str] = {}
         if self._contents.linked_format is None:
-            for start in range(0, len(new), _ENTRIES_AT_A_TIME):
-                documents = await self._work(self._as_documents, new[start : start + _ENTRIES_AT_A_TIME])
+            count = max(len(new), 1) if self._intake.orders_polls else _ENTRIES_AT_A_TIME
+            for start in range(0, len(new), count):
+                documents = await self._work(self._as_documents, new[start : start + count])
                 yield Batch(documents, policy=ENTRIES)
         else:
             async with aclosing(self._follow_links(await self._work(_by_date, new), url, failed)) as steps:
@@ -277,7 +330,7 @@ class FeedSource(Source):
     async def _fetch_link(self, link: str, *, is_last_attempt: bool) -> list[Document]:
         """Raises `FetchError`, also for a broken document that its publisher may still correct."""
         name = public_url(link)
-        response = await self._fetcher.get(link, {"Accept": _ACCEPTED})
+        response = await self._fetcher.get(link, {"Accept": ACCEPT_XML})
         if response is None:
             raise FetchError(f"{name} returned 304 to an unconditional request")
         try:

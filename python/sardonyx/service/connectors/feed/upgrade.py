@@ -19,9 +19,9 @@ from sardonyx.inputs.feeds.formats import ENTRIES, EXTENSIONS, evaluate
 from sardonyx.inputs.feeds.reading import read_feed
 from sardonyx.profiles import Profile
 from sardonyx.service.connectors.feed.contents import Contents, ContentsReader
-from sardonyx.service.connectors.feed.fetching import FetchError, Response
 from sardonyx.service.publishing.identity import fingerprint, shortened
 from sardonyx.service.sources.context import Context
+from sardonyx.service.sources.fetching import FetchError, Response
 from sardonyx.store import sources
 from sardonyx.store.reading.queries import Queries
 from sardonyx.store.store import Store

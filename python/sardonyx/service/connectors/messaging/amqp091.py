@@ -123,6 +123,10 @@ class Amqp091Link(Link):
         if self._connection is not None:
             self._connection.feed(data)
 
+    def _tick(self) -> None:
+        if self._is_paused and self._connection is not None:
+            self._connection.bytes_received += 1  # Pika disconnects if this count stands still
+
     def _log_out(self) -> None:
         # Pika's own `close` would wait for answers.
         self._write(Method(0, ConnectionMethods.Close(200, "Normal shutdown", 0, 0)).marshal())

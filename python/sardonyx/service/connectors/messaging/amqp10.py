@@ -136,6 +136,7 @@ class Amqp10Link(Link):
             self._run()
 
     def _tick(self) -> None:
+        self._engine.idle_timeout = 0 if self._is_paused else 2 * HEARTBEAT_SECONDS
         self._engine.tick(time.monotonic())
         self._run()
 

@@ -17,7 +17,8 @@ __all__ = ["Inbox", "Received"]
 _BUFFER_BYTES = 8 * 2**20
 """Reading pauses when so much is waiting. The batch that is being stored may be as large again."""
 _BATCH_MESSAGES = PREFETCH // 2
-_IDLE_SECONDS = 1.0
+_IDLE_SECONDS = 0.5
+"""Also the time between the probes of a source that has caught up, by which these delay deadlines."""
 _PROBE_SECONDS = 1.5
 _QUIET_PROBES = 2
 """A single probe may overtake messages that the broker is just fetching."""
@@ -60,7 +61,7 @@ class Inbox:
         self._changed.set()
 
     async def take(self) -> list[Received]:
-        """The oldest messages, or none after a second. The earlier ones must be acknowledged. Raises `LinkError`."""
+        """The oldest messages, or none after a moment. The earlier ones must be acknowledged. Raises `LinkError`."""
         link = self._link
         if not self._waiting and link.error is None:
             with suppress(TimeoutError):
@@ -87,7 +88,7 @@ class Inbox:
         is_quiet = reply.result() is None and self._arrived - acknowledged < self._link.backlog_messages
         self._quiet_probes = self._quiet_probes + 1 if is_quiet else 0
         self._is_drained = self._quiet_probes >= _QUIET_PROBES
-        self._probe_at = time.monotonic() + _PROBE_SECONDS
+        self._probe_at = time.monotonic() + (_IDLE_SECONDS if self._is_drained else _PROBE_SECONDS)
         self.wake()
 
     def _resize(self, change: int) -> None:

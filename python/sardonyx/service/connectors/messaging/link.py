@@ -123,7 +123,7 @@ class Link(asyncio.Protocol, ABC):
         """Tell the broker that the connection ends, without waiting for its answer."""
 
     def _tick(self) -> None:
-        """Send and check heartbeats; called every second."""
+        """Send and check heartbeats; called every second. While reading is paused, silence is no failure."""
 
     @abstractmethod
     def acknowledge(self, tags: Sequence[Any]) -> None:

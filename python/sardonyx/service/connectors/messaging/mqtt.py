@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import time
 from collections import deque
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from paho.mqtt.client import Client, ConnectFlags, DisconnectFlags, MQTTMessage
+from paho.mqtt.client import Client, ConnectFlags, DisconnectFlags, MQTTMessage, topic_matches_sub
 from paho.mqtt.enums import CallbackAPIVersion, MQTTErrorCode, MQTTProtocolVersion
 from paho.mqtt.packettypes import PacketTypes
 from paho.mqtt.properties import Properties
@@ -74,6 +75,10 @@ class _Client(Client):
         self.pings.append(on_answer)
         return super()._send_pingreq()
 
+    def excuse_silence(self) -> None:
+        """Count the broker as heard, and its pings as answered. Paho goes on sending pings."""
+        self._ping_t, self._last_bytes_received = 0, time.monotonic()
+
     def _create_socket(self) -> _Socket:
         self.pings = deque()
         return self.stream
@@ -136,6 +141,8 @@ class MqttLink(Link):
             self._client.loop_read()
 
     def _tick(self) -> None:
+        if self._is_paused:
+            self._client.excuse_silence()
         self._client.loop_misc()
 
     def _log_out(self) -> None:
@@ -193,6 +200,8 @@ class MqttLink(Link):
             return
         if message.qos:
             self._skipped.append([])
+        if self._settings.client_id is not None and self.warning is None:
+            self._check_topic(message.topic)
         headers = dict(getattr(message.properties, "UserProperty", ()))
         message_id = headers.get("message-id")
         if message.retain and not message_id:
@@ -200,6 +209,15 @@ class MqttLink(Link):
             message_id = f"retained-{content_id(message.topic.encode() + bytes(1) + message.payload)}"
         tag, is_redelivered = message.mid if message.qos else None, True if message.dup else None  # Artemis omits DUP
         self._deliver(Delivery(bytes(message.payload), tag, is_redelivered, message_id, headers.get("document-id")))
+
+    def _check_topic(self, topic: str) -> None:
+        """A session keeps its earlier subscriptions. Their messages are not dropped: brokers may rename topics."""
+        own = self._settings.topic.replace(".", "/")  # as RabbitMQ does
+        if not own.startswith("$") and not topic_matches_sub(own, topic.replace(".", "/")):
+            self.warning = (
+                f"messages of the topic {topic!r:.200} are published too, although the filter does not match it. "
+                "If the session has kept an earlier subscription, choose another client_id"
+            )
 
     def _on_publish(self, _client: Client, _data: Any, packet_id: int, reason: ReasonCode, _: Any) -> None:
         error = None

@@ -15,7 +15,7 @@ from urllib.parse import unquote, urlsplit
 from pydantic import AfterValidator, Field, model_validator
 from pydantic_core import PydanticCustomError
 
-from sardonyx.errors import MissingExtraError
+from sardonyx.errors import MissingExtraError, SettingsError
 from sardonyx.service.connectors.messaging.address import Address
 from sardonyx.service.connectors.messaging.link import Link
 from sardonyx.service.connectors.messaging.source import BrokerSource
@@ -198,6 +198,21 @@ class MqttSourceSettings(BrokerSourceSettings, _Mqtt, frozen=True):
         if not re.fullmatch(r"(([^/+#]*|\+)/)*([^/+#]*|[+#])", self.topic):
             raise _invalid("topic: + and # must be whole levels, and # the last one")
         return self
+
+    def check_in(self, name: str, service_settings: Any) -> None:
+        """Also raise `SettingsError` if another connection would take over the session, and its messages with it."""
+        super().check_in(name, service_settings)
+        sources = (each for stream in service_settings.streams.values() for each in stream.sources)
+        sessions = [
+            (each.url.rstrip("/"), each.client_id)
+            for each in (*sources, *service_settings.channels.values())
+            if isinstance(each, MqttSourceSettings | MqttChannelSettings)
+        ]
+        if self.client_id is not None and sessions.count((self.url.rstrip("/"), self.client_id)) > 1:
+            raise SettingsError(
+                f"streams.{name}: another source or channel on {self.url} has the client_id {self.client_id!r} too, "
+                "and would get or discard this source's messages; give each its own"
+            )
 
     @property
     def origin(self) -> str:

@@ -26,6 +26,22 @@ document.querySelector("#try #stream")?.addEventListener("input", () => {
   document.getElementById("document").selectedIndex = -1;
 });
 
+// An alert's times are local, and its form shows only the fields that count.
+(() => {
+  const form = document.getElementById("alert");
+  if (!form) return;
+  const { time_zone: zone, to, address, when, at, quiet_from: from, quiet_until: until } = form.elements;
+  const own = Intl.DateTimeFormat().resolvedOptions().timeZone;
+  if (!zone.value && [...zone.list.options].some((each) => each.value === own)) zone.value = own;
+  const show = () => {
+    address.closest(".field").hidden = !to.selectedOptions[0].hasAttribute("data-address");
+    at.closest(".field").hidden = when.value !== "daily";
+    zone.closest(".field").hidden = when.value !== "daily" && !from.value && !until.value;
+  };
+  form.addEventListener("input", show);
+  show();
+})();
+
 // The live view can pause, and does not grow for ever.
 (() => {
   const live = document.getElementById("live");

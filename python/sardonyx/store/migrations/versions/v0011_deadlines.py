@@ -17,8 +17,13 @@ _DERIVED = "sardonyx_derived_document"
 
 
 def upgrade() -> None:
-    """Add the tables and columns."""
+    """Add the tables, columns and indexes."""
     op.add_column("notification", sa.Column("details", sa.Text))
+    is_timed = sa.text("details IS NOT NULL")
+    op.create_index(
+        "sardonyx_notification_timed", "notification", ["document_id"], sqlite_where=is_timed, postgresql_where=is_timed
+    )
+    op.create_index("sardonyx_dead_letter_kind", "dead_letter", ["kind", "refused_at"])
     op.add_column("sardonyx_join_snapshot", sa.Column("advance", NUMBER))
     _allow_derived_without_document()
     op.create_table(

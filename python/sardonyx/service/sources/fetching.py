@@ -1,12 +1,13 @@
-"""HTTP for feeds: shared connections, redirects, credentials, proxies and a bound for each host."""
+"""HTTP for feeds and links: shared connections, redirects, credentials, proxies and a bound for each host."""
 
 from __future__ import annotations
 
 import asyncio
 import base64
 import ssl
+import time
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from ipaddress import IPv4Network, IPv6Network, ip_network
@@ -23,11 +24,15 @@ from sardonyx.service.resolver import Resolver
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.system.tls import ClientCertificate
 
-__all__ = ["FeedPool", "FetchError", "Fetcher", "Response", "origin", "own_network"]
+__all__ = ["ACCEPT_XML", "FeedPool", "FetchError", "Fetcher", "Response", "origin", "own_network"]
 
+ACCEPT_XML = "application/cap+xml, application/xml;q=0.9, text/xml;q=0.9, */*;q=0.5"
+"""For links. Some servers have an alert in several forms, and send JSON unless they are told."""
 REQUESTS_PER_HOST = 8
 _START_GAP_SECONDS = 0.02
 _HOST_START_GAP_SECONDS = 0.1
+_START_SECONDS = 5.0
+"""Feeds that start within this time are spread out together."""
 _TIMEOUT = aiohttp.ClientTimeout(total=120, sock_connect=20, sock_read=30)
 _MAX_REDIRECTS = 5
 _ANYWHERE = (IPv4Network("0.0.0.0/0"), IPv6Network("::/0"))
@@ -40,9 +45,12 @@ _ALL: Origin = ("", "", 0)
 class FetchError(Exception):
     """Why a URL gave nothing usable, with the response's `Retry-After` and status."""
 
-    def __init__(self, message: str, retry_after: str | None = None, status: int | None = None) -> None:
+    def __init__(
+        self, message: str, retry_after: str | None = None, status: int | None = None, *, is_permanent: bool = False
+    ) -> None:
+        """An error `is_permanent` if a rule or a limit of the service has refused the URL or its response."""
         super().__init__(message)
-        self.retry_after, self.status = retry_after, status
+        self.retry_after, self.status, self.is_permanent = retry_after, status, is_permanent
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,7 +94,8 @@ class FeedPool:
         feeds = [each for stream in settings.streams.values() for each in stream.sources if each.connector == "feed"]
         self._feeds_by_host = Counter(host for each in feeds for host in (_ALL, origin(each.name)))
         self._started: Counter[Origin | None] = Counter()
-        self._hosts: WeakValueDictionary[Origin, asyncio.Semaphore] = WeakValueDictionary()
+        self._starting_until = 0.0
+        self._hosts: WeakValueDictionary[tuple[str, Origin], asyncio.Semaphore] = WeakValueDictionary()
         self._connectors: dict[object, aiohttp.TCPConnector] = {}
 
     def start_delay(self, url: str, seconds: float) -> float:
@@ -97,15 +106,19 @@ class FeedPool:
         >>> [pool.start_delay(url, 60) for url in urls]
         [0.0, 0.1, 0.04, 0.2]
         """
-        host, started = origin(url), self._started
+        host, started, now = origin(url), self._started, time.monotonic()
+        if now > self._starting_until:  # a feed that is added later waits for none of the earlier ones
+            started.clear()
         overall = started[_ALL] * min(_START_GAP_SECONDS, seconds / max(self._feeds_by_host[_ALL], 1))
         at_host = started[host] * min(_HOST_START_GAP_SECONDS, seconds / max(self._feeds_by_host[host], 1))
         started.update((_ALL, host))
-        return max(overall, at_host)
+        delay = max(overall, at_host) % seconds
+        self._starting_until = max(self._starting_until, now + delay + _START_SECONDS)
+        return delay
 
-    def slot(self, host: Origin) -> asyncio.Semaphore:
-        """Held during a request."""
-        return self._hosts.setdefault(host, asyncio.Semaphore(REQUESTS_PER_HOST))
+    def slot(self, host: Origin, tenant: str = "") -> asyncio.Semaphore:
+        """Held during a request. A tenant's slow requests hold up no others."""
+        return self._hosts.setdefault((tenant, host), asyncio.Semaphore(REQUESTS_PER_HOST))
 
     def connector(
         self, networks: outgoing.Networks, ca_file: Path | None, certificate: ClientCertificate | None
@@ -133,17 +146,22 @@ class Fetcher:
         proxy: str | None = None,
         ca_file: Path | None = None,
         certificate: ClientCertificate | None = None,
+        *,
+        tenant: str = "",
     ) -> None:
-        self._pool = pool
+        """`tenant` is the prefix of the feed's owner. Only the operator allows an internal address by naming it."""
+        self._pool, self._tenant = pool, tenant
         self._proxy, self._ca_file, self._certificate = proxy, ca_file, certificate
         self._origin = origin(feed)
-        self._networks = (*pool.settings.allowed_networks, *own_network(feed))
+        self._networks = (*pool.settings.allowed_networks, *(() if tenant else own_network(feed)))
         self._private_headers = _basic_auth(feed) | {name.title(): each for name, each in (headers or {}).items()}
         # Some servers set a cookie and redirect to themselves.
         self._cookies = aiohttp.CookieJar()
 
-    async def get(self, url: str, headers: Mapping[str, str]) -> Response | None:
-        """None if it is not modified. Raises `FetchError`.
+    async def get(
+        self, url: str, headers: Mapping[str, str], check: Callable[[str], object] = lambda _: None
+    ) -> Response | None:
+        """None if it is not modified. Raises `FetchError`, as `check` does to refuse the target of a redirect.
 
         Redirects are followed here, not by aiohttp, which would pass the source's headers on to other origins.
         """
@@ -153,13 +171,14 @@ class Fetcher:
                 outcome = await self._request(url, headers)
                 if not isinstance(outcome, str):
                     return outcome
-                url = urljoin(url, outcome)
+                check(url := urljoin(url, outcome))
         except TimeoutError:
             raise FetchError(f"{name} did not respond in time") from None
         except (aiohttp.ClientError, OSError, ValueError) as error:
             route = "" if self._proxy is None else f" through {split_credentials(self._proxy)[0]}"
-            raise FetchError(f"{name}{route}: {outgoing.reason(error)}") from None
-        raise FetchError(f"{name} redirects more than {_MAX_REDIRECTS} times")
+            is_refused = isinstance(getattr(error, "os_error", error), PermissionError | aiohttp.InvalidURL)
+            raise FetchError(f"{name}{route}: {outgoing.reason(error)}", is_permanent=is_refused) from None
+        raise FetchError(f"{name} redirects more than {_MAX_REDIRECTS} times", is_permanent=True)
 
     async def _request(self, target: str, headers: Mapping[str, str]) -> Response | str | None:
         """A redirect gives its `Location`."""
@@ -173,7 +192,7 @@ class Fetcher:
         networks = self._networks if proxy is None else _ANYWHERE
         connector = self._pool.connector(networks, self._ca_file, self._certificate if host == self._origin else None)
         async with (
-            self._pool.slot(host),
+            self._pool.slot(host, self._tenant),
             outgoing.session(connector, connector_owner=False, cookie_jar=self._cookies) as session,
             session.get(url, headers=headers, proxy=proxy, timeout=_TIMEOUT, allow_redirects=False) as response,
         ):
@@ -188,7 +207,8 @@ class Fetcher:
             async for chunk in response.content.iter_chunked(65_536):
                 payload += chunk
                 if len(payload) > limit:
-                    raise FetchError(f"{url} has more than {limit:,} bytes; raise broker.limits.document_bytes")
+                    reason = f"{url} has more than {limit:,} bytes; raise broker.limits.document_bytes"
+                    raise FetchError(reason, is_permanent=True)
             return Response(url, bytes(payload), response.headers)
 
 

@@ -1,0 +1,90 @@
+"""Chooses the stream of a new feed, and the profile of a stream that is made for it."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from sardonyx.errors import SettingsError
+from sardonyx.profiles import Profile
+from sardonyx.service.accounts.account import Account
+from sardonyx.service.connectors.feed.preview import Finding
+from sardonyx.store.documents import is_storable
+from sardonyx.store.reading.queries import Queries
+
+__all__ = ["Place", "document_profiles", "is_new", "open_streams", "place_of"]
+
+_FEEDS = "feeds"
+"""The stream for entries, as with `sardonyx serve --feed`. It has no profile, since RSS and Atom mix there."""
+_STREAM_CHARACTERS = 200
+
+
+class Place(NamedTuple):
+    """Where a feed is published."""
+
+    stream: str
+    profile: str | None
+    """The format of the documents that the stream takes from feeds; None if it takes their entries."""
+
+
+def open_streams(account: Account) -> list[str]:
+    """The streams that are offered for a new feed."""
+    return list(account.streams if account.scope.tenant is None else account.scope.tenant.publish_streams)
+
+
+def document_profiles(account: Account) -> list[Profile]:
+    """The formats that entries may carry or link to: those of the account's streams, and the built-in ones."""
+    own = filter(None, map(account.stages.intake.profile, open_streams(account)))
+    by_name = {each.name: each for each in (*map(Profile.load, Profile.names()), *own)}
+    return [each for each in by_name.values() if each.feed is None]
+
+
+def place_of(account: Account, stream: str | None, profile: str | None, found: Finding | None = None) -> Place:
+    """The place for the stream and profile that were asked for, if any, and for what was `found` at the address.
+
+    Raises `SettingsError` if they do not fit, and `InvalidFieldError` for a stream that is not open. Blocks.
+    """
+    names = {*Profile.names(), *(each.name for each in document_profiles(account))}
+    if profile is not None and profile not in names:
+        raise SettingsError(f"there is no profile {profile!r}; there are {', '.join(sorted(names))}")
+    detected = None if found is None or found.profile is None else found.profile.name
+    wanted = next((each.name for each in document_profiles(account) if each.name == (profile or detected)), None)
+    if stream is None:
+        stream = _default_stream(account, wanted)
+    if not 0 < len(stream) <= _STREAM_CHARACTERS or not is_storable(stream) or not stream.isprintable():
+        raise SettingsError(f"the name of a stream has 1 to {_STREAM_CHARACTERS} printable characters")
+    account.require_publishing(stream)
+    taken = _taken_by(account, stream)
+    if taken is None and wanted in Profile.names() and is_new(account, stream):
+        return Place(stream, wanted)
+    # Without a stated profile, the entries of any feed may be published as they are.
+    is_known = profile is not None or (taken is not None and found is not None and found.entry_count > 0)
+    if is_known and taken != wanted:
+        raise SettingsError(
+            f"the stream {stream!r} takes {_kind(taken)}, but the feed has {_kind(wanted)}; choose another stream"
+        )
+    return Place(stream, taken)
+
+
+def _default_stream(account: Account, wanted: str | None) -> str:
+    offered = open_streams(account)
+    fitting = [each for each in offered if _taken_by(account, each) == wanted]
+    if account.tenant_id is not None:
+        return (fitting or [each for each in offered if _taken_by(account, each) is None] or offered or [_FEEDS])[0]
+    if wanted is not None and not fitting and not is_new(account, wanted):
+        raise SettingsError(f"the stream {wanted!r} exists without that profile; name a new stream for this feed")
+    return _FEEDS if wanted is None else fitting[0] if fitting else wanted
+
+
+def _taken_by(account: Account, stream: str) -> str | None:
+    own = account.stages.intake.profile(stream)
+    return own.name if own is not None and own.feed is None else None
+
+
+def is_new(account: Account, stream: str) -> bool:
+    """Whether a feed would make the stream. One that has documents gets neither a profile nor a retention."""
+    is_unknown = account.tenant_id is None and stream not in account.streams
+    return is_unknown and not Queries(account.store).documents(stream=stream, limit=1)
+
+
+def _kind(profile: str | None) -> str:
+    return "entries of RSS or Atom" if profile is None else f"documents of the profile {profile}"

@@ -1,0 +1,95 @@
+"""The filter that looks for words in the documents of a stream, made from what profiles know of their formats."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass
+
+from sardonyx._core import search_spans
+from sardonyx.errors import InvalidFieldError
+from sardonyx.inputs.feeds.formats import ROOTS
+from sardonyx.model import Subscription
+from sardonyx.profiles import Profile
+from sardonyx.profiles.profile import Search
+from sardonyx.service.delivery.text import plain
+
+__all__ = ["LONGEST_WORDS", "Formats", "read_words"]
+
+LONGEST_WORDS = 300
+_QUOTES = str.maketrans("“”„«»‘’", '"""""\'\'')
+_ANY_TITLE = ".//*[local-name() = 'title']"
+_OTHER_XML = Search(
+    within="/*[not(self::rss:rss or self::rdf:RDF or self::rss:Channel or self::atom:feed or self::cap:alert"
+    " or self::notice[@kind])]",
+    title=_ANY_TITLE,
+    text=".",
+)
+"""What is neither a feed's entry, nor a public alert, nor a notice of the service."""
+
+
+def read_words(typed: str) -> str:
+    """A search on one line, with plain quotation marks. Raises `InvalidFieldError`.
+
+    >>> read_words(" “big  cat” l’eau")
+    '"big cat" l\\'eau'
+    """
+    if len(typed) > LONGEST_WORDS:
+        raise InvalidFieldError(f"the search has more than {LONGEST_WORDS} characters; make several alerts of it")
+    words = " ".join(plain(typed).translate(_QUOTES).split())
+    if not words:
+        raise InvalidFieldError("type the words to look for")
+    try:
+        search_spans("", words)
+    except ValueError as error:
+        raise InvalidFieldError(re.sub(r"[;:] use contains\(\).*", "", str(error))) from None
+    return words
+
+
+@dataclass(frozen=True, slots=True)
+class Formats:
+    """The formats that a stream may have, also from feeds that are added later."""
+
+    searches: tuple[Search, ...]
+    namespaces: dict[str, str | tuple[str, ...]]
+
+    @classmethod
+    def of(cls, profile: Profile | None) -> Formats:
+        """The formats of a stream with this profile; for None, those of any stream."""
+        if profile is None:
+            profiles, others = [Profile.load(name) for name in ("rss", "atom", "cap")], [_OTHER_XML]
+        elif profile.name in ROOTS:  # RSS and Atom mix in one stream
+            profiles, others = [profile if name == profile.name else Profile.load(name) for name in ("rss", "atom")], []
+        else:
+            profiles, others = [profile], []
+        searches = [
+            each.search or Search(within="/*", title=" | ".join(each.document.title) or _ANY_TITLE, text=".")
+            for each in profiles
+        ]
+        return cls((*searches, *others), {name: uri for each in profiles for name, uri in each.prefixes().items()})
+
+    @property
+    def article_key(self) -> str | None:
+        """The `once_per` that suppresses repeated articles, and no other document; None if there are no articles."""
+        searches = [each for each in self.searches if each.article and each.article_key]
+        if not searches:
+            return None
+        values = ", ".join(path for each in searches for path in each.article_key)
+        is_article = " or ".join(str(each.article) for each in searches)
+        # For any other document the substring begins at infinity, and an empty key suppresses nothing.
+        return f"substring(normalize-space(concat({values}, '')), 1 div boolean({is_article}))"
+
+    def subscription(self, name: str, words: str, only_title: bool, stream: str | None) -> Subscription:
+        """The filter for the result of `read_words`.
+
+        >>> Formats.of(Profile.load("cap")).subscription("a", "storm", True, None).query
+        "/cap:alert/cap:info[sx:search(cap:headline | cap:event, 'storm')]"
+        """
+        # A string of XPath 1.0 cannot hold both kinds of quotation marks.
+        language = "xpath3" if "'" in words and '"' in words else "xpath"
+        literal = f'"{words}"' if "'" in words and language == "xpath" else "'" + words.replace("'", "''") + "'"
+        query = "\n| ".join(
+            f"{each.within}[sx:search({each.title if only_title else each.text}, {literal})]" for each in self.searches
+        )
+        # Lists, as the store returns them.
+        namespaces = {prefix: uri if isinstance(uri, str) else list(uri) for prefix, uri in self.namespaces.items()}
+        return Subscription(name, query, language, namespaces or None, stream)

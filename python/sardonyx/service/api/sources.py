@@ -1,0 +1,219 @@
+"""Sources over HTTP."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from functools import cache
+from typing import Annotated, Any
+
+from fastapi import APIRouter, Path, Query, Request, Response
+from pydantic import Field
+
+from sardonyx.inputs.feeds.links import public_url
+from sardonyx.service.access.rules import Caller
+from sardonyx.service.accounts import sources
+from sardonyx.service.accounts.account import Account
+from sardonyx.service.accounts.sources import Listed, Status
+from sardonyx.service.api.models import Model
+from sardonyx.service.problems import Problem, documented
+
+__all__ = ["LONGEST_SECONDS", "opml_response", "router"]
+
+LONGEST_SECONDS = 7 * 86_400
+_OPML = "text/x-opml"
+_BACKLOG = "Whether what the first poll finds notifies. If not, it is only stored, except alerts that are in force."
+Id = Annotated[str, Path(max_length=100, description="The id of the source.")]
+
+
+class FeedAddress(Model):
+    """Where a feed is, and where its documents go."""
+
+    url: str = Field(
+        description="The address of a feed, of a site that names its feed, or of a document. Credentials in it are "
+        "never shown again.",
+        examples=["https://example.org/news.rss"],
+    )
+    stream: str | None = Field(
+        default=None, description="By default `feeds`, or a stream with the detected profile; a new one is created."
+    )
+    profile: str | None = Field(
+        default=None,
+        description="Replaces the detection: `rss` or `atom` for the entries themselves, or the format of the "
+        "documents that they carry or link to, such as `cap`.",
+    )
+
+
+class FeedFields(FeedAddress):
+    """A new feed."""
+
+    title: str | None = Field(default=None, max_length=200, description="By default the feed's own.")
+    every_seconds: float | None = Field(
+        default=None, ge=1, le=LONGEST_SECONDS, description="The polling interval; by default 60 seconds."
+    )
+    notify_backlog: bool = Field(default=True, description=_BACKLOG)
+
+
+class SourceStatus(Model):
+    """A source, and how reading it goes."""
+
+    id: str = Field(description="Its id in these routes.")
+    address: str = Field(description="Its URL without credentials, or its path or topic.")
+    title: str | None = Field(description="The title of an added feed.")
+    stream: str = Field(description="The stream of its documents.")
+    tenant: str | None = Field(description="The tenant that has added it.")
+    is_configured: bool = Field(description="Whether it is from the settings, and so cannot be changed here.")
+    every_seconds: float | None = Field(description="The polling interval; null for a source that stays connected.")
+    notify_backlog: bool = Field(description=_BACKLOG)
+    status: Status = Field(description="How it fares. It is `waiting` until its first poll.")
+    added_at: datetime | None = Field(description="When it was added.")
+    paused_at: datetime | None = Field(description="Since when it is paused.")
+    suspended_reason: str | None = Field(description="Which right its tenant has lost.")
+    checked_at: datetime | None = Field(description="The time of the last poll.")
+    succeeded_at: datetime | None = Field(description="The time of the last poll without errors.")
+    due_at: datetime | None = Field(description="The time of the next poll.")
+    failures: int = Field(description="Failed polls in a row.")
+    error: str | None = Field(description="What went wrong at the last poll.")
+    repairs: list[str] = Field(description="The kinds of faults that were repaired in the last response.")
+    withheld_count: int | None = Field(description="How many documents its first poll has stored without notifying.")
+
+
+class FeedChoice(Model):
+    """A feed that a site names."""
+
+    url: str = Field(description="Its address.")
+    title: str | None = Field(description="What the site calls it.")
+
+
+class EntryExcerpt(Model):
+    """The beginning of an entry, as plain text."""
+
+    title: str | None = Field(description="Its title.")
+    text: str | None = Field(description="Its first 300 characters.")
+    timestamp: datetime | None = Field(description="Its date.")
+
+
+class FeedPreview(Model):
+    """What an address holds."""
+
+    url: str | None = Field(description="What would be polled, without credentials; null if the site has several.")
+    choices: list[FeedChoice] = Field(description="The feeds of a site that names several. Ask again with one of them.")
+    title: str | None = Field(description="The title of the feed.")
+    profile: str | None = Field(
+        description="The detected format of its entries, or of the documents that they lead to."
+    )
+    stream: str | None = Field(description="The stream that it would be published to.")
+    entry_count: int = Field(description="How many entries it has now.")
+    entries: list[EntryExcerpt] = Field(description="The first five.")
+    repairs: list[str] = Field(description="The kinds of faults that had to be repaired.")
+
+
+class RefusedOutline(Model):
+    """A feed in an OPML file that was not added."""
+
+    line: int = Field(description="Its line in the file.")
+    title: str | None = Field(description="Its title.")
+    reason: str = Field(description="Why it was refused.")
+
+
+class OpmlReport(Model):
+    """What became of the feeds in an OPML file."""
+
+    added: int = Field(description="How many were added.")
+    duplicates: int = Field(description="How many are in the file twice, or were followed already.")
+    refused: list[RefusedOutline] = Field(description="The others.")
+
+
+def opml_response(account: Account) -> Response:
+    """The account's feeds as a download."""
+    headers = {"Content-Disposition": 'attachment; filename="sardonyx.opml"', "X-Content-Type-Options": "nosniff"}
+    return Response(sources.export_opml(account), media_type=_OPML, headers=headers)
+
+
+@cache  # the routes hold no state, so all applications of a process share them
+def router() -> APIRouter:
+    """The routes of sources."""
+    routes = APIRouter(prefix="/v1", tags=["sources"])
+    opml = {_OPML: {"schema": {"type": "string"}}}
+
+    @routes.get("/sources", response_model=list[SourceStatus], responses=documented())
+    def read_all(
+        account: Caller,
+        after: Annotated[str, Query(description="The last id of the previous page.")] = "",
+        limit: Annotated[int, Query(ge=1, le=1000)] = 1000,
+    ) -> Any:
+        """Sources by id, with their health. The operator also sees those of the settings and of tenants."""
+        return list(map(_status, [each for each in sources.listed(account) if each.id > after][:limit]))
+
+    @routes.post("/sources", status_code=201, response_model=SourceStatus, responses=documented(409))
+    async def add(account: Caller, fields: FeedFields) -> Any:
+        """Add a feed, which is polled from now on. It is fetched first, and refused if it cannot be read.
+
+        A site that names several feeds gets 422, with the feeds in `choices`. A feed that the stream has gets 409.
+        """
+        seen = await sources.preview(account, fields.url, fields.stream, fields.profile)
+        if seen.place is None:
+            choices = [each._asdict() for each in seen.found.choices]
+            raise Problem(422, "several_feeds", "the site names several feeds; add one of `choices`", choices=choices)
+        notifies = fields.notify_backlog
+        return _status(await sources.add(account, seen, fields.title, fields.every_seconds, notify_backlog=notifies))
+
+    @routes.post("/sources/preview", response_model=FeedPreview, responses=documented())
+    async def preview(account: Caller, fields: FeedAddress) -> Any:
+        """Fetch a feed or a site, and show its entries and its profile. Nothing is stored."""
+        found, place = await sources.preview(account, fields.url, fields.stream, fields.profile)
+        shown = {name: getattr(found, name) for name in ("choices", "title", "entry_count", "entries", "repairs")}
+        profile = None if found.profile is None else found.profile.name
+        return shown | {"url": found.url and public_url(found.url), "profile": profile, "stream": place and place[0]}
+
+    @routes.get("/sources.opml", response_class=Response, responses={**documented(), 200: {"content": opml}})
+    def export(account: Caller) -> Response:
+        """The caller's own feeds as OPML, without credentials."""
+        return opml_response(account)
+
+    @routes.post(
+        "/sources.opml",
+        response_model=OpmlReport,
+        responses=documented(),
+        openapi_extra={"requestBody": {"required": True, "content": opml}},
+    )
+    async def import_file(
+        account: Caller,
+        request: Request,
+        stream: Annotated[str | None, Query(description="By default `feeds`, or what an export names.")] = None,
+        every_seconds: Annotated[
+            float | None, Query(ge=1, le=LONGEST_SECONDS, description="The polling interval; by default 15 minutes.")
+        ] = None,
+        notify_backlog: Annotated[bool, Query(description=_BACKLOG)] = False,
+    ) -> Any:
+        """Add the feeds of an OPML file, without fetching them first. Those that are refused stop nothing."""
+        body, kind = await request.body(), request.headers.get("content-type")
+        return await sources.import_opml(account, body, kind, stream, every_seconds, notify_backlog=notify_backlog)
+
+    @routes.get("/sources/{source_id}", response_model=SourceStatus, responses=documented(404))
+    def read(account: Caller, source_id: Id) -> Any:
+        """A source and its health."""
+        return _status(sources.find(account, source_id))
+
+    @routes.delete("/sources/{source_id}", status_code=204, response_class=Response, responses=documented(404, 409))
+    async def remove(account: Caller, source_id: Id) -> None:
+        """Remove an added feed. Its documents stay, and are not published again if it is added again."""
+        await sources.remove(account, source_id)
+
+    @routes.post("/sources/{source_id}/pause", response_model=SourceStatus, responses=documented(404, 409))
+    async def pause(account: Caller, source_id: Id) -> Any:
+        """Stop polling an added feed until it is resumed."""
+        return _status(await sources.pause(account, source_id))
+
+    @routes.post("/sources/{source_id}/resume", response_model=SourceStatus, responses=documented(404, 409))
+    async def resume(account: Caller, source_id: Id) -> Any:
+        """Poll a paused feed again. What it has gained meanwhile notifies."""
+        return _status(await sources.pause(account, source_id, is_paused=False))
+
+    return routes
+
+
+def _status(source: Listed) -> dict[str, Any]:
+    found = {
+        name: getattr(source if hasattr(source, name) else source.state, name) for name in SourceStatus.model_fields
+    }
+    return found | {"repairs": (source.state.repairs or "").split()}

@@ -1,0 +1,100 @@
+"""`Item`, and the HTML part of a mail. Every text is escaped here, and the part loads nothing from elsewhere."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass
+from html import escape
+
+from sardonyx.service.delivery.passages import spans
+
+__all__ = ["Item", "page"]
+
+_ADDRESS = re.compile(r"https?://(?:[^/\\?#]*@)?([^/\\?#]+)\S*", re.IGNORECASE)
+_STYLE = """\
+body{margin:0;background:#fff;color:#261a14}
+.page{max-width:640px;margin:0 auto;padding:20px 16px;overflow-wrap:anywhere;word-break:break-word;\
+font:16px/1.5 system-ui,-apple-system,"Segoe UI",Roboto,Arial,sans-serif}
+h1{font-size:22px;line-height:1.3;margin:0 0 12px}
+h2{font-size:17px;line-height:1.35;margin:14px 0 4px;padding-top:14px;border-top:1px solid #e5d9cd}
+p{margin:6px 0}
+a{color:#96330f}
+h1 a,h2 a{text-decoration:none}
+blockquote{margin:8px 0;padding:2px 12px;border-left:3px solid #96330f}
+.hit{background:#fbeed0}
+.soft{color:#6a574c;font-size:14px}
+.more{margin:20px 0;font-size:17px;font-weight:600}
+.end{margin-top:24px;padding-top:8px;border-top:1px solid #e5d9cd}
+@media (prefers-color-scheme:dark){body{background:#17110e;color:#f1e8e0}a{color:#f4a27c}.soft{color:#bda99b}\
+h2,.end{border-color:#3d3029}blockquote{border-color:#f4a27c}.hit{background:#423315}}"""
+
+
+@dataclass(frozen=True, slots=True)
+class Item:
+    """What a message says of one notification. All of it is untrusted."""
+
+    title: str
+    text: str = ""
+    link: str = ""
+    subscription_id: str = ""
+    document_id: str = ""
+    essential: frozenset[str] = frozenset()
+    """Lines of the text that are shortened last, such as what to do."""
+    searches: tuple[str, ...] = ()
+    """What the subscription looks for with `sx:search`."""
+    passage: str = ""
+    """The line around the first match, unless the text begins with it."""
+
+
+def page(heading: str, blocks: Sequence[tuple[Item, str]], more: str = "", note: str = "", footer: str = "") -> str:
+    """A whole HTML document. Without a `heading`, the title of the only block takes its place.
+
+    A block is an item as it is shown, and the line that names its subscriptions. `more` and `footer` are
+    the service's own lines, of the form `label: URL`.
+    """
+    body = [f"<h1>{escape(heading)}</h1>"] if heading else []
+    body += (_block(*each, "h2" if heading else "h1") for each in blocks)
+    if more:
+        body.append(f'<p class="more">{_labelled(more)}</p>')
+    if end := " · ".join(filter(None, (escape(note), footer and _labelled(footer)))):
+        body.append(f'<p class="end soft">{end}</p>')
+    head = (
+        '<meta charset="utf-8"><meta name="viewport" content="width=device-width, initial-scale=1">'
+        f'<meta name="color-scheme" content="light dark"><title>{escape(heading or blocks[0][0].title)}</title>'
+    )
+    start = f'<!doctype html>\n<html lang="und"><head>{head}\n<style>\n{_STYLE}\n</style></head>'
+    return "\n".join((start, '<body><div class="page" role="main">', *body, "</div></body></html>"))
+
+
+def _highlighted(text: str, searches: Sequence[str]) -> str:
+    parts, done = [], 0
+    for start, end in spans(text, searches):
+        parts.append(f'{escape(text[done:start])}<b class="hit">{escape(text[start:end])}</b>')
+        done = end
+    return "".join(parts) + escape(text[done:])
+
+
+def _link(url: str, text: str, searches: Sequence[str] = ()) -> str:
+    label = _highlighted(text, searches)
+    return f'<a href="{escape(url)}">{label}</a>' if _ADDRESS.fullmatch(url) else label
+
+
+def _labelled(line: str) -> str:
+    label, _, url = line.partition(": ")
+    return _link(url, label)
+
+
+def _block(block: Item, source: str, tag: str) -> str:
+    """The title is the link. The host stands below it, since a title could pose as any address."""
+    parts = [f'<{tag} dir="auto">{_link(block.link, block.title, block.searches)}</{tag}>']
+    if block.passage:
+        parts.append(f'<blockquote dir="auto">{_highlighted(block.passage, block.searches)}</blockquote>')
+    for line in filter(None, block.text.split("\n")):
+        text = _highlighted(line, block.searches)
+        parts.append(f'<p dir="auto"><b>{text}</b></p>' if line in block.essential else f'<p dir="auto">{text}</p>')
+    host = found[1] if (found := _ADDRESS.fullmatch(block.link)) else ""
+    origin = _link(block.link, f"Read at {host}") if host and tag == "h1" else escape(host)
+    if below := " · ".join(filter(None, (origin, escape(source)))):
+        parts.append(f'<p class="soft">{below}</p>')
+    return "\n".join(parts)

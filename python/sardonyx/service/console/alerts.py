@@ -1,0 +1,254 @@
+"""The form of an alert: words, where to look, where to send and how often."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections import defaultdict
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from datetime import timedelta
+from typing import Any
+
+from fastapi import APIRouter, HTTPException, Request
+from fastapi.responses import RedirectResponse, Response
+
+from sardonyx.errors import InvalidFieldError, SardonyxError, SubscriptionError
+from sardonyx.service.access.rules import Caller
+from sardonyx.service.accounts import alerts
+from sardonyx.service.accounts.account import Account
+from sardonyx.service.accounts.alerts import Alert, Target, alert_of
+from sardonyx.service.accounts.backtesting import alone, cautions
+from sardonyx.service.accounts.plain_words import is_always_true, words_of
+from sardonyx.service.accounts.searches import LONGEST_WORDS, Formats, read_words
+from sardonyx.service.areas.geometry import as_geojson, as_written
+from sardonyx.service.console.hints import ignored_area, why_none
+from sardonyx.service.console.previews import Preview, previews
+from sardonyx.service.console.rendering import Pages, place, route_class
+from sardonyx.service.console.summary import streams
+from sardonyx.service.schedules import Schedule, time_zones
+from sardonyx.service.tenants.throttle import ThrottledError
+from sardonyx.store.records import Backtest, EndpointState, StoredSubscription
+from sardonyx.store.scope import NOTICES, prefix_in
+
+__all__ = ["router"]
+
+_SHOWN = 5
+_ENDPOINTS = 100
+"""Endpoints that the form offers."""
+_HOUR = timedelta(hours=1)
+_KEPT = "kept"
+"""As `when`: a delay that the form does not offer, and that stays."""
+_XPATH_ADVICE = re.compile(r"sx:search\(\)|: use contains\(\).*")
+
+
+@dataclass(slots=True)
+class Fields:
+    """What somebody typed."""
+
+    words: str = ""
+    stream: str = ""
+    look: str = "text"
+    area: str = ""
+    to: str = ""
+    """`channel:NAME`, `endpoint:NAME`, or empty."""
+    address: str = ""
+    when: str = "now"
+    at: str = "08:00"
+    quiet_from: str = ""
+    quiet_until: str = ""
+    time_zone: str = ""
+    once: str = ""
+    name: str = ""
+    changes: str = ""
+    """The subscription that is being changed."""
+
+    @classmethod
+    def of(cls, given: Mapping[str, Any]) -> Fields:
+        """The fields of a form; unknown ones are left out."""
+        return cls(
+            **{name: given[name].strip() for name in cls.__dataclass_fields__ if isinstance(given.get(name), str)}
+        )
+
+    def alert(self) -> Alert:
+        """What to look for. Raises `InvalidFieldError`."""
+        area = as_geojson(self.area) if self.area else None
+        return Alert(read_words(self.words), self.stream or None, self.look == "title", area, bool(self.once))
+
+
+@dataclass(slots=True)
+class Answer:
+    """What the words find among the stored documents."""
+
+    query: str = ""
+    backtest: Backtest | None = None
+    previews: list[Preview] = field(default_factory=list)
+    hints: list[str] = field(default_factory=list)
+    error: str | None = None
+
+
+def router(pages: Pages) -> APIRouter:
+    """The routes of the form."""
+    routes = APIRouter(route_class=route_class(pages), include_in_schema=False)
+    saving: dict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
+
+    @routes.get("/alerts/new")
+    def look(
+        account: Caller, request: Request, words: str = "", stream: str = "", channel: str = "", alert: str = ""
+    ) -> Response:
+        form = Form(account, pages)
+        return form.page(request, form.saved(alert) if alert else form.new(words, stream, channel))
+
+    @routes.post("/alerts/new")
+    async def submit(account: Caller, request: Request) -> Response:
+        form = Form(account, pages)
+        async with request.form() as given:
+            fields, button = Fields.of(given), given.get("do")
+        if button != "save":
+            return await asyncio.to_thread(form.page, request, fields)
+        try:
+            async with saving[account.scope.prefix]:  # a double click sends the form twice
+                alert, target = await asyncio.to_thread(form.read, fields)
+                name = await alerts.save(
+                    account, alert, target, fields.changes or fields.name, replaces=bool(fields.changes)
+                )
+        except SardonyxError as error:
+            return await asyncio.to_thread(form.page, request, fields, error)
+        return RedirectResponse(place("subscriptions", name), 303)
+
+    return routes
+
+
+class Form:
+    """Fills in, reads and answers the form for one account."""
+
+    def __init__(self, account: Account, pages: Pages) -> None:
+        self._account = account
+        self._pages = pages
+
+    def new(self, words: str, stream: str, preferred: str) -> Fields:
+        """The fields of a new alert. Whoever has only one address need not type it again."""
+        fields = Fields(words, stream, once="on")
+        if self._account.tenant_id is not None and not stream:
+            fields.stream = next(iter(self._streams()), "")
+        channels = [preferred] if preferred in self._channels() else list(self._channels())
+        used = {(each.channel, each.recipient) for each in self._endpoints() if each.channel in channels}
+        channel, recipient = used.pop() if len(used) == 1 else (next(iter(channels), None), None)
+        return replace(fields, to="" if channel is None else f"channel:{channel}", address=recipient or "")
+
+    def saved(self, name: str) -> Fields:
+        """The fields of an alert, or of a filter that was meant as one."""
+        known, alert = self._known(name)
+        fields = Fields(
+            alert.words,
+            alert.stream or "",
+            "title" if alert.only_title else "text",
+            "" if alert.area is None else as_written(alert.area),
+            when={None: "now", _HOUR.total_seconds(): "hourly"}.get(known.delay_seconds, _KEPT),
+            once="on" if alert.is_once else "",
+            changes=name,
+        )
+        endpoint = None if known.endpoint is None else self._account.endpoint(known.endpoint)
+        if endpoint is None:
+            return fields
+        if endpoint.channel not in self._channels() or len(endpoint.digest_at) > (fields.when == "now"):
+            return replace(fields, to=f"endpoint:{endpoint.endpoint_id}")  # the form cannot say its schedule
+        fields.to, fields.address = f"channel:{endpoint.channel}", endpoint.recipient or ""
+        fields.quiet_from, _, fields.quiet_until = (endpoint.quiet_hours or "").partition("-")
+        fields.time_zone = endpoint.time_zone or ""
+        return replace(fields, when="daily", at=endpoint.digest_at[0]) if endpoint.digest_at else fields
+
+    def read(self, fields: Fields) -> tuple[Alert, Target]:
+        """What is to be saved. Raises `InvalidFieldError` and `SettingsError`."""
+        alert = fields.alert()
+        known = self._known(fields.changes)[0] if fields.changes else None
+        if bool(fields.quiet_from) != bool(fields.quiet_until):
+            raise InvalidFieldError("quiet hours need both a start and an end")
+        if fields.when == "daily" and not fields.at:
+            raise InvalidFieldError("a daily message needs a time of day")
+        quiet_hours = f"{fields.quiet_from}-{fields.quiet_until}" if fields.quiet_from else None
+        digest_at = [fields.at] if fields.when == "daily" else []
+        zone = (fields.time_zone if digest_at or quiet_hours else "") or self._account.settings.time_zone
+        delay = _HOUR if fields.when == "hourly" else None
+        if fields.when == _KEPT and known is not None and known.delay_seconds is not None:
+            delay = timedelta(seconds=known.delay_seconds)
+        target = Target(Schedule.of(zone, digest_at, quiet_hours), delay=delay)
+        kind, _, name = fields.to.partition(":")
+        if kind == "channel":
+            takes_recipient = self._account.stages.channels.find(
+                name, self._account.tenant_id
+            ).transport.takes_recipient
+            if takes_recipient and not fields.address:
+                raise InvalidFieldError("type the address to send to")
+            return alert, replace(target, channel=name, recipient=fields.address if takes_recipient else None)
+        return alert, replace(target, endpoint=name or None)
+
+    def page(self, request: Request, fields: Fields, error: SardonyxError | None = None) -> Response:
+        """The form with its preview; `error` is why it could not be saved."""
+        account, endpoints = self._account, self._endpoints()
+        kind, _, name = fields.to.partition(":")
+        if kind == "endpoint" and name not in (each.endpoint_id for each in endpoints):
+            endpoints += filter(None, [account.endpoint(name)])
+        return self._pages(
+            request,
+            "alert.html",
+            status=200 if error is None else 429 if isinstance(error, ThrottledError) else 422,
+            fields=fields,
+            streams=self._streams(fields.stream),
+            channels=self._channels(),
+            endpoints=endpoints,
+            has_articles=Formats.of(account.profile(fields.stream)).article_key is not None,
+            zones=(account.settings.time_zone, time_zones()),
+            longest=LONGEST_WORDS,
+            answer=self._answer(fields),
+            error=None if error is None else error.message if isinstance(error, SubscriptionError) else str(error),
+        )
+
+    def _known(self, name: str) -> tuple[StoredSubscription, Alert]:
+        known = self._account.subscription(name)
+        if known is None:
+            raise HTTPException(404, f"there is no subscription {name!r}")
+        if (alert := alert_of(self._account, known)) is not None:
+            return known, alert
+        words = words_of(known.subscription)
+        if prefix_in(name) or not (words or is_always_true(known.subscription)):
+            raise HTTPException(409, f"this form cannot show the query of {name!r}; change it on the page Try")
+        return known, Alert(words or "", known.subscription.stream, area=known.area, is_once=known.once_per is None)
+
+    def _streams(self, *chosen: str) -> list[str]:
+        own = (name for name in streams(self._account) if name != NOTICES and not prefix_in(name))
+        return list(dict.fromkeys((*own, *filter(None, chosen))))
+
+    def _channels(self) -> dict[str, bool]:
+        """Whether each channel takes an address."""
+        usable = self._account.stages.channels.usable_by(self._account.tenant_id)
+        return {each.name: each.transport.takes_recipient for each in usable}
+
+    def _endpoints(self) -> list[EndpointState]:
+        found, _ = next(self._account.endpoint_parts(limit=_ENDPOINTS))
+        return [each for each in found if not prefix_in(each.endpoint_id)]
+
+    def _answer(self, fields: Fields) -> Answer:
+        account, answer = self._account, Answer()
+        if not fields.words:
+            return answer
+        try:
+            alert = fields.alert()
+            draft = alert.subscription(account, "draft")
+            answer.query = draft.query
+            ignored = ignored_area(account, draft, alert.area)
+            area = None if ignored else alert.area
+            with account.metered():
+                found = answer.backtest = account.backtest(draft, area=area, payloads=False)
+                answer.previews = list(previews(account, found.documents[:_SHOWN], alert.words))
+                notes = [*cautions(alone(account, draft), "draft"), *ignored, why_none(account, draft, area, found)]
+            answer.hints = [
+                _XPATH_ADVICE.sub(lambda said: "." if said[0][0] == ":" else "the search", each)
+                for each in notes
+                if each
+            ]
+        except SubscriptionError as error:
+            answer.error = error.message
+        except ThrottledError as error:
+            answer.error = f"no preview: {error}"
+        return answer

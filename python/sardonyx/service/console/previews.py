@@ -1,0 +1,66 @@
+"""Stored documents as a search shows them: title and passage, with the words marked."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from dataclasses import dataclass
+
+from markupsafe import Markup
+
+from sardonyx.errors import DocumentError
+from sardonyx.inputs.feeds import entry_content
+from sardonyx.profiles import Profile
+from sardonyx.service.accounts.account import Account
+from sardonyx.service.console.source_text import as_text
+from sardonyx.service.delivery.passages import passage, spans
+from sardonyx.service.delivery.text import cut, plain, readable
+from sardonyx.store.records import StoredDocument
+
+__all__ = ["Preview", "previews"]
+
+_LARGEST_BYTES = 1_000_000
+"""Of a larger document only the id is shown."""
+_CHARACTERS = 200
+
+
+@dataclass(frozen=True, slots=True)
+class Preview:
+    """One document in a list of matches."""
+
+    document: StoredDocument
+    title: Markup
+    passage: Markup
+
+
+def previews(account: Account, documents: Iterable[StoredDocument], words: str) -> Iterator[Preview]:
+    """The documents that a search has found. It loads one at a time."""
+    for each in documents:
+        stored = account.document(each.number) if each.size <= _LARGEST_BYTES else None
+        title, text = None, ""
+        if stored is not None and stored.payload is not None:
+            with suppress(DocumentError):
+                title, text = _content(account.profile(each.stream), stored.payload)
+        text = plain(text)
+        shown = passage(text, [words]) or cut(" ".join(text.split()), _CHARACTERS)
+        yield Preview(each, marked(cut(plain(title or each.document_id), _CHARACTERS), words), marked(shown, words))
+
+
+def _content(profile: Profile | None, payload: bytes) -> tuple[str | None, str]:
+    if (entry := entry_content(payload)) is not None:
+        return entry.title, entry.text or ""
+    facts = (profile or Profile.load("cap")).facts(payload)
+    return facts.title, "\n".join(facts.paragraphs) or readable(as_text(payload))
+
+
+def marked(text: str, words: str) -> Markup:
+    """A plain text as HTML, with the words of a search marked.
+
+    >>> marked("<b> Café", "cafe")
+    Markup('&lt;b&gt; <mark>Café</mark>')
+    """
+    pieces, at = [], 0
+    for start, end in spans(text, [words]):
+        pieces += [text[at:start], Markup("<mark>{}</mark>").format(text[start:end])]
+        at = end
+    return Markup().join([*pieces, text[at:]])

@@ -1,0 +1,112 @@
+"""`FirstPoll`: for a source with `notify_backlog: false`, decides which documents are stored without notifying."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Sequence
+from dataclasses import replace
+from datetime import datetime, timedelta
+from typing import Any
+
+from sardonyx import _core
+from sardonyx.errors import SardonyxError
+from sardonyx.model import Document
+from sardonyx.profiles import Profile
+from sardonyx.profiles.profile import read_time
+from sardonyx.service.publishing.identity import Incoming, incoming
+from sardonyx.service.sources.context import Shared
+from sardonyx.service.sources.memory import Memory
+from sardonyx.store import sources
+
+__all__ = ["FirstPoll"]
+
+_logger = logging.getLogger("sardonyx")
+_UNSTATED_VALIDITY = timedelta(days=7)
+"""An alert that states no expiry counts as in force for so long after it was issued."""
+
+
+class FirstPoll:
+    """The first poll of a source, which a restart or a failure of the store may interrupt. Its methods block.
+
+    For one thread at a time.
+    """
+
+    def __init__(self, shared: Shared, memory: Memory) -> None:
+        self._shared, self._memory, self._key = shared, memory, (memory.source_id, memory.stream)
+        self._references = shared.intake.references
+        self._is_resumed = False
+        self.is_over = False
+        """Whether documents notify again. `end` has yet to record that."""
+
+    def begin(self, asked_at: datetime) -> None:
+        """Call it before each attempt publishes anything, with the time at which the source was asked."""
+        if (since := self._memory.backlog_since) is None:
+            sources.begin_backlog(self._shared.store, *self._key, asked_at)
+            self._memory.backlog_since = asked_at
+        elif not self._is_resumed:
+            self._is_resumed = True
+            _logger.warning(
+                "the first poll of %s was interrupted, and goes on without notifying; what has appeared there since "
+                "%s UTC notifies only if it has a date", self._memory.source_id, f"{since:%Y-%m-%d %H:%M:%S}",
+            )  # fmt: skip
+
+    def end(self) -> None:
+        """Record that the poll is complete, and log how many documents it has withheld."""
+        self.is_over, self._memory.backlog_since = True, None
+        if count := sources.end_backlog(self._shared.store, *self._key):
+            _logger.warning(
+                "the first poll of %s has stored its backlog without notifying (notify_backlog: false); documents: %s",
+                self._memory.source_id, f"{count:,}",
+            )  # fmt: skip
+
+    def mark(self, documents: Sequence[Document]) -> list[Document]:
+        """New documents, each after those that it refers to, with `backlog_of` set where they must not notify."""
+        references, now = self._references, self._shared.clock.now()
+        marked: list[Document] = []
+        notifying: set[tuple[str | None, str]] = set()
+        for given in documents:
+            read = incoming(given, references.streams.profile(given.stream), self._shared.settings.broker.limits)
+            if not isinstance(read, Incoming):
+                read = Incoming(read.document_id, read.payload, read.stream, read.timestamp)
+            stated, referenced = references.stated_ids(read)
+            # Whoever has got an alert must get its updates and its cancellation too.
+            follows = bool(referenced) and (not notifying.isdisjoint(referenced) or self._follows_stored(read))
+            if follows or self._is_new(read) or self._is_in_force(read, now):
+                notifying.update(stated)
+                marked.append(read)
+            else:
+                marked.append(replace(read, backlog_of=self._key))
+        return marked
+
+    def _follows_stored(self, document: Document) -> bool:
+        numbers = [each.number for each in self._references.of(document)]
+        return len(self._references.lookup.withheld(numbers)) < len(numbers)
+
+    def _is_new(self, document: Incoming) -> bool:
+        """Whether it has appeared while the poll was interrupted."""
+        since, issued = self._memory.backlog_since, (document.facts and document.facts.timestamp) or document.timestamp
+        return self._is_resumed and since is not None and issued is not None and issued.timestamp() > since.timestamp()
+
+    def _is_in_force(self, document: Document, now: datetime) -> bool:
+        profile = self._references.streams.profile(document.stream)
+        try:
+            if profile is None or profile.feed is not None:  # a stream may mix RSS and Atom
+                profile = Profile.of_feed(document.payload or b"") or profile
+            if profile is None or not profile.document.end:
+                return False
+            payloads = [each.payload for each in self._references.wrapped(document)] or [document.payload or b""]
+            return any(_is_valid(profile, payload, now) for payload in payloads)
+        except SardonyxError:  # publishing makes a dead letter of it
+            return False
+
+
+def _is_valid(profile: Profile, payload: bytes | str, now: datetime) -> bool:
+    """Whether an alert has not expired, in any of its parts. A feed entry is an alert only if it has an expiry."""
+    tree = _core.Document.parse(payload, {"json_documents": True})
+    found: list[Any] = [tree.evaluate(path, profile.prefixes()) for path in profile.document.end]
+    texts = [node["value"].strip() for nodes in found if isinstance(nodes, list) for node in nodes]
+    if ends := list(filter(None, map(read_time, filter(None, texts)))):
+        return max(ends) > now
+    facts = profile.facts(payload, brief=True)
+    is_alert = bool(texts) if profile.feed is not None else facts.is_recognised
+    return is_alert and (facts.timestamp is None or facts.timestamp + _UNSTATED_VALIDITY > now)

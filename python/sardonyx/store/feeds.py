@@ -1,0 +1,141 @@
+"""The feeds that were added while the service ran, and the streams that they publish to."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from dataclasses import asdict, dataclass, field
+from datetime import datetime
+from typing import NamedTuple
+
+import sqlalchemy as sa
+
+from sardonyx.store import tables
+from sardonyx.store.db.database import Database
+from sardonyx.store.records import SourceState
+from sardonyx.store.withholding import SourceKey
+
+__all__ = ["AddedFeed", "AddedStream", "add", "count", "forget_removed", "listed", "remove", "set_paused", "streams"]
+
+_feed, _source, _item = tables.feed.c, tables.source.c, tables.source_item.c
+_IS_PRESENT = _feed.removed_at.is_(None)
+_HAS_STATE = (_source.source_id == _feed.source_id) & (_source.stream == _feed.stream)
+_UNPOLLED = dict.fromkeys(
+    ("etag", "last_modified", "checked_at", "succeeded_at", "due_at", "error", "repairs", "backlog_since")
+)
+
+
+@dataclass(frozen=True, slots=True)
+class AddedFeed:
+    """A row of `sardonyx_feed`."""
+
+    source_id: str
+    """The address without credentials, after the prefix of its tenant."""
+    stream: str
+    tenant: str
+    """Empty for the operator."""
+    url: str = field(repr=False)
+    title: str | None
+    every_seconds: float
+    notify_backlog: bool
+    added_at: datetime
+    paused_at: datetime | None = None
+
+    @property
+    def key(self) -> SourceKey:
+        """The key of its state in the store."""
+        return self.source_id, self.stream
+
+
+class AddedStream(NamedTuple):
+    """A row of `sardonyx_stream`."""
+
+    stream: str
+    profile: str | None = None
+    keep_days: float | None = None
+
+
+def listed(database: Database, tenant: str | None = None) -> list[tuple[AddedFeed, SourceState]]:
+    """The feeds of one owner, or of all, in the order in which they were added."""
+    own = [_feed[name] for name in AddedFeed.__dataclass_fields__]
+    asked = sa.select(*own, *(_source[name] for name in SourceState.__dataclass_fields__))
+    asked = asked.join_from(tables.feed, tables.source, _HAS_STATE).where(_IS_PRESENT)
+    asked = asked if tenant is None else asked.where(_feed.tenant == tenant)
+    with database.reading() as connection:
+        rows = connection.execute(asked.order_by(_feed.added_at, _feed.source_id))
+        return [(AddedFeed(*row[: len(own)]), SourceState(*row[len(own) :])) for row in rows]
+
+
+def count(database: Database, tenant: str) -> int:
+    """How many feeds an owner has, paused ones included."""
+    with database.reading() as connection:
+        return connection.scalar(sa.select(sa.func.count()).where(_feed.tenant == tenant, _IS_PRESENT)) or 0
+
+
+def streams(database: Database) -> list[AddedStream]:
+    """The streams to which feeds were added."""
+    with database.reading() as connection:
+        return [AddedStream(*row) for row in connection.execute(sa.select(tables.stream).order_by("stream"))]
+
+
+def add(database: Database, feeds: Sequence[AddedFeed], new_streams: Sequence[AddedStream]) -> None:
+    """Store new feeds and streams. A feed that was followed before keeps its items, and gets a first poll again."""
+    with database.writing() as connection:
+        for stream in new_streams:
+            connection.execute(sa.insert(tables.stream).values(stream._asdict()))
+        for feed in feeds:
+            key, twin = _key(feed.key), _twin(connection, feed)
+            connection.execute(sa.delete(tables.feed).filter_by(**key))
+            connection.execute(sa.insert(tables.feed).values(asdict(feed)))
+            state = _UNPOLLED | {"failures": 0, "withheld_count": None if twin is None else 0}
+            if not connection.execute(sa.update(tables.source).filter_by(**key).values(state)).rowcount:
+                connection.execute(sa.insert(tables.source).values(key | state))
+            if twin is not None:
+                items = sa.select(sa.literal(feed.source_id), _item.stream, _item.item, _item.mark)
+                items = items.where(_item.source_id == twin, _item.stream == feed.stream)
+                connection.execute(sa.delete(tables.source_item).filter_by(**key))
+                connection.execute(sa.insert(tables.source_item).from_select(list(_item), items))
+
+
+def _twin(connection: sa.Connection, feed: AddedFeed) -> str | None:
+    """The source through which another owner follows the same address in the same stream.
+
+    The new feed goes on from what that has published. A first poll of its own would store the newest entries without
+    notifying, and the other owner's subscribers would never get them.
+    """
+    others = sa.select(_feed.source_id).where(_feed.url == feed.url, _feed.stream == feed.stream)
+    asked = sa.select(_source.source_id).where(
+        _source.source_id.in_(others) | (_source.source_id == feed.url),
+        _source.source_id != feed.source_id,
+        _source.stream == feed.stream,
+        _source.due_at.is_not(None),
+        _source.succeeded_at.is_not(None),
+    )
+    found: str | None = connection.scalar(asked.order_by(_source.succeeded_at.desc()).limit(1))
+    return found
+
+
+def set_paused(database: Database, key: SourceKey, since: datetime | None) -> None:
+    """Pause a feed, or with None resume it."""
+    with database.writing() as connection:
+        connection.execute(sa.update(tables.feed).filter_by(**_key(key)).values(paused_at=since))
+
+
+def remove(database: Database, tenant: str, key: SourceKey | None, now: datetime) -> None:
+    """Remove one of an owner's feeds, or all, with their credentials. Their items stay until `forget_removed`."""
+    own = sa.update(tables.feed).filter_by(tenant=tenant, **({} if key is None else _key(key))).where(_IS_PRESENT)
+    with database.writing() as connection:
+        connection.execute(own.values(url="", title=None, removed_at=now))
+
+
+def forget_removed(database: Database, tenant: str, kept: int, configured: Collection[SourceKey]) -> None:
+    """Delete what is remembered of an owner's removed feeds, but for the latest. The `configured` keep their items."""
+    asked = sa.select(_feed.source_id, _feed.stream).where(_feed.tenant == tenant, ~_IS_PRESENT)
+    with database.writing() as connection:
+        for name, stream in connection.execute(asked.order_by(_feed.removed_at.desc()).offset(kept)).all():
+            state = () if (name, stream) in configured else (tables.source, tables.source_item)
+            for table in (tables.feed, *state):
+                connection.execute(sa.delete(table).filter_by(source_id=name, stream=stream))
+
+
+def _key(key: SourceKey) -> dict[str, str]:
+    return {"source_id": key[0], "stream": key[1]}

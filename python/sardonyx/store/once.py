@@ -1,0 +1,307 @@
+"""`once_per`: the keys that subscriptions were notified of, and the repeats that these suppress."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections import Counter
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from datetime import UTC, datetime
+from typing import Any, NamedTuple
+
+import sqlalchemy as sa
+from sqlalchemy.dialects import postgresql, sqlite
+
+from sardonyx.model import Document
+from sardonyx.store import tables
+from sardonyx.store.contents import Allowance
+from sardonyx.store.db import engines
+from sardonyx.store.db.database import Database
+from sardonyx.store.notifications import Row
+from sardonyx.subscriptions.key_paths import KeyPath
+
+__all__ = [
+    "DEFAULT_SECONDS",
+    "Keys",
+    "KeysOf",
+    "Ledger",
+    "Rule",
+    "changed_ids",
+    "delete_expired",
+    "digest_of",
+    "former_rules",
+    "read_rules",
+    "suppressed_of",
+    "without_repeats",
+]
+
+DEFAULT_SECONDS = 7 * 86_400
+"""The window of a subscription without `once_per_seconds`."""
+_KEY_BYTES = 64
+"""What a key takes on disk, and a suppressed notification without its subscription's id."""
+_AT_A_TIME = 10_000
+_MANY_KEYS, _CACHE_KIB = 100, 12_000
+"""Each key is on a page of its own. More would overflow SQLite's default cache, and be read and written twice."""
+_AHEAD_MS = 86_400_000
+"""A key that is further ahead was written while the clock was wrong."""
+
+_key, _suppressed, _total = tables.once_key.c, tables.suppressed.c, tables.suppressed_total.c
+_known, _former, _gone = tables.subscription.c, tables.former_subscription.c, tables.unregistered.c
+_TERMS = ("once_per", "namespaces", "ignore_namespaces", "once_per_seconds", "area", "delay_seconds")
+
+
+def _statements(template: str, *types: str) -> dict[str, str]:
+    """By dialect, a statement on `{rows}`, a JSON list of lists with values of these types, which are `{0}` and so on.
+
+    It is one statement for all rows: after each statement, other threads may take the interpreter.
+    """
+    extracted = (f"json_extract(value, '$[{at}]')" for at in range(len(types)))
+    cast = (f"(value ->> {at})::{kind}" for at, kind in enumerate(types))
+    return {
+        "sqlite": template.format(*extracted, rows="json_each(?)"),
+        "postgresql": template.format(*cast, rows="json_array_elements(%s::json) AS given (value)"),
+    }
+
+
+_FIND_KEYS = _statements(
+    "SELECT digest, rule, notified_ms, document FROM {rows} CROSS JOIN sardonyx_once_key "
+    "WHERE digest = {0} AND rule = {1}",
+    *2 * ["bigint"],
+)
+# Without statistics of the new table, PostgreSQL might read all of it for a join.
+_FIND_KEYS["postgresql"] = (
+    "SELECT found.* FROM json_array_elements(%s::json) AS given (value), LATERAL ("
+    "SELECT digest, rule, notified_ms, document FROM sardonyx_once_key "
+    "WHERE digest = (value ->> 0)::bigint AND rule = (value ->> 1)::bigint OFFSET 0) AS found"
+)
+_PUT_KEYS = _statements(
+    "INSERT INTO sardonyx_once_key (digest, rule, notified_ms, document) SELECT {0}, {1}, {2}, {3} FROM {rows} "
+    "WHERE true ON CONFLICT (digest, rule) "
+    "DO UPDATE SET notified_ms = excluded.notified_ms, document = excluded.document",
+    *4 * ["bigint"],
+)
+# A key that was renewed since it was read has another time, and stays.
+_DELETE_KEYS = _statements(
+    "DELETE FROM sardonyx_once_key WHERE (digest, rule, notified_ms) IN (SELECT {0}, {1}, {2} FROM {rows})",
+    *3 * ["bigint"],
+)
+_ADD_SUPPRESSED = _statements(
+    "INSERT INTO sardonyx_suppressed (document, subscription_id, repeats) SELECT {0}, {1}, {2} FROM {rows} "
+    "WHERE true ON CONFLICT DO NOTHING",
+    *("bigint", "text", "bigint"),
+)
+_SUPPRESSED_OF = sa.select(_suppressed.subscription_id, _suppressed.repeats).where(
+    _suppressed.document == sa.bindparam("number")
+)
+
+
+class Rule(NamedTuple):
+    """The `once_per` of one subscription."""
+
+    subscription: int
+    """The subscription's number."""
+    path: KeyPath
+    window_ms: int
+    tag: int
+    """Marks its keys, which thus count until the subscription is removed, or gets another `once_per` or area."""
+    delay_ms: int
+
+    @classmethod
+    def of(cls, number: int, row: Any) -> Rule:
+        """The rule in a row of `subscription` or `former_subscription`."""
+        path = KeyPath.of(row.once_per, row.namespaces, row.ignore_namespaces)
+        tag = digest_of(f"{number}\0{row.once_per}\0{row.area or ''}")
+        window, delay = row.once_per_seconds or DEFAULT_SECONDS, row.delay_seconds or 0
+        return cls(number, path, round(1000 * window), tag, round(1000 * delay))
+
+
+class Keys(NamedTuple):
+    """The keys of one document."""
+
+    digests: Sequence[tuple[str, Rule, int]] = ()
+    """A subscription's id and rule, and the `digest_of` a key."""
+    are_cancelled: bool = False
+    """Whether the document is a cancellation. Then nothing is suppressed, and these keys are forgotten."""
+
+
+KeysOf = Callable[[Document, Sequence[str]], Keys]
+"""Given a document and its recipients, reads the keys of those that have `once_per`."""
+
+
+def digest_of(key: str) -> int:
+    """A hash that fits into a `bigint`."""
+    return int.from_bytes(hashlib.blake2b(key.encode(errors="surrogatepass"), digest_size=8).digest(), signed=True)
+
+
+def read_rules(connection: sa.Connection, since: int | None = None, name: str | None = None) -> dict[str, Rule]:
+    """By id, the rules of all subscriptions, of those that were registered after a version, or of one."""
+    asked = sa.select(_known.subscription_id, _known.number, *_known[_TERMS]).where(
+        _known.once_per.is_not(None),
+        _known.language != "xscl",
+        sa.true() if since is None else _known.version > since,
+        sa.true() if name is None else _known.subscription_id == name,
+    )
+    return {row.subscription_id: Rule.of(row.number, row) for row in connection.execute(asked)}
+
+
+def changed_ids(connection: sa.Connection, since: int) -> Iterator[str]:
+    """The subscriptions that were registered or removed after a version."""
+    for table in (_gone, _known):
+        yield from connection.scalars(sa.select(table.subscription_id).where(table.version > since))
+
+
+def former_rules(connection: sa.Connection) -> dict[tuple[str, int], Rule]:
+    """By id and version, the rules of delayed subscriptions that were changed or removed."""
+    removed = sa.select(_gone.subscription).where(
+        _gone.subscription_id == _former.subscription_id, _gone.version >= _former.until_version
+    )
+    kept = sa.select(_known.number).where(_known.subscription_id == _former.subscription_id)
+    number = sa.func.coalesce(removed.order_by(_gone.version).limit(1).scalar_subquery(), kept.scalar_subquery(), 0)
+    asked = sa.select(_former.subscription_id, _former.version, number.label("own"), *_former[_TERMS])
+    rows = connection.execute(asked.where(_former.once_per.is_not(None)))
+    return {(row.subscription_id, row.version): Rule.of(row.own, row) for row in rows}
+
+
+def suppressed_of(connection: sa.Connection, document: int) -> dict[str, int | None]:
+    """The subscriptions for which a document was a repeat, each with the number of the earlier document."""
+    return {name: earlier for name, earlier in connection.execute(_SUPPRESSED_OF, {"number": document})}  # noqa: C416
+
+
+class Ledger:
+    """Decides the repeats among some documents, inside a transaction. For one thread.
+
+    For each document in turn, ask `repeats`, and `note` who is notified after all. Then `write`.
+    """
+
+    def __init__(
+        self, connection: sa.Connection, keys_of: KeysOf,
+        selected: Iterable[tuple[Document, int | None, Sequence[str]]], allowance: Allowance | None = None,
+    ) -> None:  # fmt: skip
+        """`selected` has each document with its number, if it is stored, and its recipients."""
+        self._connection, self._allowance, now = connection, allowance, datetime.now(UTC)
+        self._documents = [(keys_of(each, ids), number, each.arrival or now) for each, number, ids in selected]
+        wanted = [(digest, rule.tag) for keys, _, _ in self._documents for _, rule, digest in keys.digests]
+        if len(wanted) > _MANY_KEYS and connection.dialect.name == "sqlite":
+            engines.execute(connection, f"PRAGMA cache_size = -{_CACHE_KIB}")
+        found = self._run(_FIND_KEYS, wanted).fetchall() if wanted else ()
+        self._stored: dict[tuple[int, int], tuple[int, int | None]] = {(row[0], row[1]): row[2:] for row in found}
+        self._live = dict(self._stored)
+        self._suppressed: list[tuple[int, str, int | None]] = []
+        self._totals: Counter[int] = Counter()
+
+    def repeats(self, position: int) -> dict[str, int | None]:
+        """The recipients of a document that are not to be notified, each with the number of the earlier document."""
+        (digests, are_cancelled), number, arrival = self._documents[position]
+        found: dict[str, int | None] = {}
+        for name, rule, digest in digests:
+            if are_cancelled:
+                self._live.pop((digest, rule.tag), None)
+            earlier = self._live.get((digest, rule.tag))
+            # A key that lies ahead was written before a clock was set back, or before this document was retried.
+            if earlier is None or abs(_ms(arrival) - earlier[0]) >= rule.window_ms:
+                continue
+            # Without room for this row there is none for the notification, which then becomes a dead letter.
+            if self._allowance is None or self._allowance.charge(name, _KEY_BYTES + len(name)):
+                found[name] = earlier[1]
+                self._totals[rule.subscription] += 1
+                self._suppressed += [] if number is None else [(number, name, earlier[1])]
+        return found
+
+    def note(self, position: int, notified: Collection[str]) -> None:
+        """Remember the keys of a document for the subscriptions that are notified."""
+        (digests, are_cancelled), number, arrival = self._documents[position]
+        if digests and not are_cancelled:
+            names, value = notified if len(digests) == 1 else set(notified), (_ms(arrival), number)
+            for name, rule, digest in digests:
+                if name in names:
+                    self._live[digest, rule.tag] = value
+                    if self._allowance is not None:
+                        self._allowance.charge(name, _KEY_BYTES)
+
+    def write(self) -> None:
+        """Store what has changed."""
+        stored, live = self._stored, self._live
+        if cancelled := [(*key, value[0]) for key, value in stored.items() if key not in live]:
+            self._run(_DELETE_KEYS, cancelled)
+        if changed := [key + value for key, value in live.items() if stored.get(key) is not value]:
+            self._run(_PUT_KEYS, sorted(changed))
+        if self._suppressed:
+            self._run(_ADD_SUPPRESSED, self._suppressed)
+        if self._totals:
+            insert = (sqlite if self._connection.dialect.name == "sqlite" else postgresql).insert(
+                tables.suppressed_total
+            )
+            added = {"total": _total.total + insert.excluded.total, "last_at": insert.excluded.last_at}
+            now = datetime.now(UTC)
+            rows = [
+                {"subscription": key, "total": total, "last_at": now} for key, total in sorted(self._totals.items())
+            ]
+            self._connection.execute(insert.on_conflict_do_update(index_elements=["subscription"], set_=added), rows)
+
+    def _run(self, statements: dict[str, str], rows: Sequence[object]) -> Any:
+        return engines.execute(self._connection, statements[self._connection.dialect.name], json.dumps(rows))
+
+
+def _ms(moment: datetime) -> int:
+    return int(1000 * moment.timestamp())
+
+
+def without_repeats(
+    connection: sa.Connection, keys_of: KeysOf, groups: Sequence[tuple[Document, int | None, list[Row]]],
+    allowance: Allowance | None = None, admit: Callable[[list[Row]], list[Row]] = list,
+) -> list[Row]:  # fmt: skip
+    """Of the rows of some documents, each with its number, those that are no repeats and that `admit` keeps."""
+    selected = ((document, number, [row[2] for row in rows]) for document, number, rows in groups)
+    ledger, kept = Ledger(connection, keys_of, selected, allowance), list[Row]()
+    for position, (_, _, rows) in enumerate(groups):
+        repeats = ledger.repeats(position)
+        own = admit([row for row in rows if row[2] not in repeats])
+        ledger.note(position, [row[2] for row in own])
+        kept += own
+    ledger.write()
+    return kept
+
+
+def delete_expired(store: Database, now: datetime) -> None:
+    """Delete the keys that can suppress nothing any more, and the totals of removed subscriptions.
+
+    It reads all keys, some at a time: an index of their times would double what publishing has to write.
+    """
+    after: tuple[int, ...] | None = None
+    lifetimes, version, now_ms = dict[int, int](), -1, _ms(now)
+    while True:
+        asked = sa.select(_key.digest, _key.rule, _key.notified_ms).order_by(_key.digest, _key.rule).limit(_AT_A_TIME)
+        with store.reading() as connection:
+            # In one snapshot, so that no key is newer than the rules.
+            if version != (version := connection.execute(sa.select(tables.store.c.version)).scalar_one()):
+                lifetimes = _lifetimes(connection)
+            rest = (
+                asked
+                if after is None
+                else asked.where(sa.tuple_(_key.digest, _key.rule) > sa.tuple_(*map(_big, after)))
+            )
+            rows = connection.execute(rest).all()
+        if old := [tuple(row) for row in rows if not -_AHEAD_MS < now_ms - row[2] < lifetimes.get(row[1], -_AHEAD_MS)]:
+            with store.writing() as connection:
+                engines.execute(connection, _DELETE_KEYS[connection.dialect.name], json.dumps(old))
+        if len(rows) < _AT_A_TIME:
+            break
+        after = tuple(rows[-1][:2])
+    is_removed = ~sa.exists().where(_known.number == _total.subscription)
+    with store.reading() as connection:
+        has_removed = connection.scalar(sa.select(_total.subscription).where(is_removed).limit(1)) is not None
+    if has_removed:
+        with store.writing() as connection:
+            connection.execute(sa.delete(tables.suppressed_total).where(is_removed))
+
+
+def _big(value: int) -> sa.ColumnElement[int]:
+    return sa.literal(value, sa.BigInteger)
+
+
+def _lifetimes(connection: sa.Connection) -> dict[int, int]:
+    """By tag, for how many milliseconds keys are needed. A document may wait for a delay before it is compared."""
+    found: dict[int, int] = {}
+    for rule in (*read_rules(connection).values(), *former_rules(connection).values()):
+        found[rule.tag] = max(found.get(rule.tag, 0), rule.window_ms + rule.delay_ms)
+    return found

@@ -1,0 +1,22 @@
+"""docs/guides/add-feed.md is true."""
+
+import json
+import re
+import subprocess
+
+from tests.service.added_feeds.conftest import news
+from tests.service.process import serving
+
+
+def test_the_examples_run(repository, tmp_path, web):
+    web.put("/", "<html><link rel=alternate type=application/rss+xml href=/feed>")
+    web.put("/feed", news(1))
+    page = (repository / "docs" / "guides" / "add-feed.md").read_text()
+    commands = "".join(re.findall(r"```sh\n(.*?)```", page, re.DOTALL)).replace("curl -s", "curl -s -w '\\n'")
+    with serving(tmp_path) as process:
+        commands = commands.replace("sardonyx-data/", "data/").replace("http://127.0.0.1:8484", process.url)
+        commands = commands.replace("https://example.org", web.url)
+        done = subprocess.run(["bash", "-c", commands], cwd=tmp_path, capture_output=True, text=True, check=True)
+    seen, added, (listed,), report, tenant = map(json.loads, filter(None, done.stdout.splitlines()))
+    assert (seen["entries"][0]["title"], added["address"], listed["id"]) == ("Story 1", f"{web.url}/feed", added["id"])
+    assert (report["duplicates"], tenant["effective_quotas"]["feeds"]) == (1, 20)

@@ -1,0 +1,78 @@
+"""A mail has a sender's name and an HTML part, to which a document adds only text."""
+
+import asyncio
+from html.parser import HTMLParser
+
+import pytest
+
+from sardonyx.service.connectors.apprise.channel import Channel
+from sardonyx.service.connectors.apprise.messages import Item, compose
+from sardonyx.service.connectors.apprise.settings import AppriseSettings
+from tests.service.channels.test_delivery import alert, settings, subscribe  # noqa: F401
+from tests.service.conftest import soon
+
+MARKUP = "</title><script>x()</script><img src=x onerror=y()><a href='javascript:z()'>\"&lt;"
+
+
+class Page(HTMLParser):
+    def __init__(self, html):
+        super().__init__()
+        self.tags, self.links, self.text = [], [], ""
+        self.feed(html)
+
+    def handle_starttag(self, tag, attrs):
+        self.tags.append((tag, [name for name, _ in attrs]))
+        self.links += [value for name, value in attrs if name == "href"]
+
+    def handle_data(self, data):
+        self.text += data
+
+
+def mail_of(mailbox, items, options="", **fields):
+    channel = Channel("mail", AppriseSettings(url=mailbox.url() + options, **fields))
+    (title, body, html), _ = compose(items, channel.layout("ana@example.org"))
+    assert asyncio.run(channel.send("ana@example.org", title, body, {}, html=html)).is_accepted
+    assert mailbox.mails[-1].text == body
+    return mailbox.mails[-1]
+
+
+@pytest.mark.parametrize("count", [1, 2])
+def test_a_document_adds_no_markup_or_script_address(mailbox, count):
+    def page(text, link):
+        items = [Item(text, text, link, text, str(number)) for number in range(count)]
+        return Page(mail_of(mailbox, items).html)
+
+    link = "https://example.org/'onclick='x()&amp;"
+    usual, hostile = page("Storm", "https://example.org/"), page(MARKUP, link)
+    assert (hostile.tags, set(hostile.links)) == (usual.tags, {link})
+    assert hostile.text.count(MARKUP) == usual.text.count("Storm")
+    assert page("Storm", "javascript:x()").links == []
+
+
+def test_a_mail_shows_the_passage_that_matched(opened, settings, mailbox):  # noqa: F811
+    async def run():
+        async with opened(**settings) as service:
+            await subscribe(service, "mail", "ana@example.org", "//cap:info[sx:search(*, 'zurich -snow')]")
+            await service.publish(alert("a", "Hail", f"{'Wind 😀. ' * 4000}Hail & ice in Zürich today. {'Go. ' * 99}"))
+            await soon(lambda: mailbox.mails)
+            await service.publish(alert("b", "Zürich", f"{'Wind 😀. ' * 40}Hail & ice in Zürich today."))
+            await soon(lambda: len(mailbox.mails) == 2)
+
+    asyncio.run(run())
+    for mail in mailbox.mails:
+        line = mail.text.partition("\n")[0]
+        assert line.startswith("Matched: … ")
+        assert "Hail & ice in Zürich today." in line
+    assert 'Hail &amp; ice in <b class="hit">Zürich</b> today.</blockquote>' in mailbox.mails[1].html
+
+
+def test_the_senders_name_and_mail_without_html(mailbox):
+    def name(mail):
+        return mail["From"].addresses[0].display_name
+
+    assert name(mail_of(mailbox, [Item("Storm", "Go.")], sender_name="Wetter, Zürich")) == "Wetter, Zürich"
+    mail = mail_of(mailbox, [Item("Storm", "Go.")], "&name=Desk&format=text")
+    assert (name(mail), mail.html) == ("Desk", None)
+    assert mail_of(mailbox, [Item("Storm", "word " * 1500 + "end")], message_bytes=10_000).text.endswith("end")
+    with pytest.raises(Exception, match="sender_name"):
+        mail_of(mailbox, [Item("Storm")], sender_name="A\r\nBcc: eve@example.org")
