@@ -46,6 +46,7 @@ BENCHMARKS = {
     "service": "`sardonyx serve` from end to end: import, publishing, delivery, event streams",
     "queues": "routing between queues with 1,000 XPath filters, beside the XPath selectors of ActiveMQ Artemis",
     "publishing": "CPU time of the service for each alert: singly and in bulk, with and without a profile",
+    "once": "CPU time of publishing with `once_per` and a million live keys, beside publishing without it",
     "endpoints": "CPU time of the service with 10,000 endpoints: start-up, metrics, overview, keys, publishing",
     "tenants": "CPU time of publishing with 10,000 tenants, and beside one with costly filters and an endless join",
     "lookups": "CPU time of a store whose filters all use one look-up, beside the same filters with a constant",

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from benchmarks.measure import Figure
 from sardonyx import BrokerSettings, Document, Subscription
 from sardonyx.routing import Network, entries
-from sardonyx.routing.kafka.tables import InterestsTopic
+from sardonyx.routing.kafka.control.tables import InterestsTopic
 
 __all__ = ["run"]
 

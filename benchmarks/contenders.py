@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import math
+import os
 import subprocess
 import tempfile
 import time
@@ -61,15 +62,22 @@ class Process:
 
 
 @contextmanager
-def started(*command: str | Path) -> Iterator[Process]:
-    """Run a contender until the end of the block."""
-    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as child:
+def started(*command: str | Path, **variables: str) -> Iterator[Process]:
+    """Run a contender until the end of the block, with further environment `variables`."""
+    environment = os.environ | variables
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=environment) as child:
         yield Process(child)
 
 
 @contextmanager
 def sardonyx(
-    python: str, queries: Sequence[str], documents: Sequence[bytes], method: str = "match_batch", **fields: object
+    python: str,
+    queries: Sequence[str],
+    documents: Sequence[bytes],
+    method: str = "match_batch",
+    *,
+    json_documents: bool = False,
+    **fields: object,
 ) -> Iterator[Process]:
     """The Sardonyx of an interpreter. Queries are numbered from 0, and all have the subscription `fields`."""
     subscriptions = {
@@ -82,7 +90,8 @@ def sardonyx(
         for name, table in tables.items():
             with pa.ipc.new_file(Path(folder, name), table.schema) as file:
                 file.write(table)
-        with started(python, "-P", Path(__file__).with_name("worker.py"), folder, method) as process:
+        variables = {"SARDONYX_LIMITS__JSON_DOCUMENTS": "true"} if json_documents else {}
+        with started(python, "-P", Path(__file__).with_name("worker.py"), folder, method, **variables) as process:
             yield process
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import random
 import sys
 from collections.abc import Iterator
@@ -15,18 +16,27 @@ from benchmarks.measure import Figure
 __all__ = ["Orders", "orders", "run"]
 
 _REGIONS = 10
+_ON_JSON = "Sardonyx on JSON"
 _LOOP_EVALUATIONS = 100_000
 """A loop gets only as many documents as take this many evaluations, and at least two."""
 
 
 @dataclass(frozen=True, slots=True)
 class Orders:
-    """One workload, as XPath over XML and as Event Ruler's rules over JSON."""
+    """One workload: XPath over XML, and XPath and Event Ruler's rules over JSON."""
 
     queries: list[str]
     documents: list[bytes]
     rules: list[dict[str, list[str]]]
     events: list[dict[str, Any]]
+
+    def json_queries(self) -> list[str]:
+        """The queries for the events."""
+        return [query.replace("/order", "/json", 1) for query in self.queries]
+
+    def json_documents(self) -> list[bytes]:
+        """The events as compact JSON."""
+        return [json.dumps(event, separators=(",", ":")).encode() for event in self.events]
 
 
 def _xml(name: str, value: object) -> str:
@@ -66,6 +76,7 @@ def _compare(subscriptions: int, items: int, pythons: dict[str, str], rounds: in
     from benchmarks.peers.xpath_loops import LOOPS
 
     work = orders(subscriptions, items)
+    events = work.json_documents()
     size = sum(map(len, work.documents)) / len(work.documents)
     title = f"{subscriptions:,} subscriptions, orders of {size:,.0f} bytes"
     contenders: dict[str, Local | Process] = {}
@@ -73,7 +84,10 @@ def _compare(subscriptions: int, items: int, pythons: dict[str, str], rounds: in
         for name, python in pythons.items():
             for label, method in ((name, "match_batch"), (f"{name}, one call each", "match")):
                 contenders[label] = stack.enter_context(sardonyx(python, work.queries, work.documents, method))
-        contenders["Event Ruler"] = stack.enter_context(event_ruler(work.rules, work.events))
+        for label, method in ((_ON_JSON, "match_batch"), (f"{_ON_JSON}, one call each", "match")):
+            ours = sardonyx(sys.executable, work.json_queries(), events, method, json_documents=True)
+            contenders[label] = stack.enter_context(ours)
+        contenders["Event Ruler"] = stack.enter_context(event_ruler(work.rules, events))
         for name, loop in LOOPS.items():
             contenders[name] = Local(loop(work.queries), work.documents[: max(2, _LOOP_EVALUATIONS // subscriptions)])
         require_same_answers(contenders)
@@ -85,6 +99,7 @@ def _compare(subscriptions: int, items: int, pythons: dict[str, str], rounds: in
         yield Figure(title, f"{name}, peak RSS", peak, "MB")
     ratio = times["Event Ruler"] / times["Sardonyx"]
     yield Figure(title, "Event Ruler / Sardonyx", ratio, "times", 2 if subscriptions == 100_000 else None, True)
+    yield Figure(title, f"Event Ruler / {_ON_JSON}", times["Event Ruler"] / times[_ON_JSON], "times", 1, True)
 
 
 def run(full: bool, against: str | None = None) -> Iterator[Figure]:

@@ -45,6 +45,9 @@ FORMS: dict[str, tuple[str, Callable[[str, str, str, random.Random], str]]] = {
         "xpath",
         lambda field, a, b, _: f"sx:contains-words({field}, '{a}') and not(sx:contains-words({field}, '{b}'))",
     ),
+    "a search for a word": ("xpath", lambda field, a, *_: f"sx:search({field}, '{a}')"),
+    "a search for two words": ("xpath", lambda field, a, b, _: f"sx:search({field}, '{a} {b}')"),
+    "a search with an exclusion": ("xpath", lambda field, a, b, _: f"sx:search({field}, '{a} -{b}')"),
     "a pattern with a literal": ("xpath", lambda field, a, *_: f"matches({field}, '{a}\\w*\\s+\\w+', 'i')"),
     "distinct patterns": ("xpath", lambda field, a, b, _: f"matches({field}, '{a}\\w*\\W+{b}', 'i')"),
     "a week of dates": ("xpath3", lambda _field, _a, _b, chance: _period(chance)),
@@ -57,6 +60,13 @@ FORMS: dict[str, tuple[str, Callable[[str, str, str, random.Random], str]]] = {
     ),
 }
 """Language and condition, from the field, two words and a source of chance."""
+
+_AS_WHOLE_WORDS = {
+    "a search for a word": "a word",
+    "a search for two words": "two words with and",
+    "a search with an exclusion": "two words with and not",
+}
+"""For each search, the form that asks `sx:contains-words` for the same words."""
 
 
 def items() -> list[bytes]:
@@ -115,3 +125,5 @@ def run(full: bool) -> Iterator[Figure]:
             yield Figure(title, form, time, "µs")
             if form != _PLAIN:
                 yield Figure(title, f"{form} / {_PLAIN}", time / times[_PLAIN], "times", 5)
+        for search, whole in _AS_WHOLE_WORDS.items():
+            yield Figure(title, f"{search} / {whole}", times[search] / times[whole], "times", 2)

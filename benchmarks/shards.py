@@ -19,9 +19,9 @@ from benchmarks.measure import Figure
 from benchmarks.sites import cpu_s
 from sardonyx import Broker, Document, Subscription
 from sardonyx.kafka import clients
-from sardonyx.routing.kafka import shard_status
-from sardonyx.routing.kafka.plans import Plans
-from sardonyx.routing.kafka.shard_index import ShardIndex
+from sardonyx.routing.kafka.admin import shard_status
+from sardonyx.routing.kafka.data.plans import Plans
+from sardonyx.routing.kafka.data.shard_index import ShardIndex
 
 __all__ = ["run"]
 

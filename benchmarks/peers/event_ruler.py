@@ -18,13 +18,13 @@ VERSION = "2.1.0"
 
 
 @contextmanager
-def event_ruler(rules: Sequence[object], events: Sequence[object]) -> Iterator[Process]:
-    """A warm JVM with the rules, numbered from 0. It gets the events as compact JSON that is already decoded."""
+def event_ruler(rules: Sequence[object], events: Sequence[bytes]) -> Iterator[Process]:
+    """A warm JVM with the rules, numbered from 0. Each event is a line of JSON, which it decodes beforehand."""
     libraries = jars(f"event-ruler-{VERSION}", ("software.amazon.event.ruler", "event-ruler", VERSION))
     with tempfile.TemporaryDirectory(prefix="sardonyx-benchmark-") as folder:
-        files = {Path(folder, "rules"): rules, Path(folder, "events"): events}
-        for file, values in files.items():
-            file.write_text("\n".join(json.dumps(value, separators=(",", ":")) for value in values), encoding="utf-8")
+        files = {Path(folder, "rules"): [json.dumps(rule).encode() for rule in rules], Path(folder, "events"): events}
+        for file, lines in files.items():
+            file.write_bytes(b"\n".join(lines))
         source = Path(__file__).with_name("EventRuler.java")
         # The throughput collector has the cheapest write barrier.
         with started("java", "-XX:+UseParallelGC", "-cp", libraries / "*", source, *files) as process:

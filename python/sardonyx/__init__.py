@@ -22,6 +22,7 @@ from sardonyx.errors import SardonyxError
 from sardonyx.explanation import Explanation
 from sardonyx.fields import Fields
 from sardonyx.inputs.documents import read_documents
+from sardonyx.inputs.json_mapping import json_as_xml
 from sardonyx.model import DeadLetter, Document, MatchedNode, Notification, Subscription
 from sardonyx.reports import MatchReport, MatchResult, PublishReport, PublishTables, RegisterReport
 from sardonyx.settings import BrokerSettings, JoinSettings, Limits, XPushSettings
@@ -48,6 +49,7 @@ __all__ = [
     "__version__",
     "check",
     "errors",
+    "json_as_xml",
     "read_documents",
 ]
 

@@ -1,27 +1,26 @@
 """The broker: subscriptions in memory, and the documents that are matched against them.
 
-The core does the work. This module checks arguments and hands documents over; `registering` does so for subscriptions.
+The core does the work. This module checks arguments and hands single documents over; `batches` does so for
+many, and `registering` for subscriptions.
 """
 
 from __future__ import annotations
 
 import os
-import time
 import warnings
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
-from datetime import UTC, datetime, timedelta
-from itertools import islice
+from dataclasses import replace
+from datetime import datetime
 from typing import Any, Literal, get_args, overload
 from warnings import warn
 
 import pyarrow as pa
-import pyarrow.compute as pc
 
 from sardonyx import _core, compat, registering
 from sardonyx.compat.members import OldBroker
 from sardonyx.compat.settings import old_schema
+from sardonyx.document_batches import Batches, Routes
 from sardonyx.errors import (
     DocumentError,
     IndexFormatError,
@@ -31,13 +30,11 @@ from sardonyx.errors import (
     UnknownSubscriptionError,
 )
 from sardonyx.explanation import Explanation
-from sardonyx.fields import Fields, FieldTally, GivenFields, given_fields
+from sardonyx.fields import FieldTally, GivenFields, given_fields
 from sardonyx.inputs import payloads
 from sardonyx.inputs.element_graph import read_schema
-from sardonyx.joins.batches import BatchTables
-from sardonyx.joins.reception import Arrived, document_columns, unnamed
 from sardonyx.joins.restarts import dropped_state_warnings
-from sardonyx.joins.session import Joined, JoinSession, dated, sharing
+from sardonyx.joins.session import JoinSession, dated
 from sardonyx.model import (
     DeadLetter,
     Document,
@@ -58,24 +55,9 @@ from sardonyx.system.locations import local_path
 
 __all__ = ["Broker", "Routes", "check", "load_index", "open_broker"]
 
-_PUBLISH_DOCUMENTS = 1024
-"""How many documents are published at a time; enough to keep all threads at work, little to hold."""
 _NO_MATCH = PublishReport((), (), 1)
 _SHOWN_DEADLINES = 10
 """How many open deadlines an explanation lists."""
-
-
-def _processors() -> int:
-    """Processors that this process may use; not every system knows the restriction."""
-    return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
-
-
-def documents_at_once(shares: int) -> int:
-    """How many documents may have their results in memory, if each gets one of so many shares of `output_bytes`.
-
-    Python may take four bytes for each character, so that these results take little more than `output_bytes`.
-    """
-    return max(1, min(shares // 3, 32))
 
 
 def _time_us(time: object) -> int:
@@ -86,27 +68,6 @@ def _time_us(time: object) -> int:
 
 def _schema(settings: BrokerSettings) -> _core.Schema | None:
     return old_schema(settings) if settings.dtd is None else read_schema(settings.dtd)
-
-
-@dataclass(frozen=True, slots=True)
-class Routes:
-    """What `Broker.publish_many` finds out for a router while it has the documents at hand."""
-
-    index: _core.Index
-    """Filters that lead to targets, see `Index.route_batch`."""
-    wanted_by: list[list[str]] = field(default_factory=list)
-    """For each document one filter of each target that wants it."""
-    matched: set[int] = field(default_factory=set)
-    """The documents that satisfy a filter, by their number from 0; transformations do not count."""
-
-    def _add(self, matches: Any, wanted_by: Any, documents: int) -> None:
-        """Add the core's tables for the next documents."""
-        found = pa.record_batch(matches)
-        rows = found["document"]
-        if "result" in found.schema.names:
-            rows = rows.filter(pc.is_null(found["result"]))
-        self.matched.update(len(self.wanted_by) + row for row in pc.unique(rows).to_pylist())
-        self.wanted_by.extend(payloads.ids_by_row(wanted_by, documents))
 
 
 class Broker(OldBroker):
@@ -143,11 +104,11 @@ class Broker(OldBroker):
         self._settings = settings
         self._refused: tuple[DeadLetter, ...] = ()
         self._session = JoinSession(settings.joins, settings.limits.cost_limit)
-        self._has_joined = False
         self.notification_ids = NotificationIds(settings.notification_ids)
         self._matcher: MatcherName = settings.matcher if matcher is None else matcher
         if self._matcher not in get_args(MatcherName):
             raise SettingsError(f"matcher is {matcher!r}; it must be one of {', '.join(get_args(MatcherName))}")
+        self._batches = Batches(index, self._session, self._matcher, settings.threads)
 
     @classmethod
     def open(cls, *sources: Any, settings: BrokerSettings | None = None) -> Broker:
@@ -275,7 +236,7 @@ class Broker(OldBroker):
             raise TypeError("register(subscription_id, query): the query is missing")
         else:
             raise TypeError(f"{type(subscription).__name__} cannot be registered; a Subscription is needed")
-        for warning in registering.register_one(self._index, subscription, self._has_joined):
+        for warning in registering.register_one(self._index, subscription, self._batches.has_joined):
             warn(warning, stacklevel=2)
 
     def register_many(
@@ -304,7 +265,7 @@ class Broker(OldBroker):
         (2, ['2'])
         """
         batches = batches_of(subscriptions, defaults, self._settings.register_rows)
-        return registering.register_batches(self._index, batches, stored, lambda: self._has_joined, on_progress)
+        return registering.register_batches(self._index, batches, stored, lambda: self._batches.has_joined, on_progress)
 
     def unregister(self, subscription_ids: str | Iterable[str]) -> list[str]:
         """Remove one or many subscriptions, in one generation; returns the ids that were not there.
@@ -430,62 +391,13 @@ class Broker(OldBroker):
         {'n': [7, None]}
         """
         typed = given_fields(fields)
-        report = self._match(documents, streams, arrival, threads, self._index.view(), shares, None, typed)
+        report = self._batches.match(documents, streams, arrival, threads, self._index.view(), shares, None, typed)
         if typed is not None:
             tally = FieldTally(typed)
             tally.add(report.fields, report.errors, report.field_errors)
             for warning in tally.warnings():
                 warnings.warn(warning, stacklevel=2)
         return report
-
-    def _workers(self, threads: int | None) -> int:
-        return threads or self._settings.threads or _processors()
-
-    def _match(
-        self,
-        documents: Any,
-        streams: Sequence[str | None] | None,
-        arrival: datetime | Sequence[datetime] | None,
-        threads: int | None,
-        view: _core.View,
-        shares: int = 1,
-        routes: Routes | None = None,
-        fields: Fields | None = None,
-        size_limit: int | None = None,
-    ) -> MatchReport:
-        """With `size_limit` (see `Index.match_batch`), the report may cover only the first documents."""
-        started = time.perf_counter()
-        workers = self._workers(threads)
-        if size_limit is not None:  # each thread may exceed the limit by the results of one document
-            workers = min(workers, documents_at_once(shares))
-        batch = payloads.many(documents, streams, arrival)
-        routing = None if routes is None else routes.index
-        reader = None if fields is None else fields._reader
-        parts, records, count = [], [], batch.documents
-        for part in batch.parts:
-            given = (part.payloads, part.streams, workers, self._matcher, view, shares, routing, part.arrivals_us)
-            matches, errors, *others = self._index.match_batch(*given, part.trees, reader, size_limit)
-            matched, size = (0, 0) if size_limit is None else others.pop()
-            parts.append((part.start, (matches, errors)))
-            if fields is not None:
-                records.append((part.start, others[-2:]))
-            if routes is not None:
-                routes._add(matches, others[0], len(part.payloads))
-            if size_limit is not None and (size_limit := size_limit - size) <= 0:
-                count = part.start + matched
-                break
-        matches, errors = payloads.collect(parts, batch.unreadable)
-        values, field_errors = (None, None) if fields is None else payloads.collect_fields(records, fields.schema)
-        return MatchReport(
-            matches=matches,
-            errors=errors,
-            documents=count,
-            payload_bytes=batch.payload_bytes,
-            duration=timedelta(seconds=time.perf_counter() - started),
-            threads=workers,
-            fields=values,
-            field_errors=field_errors,
-        )
 
     def publish(
         self, document: Document | bytes | str, *, timestamp: datetime | None = None, stream: str | None = None
@@ -516,8 +428,7 @@ class Broker(OldBroker):
             document = replace(document, timestamp=timestamp)
         if stream is not None:
             document = replace(document, stream=stream)
-        view = self._index.view()
-        if document.payload is not None and not self._has_joined and not view.joins:
+        if document.payload is not None and not self._batches.has_joined and not self._index.view().joins:
             # Where nothing goes wrong there is nothing to report but the notifications.
             with suppress(SardonyxError):
                 found, name, ids = self.results(document), document.document_id, self.notification_ids
@@ -550,32 +461,7 @@ class Broker(OldBroker):
         """
         if isinstance(documents, str | bytes | Document):
             raise TypeError("publish_many needs several documents; use publish for a single one")
-        notifications: list[Notification] = []
-        letters: list[DeadLetter] = []
-        derived: list[Document] = []
-        count = repetitions = 0
-        items = iter(payloads.published(documents) if isinstance(documents, Sequence) else documents)
-        while chunk := payloads.published(items if together else islice(items, _PUBLISH_DOCUMENTS)):
-            count += len(chunk)
-            # Everything is matched and joined with the subscriptions of one moment.
-            view, now = self._index.view(), datetime.now(UTC)
-            if not self._joins(view):
-                self._notify(chunk, now, threads, view, notifications, letters, shares, routes)
-                continue
-            arrived = self._session.reception.receive(chunk, now)
-            said = self._join(arrived, together, threads, shares, routes)
-            if any(table.num_rows for table in said["matched"][:2]):
-                is_text = arrived.texts is not None and said["matched"][1].num_rows
-                unreadable = payloads.unreadable_texts(each.payload for each in chunk) if is_text else {}
-                tables = payloads.collect([(0, said["matched"][:2])], unreadable)
-                self._add(MatchReport(*tables, len(chunk), 0, timedelta(), 0), chunk, notifications, letters)
-            if arrived.ids.null_count:
-                letters += unnamed(chunk)
-            joined = Joined.of(said, arrived)
-            self._complete(joined, now, threads, notifications, letters, shares)
-            repetitions += joined.repetitions
-            derived += joined.derived
-        return PublishReport(tuple(notifications), tuple(letters), count, repetitions, tuple(derived))
+        return self._batches.publish_many(documents, self.notification_ids, threads, together, routes, shares)
 
     def publish_batch(self, documents: Any, *, threads: int | None = None, together: bool = False) -> PublishTables:
         """Publish the rows of an Arrow table, and return the notifications as an Arrow table.
@@ -594,20 +480,7 @@ class Broker(OldBroker):
         >>> report.notifications.select(["subscription_id", "documents"]).to_pylist()
         [{'subscription_id': 'shipped', 'documents': ['o1', 's1']}]
         """
-        table, found = document_columns(documents), BatchTables(self.notification_ids)
-        step = max(table.num_rows, 1) if together else _PUBLISH_DOCUMENTS
-        for start in range(0, table.num_rows, step):
-            view, arrived = self._index.view(), self._session.reception.receive_table(table.slice(start, step))
-            if self._joins(view):
-                said = self._join(arrived, together, threads)
-                found.add_matches(said["matched"], arrived.ids, arrived.streams)
-                found.add_joined(said, arrived)
-                self._match_derived(said, arrived.now_us, threads, found)
-            else:
-                given = (arrived.payloads, arrived.streams, self._workers(threads), self._matcher, view)
-                matched = self._index.match_batch(*given, arrivals_us=arrived.now_us)
-                found.add_matches(matched, arrived.ids, arrived.streams)
-        return found.report(table.num_rows)
+        return self._batches.publish_table(documents, self.notification_ids, threads, together)
 
     def advance(self, time: datetime) -> PublishReport:
         """Declare that no more documents are expected before `time`, and report all that is due before it.
@@ -624,91 +497,11 @@ class Broker(OldBroker):
         >>> [(n.kind, n.document_id, str(n.due)) for n in broker.advance(datetime(2026, 5, 4))]
         [('absence', 'o1', '2026-05-03 00:00:00+00:00')]
         """
-        notifications: list[Notification] = []
-        letters: list[DeadLetter] = []
-        now = datetime.now(UTC)
-        joined = self._session.advance(self._index, _time_us(time), now)
-        self._complete(joined, now, None, notifications, letters)
-        return PublishReport(tuple(notifications), tuple(letters), 0, joined.repetitions, joined.derived)
+        return self._batches.advance(_time_us(time), self.notification_ids)
 
     def advance_batch(self, time: datetime) -> PublishTables:
         """As `advance`, with the answer in Arrow tables as `publish_batch` gives it."""
-        found, now_us = BatchTables(self.notification_ids), to_microseconds(datetime.now(UTC))
-        said = self._session.state.advance(self._index, _time_us(time), now_us)
-        found.add_joined(said, None)
-        self._match_derived(said, now_us, None, found)
-        return found.report(0)
-
-    def _joins(self, view: _core.View) -> bool:
-        """Whether joins get the next documents: they do from the first on that is published while there is a join."""
-        self._has_joined = self._has_joined or view.joins > 0
-        return self._has_joined
-
-    def _join(
-        self, arrived: Arrived, together: bool, threads: int | None, shares: int = 1, routes: Routes | None = None
-    ) -> dict[str, Any]:
-        """Match and join documents in one parse; returns the answer of `_core.JoinState.publish`."""
-        matching = (self._matcher, shares, None if routes is None else routes.index)
-        said = self._session.publish(self._index, arrived, together, self._workers(threads), matching)
-        if routes is not None:
-            routes._add(said["matched"][0], said["matched"][2], len(arrived.payloads))
-        return said
-
-    def _match_derived(
-        self, said: dict[str, Any], now_us: pa.Array | int, threads: int | None, found: BatchTables
-    ) -> None:
-        """Match the documents that joins published. Those of one origin share its budget and its arrival."""
-        derived = said["derived"]
-        for siblings, start, end in sharing(derived["budget"].to_pylist()) if derived.num_rows else ():
-            some = derived[start:end]
-            given = (some["payload"], some["stream"], self._workers(threads), self._matcher, said["view"], siblings)
-            arrivals = now_us if isinstance(now_us, int) else now_us.take(some["document"])
-            matched = self._index.match_batch(*given, arrivals_us=arrivals)
-            found.add_matches(matched, some["document_id"], some["stream"])
-
-    def _complete(
-        self,
-        joined: Joined,
-        now: datetime,
-        threads: int | None,
-        notifications: list[Notification],
-        letters: list[DeadLetter],
-        shares: int = 1,
-    ) -> None:
-        """Add what joins found, and then what filters and transformations make of their published results."""
-        notifications.extend(joined.notifications)
-        letters.extend(joined.dead_letters)
-        for siblings, start, end in sharing(joined.budgets):
-            some = joined.derived[start:end]
-            self._notify(some, now, threads, joined.view, notifications, letters, shares * siblings)
-
-    def _notify(
-        self,
-        documents: Sequence[Document],
-        now: datetime,
-        threads: int | None,
-        view: _core.View,
-        notifications: list[Notification],
-        letters: list[DeadLetter],
-        shares: int = 1,
-        routes: Routes | None = None,
-    ) -> None:
-        """Match documents, and add the notifications and dead letters of filters and transformations.
-
-        Those without an arrival arrive `now`. With `shares`, each document may cost that fraction of what one may.
-        """
-        self._add(self._match(documents, None, now, threads, view, shares, routes), documents, notifications, letters)
-
-    def _add(
-        self,
-        report: MatchReport,
-        documents: Sequence[Document],
-        notifications: list[Notification],
-        letters: list[DeadLetter],
-    ) -> None:
-        names = [document.document_id for document in documents]
-        notifications.extend(report.notifications(names, [each.stream for each in documents], self.notification_ids))
-        letters.extend(report.dead_letters(names))
+        return self._batches.advance_tables(_time_us(time), self.notification_ids)
 
     @compat.keywords(subscription_id="subscription")
     def explain(
@@ -836,8 +629,8 @@ class Broker(OldBroker):
     def _load_state(self, saved: bytes) -> tuple[list[str], list[str]]:
         """Returns the saved joins that have changed, and those that are missing."""
         dropped = self._session.state.restore(self._index, saved)
-        self._has_joined = self._session.state.watermark_us is not None
-        return dropped if self._has_joined else ([], [])
+        self._batches.has_joined = self._session.state.watermark_us is not None
+        return dropped if self._batches.has_joined else ([], [])
 
     def stats(self) -> dict[str, int]:
         """Counters and sizes of the index; docs/internals/index-at-scale.md describes each of them.

@@ -167,7 +167,7 @@ class DocumentError(SardonyxError):
 
 
 class NotWellFormedError(DocumentError):
-    """A document is not well-formed XML 1.0 with namespaces."""
+    """A document is not well-formed XML 1.0 with namespaces, or not valid JSON where that is accepted."""
 
     kinds = ("not_well_formed",)
 

@@ -218,6 +218,11 @@ class Limits(Settings, OldLimits, frozen=True):
         "Whether a document may have a DOCTYPE. Its internal subset is read within these limits. External subsets "
         "and entities are never loaded.",
     )
+    json_documents: bool = _setting(
+        False,
+        "Whether a document that begins with `{` or `[` is read as JSON: keys are elements below `/json`, and arrays "
+        "repeat them. XML is read as before. If not, JSON documents are dead letters.",
+    )
     query_bytes: Whole = _count(1024 * 1024, "bytes", "Length of one query.")
     query_depth: Whole = _count(200, "levels", "Nesting of one query: parentheses, predicates, arguments.", most=1000)
     query_parts: Whole = _count(

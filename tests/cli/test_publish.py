@@ -88,6 +88,13 @@ def test_lines_keep_their_own_ids_and_streams(service, publish, ids, count):
     assert set(stored(service, f"other-{ids}").values()) == {b"<c/>"}
 
 
+def test_lines_of_json_messages_are_extracted(service, publish):
+    lines = '{"xml": "<all><order/><order total=\'1\'/></all>"}\n\n{}\n'
+    done = publish("--stream", "inside", "--lines", "--extract", "/xml", "--record", "order", input=lines)
+    assert list(stored(service, "inside").values()) == [b"<order/>", b"<order total='1'/>"]
+    assert "'-:3': the message has no text in the field /xml" in done.stderr
+
+
 def test_a_wrong_key_ends_the_command_at_once(publish):
     Path("key").write_text("wrong\n")
     done = publish("--stream", "s", "--key-file", "key", input="<a/>")

@@ -47,4 +47,4 @@ def test_examples(page: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) ->
 
 
 def test_there_are_pages() -> None:
-    assert {"docs/guides/cookbook.md", "docs/guides/feeds.md", "docs/guides/why-not.md"} <= set(pages())
+    assert {"docs/guides/cookbook.md", "docs/guides/feeds-python.md", "docs/guides/why-not.md"} <= set(pages())

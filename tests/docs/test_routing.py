@@ -51,7 +51,7 @@ def test_the_demo() -> None:
 
 
 def test_metrics_have_the_names_of_the_page() -> None:
-    code = (Path(__file__).parents[2] / "python/sardonyx/routing/kafka/metrics.py").read_text()
+    code = (Path(__file__).parents[2] / "python/sardonyx/routing/kafka/admin/metrics.py").read_text()
     names = re.findall(r"`(sardonyx_\w+)`", ALL_PAGES)
     assert names
     for name in names:

@@ -34,7 +34,9 @@ def test_the_settings_of_sources_can_be_read(repository: Path, tmp_path: Path) -
     ("name", "streams"),
     [
         ("sources-feeds", ["news"]),
+        ("service-once", ["news"]),
         ("sources-records", ["traffic"]),
+        ("sources-json", ["trains", "weather"]),
         ("sources-numbered", ["map", "papers"]),
         ("sources-folders", ["invoices", "papers"]),
         ("profiles-envelopes", ["invoices"]),
@@ -85,6 +87,30 @@ def test_the_condition_of_the_alerts_page_leaves_out_only_expired_alerts(reposit
 
     assert not any(map(matches, ["2012-08-30T12:00:00-06:00", "2026-05-04T13:59:00+02:00"]))
     assert all(map(matches, ["2026-05-04T06:01:00-06:00", None, "", "soon"]))
+
+
+@pytest.mark.slow
+def test_the_steps_of_the_snapshot_page_notify_once_of_each_accident(repository, tmp_path):
+    page = repository / "docs" / "guides" / "sources-records.md"
+    record = "<situation id='{}'><situationRecord xsi:type='{}'/></situation>"
+
+    def snapshot(*kinds):
+        records = "".join(record.format(*each) for each in enumerate(kinds))
+        return f"<payload xmlns='urn:datex' xmlns:xsi='urn:xsi'>{records}</payload>"
+
+    async def follow():
+        async with serving() as site:
+            site.put("/situations.xml.gz", snapshot())
+            settings = yaml.safe_load(block(page, "yaml").replace("https://example.org", site.url))
+            settings["streams"]["traffic"]["sources"][0]["every_seconds"] = 1
+            async with listening(service := Service(ServiceSettings(data=tmp_path / "sardonyx-data", **settings))):
+                steps = block(page, "sh").replace("http://127.0.0.1:8484", service.channels.base_url)
+                await asyncio.to_thread(subprocess.check_output, ["bash", "-ec", steps], cwd=tmp_path)
+                site.put("/situations.xml.gz", snapshot("Accident", "Roadworks"))
+                await soon(lambda: len(service.documents()) == 2)
+                assert sorted(each.notifications for each in service.documents()) == [0, 1]
+
+    asyncio.run(follow())
 
 
 @pytest.mark.slow

@@ -33,12 +33,16 @@ def test_the_prefixes_of_a_log_are_skipped_with_one_warning(prefix, record):
 
 def test_a_prefix_that_looks_like_a_tag_does_not_nest():
     found, _ = read(b"".join(b"INFO <main> " + order(n) + b"\n" for n in range(2000)))
-    assert found == [*range(2000), "not_well_formed"]
+    assert found == [*range(2000)]
 
 
 def test_prefixes_that_look_like_different_tags_do_not_exceed_the_depth():
     found, _ = read(b"".join(b"INFO <worker-%d> " % n + order(n) + b"\n" for n in range(3000)))
-    assert found == [*range(3000), "not_well_formed"]
+    assert found == [*range(3000)]
+
+
+def test_a_dump_that_ends_between_records_is_reported_also_after_a_banner():
+    assert read(b"Export of May\n<all>" + order(0))[0] == [0, "not_well_formed"]
 
 
 def test_a_banner_changes_neither_nesting_nor_namespaces():
@@ -77,6 +81,10 @@ def test_sgml_around_the_records():
         (b"<order n='1'><total unit='", "not_well_formed"),
         (b"<order n='1", "not_well_formed"),
         (b"<order n='1'></ord", "not_well_formed"),
+        (b"<order n='1'><note><![CDATA[a <b>", "not_well_formed"),
+        (b"<order n='1'><!-- a", "not_well_formed"),
+        (b"<order n='1'><?print a", "not_well_formed"),
+        (b"<order n='1'><parts><order n='7'/><order n='8'>1</order></parts><tot", "not_well_formed"),
     ],
 )
 @pytest.mark.parametrize("dump", [b"%s", b"<all>%s</all>"])
@@ -87,9 +95,41 @@ def test_a_broken_record_is_one_dead_letter(broken, kind, dump):
     )
 
 
-def test_a_record_that_is_not_closed_within_the_limit_gives_back_the_next_ones():
-    dump = b"\n".join([b"<order n='0'><total>", *map(order, range(1, 5000))])
-    assert read(dump, limits=Limits(document_bytes=1000))[0] == ["limit", *range(1, 5000)]
+@pytest.mark.parametrize("end", [b"<total>", b"<![CDATA["])
+def test_a_record_that_is_not_closed_within_the_limit_gives_back_the_next_ones(end):
+    padded = [order(n).replace(b"</order>", b" " * 900 + b"</order>") for n in range(2500)]
+    cut = b"<order n='0'>" + end
+    dump = b"\n".join([cut, *padded[1:100], cut, *padded[100:]])
+    expected = ["limit", *range(1, 100), "not_well_formed", *range(100, 2500)]
+    assert read(dump, limits=Limits(document_bytes=1000))[0] == expected
+
+
+def test_the_namesakes_inside_a_record_that_is_too_large_are_no_records():
+    dump = b"<all><order n='0'>%s</order>%s</all>" % (order(7) * 1000, order(1))
+    assert read(dump, limits=Limits(document_bytes=1000)) == (["limit", 1], [])
+
+
+@pytest.mark.parametrize(
+    ("record", "first"), [("order|refund", order(0)), ("{u}order|{u}refund", order(0)), ("/all/*", b"<refund n='0'/>")]
+)
+def test_records_of_other_names_after_a_cut_record_are_read(record, first):
+    dump = b"<all xmlns='u'>%s<order n='1'><total>1<refund n='2'/><refund n='3'>%s<order n='5'></all>"
+    cut = "not_well_formed"
+    assert read(dump % (first, order(4)), record) == ([0, cut, 2, cut, 4, cut], [])
+
+
+def test_the_dead_letter_of_a_cut_record_says_where_reading_goes_on():
+    letter, _ = read_documents(b"<all><new><order>\n\n</new><old><order/></old></all>", record="order")
+    assert letter.message == "the record is not closed, and is taken to end before '</new>' in line 3"
+
+
+def test_a_section_that_may_have_swallowed_records_gets_a_warning():
+    whole = b"<order n='%d'><note><![CDATA[text]]></note></order>"
+    quoting = b"<order n='3'><![CDATA[<order><![CDATA[text]]]]><![CDATA[></order>]]></order>"
+    assert read(whole % 0 + quoting) == ([0, 3], [])
+    found, (warning,) = read(whole % 0 + (whole % 1)[:-19] + whole % 2 + quoting)
+    assert found == [0, 1, 3]
+    assert warning.startswith("'log#1' may have been cut off inside a CDATA section")
 
 
 def test_records_that_are_cut_anywhere():

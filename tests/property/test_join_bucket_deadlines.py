@@ -160,6 +160,15 @@ def test_of_conflicting_duplicates_in_a_table_exactly_one_counts(tmp_path):
     assert sorted(int(row[0].partition("-")[2]) % 20 for row in found) == list(range(20))
 
 
+def test_each_document_with_values_that_are_no_numbers_is_one_dead_letter(tmp_path):
+    both = Both(tmp_path, "S//line[id->k][n->v] GROUP{k, 1 min} HAVING sum(v) > 5")
+    lines = "".join(f"<line><id>{n}</id><n>x{9 - n}</n></line>" for n in range(10))
+    ((told, count),) = both.publish(
+        [Document("same", f"<a>{lines}</a>", "S", START + timedelta(seconds=n)) for n in range(2)]
+    ).items()
+    assert ('"x0"' in told[-1], count) == (True, 2)
+
+
 def test_a_table_counts_its_open_deadlines(tmp_path):
     cluster = Cluster(tmp_path, JoinSettings(), 5)
     cluster.change([Subscription("j", UNSHIPPED, "xscl")])

@@ -14,6 +14,7 @@ from sardonyx.cli import codes
 
 PROGRAM = """
 import json, os, sys
+from datetime import UTC, datetime
 import pyspark
 from pyspark.sql import SparkSession, functions as sf
 from sardonyx import Subscription
@@ -26,6 +27,8 @@ folders = sf.udf(lambda number: os.path.abspath(pyspark.SparkFiles.getRootDirect
 documents = spark.range(0, 40, 1, 4).selectExpr("id", "if(id % 10 = 9, '<a', concat('<a>', id, '</a>')) AS payload")
 double = Subscription("double", "for $a in /a where $a > 37 return <r>{2 * $a}</r>", "xquery")
 follows = Subscription("follows", "//a->x[text()->v] JOIN{v = w, INF} //a->y[text()->w]", "xscl")
+silent = Subscription("silent", "/a[text()->v] NOT FOLLOWED BY{v = w, 10 s} /a[text()->w]", "xscl")
+beats = spark.range(5).selectExpr("id", "concat('<a>', id % 2, '</a>') AS payload", "timestamp_seconds(id) AS time")
 small, large = matcher([("small", "/a < 5")]), matcher([("large", "/a >= 35"), double])
 typed = small("payload", document_id="id", fields={"a": ("/a", "decimal(4,1)")})
 matched = documents.select("*", typed.alias("small"), large("payload", document_id="id").alias("large"))
@@ -66,6 +69,8 @@ print(json.dumps({
     "large": [[row.id, row.result] for row in notification_rows(matched, "large").orderBy("id", "result").collect()],
     "joined": join(documents.selectExpr("id", "replace(payload, '3', '2') AS payload"), [follows],
                    payload="payload", document_id="id").where("error IS NULL").count(),
+    "silent": [row.document_id for row in join(beats, [silent], payload="payload", document_id="id", timestamp="time",
+               until=datetime(1970, 1, 2, tzinfo=UTC)).orderBy("due").collect()],
     "errors": [row.id for row in dead_letter_rows(matched, "large").orderBy("id").collect()],
     "folders": [row[0] for row in documents.select(folders("id")).distinct().collect()],
     "driver": None if sys.argv[1] == "connect" else pyspark.SparkFiles.getRootDirectory(),
@@ -128,6 +133,7 @@ def answers(done):
     # With every 3 a 2, these are equal: 2 and 3, 12 and 13, and 22, 23, 32 and 33 and others; each pair in both orders.
     texts = [str(number).replace("3", "2") for number in range(40) if number % 10 != 9]
     assert said["joined"] == sum(texts.count(text) - 1 for text in texts) > 10
+    assert said["silent"] == ["3", "4"]
     assert said["errors"] == [9, 19, 29, 39]
     assert said["sql"] == ["small"]
     return said

@@ -83,6 +83,17 @@ def test_a_table_fires_what_is_due_by_until(spark, tmp_path, caplog, joins_on):
     assert (joined.count(), joined.schema["due"].metadata) == (0, {"open_deadlines": 4})
 
 
+def test_buckets_give_the_dead_letters_of_a_broker_for_values_that_are_no_numbers(spark, tmp_path):
+    subscriptions = [Subscription("sum", "//line[id->k][n->v] GROUP{k, 1 h} HAVING sum(v) > 5", "xscl")]
+    lines = "".join(f"<line><id>{n}</id><n>x{9 - n}</n></line>" for n in range(10))
+    twice = [Document("same", f"<a>{lines}</a>", None, START + timedelta(seconds=n)) for n in range(2)]
+    add_files(tmp_path / "in", twice)
+    (oracle := Oracle(SETTINGS)).change(subscriptions)
+    given = {**COLUMNS, "timestamp": sf.timestamp_micros("timestamp"), "joins_on": "executors"}
+    found = collected(join(spark.read.schema(SCHEMA).parquet(str(tmp_path / "in")), subscriptions, **given))
+    assert (found, found.total()) == (oracle.publish(twice), 2)
+
+
 @pytest.mark.parametrize("joins_on", [EXECUTORS, "driver"])
 def test_a_stream_fires_deadlines_without_documents_but_not_during_a_backlog(spark, tmp_path, joins_on):
     add_files(tmp_path / "in", ORDERS, SHIPS)

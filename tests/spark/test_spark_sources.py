@@ -22,6 +22,7 @@ from sardonyx.errors import SardonyxError, SettingsError, SubscriptionFileError
 from sardonyx.spark import PipelineSettings, match_each_batch, matcher, notification_rows, read_results, run_pipeline
 from sardonyx.spark.streams.followed import FollowedSubscriptions
 from sardonyx.store import Store
+from sardonyx.store.subscriptions import Delivery
 
 
 def matched(followed: FollowedSubscriptions) -> list[str]:
@@ -108,6 +109,18 @@ def test_a_delayed_subscription_of_a_store_is_reported_once(spark, tmp_path, cap
         each(batch, 1)
         each(batch, 2)
     assert caplog.text.count("has delayed subscriptions or joins of tenants (1), which Spark leaves out") == 1
+
+
+def test_once_per_of_a_store_is_reported(spark, tmp_path, caplog):
+    batch = spark.createDataFrame([("1", "<a/>")], "id string, payload string")
+    with Store(tmp_path / "store.db") as store:
+        store.register_many([("all", "/a")])
+        each = match_each_batch(store, tmp_path / "state", lambda *_: None, payload="payload", document_id="id")
+        each(batch, 0)
+        assert "once_per" not in caplog.text
+        store.register_many([("once", "/a")], delivery=Delivery(once_per="/a/@id"))
+        each(batch, 1)
+    assert caplog.text.count("has subscriptions with once_per, which Spark ignores") == 1
 
 
 def test_a_missing_store_is_not_created_and_leaves_the_former_subscriptions(tmp_path):

@@ -57,12 +57,12 @@ def old(request: pytest.FixtureRequest, tmp_path: Path) -> Database:
 
 NEW_COLUMNS = {
     "api_key": 2,
-    "endpoint": 6,
-    "former_subscription": 2,
+    "endpoint": 12,
+    "former_subscription": 4,
     "notification": 1,
-    "source": 1,
+    "source": 3,
     "store": 2,
-    "subscription": 4,
+    "subscription": 6,
 }
 
 

@@ -47,6 +47,13 @@ def warnings_of(installed: Store, database: str) -> Iterator[Warnings]:
         yield run
 
 
+def test_json_is_refused_with_the_remedy(warnings_of: Warnings, database: str) -> None:
+    for name, payload in (("object", b'{"a": 1}'), ("array", b"\xef\xbb\xbf\r\n [1]")):
+        (warning,) = warnings_of(INSERT, name, payload)
+        assert "in-database matching reads only XML" in warning and "limits.json_documents" in warning
+    assert sql(database, LETTERS) == [(name, "shop", None, "not_well_formed") for name in ("object", "array")]
+
+
 def test_dead_letters_name_their_documents(installed: Store, warnings_of: Warnings, database: str) -> None:
     installed.register_many([Subscription("later", "<r>{/a}</r>", "xquery")], delay=SOON)
     update(installed)

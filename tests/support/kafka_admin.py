@@ -29,7 +29,7 @@ from confluent_kafka.admin import (
     NewTopic,
 )
 
-from sardonyx.routing.kafka.outbox import committed
+from sardonyx.kafka.clients import committed
 from tests.support.servers import kafka
 
 PATIENCE_S = 240

@@ -20,6 +20,7 @@ FILTERS = (
     Subscription("large", "/m[price > 100]", "xpath3"),
     Subscription("pattern", "/m[matches(title, '^new\\s+\\w+$', 'i')]"),
     Subscription("plain", "/m[title = 'New York']", "xpath3"),
+    Subscription("search", """/m[sx:search(*, 'python "new york" -snake OR yörkshire')]"""),
     Subscription("sum", "/m[xs:decimal(price) + 0.2 eq 0.3]", "xpath3"),
     Subscription("words", "/m[sx:contains-words(title, 'new york')]"),
 )
@@ -30,5 +31,11 @@ DOCUMENTS = (
     Document("4", "<m><title>New York</title></m>", arrival=NOON),
     Document("5", "<m><title>Renew Yorkshire</title><price>0.1</price></m>", arrival=NOON),
 )
-EXPECTED = [["fresh"], [], ["case", "large", "words"], ["ending", "pattern", "plain", "words"], ["sum"]]
+EXPECTED = [
+    ["fresh"],
+    [],
+    ["case", "large", "search", "words"],
+    ["ending", "pattern", "plain", "words"],
+    ["search", "sum"],
+]
 """The `FILTERS` that each of `DOCUMENTS` satisfies."""

@@ -158,6 +158,8 @@ def test_contenders_are_compared_by_their_answers() -> None:
         for event in work.events
     ]
     assert list(map(len, wanted)) == [1, 0] * 3
+    with contenders.sardonyx(sys.executable, work.json_queries(), work.json_documents(), json_documents=True) as ours:
+        assert ours.answers == wanted
     with contenders.sardonyx(sys.executable, work.queries, work.documents) as ours:
         assert ours.answers == wanted
         both = {"ours": ours, "lxml": contenders.Local(LxmlLoop(work.queries).match, work.documents[:2])}

@@ -26,6 +26,24 @@ def test_a_moved_module_is_found_under_its_old_name(old, new):
         assert getattr(importlib.import_module(f"sardonyx.{old}"), name) is getattr(today, name)
 
 
+RELEASED_SITE_MODULES = {
+    "cargo": "cargo",
+    "catch_up": "CatchUp",
+    "control": "Control",
+    "membership": "IDLE_S check_fenced",
+    "outbox": "Outbox committed next_size route routed",
+    "status": "LinkStatus SiteStatus Taker check explain has_workers interests link_router link_tables queries_at "
+    "registered status",
+}
+
+
+@pytest.mark.parametrize(("module", "names"), RELEASED_SITE_MODULES.items(), ids=RELEASED_SITE_MODULES)
+def test_a_module_of_sites_that_was_split_or_renamed_keeps_its_names(module, names):
+    for name in names.split():
+        with pytest.deprecated_call():
+            getattr(importlib.import_module(f"sardonyx.routing.kafka.{module}"), name)
+
+
 def test_an_unknown_module_is_still_an_error():
     with pytest.raises(ModuleNotFoundError):
         importlib.import_module("sardonyx.service.nothing")

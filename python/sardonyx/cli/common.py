@@ -75,6 +75,13 @@ UNTIL = click.option(
 )  # fmt: skip
 """The option that ends event time for a bounded input."""
 
+LIMITS = click.option(
+    "--limit", "limits", multiple=True, callback=pairs("NAME=VALUE"), metavar="NAME=VALUE",
+    help="Change a limit on documents or queries, such as depth=2000, or json_documents=true to read JSON; "
+    "docs/reference/settings.md lists them. May be repeated.",
+)  # fmt: skip
+"""The option that changes `Limits`."""
+
 
 def sources_option(
     others: str = "or a folder of these", required: bool = True
@@ -101,12 +108,7 @@ def naming_options(command: Callable[..., Any]) -> Callable[..., Any]:
 
 def reading_options(command: Callable[..., Any]) -> Callable[..., Any]:
     """The options that say how to read and bound subscriptions."""
-    limits = click.option(
-        "--limit", "limits", multiple=True, callback=pairs("NAME=VALUE"), metavar="NAME=VALUE",
-        help="Change a limit on documents or queries, such as depth=2000 or doctype=forbid; "
-        "docs/reference/settings.md lists them. May be repeated.",
-    )  # fmt: skip
-    return naming_options(limits(command))
+    return naming_options(LIMITS(command))
 
 
 def subscription_options(command: Callable[..., Any], required: bool = True) -> Callable[..., Any]:
@@ -205,9 +207,12 @@ def progress(what: str, total: int | None = None) -> Iterator[Callable[[int], No
         yield lambda done: bar.update(task, completed=done)
 
 
-def _is_meant_as_xml(path: str) -> bool:
-    """False for `._a.xml`, in which macOS keeps the attributes of `a.xml`."""
-    return path.lower().endswith(".xml") and not os.path.basename(path).startswith("._")
+def _warn_of_hidden(folder: str, paths: Sequence[str]) -> None:
+    """Not of `._a.xml`, in which macOS keeps the attributes of `a.xml`."""
+    for kind in ("XML", "JSON"):
+        named = (path for path in paths if path.upper().endswith(f".{kind}"))
+        if own := sorted(path for path in named if not os.path.basename(path).startswith("._")):
+            warn(f"{folder}: hidden {kind} files are left out unless you name them: {len(own):,}, such as {own[0]}")
 
 
 def expand(names: Iterable[str]) -> list[str | DeadLetter]:
@@ -215,7 +220,7 @@ def expand(names: Iterable[str]) -> list[str | DeadLetter]:
 
     What is there and cannot be read is a dead letter: folders, links to nothing. Names that start with a dot are left
     out of folders. Raises `click.UsageError` for a name of nothing, and warns of a folder without documents
-    and of hidden XML files.
+    and of hidden XML and JSON files.
     """
     found: list[str | DeadLetter] = []
     for name in names:
@@ -223,10 +228,8 @@ def expand(names: Iterable[str]) -> list[str | DeadLetter]:
             inside = folders.below(name)
             if not inside.files and not inside.faults:
                 warn(f"{name}: the folder holds no document (hidden ones do not count)")
-            elif hidden := sorted(filter(_is_meant_as_xml, inside.hidden)):
-                warn(
-                    f"{name}: hidden XML files are left out unless you name them: {len(hidden):,}, such as {hidden[0]}"
-                )
+            else:
+                _warn_of_hidden(name, inside.hidden)
         elif name == "-" or os.path.lexists(name):
             found.append(name)
             continue

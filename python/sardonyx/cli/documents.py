@@ -24,7 +24,11 @@ if TYPE_CHECKING:
 RECORD = click.option(
     "--record", metavar="NAME",
     help="Split files: the element that is one document. Also 'article|book', '/dblp/*', '{URI}item', or '*' for "
-    "concatenated documents.",
+    "concatenated documents and JSON Lines. In JSON, the key of an array, or 'item' for a top-level array.",
+)  # fmt: skip
+EXTRACT = click.option(
+    "--extract", metavar="FIELD",
+    help="The input is JSON messages, and this field of each holds the document, as text or Base64: /data/xml.",
 )  # fmt: skip
 PROFILE = click.option(
     "--profile", "profile_name", metavar="NAME",
@@ -72,7 +76,7 @@ def read_all(
     for name in names:
         if isinstance(name, DeadLetter):
             yield name
-        elif tables.holds_many(name):
+        elif tables.holds_many(name, reader):
             yield from tables.read_many(name, stream)
         else:
             yield from read_file(name, stream, reader)

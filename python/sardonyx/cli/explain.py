@@ -10,7 +10,7 @@ from pathlib import Path
 import click
 
 from sardonyx.cli import codes, common
-from sardonyx.cli.documents import PROFILE, RECORD, load_profile, read_one, with_hints
+from sardonyx.cli.documents import EXTRACT, PROFILE, RECORD, load_profile, read_one, with_hints
 from sardonyx.cli.joined import TIMESTAMP, Clock
 from sardonyx.compat.cli import json_line, old_flag
 from sardonyx.errors import DocumentError, EvaluationError, TimestampError, UnknownSubscriptionError
@@ -23,6 +23,7 @@ from sardonyx.model import DeadLetter, Document
 @click.option("--subscription-id", required=True, metavar="ID", help="The subscription to explain.")
 @old_flag("--id", "--subscription-id")
 @RECORD
+@EXTRACT
 @PROFILE
 @click.option("--stream", metavar="NAME", help="The stream that the document belongs to.")
 @TIMESTAMP
@@ -39,6 +40,7 @@ def explain(
     limits: dict[str, str],
     subscription_id: str,
     record: str | None,
+    extract: str | None,
     profile_name: str | None,
     stream: str | None,
     timestamp: str | None,
@@ -78,7 +80,7 @@ def explain(
         broker = population.broker
         if len(documents) > 1 and subscription_id in broker and broker[subscription_id].language != "xscl":
             raise click.UsageError(f"{subscription_id!r} is not a join, so it takes one DOCUMENT")
-        reader = FileReader.of(record, settings.dtd, settings.limits)
+        reader = FileReader.of(record, settings.dtd, settings.limits, extract)
         given = []
         try:
             given = [replace(read_one(name, stream, reader, profile), arrival=arrival) for name in documents]

@@ -15,7 +15,7 @@ import click
 
 from sardonyx.broker import Broker
 from sardonyx.cli import codes, common
-from sardonyx.cli.documents import PROFILE, RECORD, load_profile, read_all, unwrapped, with_hints
+from sardonyx.cli.documents import EXTRACT, PROFILE, RECORD, load_profile, read_all, unwrapped, with_hints
 from sardonyx.cli.fields import FIELD, FIELD_LANGUAGE, OUTPUT, OVERWRITE, check_not_read, python_rows, table_file
 from sardonyx.cli.joined import TIMESTAMP, Clock, Joiner
 from sardonyx.cli.match_output import JsonLines, NodeList, Outcome, ResultTable
@@ -39,6 +39,7 @@ _Batch = list[Document | DeadLetter]
 @click.command()
 @functools.partial(common.subscription_options, required=False)
 @RECORD
+@EXTRACT
 @PROFILE
 @click.option("--stream", metavar="NAME", help="The stream of documents that name none.")
 @TIMESTAMP
@@ -64,6 +65,7 @@ def match(
     dtd: str | None,
     limits: dict[str, str],
     record: str | None,
+    extract: str | None,
     profile_name: str | None,
     stream: str | None,
     timestamp: str | None,
@@ -86,7 +88,8 @@ def match(
 
     DOCUMENT is a file, a folder (all its files except hidden ones), a glob pattern, or - for standard input. Files
     named .jsonl, .ndjson or .parquet hold many documents, each with a payload and optionally document_id, stream and
-    timestamp. Other files may be compressed (gzip, bzip2, xz, zstd) or archives (zip, tar).
+    timestamp. Other files may be compressed (gzip, bzip2, xz, zstd) or archives (zip, tar). JSON documents need --limit
+    json_documents=true; with --record '*' as well, each line of a .jsonl file is itself a document.
 
     Bad documents and bad subscriptions are reported, and all others still work. If several subscriptions have the same
     id, the last one wins, and the others are reported. Values that a filter cannot read, such as 1,5 where it compares
@@ -124,6 +127,7 @@ def match(
       sardonyx match -f customer=/order/customer -f 'total:double=/order/total' -o orders.parquet inbox/
       sardonyx match -s queries.txt orders.parquet more.jsonl.gz
       sardonyx match -s queries.txt --record '/dblp/*' --dtd dblp.dtd dblp.xml.gz
+      sardonyx match -s quakes.txt --limit json_documents=true --record features all_day.geojson
       sardonyx match -s same-burst.yaml --timestamp /*/Who/Date alerts/
       sardonyx match -s unshipped.yaml --timestamp /*/@at --until 2026-06-01 orders/
       curl -s https://example.org/feed | sardonyx match -s feeds.csv --json -
@@ -133,7 +137,7 @@ def match(
         raise click.UsageError("Missing option '-s' / '--subscriptions', or '-f' / '--field'.")
     with common.failures(), ExitStack() as files:
         settings = common.settings_from(limits=limits, dtd=dtd, matcher=matcher, threads=threads)
-        reader = FileReader.of(record, settings.dtd, settings.limits)
+        reader = FileReader.of(record, settings.dtd, settings.limits, extract)
         profile = load_profile(profile_name)
         prefixes = {**(profile.prefixes() if profile else {}), **namespaces}
         fields = Fields(field_specs, prefixes, ignore_namespaces, field_language) if field_specs else None
@@ -169,7 +173,8 @@ def match(
             letters += sum(len(outcome.letters) + len(outcome.field_errors) for outcome in outcomes)
             parsed += sum(outcome.fields is not None for outcome in outcomes)
 
-        is_one_each = not (record or profile) and all(str(name).lower().endswith(".xml") for name in names)
+        is_split = record or extract or profile
+        is_one_each = not is_split and all(str(name).lower().endswith((".xml", ".json")) for name in names)
         with common.progress("documents", len(names) if is_one_each else None) as advance:
             for batch in _batches(unwrapped(read_all(names, stream, reader), profile, reader)):
                 outcomes = match_batch(batch)

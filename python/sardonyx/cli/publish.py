@@ -20,12 +20,12 @@ from typing import IO, Any
 import click
 
 from sardonyx.cli import codes, common, tables
-from sardonyx.cli.documents import RECORD, read_file
+from sardonyx.cli.documents import EXTRACT, RECORD, read_file
 from sardonyx.cli.service_client import Line, ServiceClient, line_of
 from sardonyx.errors import DocumentError
 from sardonyx.explanation import printable
 from sardonyx.inputs.documents import FileReader
-from sardonyx.model import DeadLetter
+from sardonyx.model import DeadLetter, Document
 
 _BATCH_BYTES = 4 * 1024 * 1024
 _LINGER_SECONDS = 0.1
@@ -47,11 +47,13 @@ _LOOPBACK = re.compile(r"https?://(127\.0\.0\.1|localhost|\[::1\])(:\d+)?(/|$)")
     f"service on this machine, {_OWN_KEY}]",
 )  # fmt: skip
 @RECORD
+@EXTRACT
 @click.option("--dtd", type=click.Path(exists=True, dir_okay=False), metavar="FILE", help="Declares the entities.")
+@common.LIMITS
 @click.option(
     "--lines", "has_lines", is_flag=True,
-    help="Each line of standard input is a document, or a JSON object with payload, document_id and timestamp. Lines "
-    "are sent as they come.",
+    help="Each line of standard input is a document, or a JSON object with payload, document_id and timestamp. With "
+    "--record '*', such an object is a JSON document itself. Lines are sent as they come.",
 )  # fmt: skip
 @click.option(
     "--ids", type=click.Choice(["content", "names", "unique"]), default="content", show_default=True,
@@ -69,7 +71,9 @@ def publish(
     urls: tuple[str, ...],
     key_file: Path | None,
     record: str | None,
+    extract: str | None,
     dtd: str | None,
+    limits: dict[str, str],
     has_lines: bool,
     ids: str,
     batch_size: int,
@@ -86,11 +90,14 @@ def publish(
       sardonyx publish --stream papers --record paper dump.xml.gz
       my-receiver | sardonyx publish --stream flights --lines
     """
-    if has_lines and (record or set(files) - {"-"}):
-        raise click.UsageError("--lines reads standard input, and goes with neither files nor --record")
+    if has_lines and ((record not in (None, "*") and not extract) or set(files) - {"-"}):
+        raise click.UsageError(
+            "--lines reads standard input, and goes with neither files nor a --record other than '*'"
+        )
     tally = _Tally()
     with common.failures(), closing(ServiceClient(urls, _key(key_file, urls), retry_seconds, common.warn)) as client:
-        names, reader = common.expand(files or ["-"]), FileReader.of(record, dtd, common.settings_from().limits)
+        names = common.expand(files or ["-"])
+        reader = FileReader.of(record, dtd, common.settings_from(limits=limits).limits, extract)
         try:
             with common.progress("documents") as advance:
                 for batch in _batches(_lines(names, stream, reader, has_lines, ids), batch_size, tally):
@@ -152,9 +159,13 @@ def _lines(
         if isinstance(name, DeadLetter):
             yield name
             continue
-        are_rows = has_lines or tables.holds_many(name)
-        if has_lines:
-            documents = tables.read_lines(_standard_input(), name, stream)
+        documents: Iterator[Document | DeadLetter]
+        are_rows = reader.extract is None if has_lines else tables.holds_many(name, reader)
+        if has_lines and not are_rows:
+            lines = ((line, f"{name}:{number}") for number, line in enumerate(_standard_input(), 1) if line.strip())
+            documents = (each for line, place in lines for each in reader.documents(line, place, stream, common.warn))
+        elif has_lines:
+            documents = tables.read_lines(_standard_input(), name, stream, has_rows=reader.record is None)
         elif are_rows:
             documents = tables.read_many(name, stream)
         elif name == "-":

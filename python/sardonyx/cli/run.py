@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from sardonyx.cli import codes, common, java, places
-from sardonyx.cli.documents import PROFILE, RECORD
+from sardonyx.cli.documents import EXTRACT, PROFILE, RECORD
 from sardonyx.compat.cli import old_flag
 from sardonyx.errors import MissingExtraError, SardonyxError, SettingsError
 from sardonyx.inputs.documents import check_record
@@ -79,6 +79,7 @@ def _options(whose: str) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
 @old_flag("--source-kind", "--source-format", ("files", "records", "parquet", "jsonl"))
 @_options("source")
 @RECORD
+@EXTRACT
 @PROFILE
 @click.option("--stream", metavar="NAME", help="The stream of the documents, for subscriptions to a stream.")
 @click.option(
@@ -88,6 +89,7 @@ def _options(whose: str) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
     help="A subscriptions file or folder, a saved index, table:NAME, or the URL of a store.",
 )
 @click.option("--dtd", metavar="FILE", help="The DTD that most documents follow. Files get their entities from it.")
+@common.LIMITS
 @click.option("--sink", metavar="PATH", help="Where the results go.  [default: print them]")
 @click.option("--sink-format", metavar="NAME", help="Spark's format of the sink.  [default: parquet with --sink]")
 @old_flag("--sink-kind", "--sink-format", ("parquet", "jsonl", "console"))
@@ -193,6 +195,7 @@ def read_settings(file: Path | None, given: Mapping[str, Any]) -> dict[str, Any]
         own["kind"] = given.get(f"{part}_kind")
         if part == "source":
             own |= {"record": given["record"], "stream": given["stream"], "profile": given.get("profile_name")}
+            own["extract"] = given.get("extract")
         else:
             own["overwrite"] = given.get("overwrite") or None
         own = {name: value for name, value in own.items() if value is not None}
@@ -205,6 +208,10 @@ def read_settings(file: Path | None, given: Mapping[str, Any]) -> dict[str, Any]
     for name in ("subscriptions", "dtd", "checkpoint", "trigger", "joins_on", "arrival", "until", "cores"):
         if given.get(name) is not None:
             settings[name] = given[name]
+    if given.get("limits"):
+        of_file = settings.get("limits") or {}
+        limits = of_file | given["limits"] if isinstance(of_file, dict) else of_file
+        settings["limits"] = common.settings_from(limits=limits).limits
     flags = ("allow_state_loss", "allow_empty_subscriptions", "prefilter")
     return settings | {name: True for name in flags if given.get(name)}
 

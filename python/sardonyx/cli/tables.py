@@ -14,9 +14,11 @@ import pyarrow as pa
 import pyarrow.parquet
 
 from sardonyx.errors import MissingPayloadError
+from sardonyx.inputs.documents import FileReader
 from sardonyx.model import DeadLetter, Document, parse_time
 
 _JSON = (".jsonl", ".ndjson", ".jsonl.gz", ".ndjson.gz")
+_LINES_ADVICE = "; if each line is a JSON document, use --record '*' --limit json_documents=true"
 _ROWS = 256
 """Rows of Parquet that are held at a time."""
 
@@ -27,13 +29,14 @@ class RowName(str):
     __slots__ = ()
 
 
-def holds_many(name: str) -> bool:
-    """Whether a file is taken for one of many documents, by its name.
+def holds_many(name: str, reader: FileReader | None = None) -> bool:
+    """Whether a file is taken for a table of documents, by its name. A `reader` that splits JSON reads JSON lines.
 
     >>> holds_many("inbox.jsonl.gz"), holds_many("order.xml")
     (True, False)
     """
-    return name.lower().endswith((*_JSON, ".parquet"))
+    splits_json = reader is not None and (reader.extract or (reader.record and reader.limits.json_documents))
+    return name.lower().endswith(".parquet" if splits_json else (*_JSON, ".parquet"))
 
 
 def read_many(name: str, stream: str | None) -> Iterator[Document | DeadLetter]:
@@ -42,26 +45,32 @@ def read_many(name: str, stream: str | None) -> Iterator[Document | DeadLetter]:
     Read are `document_id`, `payload`, `stream` and `timestamp`. A document without an id is called `FILE:ROW`; `stream`
     is that of documents that say none.
     """
+    is_parquet = name.lower().endswith(".parquet")
     try:
-        for number, row in _parquet(name) if name.lower().endswith(".parquet") else _json_lines(name):
-            yield _document(row, f"{name}:{number}", stream)
+        for number, row in _parquet(name) if is_parquet else _json_lines(name):
+            yield _document(row, f"{name}:{number}", stream, "" if is_parquet else _LINES_ADVICE)
     except (OSError, EOFError, zlib.error, pa.ArrowException) as error:
         yield DeadLetter.of(MissingPayloadError(str(error), document_id=name))
 
 
-def read_lines(lines: Iterable[bytes], name: str, stream: str | None) -> Iterator[Document | DeadLetter]:
-    """The same for lines that are read as they come, of which each is a JSON object or a whole XML document."""
+def read_lines(
+    lines: Iterable[bytes], name: str, stream: str | None, *, has_rows: bool = True
+) -> Iterator[Document | DeadLetter]:
+    """The same for lines that are read as they come. Each is a document; with `has_rows`, a JSON object is a row."""
     for number, line in enumerate(lines, 1):
         if text := line.removeprefix(codecs.BOM_UTF8).strip():
-            yield _document(_json(text) if text.startswith(b"{") else {"payload": text}, f"{name}:{number}", stream)
+            row = _json(text) if has_rows and text.startswith(b"{") else {"payload": text}
+            yield _document(row, f"{name}:{number}", stream, _LINES_ADVICE)
 
 
-def _document(row: Any, place: str, stream: str | None) -> Document | DeadLetter:
+def _document(row: Any, place: str, stream: str | None, advice: str) -> Document | DeadLetter:
     try:
         if isinstance(row, ValueError):
             raise row
         if not isinstance(row, dict) or "payload" not in row:
-            raise ValueError("there is no payload")
+            raise ValueError(f"there is no payload{advice}")
+        if isinstance(row["payload"], dict | list):
+            raise ValueError(f"the payload is not text{advice}")
         own, moment = row.get("document_id"), row.get("timestamp")
         if isinstance(moment, str | int | float):
             moment = parse_time(str(moment))

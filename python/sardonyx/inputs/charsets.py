@@ -8,6 +8,8 @@ from contextlib import suppress
 from email.message import Message
 from functools import lru_cache
 
+from sardonyx._core import is_json
+
 __all__ = ["apply_charset", "codec_of", "header_codec", "own_codec", "to_utf8"]
 
 _MARKS = {
@@ -68,6 +70,8 @@ def own_codec(payload: bytes) -> str | None:
     for start, codec in (_MARKS | _WIDE_STARTS).items():
         if payload.startswith(start):
             return codec
+    if is_json(payload):  # a declaration in one of its strings says nothing about it
+        return "utf-8"
     head = payload[:_HEAD_BYTES].decode("latin-1")
     declared = _DECLARATION.match(head, len(re.split(r"<[!?]", head, maxsplit=1)[0]))
     return codec_of(declared[2]) if declared else "utf-8"
@@ -105,8 +109,8 @@ def apply_charset(payload: bytes, content_type: str | None, *, trust_document: b
 
 
 def _decoded(payload: bytes, codec: str | None) -> str | None:
-    """None unless the bytes are valid and look like markup: almost anything decodes as UTF-16 or ISO-8859-1."""
+    """None unless the bytes are valid and look like a document: almost anything decodes as UTF-16 or Latin-1."""
     with suppress(UnicodeError):
-        if codec is not None and "<" in (text := payload.decode(codec)) and "\0" not in text[:8]:
+        if codec is not None and ("<" in (text := payload.decode(codec)) or is_json(text)) and "\0" not in text[:8]:
             return text
     return None

@@ -10,8 +10,10 @@ import pyarrow as pa
 
 from sardonyx.inputs.streams import CHUNK_BYTES, Stream, chunks, format_errors, unreadable
 
-__all__ = ["decompress"]
+__all__ = ["PADDING", "decompress"]
 
+PADDING = b"\0\r\n\t "
+"""The bytes that are ignored after compressed data."""
 _XZ_MEMORY_BYTES = 256 * 1024 * 1024
 """Four times what `xz -9` needs to decompress."""
 
@@ -52,7 +54,7 @@ def _concatenated(start: Callable[[], Any], source: Stream) -> Iterator[bytes]:
     # `BZ2File` and `LZMAFile` silently end at a later stream that is corrupt, and `GzipFile` refuses a final line end.
     data = b""
     while data := data or source.read():
-        if not (data := data.lstrip(b"\0\r\n\t ")):  # padding
+        if not (data := data.lstrip(PADDING)):
             continue
         decompressor = start()
         yield decompressor.decompress(data, CHUNK_BYTES)

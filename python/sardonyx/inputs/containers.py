@@ -15,6 +15,7 @@ from sardonyx._core import container_format
 from sardonyx.errors import DocumentError, LimitError
 from sardonyx.inputs.archives import Entry, tar_entries, zip_entries
 from sardonyx.inputs.compression import decompress
+from sardonyx.inputs.json_records import JSON_IS_OFF, begins_like_json
 from sardonyx.inputs.streams import Budget, Stream, chunks, unreadable
 from sardonyx.inputs.wrappers import MIME, PDF, PKCS7, NoXmlError, mime_entries, pdf_entries, signed_content
 from sardonyx.settings import Limits
@@ -28,6 +29,7 @@ _SPOOL_BYTES = 16 * 1024 * 1024
 """A zip needs random access. Where its source has none, it is copied: up to this size to memory, else to disk."""
 _PATH_CHARACTERS = 4096
 _MARKUP = re.compile(rb"(?:\xef\xbb\xbf)?\s*<|\xff\xfe(?:\s\0)*<\0|(?:\xfe\xff)?(?:\0\s)*\0<")
+_JSON_NAMES = (".json", ".jsonl", ".ndjson", ".geojson")
 _OTHER_MARKUP = (".dtd", ".ent", ".mod", ".htm", ".html", ".md")
 
 
@@ -42,7 +44,7 @@ class Member:
 
 
 def unpack(file: IO[bytes], limits: Limits, on_skip: Callable[[str, str], None]) -> Iterator[Member]:
-    """The XML members of a file; a file that is no archive is its only member.
+    """The members of a file that hold documents; a file that is no archive is its only member.
 
     An archive that cannot be read to its end adds a member for itself, which raises the error.
     `on_skip` gets the suffix of each member that is left out, and the reason.
@@ -55,14 +57,16 @@ class _Unpacker:
         self._file = file
         self._budget = Budget(limits)
         self._on_skip = on_skip
-        self._skipped = False
+        self._skipped = self._skipped_json = False
 
     def members(self) -> Iterator[Member]:
         member = None
         for member in self._unpack("", Stream(self._packed()), 0):
             yield member
         if member is None and self._skipped:
-            yield _failed("", unreadable("none of the members of the archive is XML"))
+            formats = "XML or JSON" if self._budget.limits.json_documents else "XML"
+            advice = f"; it holds {JSON_IS_OFF}" if self._skipped_json else ""
+            yield _failed("", unreadable(f"none of the members of the archive is {formats}{advice}"))
         elif member is None:
             self._on_skip("", "the archive is empty")
 
@@ -76,11 +80,13 @@ class _Unpacker:
         name = container_format(head)
         try:
             if name is None:
-                if not suffix or _is_xml(suffix.lower(), head):
+                is_json = suffix.lower().endswith(_JSON_NAMES) or begins_like_json(head)
+                if not suffix or _is_xml(suffix.lower(), head) or (is_json and budget.limits.json_documents):
                     yield Member(suffix, content)
                 else:
                     content.read()  # an unreadable member is an error, whatever it holds
-                    self._skip(suffix, "it is not XML")
+                    self._skipped_json |= is_json
+                    self._skip(suffix, f"it is {JSON_IS_OFF}" if is_json else "it is not XML")
             elif depth >= budget.limits.archive_depth:
                 raise LimitError(
                     f"{name} data is inside {depth} levels of compression and archives: raise limits.archive_depth"

@@ -14,9 +14,12 @@ from typing import IO, NamedTuple, TypeAlias
 import pyarrow as pa
 
 from sardonyx import _core
-from sardonyx.errors import DocumentError, LimitError, SettingsError, from_core
-from sardonyx.inputs.containers import Member, unpack
+from sardonyx.errors import DocumentError, LimitError, NotWellFormedError, SettingsError, from_core
+from sardonyx.inputs.containers import HEAD_BYTES, Member, unpack
 from sardonyx.inputs.entities import Entities
+from sardonyx.inputs.extraction import Extracted, Link, check_extract, extracted
+from sardonyx.inputs.json_records import JSON_IS_OFF, begins_like_json, json_records
+from sardonyx.inputs.streams import unreadable
 from sardonyx.model import DeadLetter, Document
 from sardonyx.settings import Limits
 
@@ -26,6 +29,11 @@ Source: TypeAlias = str | os.PathLike[str] | bytes | IO[bytes]
 
 _logger = logging.getLogger("sardonyx")
 _BATCH_BYTES = 256 * 1024
+_OPEN_SECTION = (
+    "may have been cut off inside a CDATA section or a comment, since another begins there; if so, it has swallowed "
+    "the records up to the end of that one"
+)
+_ARRAY_OF_OBJECTS = re.compile(rb"\[\s*\{")
 _STEP = r"(?:\{[^{}]*\})?(?:\*|[^\s/|{}\[\]()<>@*,=]+)"
 _PATH = rf"\s*/{{0,2}}{_STEP}(?:/{_STEP})*\s*"
 
@@ -36,6 +44,7 @@ def read_documents(
     name: str | None = None,
     record: str | None = None,
     dtd: str | os.PathLike[str] | None = None,
+    extract: str | None = None,
     stream: str | None = None,
     limits: Limits | None = None,
     on_skip: Callable[[str], None] | None = None,
@@ -46,15 +55,17 @@ def read_documents(
     zip, tar and mail are recognised by content; so are PDF attachments and PKCS #7 signed files, which need the extra
     `wrappers`. Signatures are not verified. With `record`, each element that it selects is a document: `article`,
     `article|book`, `/dblp/*`, `{uri}item`, or `*` for each of many concatenated documents. `dtd` (a file or text)
-    declares entities that the documents use.
+    declares entities that the documents use. With `limits.json_documents`, JSON is read too: `record` is then the key
+    of an array, `item` for a top-level array, or `*` for JSON Lines. With `extract`, a JSON Pointer such as
+    `/data/xml`, the file holds JSON messages, and that field of each is read as a file, from text or Base64.
 
     Ids are `name` (by default the file's name without its folder, else `-`), then `!/path` for a member of an archive,
     then `#0`, `#1` and so on for records.
 
     What cannot be read or exceeds `limits` is a `DeadLetter`; well-formedness is checked later, by matching. `on_skip`
     gets a message for each member that is not XML, each file without records, and each file with text or broken markup
-    between its records; by default it is logged as a warning. Raises `SettingsError` for a wrong `record` or `dtd`.
-    Use each iterator from one thread at a time.
+    between its records; by default it is logged as a warning. Raises `SettingsError` for a wrong `record`, `dtd`
+    or `extract`. Use each iterator from one thread at a time.
 
     >>> import gzip
     >>> dump = gzip.compress(b"<all><paper n='1'/><paper n='2'/></all>")
@@ -66,7 +77,7 @@ def read_documents(
     if name is None:
         path = source if isinstance(source, str | os.PathLike) else getattr(source, "name", None)
         name = os.path.basename(path) if isinstance(path, str | os.PathLike) else "-"
-    return FileReader.of(record, dtd, limits).documents(source, name, stream, on_skip)
+    return FileReader.of(record, dtd, limits, extract).documents(source, name, stream, on_skip)
 
 
 def check_record(record: str) -> str:
@@ -108,12 +119,16 @@ class FileReader:
     record: str | None = None
     entities: Entities | None = None
     limits: Limits = field(default_factory=Limits)
+    extract: str | None = None
 
     @classmethod
-    def of(cls, record: str | None, dtd: str | os.PathLike[str] | None, limits: Limits | None) -> FileReader:
+    def of(
+        cls, record: str | None, dtd: str | os.PathLike[str] | None, limits: Limits | None, extract: str | None = None
+    ) -> FileReader:
         """Check the pattern and read the DTD, once for all files. Raises `SettingsError`, `MissingExtraError`."""
         entities = None if dtd is None else Entities.read(dtd)
-        return cls(None if record is None else check_record(record), entities, limits or Limits())
+        extract = None if extract is None else check_extract(extract)
+        return cls(None if record is None else check_record(record), entities, limits or Limits(), extract)
 
     def documents(
         self, source: Source, name: str, stream: str | None = None, on_skip: Callable[[str], None] | None = None
@@ -138,6 +153,10 @@ class FileReader:
         if isinstance(source, bytes | bytearray | memoryview):
             source = io.BytesIO(source)
         with open(source, "rb") if isinstance(source, str | os.PathLike) else nullcontext(source) as file:
+            if self.extract is not None:
+                for each in extracted(file, self.extract, self.limits, skip):
+                    yield from self._inside(each, name, warn)
+                return
             for member in unpack(file, self.limits, skip):
                 if self.record is None:
                     yield Item(member.suffix, None, self._whole(member))
@@ -148,6 +167,16 @@ class FileReader:
         """The only item of a file that cannot be opened."""
         return Item("", None if self.record is None else 0, error)
 
+    def _inside(self, message: Extracted, name: str, warn: Callable[[str], None]) -> Iterator[Item]:
+        suffix, content = message.suffix, message.content
+        if isinstance(content, Link):
+            content = unreadable("the field holds a link, which only the sources of `sardonyx serve` follow")
+        if isinstance(content, DocumentError):
+            yield Item(suffix, None, content)
+        else:
+            for item in replace(self, extract=None).items(content, name + suffix, warn):
+                yield item._replace(member=suffix + item.member)
+
     def _whole(self, member: Member) -> bytes | DocumentError:
         limit = self.limits.document_bytes
         try:
@@ -157,25 +186,52 @@ class FileReader:
         return LimitError(too_large(limit)) if len(payload) > limit else self._declared(payload)
 
     def _records(self, member: Member, record: str, name: str, warn: Callable[[str], None]) -> Iterator[Item]:
-        splitter, count = _core.Splitter(member.content, record, _BATCH_BYTES, self.limits.for_core()), 0
+        is_json, splitter = begins_like_json(member.content.peek(HEAD_BYTES)), None
+        if is_json and self.limits.json_documents:
+            records = json_records(member.content, record, self.limits)
+        else:  # also for JSON, since a log of JSON lines may quote XML
+            splitter = _core.Splitter(member.content, record, _BATCH_BYTES, self.limits.for_core())
+            records = self._xml_records(splitter)
+        count, failure, has_objects = 0, None, False
         try:
-            for found in splitter:
-                batch = pa.record_batch(found)
-                for row, payload in enumerate(batch["payload"].to_pylist()):
-                    yield Item(member.suffix, count, _error(batch, row) if payload is None else self._declared(payload))
-                    count += 1
+            for payload in records:
+                if splitter is not None and isinstance(payload, bytes) and _has_open_section(payload):
+                    warn(f"{f'{name}#{count}'!r} {_OPEN_SECTION}")
+                if count == 0 and record == "*" and isinstance(payload, bytes):
+                    has_objects = _ARRAY_OF_OBJECTS.match(payload) is not None
+                yield Item(member.suffix, count, payload)
+                count += 1
         except DocumentError as error:
-            yield Item(member.suffix, count, error)
-        else:
-            if count == 0:
-                warn(f"{name!r} is skipped: it has no element {record!r}")
-        if count and splitter.skipped:
-            warn(f"in {name!r}, what is not XML between the records is skipped: {splitter.skipped}")
+            failure = error
+        if count == 0 and is_json and not self.limits.json_documents:
+            failure = NotWellFormedError(f"it is {JSON_IS_OFF}")
+        if failure is not None:
+            yield Item(member.suffix, count, failure)
+        elif count == 0:
+            warn(f"{name!r} is skipped: it has no element {record!r}")
+        elif count == 1 and has_objects:
+            warn(f"{name!r} is one JSON array, which the record '*' leaves whole: to split it, use the record 'item'")
+        if count and splitter is not None and splitter.skipped:
+            advice = f"; it is {JSON_IS_OFF}" if is_json else ""
+            warn(f"in {name!r}, what is not XML between the records is skipped: {splitter.skipped}{advice}")
+
+    def _xml_records(self, splitter: _core.Splitter) -> Iterator[bytes | DocumentError]:
+        for batch in map(pa.record_batch, splitter):
+            for row, payload in enumerate(batch["payload"].to_pylist()):
+                yield _error(batch, row) if payload is None else self._declared(payload)
 
     def _declared(self, payload: bytes) -> bytes:
-        if self.entities is None or self.limits.doctype == "forbid":
+        if self.entities is None or self.limits.doctype == "forbid" or _core.is_json(payload):
             return payload
         return self.entities.declare(payload)
+
+
+def _has_open_section(record: bytes) -> bool:
+    """Whether more CDATA sections or comments begin than end. A section that is quoted in another ends in two parts."""
+    if b"!" not in record:
+        return False
+    sections = record.count(b"<![CDATA[") - record.count(b"]]><![CDATA[")
+    return sections > record.count(b"]]>") or record.count(b"<!--") > record.count(b"-->")
 
 
 def _error(batch: pa.RecordBatch, row: int) -> DocumentError:

@@ -9,6 +9,7 @@ from fnmatch import fnmatchcase
 
 from pydantic import Field
 
+from sardonyx._core import is_json
 from sardonyx.inputs.parsed import PARSED, parsed
 from sardonyx.inputs.splitting import split
 from sardonyx.model import Subscription
@@ -77,13 +78,14 @@ def _contents(payload: bytes | str, envelope: Envelope, limits: Limits | None) -
 
 
 def root_name(payload: bytes | str) -> str | None:
-    """The local name of the first element, found without parsing; None if there is none near the start."""
+    """The local name of the first element, found without parsing; None for JSON, or if none is near the start."""
     if isinstance(payload, str):
         if text := _PLAIN_TEXT_START.match(payload, 0, _PROLOG_BYTES):
             return text[1]
     elif binary := _PLAIN_START.match(payload, 0, _PROLOG_BYTES):
         return binary[1].decode()
-    head = payload[:_PROLOG_BYTES]
+    if is_json(head := payload[:_PROLOG_BYTES]):
+        return None
     if isinstance(head, bytes):
         wide = {codecs.BOM_UTF16_LE: "utf-16", codecs.BOM_UTF16_BE: "utf-16", b"<\0": "utf-16le", b"\0<": "utf-16be"}
         head = head.decode(wide.get(head[:2], "utf-8"), "replace")

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Any
 
 import pyarrow as pa
@@ -13,7 +13,10 @@ from sardonyx.joins.session import JOIN_ERRORS, named_errors
 from sardonyx.notification_ids import NotificationIds
 from sardonyx.reports import DEAD_LETTERS_SCHEMA, DERIVED_SCHEMA, NOTIFICATIONS_SCHEMA, PublishTables
 
-__all__ = ["BatchTables"]
+__all__ = ["BatchTables", "DerivedMatches"]
+
+DerivedMatches = Iterable[tuple[slice, Sequence[pa.RecordBatch]]]
+"""Rows of the derived documents, each time with the core's tables of their matches and errors."""
 
 
 class BatchTables:
@@ -49,8 +52,8 @@ class BatchTables:
             columns["result"] = matches["result"]
         self._notifications.append(_batch(NOTIFICATIONS_SCHEMA, **columns))
 
-    def add_joined(self, said: dict[str, Any], arrived: Arrived | None) -> None:
-        """Add what `_core.JoinState` said of documents, or of an advance."""
+    def add_joined(self, said: dict[str, Any], arrived: Arrived | None, matches: DerivedMatches) -> None:
+        """Add what `_core.JoinState` said of documents or of an advance, and the `matches` of what it published."""
         self._repetitions += said["repetitions"]
         if (found := said["notifications"]).num_rows:
             documents = found["document_ids"]
@@ -73,6 +76,8 @@ class BatchTables:
         if (derived := said["derived"]).num_rows:
             named = {name: derived[name] for name in ("document_id", "payload", "stream")}
             self._derived.append(_batch(DERIVED_SCHEMA, **named, timestamp=derived["timestamp_us"]))
+        for rows, tables in matches:
+            self.add_matches(tables, derived["document_id"][rows], derived["stream"][rows])
 
     def _add_errors(self, errors: pa.RecordBatch, ids: pa.Array) -> None:
         if errors.num_rows:

@@ -15,6 +15,7 @@ from typing import Annotated, Any
 import yaml
 from pydantic import BeforeValidator, Field
 
+from sardonyx._core import is_json
 from sardonyx.broker import Broker
 from sardonyx.errors import DocumentError, LimitError, SettingsError, SubscriptionError
 from sardonyx.inputs.envelopes import Envelope, root_name, unwrap
@@ -98,6 +99,16 @@ class Feed(Settings, frozen=True):
     entry: str = Field(description="The elements that become documents.")
 
 
+class Search(Settings, frozen=True):
+    """Where an alert looks for its words, and how it recognises an article that comes again."""
+
+    within: str = Field(description="The elements that are searched, each by itself.")
+    title: str = Field(description="The title, relative to such an element.")
+    text: str = Field(description="All that people read, with the title, relative to such an element.")
+    article: str | None = Field(default=None, description="What marks a document whose repeats may be suppressed.")
+    article_key: XPaths = Field(default=(), description="The values that an article has in common with its repeats.")
+
+
 @dataclass(frozen=True, slots=True)
 class Facts:
     """What a document says of itself, where its profile says."""
@@ -151,6 +162,7 @@ class Profile(Settings, frozen=True):
     )
     document: Places = Field(description="Where documents have their id, title, time and other facts.")
     feed: Feed | None = Field(None, description="How feeds of this format are split into documents.")
+    search: Search | None = Field(None, description="Where alerts look for words; by default in the whole document.")
     envelopes: tuple[Envelope, ...] = Field((), description="Wrappers in which its documents travel.")
     examples: tuple[Example, ...] = Field((), description="Queries to start from.")
     filter_namespaces: dict[str, str | tuple[str, ...]] = Field(
@@ -188,7 +200,8 @@ class Profile(Settings, frozen=True):
         >>> Profile.of_feed("<rss><channel/></rss>").name
         'rss'
         """
-        name = format_of(ParsedFeed(single(payload)[0]).document)
+        payload = single(payload)[0]
+        name = None if is_json(payload) else format_of(ParsedFeed(payload).document)
         return None if name is None else cls.load(name)
 
     def prefixes(self, language: str = "xpath") -> dict[str, str | tuple[str, ...]]:
@@ -328,7 +341,7 @@ class Profile(Settings, frozen=True):
 
     def _other_format(self, payload: bytes | str) -> str:
         """The warning for a document that is not recognised."""
-        root = root_name(payload) or "?"
+        root = root_name(payload) or ("json" if is_json(payload) else "?")
         is_envelope = any(each.root == root for each in self.envelopes)
         advice = (
             "this envelope holds no document of that format, or was kept whole (see the stream setting `unwrap`)"
@@ -415,7 +428,8 @@ def _load(name: str) -> Profile:
 
 
 def _broker(queries: Any, nodes: int, folder: str) -> Broker:
-    broker = Broker(BrokerSettings(node_limit=nodes, limits=Limits()))
+    # Whether JSON is accepted is decided where documents are matched.
+    broker = Broker(BrokerSettings(node_limit=nodes, limits=Limits(json_documents=True)))
     rows = [dict(zip(("subscription_id", "query", "language", "namespaces"), row, strict=True)) for row in queries]
     refused = broker.register_many(rows).refused
     if refused:

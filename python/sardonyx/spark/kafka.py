@@ -55,7 +55,7 @@ class KafkaWriter:
         Logs a warning when it skips a batch: that is right after a crash, but not if Spark has lost its checkpoint.
         """
         from sardonyx.kafka import clients
-        from sardonyx.routing.kafka.outbox import committed
+        from sardonyx.kafka.clients import committed
 
         if self._producer is None:
             self._producer = clients.producer(self._settings, self._name)

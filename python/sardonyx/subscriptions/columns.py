@@ -40,7 +40,7 @@ __all__ = [
 
 _T = TypeVar("_T")
 
-SERVICE_FIELDS = ("endpoint", "area", "delay_seconds", "expect_every_seconds")
+SERVICE_FIELDS = ("endpoint", "area", "delay_seconds", "expect_every_seconds", "once_per", "once_per_seconds")
 """What only the service acts on. Readers give them as text: null if a row lacks the field, empty for "none"."""
 IGNORED_FIELDS = frozenset(
     (
@@ -52,6 +52,8 @@ IGNORED_FIELDS = frozenset(
         "silence_told_at",
         "suspended_at",
         "suspended_reason",
+        "suppressed_count",
+        "last_suppressed_at",
     )
 )
 """A comment, and the read-only fields of the service's responses."""

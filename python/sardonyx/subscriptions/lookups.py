@@ -51,8 +51,8 @@ _BOOLEAN_OPERATORS = frozenset(("or", "and", "=", "!", "<", ">", "eq", "ne", "lt
 _PLAIN_OPERATORS = _BOOLEAN_OPERATORS | {"+", "-", "*", "div", "idiv", "mod", "|"}
 """With any other, as in `some $x in a satisfies b or c`, `or` may not be the outermost operator."""
 _BOOLEAN_FUNCTIONS = frozenset(
-    ("not", "true", "boolean", "exists", "contains", "starts-with", "ends-with", "matches", "sx:contains-words")
-)
+    ("not", "true", "boolean", "exists", "contains", "starts-with", "ends-with", "matches")
+) | {"sx:contains-words", "sx:search"}
 
 
 class Use(NamedTuple):

@@ -48,6 +48,15 @@ def counted(rows):
     )
 
 
+def first_copies(rows):
+    """As `results.evaluate` chooses them. Copies of a notification that differ are all kept, and fail a comparison."""
+    first = {}
+    for row in sorted(rows, key=lambda row: row["error"]["message"] if row["error"] else ""):
+        (told,) = counted([row])
+        first.setdefault((*told[:3], row["mark"]) if row["error"] else told, row)
+    return list(first.values())
+
+
 class Oracle:
     def __init__(self, settings, limits=None):
         self.broker = Broker(BrokerSettings(joins=settings, limits=limits or Limits(), threads=1))
@@ -169,9 +178,11 @@ class Cluster:
         self.due, void = repairs_left(self.due, self.reports), void_marks(self.reports)
         self.was_dated |= any(report["has_dated"] for report in self.reports)
         unique, repeated = (
-            counted(
-                row for rows in stages.unpack([pa.record_batch({"": found[kind]})], void) for row in rows.to_pylist()
-            )
+            [
+                row
+                for rows in stages.unpack([pa.record_batch({"": found[kind]})], void, True)
+                for row in rows.to_pylist()
+            ]
             for kind in (stages.UNIQUE, stages.REPEATED)
         )
-        return unique + Counter(set(repeated))
+        return counted(unique + first_copies(repeated))

@@ -30,7 +30,9 @@ USERS://127.0.0.1:{users}
 inter.broker.listener.name=PLAINTEXT
 controller.listener.names=CONTROLLER
 listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,FAR:SASL_PLAINTEXT,USERS:SASL_PLAINTEXT
-listener.name.far.sasl.enabled.mechanisms=PLAIN
+listener.name.far.sasl.enabled.mechanisms=PLAIN,OAUTHBEARER
+listener.name.far.oauthbearer.sasl.jaas.config=org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule \
+    required unsecuredLoginStringClaim_sub="unused";
 listener.name.far.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule \
     required user_far="s3cret" {accounts};
 listener.name.users.sasl.enabled.mechanisms=PLAIN

@@ -20,7 +20,7 @@ class Mailbox:
     def __init__(self) -> None:
         self.port = 0
         self.mails = []
-        """Parsed messages; each has the attributes `recipients`, of its envelope, `text` and `raw`."""
+        """Parsed messages; each has the attributes `recipients`, of its envelope, `text`, `html` and `raw`."""
         self.logins = []
         self.refuse_recipient = lambda address: None
         self.refuse_mail = lambda mail: None
@@ -45,7 +45,8 @@ class Mailbox:
     async def handle_DATA(self, server, session, envelope):
         mail = email.message_from_bytes(envelope.content, policy=email.policy.default)
         mail.recipients, mail.raw = envelope.rcpt_tos, envelope.content
-        mail.text = mail.get_content().replace("\r\n", "\n").rstrip()
+        mail.text = mail.get_body(("plain",)).get_content().replace("\r\n", "\n").rstrip()
+        mail.html = part.get_content() if (part := mail.get_body(("html",))) else None
         if reply := self.refuse_mail(mail):
             return reply
         self.mails.append(mail)

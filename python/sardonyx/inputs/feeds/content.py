@@ -8,6 +8,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass
 
+from sardonyx._core import is_json
 from sardonyx.inputs.feeds.entries import ParsedFeed
 from sardonyx.inputs.feeds.formats import ENTRIES, evaluate, format_of
 from sardonyx.inputs.feeds.html_text import plain_text
@@ -52,6 +53,8 @@ def entry_content(payload: bytes | str) -> EntryContent | None:
     >>> entry_content("<rss><channel><item><description>&lt;p>Q&amp;amp;A</description></item></channel></rss>")
     EntryContent(title=None, text='Q&A', link=None)
     """
+    if is_json(payload):
+        return None
     feed = ParsedFeed(payload)
     name = format_of(feed.document)
     if name is None or not evaluate(feed.document, f"boolean({ENTRIES[name]})"):

@@ -4,8 +4,14 @@ from __future__ import annotations
 
 import html
 import re
+from collections.abc import Iterator
+from contextlib import suppress
+from html.entities import html5
+from urllib.parse import urljoin
 
-__all__ = ["HTML_ELEMENTS", "advertised_feed", "is_html", "plain_text"]
+from sardonyx._core import is_json
+
+__all__ = ["HTML_ELEMENTS", "advertised_feeds", "attributes_of", "is_html", "plain_text"]
 
 _BLOCKS = "blockquote|body|br|center|dd|div|dt|h1|h2|h3|h4|h5|h6|head|hr|html|li|ol|p|pre|table|tbody|td|th|tr|ul"
 _OTHERS = "a|b|code|em|font|i|iframe|img|link|meta|script|small|span|strong|style|title"
@@ -18,6 +24,12 @@ _TAG = re.compile(r"""</?[A-Za-z][\w:-]*+(?:\s(?:"[^"<]*+"|[^<>])*+|/)?>""")
 _HUGE_REFERENCE = re.compile(r"&#[0-9]{20,};?")
 _FIRST_TAG = re.compile(rb"<!--.*?(?:-->|\Z)|<(?:!doctype\s+)?([\w:.-]+)", re.DOTALL | re.IGNORECASE)
 _HEAD_BYTES = 100_000
+_PAGE_CHARACTERS = 2_000_000
+"""Some sites put much script and style before their links."""
+_LINK = re.compile(r"""<(link|base)\b((?:"[^"<]*+"|[^<>])*+)>""", re.IGNORECASE)
+_ATTRIBUTE = re.compile(r"""(?<![\w:.-])([\w:.-]++)\s*+=\s*+(?:"([^"]*+)"|'([^']*+)'|([^\s"'>]++))""")
+_REFERENCE = re.compile(r"&(?:#[0-9]{1,8}|#[xX][0-9a-fA-F]{1,8}|\w{1,32});")
+_FEED_TYPE = re.compile(r"application/(?:(?:rss|atom|rdf)\+xml|feed\+json)", re.IGNORECASE)
 
 
 def plain_text(markup: str) -> str:
@@ -32,19 +44,38 @@ def plain_text(markup: str) -> str:
 
 
 def is_html(payload: bytes) -> bool:
-    """Whether the first element is one of HTML."""
+    """Whether the first element is one of HTML, and not in a string of JSON."""
     first = next((tag[1] for tag in _FIRST_TAG.finditer(payload, 0, _HEAD_BYTES) if tag[1]), b"")
-    return first.decode().lower() in HTML_ELEMENTS
+    return first.decode().lower() in HTML_ELEMENTS and not is_json(payload)
 
 
-def advertised_feed(page: bytes) -> str | None:
-    """The link to a web page's feed, as written.
+def attributes_of(tag: str) -> dict[str, str]:
+    """The attributes in a tag by their names in lower case. Only references that end in `;` are replaced.
 
-    >>> advertised_feed(b'<link rel="alternate" type="application/rss+xml" href="/rss">')
-    '/rss'
+    >>> attributes_of("<a HREF=/?a=1&copy=2 title='Q&amp;A'>")
+    {'href': '/?a=1&copy=2', 'title': 'Q&A'}
     """
-    for link in re.findall(rb"<link\b[^<>]*>", page[:_HEAD_BYTES], re.IGNORECASE):
-        target = re.search(rb"""href\s*=\s*["']?([^"'\s>]+)""", link, re.IGNORECASE)
-        if target is not None and re.search(rb"application/((rss|atom)\+xml|feed\+json)", link, re.IGNORECASE):
-            return target[1].decode("utf-8", "replace").replace("&amp;", "&")
-    return None
+    found: dict[str, str] = {}
+    for name, *values in _ATTRIBUTE.findall(tag):
+        found.setdefault(name.lower(), _REFERENCE.sub(_referenced, "".join(values)).strip())
+    return found
+
+
+def _referenced(reference: re.Match[str]) -> str:
+    return html.unescape(reference[0]) if reference[0][1] == "#" else html5.get(reference[0][1:], reference[0])
+
+
+def advertised_feeds(page: str) -> Iterator[tuple[str, str | None]]:
+    """The links to a web page's feeds, resolved against its `<base>` if it has one, each with its title.
+
+    >>> list(advertised_feeds('<base href="/blog/"><link rel="alternate" type="application/rss+xml" href="rss">'))
+    [('/blog/rss', None)]
+    """
+    base = None
+    for name, tag in _LINK.findall(_HIDDEN.sub("", page[:_PAGE_CHARACTERS])):
+        given = attributes_of(tag)
+        if name.lower() == "base":
+            base = base or given.get("href")
+        elif given.get("href") and _FEED_TYPE.match(given.get("type", "")):
+            with suppress(ValueError):
+                yield urljoin(base or "", given["href"]), given.get("title")

@@ -14,7 +14,7 @@ from sardonyx import _core
 from sardonyx.inputs.feeds.entries import ParsedFeed
 from sardonyx.inputs.feeds.formats import NAMESPACES, Prefixes, evaluate
 
-__all__ = ["first_link", "mask_tokens", "public_url", "split_credentials", "with_base"]
+__all__ = ["feed_address", "first_link", "mask_tokens", "public_url", "split_credentials", "with_base"]
 
 # The first alternative is a password with an unescaped `/`, `?` or `#`, where a port would have to be.
 _USERINFO = re.compile(r"(\s*\w+://)([^/?#:@\[]*:(?!\d*[/?#])[^/?#@]*[/?#][^@]*|[^/?#]*)@")
@@ -29,6 +29,34 @@ _TOKEN = re.compile(
     r"|(?:(?:api|access|auth|pass|private|secret|subscription)[-_]?)?key)=)(?!\*\*\*)(?P<value>[^&#\s]*[^&#\s:;'])",
     re.IGNORECASE,
 )
+_ADDRESS_BYTES = 2000
+
+
+def feed_address(given: str) -> str:
+    """An address as people paste it, in one spelling. Raises `ValueError`, whose text has no credentials.
+
+    >>> feed_address(" Example.org#top"), feed_address("feed://me:Pass@example.org:443/a b")
+    ('https://example.org/', 'https://me:Pass@example.org/a%20b')
+    """
+    text = re.sub(r"^(?:feed|itpc|pcast):(?://)?", "", given.strip(), flags=re.IGNORECASE)
+    if not text:
+        raise ValueError("give the address of a feed or a site")
+    if len(text.encode(errors="replace")) > _ADDRESS_BYTES or not text.isprintable():
+        raise ValueError(f"an address has at most {_ADDRESS_BYTES:,} bytes, on one line")
+    has_scheme = re.match(r"[\w+.-]+://|mailto:", text)
+    url, credentials = split_credentials(text if has_scheme else "https://" + text.removeprefix("//"))
+    with suppress(ValueError, KeyError):
+        parts = urlsplit(url)
+        host, default_port = parts.hostname or "", {"http": 80, "https": 443}[parts.scheme]
+        if re.fullmatch(r"[\w-]+(?:\.[\w-]+)*\.?|[0-9a-f.]*:[0-9a-f:.]+", host) and "=***" not in parts.query:
+            server = (f"[{host}]" if ":" in host else host) + (f":{parts.port}" if parts.port else "")
+            server = (f"{credentials}@" if credentials else "") + server.removesuffix(f":{default_port}")
+            rest = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
+            return f"{parts.scheme}://{server}{rest.replace(' ', '%20')}"
+    shown = mask_tokens(text.rpartition("@")[2])[:200]
+    if "=***" in url:
+        raise ValueError(f"the token in {shown!r} is hidden; give the whole address")
+    raise ValueError(f"{shown!r} is not the address of a feed or a site, such as https://example.org/news.rss")
 
 
 def mask_tokens(text: str) -> str:

@@ -32,9 +32,21 @@ feed:
   root: /atom:feed
   entry: /atom:feed/atom:entry
 
+search:
+  within: /atom:feed/atom:entry
+  title: atom:title
+  text: atom:title | atom:summary | atom:content | atom:category/@term | .//media:description
+  # An entry with a place or with fields of an alert may be a warning. A warning that gets worse gets a new title.
+  article: //atom:entry[atom:id][not(.//cap:* or georss:* or */@type = 'application/cap+xml')]
+  article_key:
+    - //atom:entry/atom:id
+    # Feeds add their own tracking to a link.
+    - substring-before(concat(translate(//atom:entry/atom:link[not(@rel) or @rel = 'alternate']/@href, '#', '?'), '?'), '?')
+    - //atom:entry/atom:title
+
 examples:
   - title: A word in the title
-    query: //atom:entry[contains(atom:title, 'river')]
+    query: //atom:entry[sx:search(atom:title, 'river')]
     matches: [river-news.xml]
   - title: One author
     query: //atom:entry[atom:author/atom:name = 'Ada Brook']

@@ -25,6 +25,11 @@ document:
   cancellation: /cap:alert/cap:msgType[normalize-space() = 'Cancel']
   status: /cap:alert/cap:status
 
+search:
+  within: /cap:alert/cap:info
+  title: cap:headline | cap:event
+  text: cap:headline | cap:event | cap:description | cap:instruction | cap:area/cap:areaDesc
+
 default_language: en-US
 
 # Content other than alerts becomes a document too, so that it is reported rather than lost.

@@ -53,9 +53,25 @@ feed:
   root: /rss:rss | /rdf:RDF[rss:channel] | /rss:Channel[@rdf:about]
   entry: /rss:rss//rss:item[not(ancestor::rss:item)] | /rdf:RDF/rss:item | /rss:Channel/rss:items/rss:item
 
+# Dates and ids are not searched, or "sun" would find every item of a Sunday.
+search:
+  within: (/rss:rss | /rdf:RDF | /rss:Channel)//rss:item
+  title: rss:title
+  text: rss:title | rss:description | content:encoded | rss:category | dc:subject | itunes:summary | .//media:description
+  # An item with a place or with fields of an alert may be a warning. A warning that gets worse gets a new title.
+  article: >-
+    //rss:item[rss:guid or @rdf:about or rss:pubDate]
+    [not(.//cap:* or gdacs:* or georss:* or */@type = 'application/cap+xml')]
+  article_key:
+    - //rss:item/rss:guid | //rss:item[not(rss:guid)]/rss:pubDate | //rss:item[not(rss:guid)]/dc:date
+    # Feeds add their own tracking to a link. Without a guid, only the whole link tells two items apart.
+    - substring-before(concat(translate(//rss:item/rss:link, '#', '?'), '?'), '?')
+    - //rss:item[not(rss:guid)]/rss:link
+    - //rss:item/rss:title
+
 examples:
   - title: A word in the title or text
-    query: /rss/channel/item[contains(title, 'harbour') or contains(description, 'harbour')]
+    query: //rss:item[sx:search(*, 'harbour')]
     matches: [harbour.xml]
   - title: A topic
     query: //item[category = 'Traffic']
@@ -64,5 +80,5 @@ examples:
     query: //item[enclosure/@type = 'audio/mpeg']
     matches: [podcast.xml]
   - title: A word in the title, in RSS of any version
-    query: //rss:item[contains(rss:title, 'tide')]
+    query: //rss:item[sx:search(rss:title, 'tide')]
     matches: [rdf.xml]

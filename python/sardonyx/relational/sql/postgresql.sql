@@ -84,6 +84,10 @@ BEGIN
         payload := substring(payload FROM 4);
     END IF;
     start := encode(substring(payload FROM 1 FOR 200), 'escape');
+    IF start ~ '^[[:space:]]*[[{]' THEN
+        RAISE invalid_xml_document USING MESSAGE = 'JSON found, but in-database matching reads only XML: '
+            || 'publish JSON through the service or a Store, with the setting limits.json_documents';
+    END IF;
     encoding := substring(
         start FROM '^<[?]xml[^>]*[[:space:]]encoding[[:space:]]*=[[:space:]]*["'']([A-Za-z0-9._-]+)["'']'
     );

@@ -19,8 +19,9 @@ from pyspark import Accumulator
 from pyspark.sql import DataFrame
 from pyspark.sql.types import BinaryType, LongType, StringType, StructField, StructType
 
-from sardonyx.errors import DocumentError
+from sardonyx.errors import DocumentError, MissingPayloadError
 from sardonyx.inputs.documents import FileReader, Item
+from sardonyx.inputs.encoding import as_bytes
 from sardonyx.inputs.entities import Entities
 from sardonyx.inputs.streams import unreadable
 from sardonyx.settings import Limits
@@ -48,13 +49,14 @@ def record_rows(
     path: str = "path",
     limits: Limits | None = None,
     dtd: str | os.PathLike[str] | None = None,
+    extract: str | None = None,
     options: Mapping[str, str] | None = None,
 ) -> DataFrame:
     """Unpack files and split them into a row for each record element, in a batch or a stream.
 
     `files` has the column `path` with paths or URIs, as Spark's format `binaryFile` gives it. (Leave out its
-    `content`; then Spark does not read it.) `record` and `dtd` are those of `sardonyx.read_documents`; with `record`
-    None, each file or member of an archive is one row. Raises `SettingsError` if one of them is wrong.
+    `content`; then Spark does not read it.) `record`, `dtd` and `extract` are those of `sardonyx.read_documents`; with
+    `record` None, each file or member of an archive is one row. Raises `SettingsError` if one of them is wrong.
 
     Executors read a URI through Hadoop, with the session's configuration and `options`: those of the reader, if they
     hold credentials. On Spark Connect, files must be local or mounted.
@@ -68,7 +70,7 @@ def record_rows(
         record_rows(files, "article").select("path", "record", "payload")
     """
     spark, chunks = files.sparkSession, None
-    reader = FileReader.of(record, local_dtd(dtd, spark), limits)
+    reader = FileReader.of(record, local_dtd(dtd, spark), limits, extract)
     if not is_connect(spark):
         try:
             chunks = chunk_rows(files, path, options or {})
@@ -81,9 +83,11 @@ def document_rows(
     files: DataFrame, reader: FileReader, path: str = "path", chunks: DataFrame | None = None, **options: Any
 ) -> DataFrame:
     """`record_rows` with the options of `SplitTask`. Remote files need `chunks`, their `chunk_rows`."""
+    options |= {"extract": reader.extract}
     task = SplitTask(reader.record, path, reader.limits.model_dump(), reader.entities, chunks is not None, **options)
     # Spark compares nullability, and the task's columns are all nullable, also those of literals.
     fields = [StructField(field.name, field.dataType, True, field.metadata) for field in files.schema.fields]
+    fields = [field for field in fields if field.name != task.content]
     fields += [StructField("record", LongType()), StructField("payload", BinaryType()), StructField("error", REASON)]
     fields += [] if task.suffix is None else [StructField(task.suffix, StringType())]
     return (files if chunks is None else chunks).mapInArrow(
@@ -107,11 +111,14 @@ class SplitTask:
     """Whether to wait for local files that are still being written."""
     opened: Accumulator[Any] | None = None
     """Gets the path of each file, and if the task waited for it, its `st_mtime` in milliseconds and `st_ctime_ns`."""
+    extract: str | None = None
+    content: str | None = None
+    """A column that holds the files themselves, and is left out of the result. `path` then only names them."""
 
     def __call__(self, batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
         """The documents of all files of one task, in order."""
         reduce_task_overhead()
-        reader = FileReader(self.record, self.entities, Limits(**self.limits))
+        reader = FileReader(self.record, self.entities, Limits(**self.limits), self.extract)
         listed = (ListedFile(files, row) for files in batches for row in range(files.num_rows))
         rows: list[int] = []
         items: list[Item] = []
@@ -130,6 +137,10 @@ class SplitTask:
 
     def _items(self, reader: FileReader, file: ListedFile) -> Iterable[Item]:
         path = file.files[self.path][file.row].as_py()
+        if self.content is not None:
+            if (content := file.files[self.content][file.row].as_py()) is None:
+                return [Item("", None, MissingPayloadError("the payload is null"))]
+            return reader.items(as_bytes(content), path or "")
         self._note_opened(path, None)
         if file.error is not None:
             return [reader.failure(unreadable(file.error))]
@@ -156,7 +167,7 @@ class SplitTask:
 
     def _batch(self, files: pa.RecordBatch, rows: list[int], items: list[Item]) -> pa.RecordBatch:
         indices = pa.array(rows)
-        columns = {name: files[name].take(indices) for name in files.schema.names}
+        columns = {name: files[name].take(indices) for name in files.schema.names if name != self.content}
         members, records, payloads = zip(*items, strict=True)
         columns["record"] = pa.array(records, pa.int64())
         columns["payload"] = pa.array([each if isinstance(each, bytes) else None for each in payloads], pa.binary())

@@ -7,7 +7,7 @@ from typing import Any
 
 from pyspark.sql import Column, DataFrame, SparkSession
 from pyspark.sql import functions as sf
-from pyspark.sql.types import IntegralType, StringType
+from pyspark.sql.types import BinaryType, IntegralType, StringType
 
 from sardonyx.errors import SettingsError
 from sardonyx.inputs.documents import FileReader
@@ -41,8 +41,8 @@ _SQL_SETTINGS = {
 def source_documents(spark: SparkSession, settings: PipelineSettings, opened: OpenedFiles | None = None) -> DataFrame:
     """`document_id`, `payload`, `stream` and `timestamp` of each document; a stream if there is a checkpoint.
 
-    Files also have `error`, the reason for a missing payload, and their tasks report to `opened`. Raises
-    `SettingsError`, and Spark's errors.
+    Files, records and extracted documents also have `error`, the reason for a missing payload. The tasks of files
+    report to `opened`. Raises `SettingsError`, and Spark's errors.
     """
     # Spark binds these settings when it analyses a plan, and packs files as the reader's session says. So a private
     # copy of the session reads, and the caller's, unchanged, gets the plan: a query is then among its `streams`.
@@ -76,16 +76,19 @@ def _documents(
         "stream": sf.coalesce(sf.expr(source.stream_column or "null").cast("string"), sf.lit(source.stream)),
         "timestamp": sf.expr(source.timestamp or "null"),
     }
-    if source.record is not None:
+    has_paths = is_files or (source.extract is None and {"path", "modificationTime"} <= set(found.columns))
+    if source.record is not None and has_paths:
         found = _unpacked(found.select("path", "modificationTime"), settings, is_local, opened)
         columns["document_id"] = sf.concat(columns["document_id"], "suffix")
         documents = _select(found, **columns | {"payload": sf.col("payload"), "error": sf.col("error")})
-    elif source.is_read_by_tasks:
+    elif is_files and source.is_read_by_tasks:
         about = {name: column for name, column in columns.items() if name != "payload"}
         found = _unpacked(_select(found, **about, path=sf.col("path")), settings, is_local, opened)
         documents = found.withColumn("document_id", sf.concat("document_id", "suffix")).select(*columns, "error")
     else:
         documents = _select(found, **columns)
+        if source.record is not None or source.extract is not None:
+            documents = _decoded(documents, settings).select(*columns, "error")
     if source.profile is not None and not settings.prefilter:  # the service unwraps what it is handed
         documents = unwrapped(documents, Profile.load(source.profile), settings.limits)
     if source.timestamp and (
@@ -102,11 +105,26 @@ def _documents(
 def _unpacked(files: DataFrame, settings: PipelineSettings, is_local: bool, opened: OpenedFiles | None) -> DataFrame:
     """A row for each file, member or record. Files are streamed, so their size does not matter."""
     source = settings.source
-    reader = FileReader.of(source.record, local_dtd(settings.dtd, files.sparkSession), settings.limits)
+    reader = _reader(settings, files.sparkSession)
     chunks = None if is_local else chunk_rows(files, "path", source.options)
     waits = files.isStreaming or source.record is not None
     accumulator = None if opened is None else opened.accumulator
     return document_rows(files, reader, chunks=chunks, suffix="suffix", waits=waits, opened=accumulator)
+
+
+def _decoded(messages: DataFrame, settings: PipelineSettings) -> DataFrame:
+    """A row for each document in the payloads of a table or a topic."""
+    kind = messages.schema["payload"].dataType
+    if not isinstance(kind, BinaryType | StringType):
+        raise SettingsError(f"source.payload must be binary or a string, but it is {kind.simpleString()}")
+    reader, named = _reader(settings, messages.sparkSession), messages.withColumnRenamed("payload", "content")
+    found = document_rows(named, reader, "document_id", content="content", suffix="suffix")
+    return found.withColumn("document_id", sf.concat("document_id", "suffix"))
+
+
+def _reader(settings: PipelineSettings, spark: SparkSession) -> FileReader:
+    source = settings.source
+    return FileReader.of(source.record, local_dtd(settings.dtd, spark), settings.limits, source.extract)
 
 
 def _in_session_zone(documents: DataFrame) -> DataFrame:

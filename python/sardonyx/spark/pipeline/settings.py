@@ -7,11 +7,12 @@ from contextlib import suppress
 from datetime import datetime
 from typing import Annotated, Any, Literal
 
-from pydantic import BeforeValidator, Field, PlainValidator, field_validator, model_validator
+from pydantic import AfterValidator, BeforeValidator, Field, PlainValidator, field_validator, model_validator
 from pydantic_core import PydanticCustomError
 
 from sardonyx.errors import SettingsError
 from sardonyx.fields import Fields, paths_and_types
+from sardonyx.inputs.extraction import check_extract
 from sardonyx.notification_ids import IdRule
 from sardonyx.profiles import Profile
 from sardonyx.settings import Dtd, JoinSettings, Limits, Settings
@@ -80,14 +81,17 @@ class SourceSettings(Settings, frozen=True):
     columns: str | None = Field(default=None, description="The schema, as DDL. None: inferred by Spark.")
     record: str | None = Field(
         default=None,
-        description="The element that is one document, to split files into records: a name, a path or alternatives.",
+        description="The element that is one document, to split files or payloads: a name, a path or alternatives.",
+    )
+    extract: Annotated[str, AfterValidator(check_extract)] | None = Field(
+        default=None, description="For JSON messages that hold their documents: that field, such as `/data/xml`."
     )
     profile: str | None = Field(
         default=None,
         description="The format of the documents, such as `cap`. Its envelopes are unwrapped, and subscriptions "
         "without prefixes get its own.",
     )
-    payload: str = Field(default="payload", description="The column with the XML, or an SQL expression of it.")
+    payload: str = Field(default="payload", description="The column with the document, or an SQL expression of it.")
     document_id: str = Field(
         default="document_id",
         description="The column with the document's id, or an SQL expression. For files: the path below `path`.",

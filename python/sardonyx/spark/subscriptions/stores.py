@@ -46,6 +46,8 @@ class StoreSource(Source):
         warnings = []
         if self._has_areas:
             warnings.append("has subscriptions with an area, which Spark ignores: they match by their query alone")
+        if self._reader.has_once_per():
+            warnings.append("has subscriptions with once_per, which Spark ignores: repeats notify them too")
         if left_out := self._reader.count_matched_apart():
             warnings.append(f"has delayed subscriptions or joins of tenants ({left_out:,}), which Spark leaves out")
         told = tuple(f"{self.name} {warning}; with prefilter, the service matches them" for warning in warnings)

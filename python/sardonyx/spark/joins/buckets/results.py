@@ -9,6 +9,7 @@ from typing import Any
 
 import numpy as np
 from pyspark.sql import DataFrame, SparkSession
+from pyspark.sql.types import LongType, StructField, StructType
 
 from sardonyx.spark.joins.buckets.task import REPEATED, REPORT, UNIQUE, unpack
 from sardonyx.spark.schemas import JOINED_WITH_KIND
@@ -25,6 +26,11 @@ __all__ = [
 ]
 
 DEFAULT_BUCKETS = 200
+
+_COPY = """row_number() OVER (
+    PARTITION BY document_id, subscription_id, notification_id, error.kind, mark ORDER BY error.message
+)"""
+"""Numbers the rows that several buckets give for one notification or dead letter. A `Broker` gives the first."""
 
 
 def bucket_count(spark: SparkSession) -> int:
@@ -43,10 +49,9 @@ def evaluate(packets: DataFrame) -> tuple[DataFrame, list[dict[str, Any]]]:
     valid_rows = partial(unpack, void=void_marks(reports))
     rows = of_kind(UNIQUE).mapInArrow(valid_rows, JOINED_WITH_KIND)
     if any(report["has_repeated"] for report in reports):
-        repeated = of_kind(REPEATED).mapInArrow(valid_rows, JOINED_WITH_KIND).selectExpr("*", "error.kind AS cause")
-        rows = rows.union(
-            repeated.dropDuplicates(["document_id", "subscription_id", "notification_id", "cause"]).drop("cause")
-        )
+        schema = StructType([*JOINED_WITH_KIND, StructField("mark", LongType())])
+        repeated = of_kind(REPEATED).mapInArrow(partial(valid_rows, with_mark=True), schema)
+        rows = rows.union(repeated.selectExpr("*", f"{_COPY} AS copy").where("copy = 1").drop("mark", "copy"))
     return rows, reports
 
 

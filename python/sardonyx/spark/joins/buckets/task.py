@@ -203,15 +203,29 @@ class BucketTask:
         return plan
 
 
-def unpack(batches: Iterable[pa.RecordBatch], void: bytes) -> Iterator[pa.RecordBatch]:
-    """From the content of packets to rows of `frames.FLAT`, in batches of bounded size; `void` marks are sorted."""
+def unpack(batches: Iterable[pa.RecordBatch], void: bytes, with_mark: bool = False) -> Iterator[pa.RecordBatch]:
+    """From the content of packets to rows of `frames.FLAT`, in batches of bounded size; `void` marks are sorted.
+
+    `with_mark` adds a column with the mark of a dead letter's document, which tells documents with one id apart.
+    """
     reduce_task_overhead()
+    schema = FLAT.append(pa.field("mark", pa.int64())) if with_mark else FLAT
     for content in (content for batch in batches for content in batch.column(0)):
         for marked in pa.ipc.open_stream(content.as_py()):
-            rows = (_without(marked, np.frombuffer(void, "<u8")) if void else marked).drop_columns(_MARKS.name)
+            valid = _without(marked, np.frombuffer(void, "<u8")) if void else marked
+            rows = valid.drop_columns(_MARKS.name)
+            if with_mark:
+                rows = rows.append_column("mark", _marks_of_dead_letters(valid))
             ends = np.concatenate([[0], np.cumsum(row_bytes(rows, "result").to_numpy())])
             for first, last in spans(ends, OUTPUT_BYTES):
-                yield from pa.Table.from_batches([rows.slice(first, last - first)]).cast(FLAT).to_batches()
+                yield from pa.Table.from_batches([rows.slice(first, last - first)]).cast(schema).to_batches()
+
+
+def _marks_of_dead_letters(rows: pa.RecordBatch) -> pa.Array:
+    """The largest mark of each dead letter, and 0 for the other rows."""
+    marks = np.zeros(len(rows), dtype=np.uint64)
+    marks[pc.list_parent_indices(rows[_MARKS.name]).to_numpy()] = pc.list_flatten(rows[_MARKS.name]).to_numpy()
+    return pc.if_else(rows["error"].is_valid(), marks.view(np.int64), 0)
 
 
 def _marked(rows: pa.RecordBatch, marks: pa.Array | None = None) -> pa.RecordBatch:

@@ -1,0 +1,241 @@
+"""Batches of documents on their way through a broker's index and join state, as Python objects or Arrow tables."""
+
+from __future__ import annotations
+
+import os
+import time
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
+from datetime import UTC, datetime, timedelta
+from itertools import islice
+from typing import Any
+
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from sardonyx import _core
+from sardonyx.errors import EncodingError
+from sardonyx.fields import Fields
+from sardonyx.inputs import payloads
+from sardonyx.joins.batches import BatchTables, DerivedMatches
+from sardonyx.joins.reception import Arrived, document_columns, unnamed
+from sardonyx.joins.session import Joined, JoinSession, sharing
+from sardonyx.model import DeadLetter, Document, Notification, to_microseconds
+from sardonyx.notification_ids import NotificationIds
+from sardonyx.reports import MatchReport, PublishReport, PublishTables
+from sardonyx.settings import MatcherName
+
+__all__ = ["Batches", "Routes", "documents_at_once", "processors"]
+
+_PUBLISH_DOCUMENTS = 1024
+"""How many documents are published at a time; enough to keep all threads at work, little to hold."""
+
+
+def processors() -> int:
+    """Processors that this process may use; not every system knows the restriction."""
+    return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+
+
+def documents_at_once(shares: int) -> int:
+    """How many documents may have their results in memory, if each gets one of so many shares of `output_bytes`.
+
+    Python may take four bytes for each character, so that these results take little more than `output_bytes`.
+    """
+    return max(1, min(shares // 3, 32))
+
+
+@dataclass(frozen=True, slots=True)
+class Routes:
+    """What `Broker.publish_many` finds out for a router while it has the documents at hand."""
+
+    index: _core.Index
+    """Filters that lead to targets, see `Index.route_batch`."""
+    wanted_by: list[list[str]] = field(default_factory=list)
+    """For each document one filter of each target that wants it."""
+    matched: set[int] = field(default_factory=set)
+    """The documents that satisfy a filter, by their number from 0; transformations do not count."""
+
+    def _add(self, matches: Any, wanted_by: Any, documents: int) -> None:
+        """Add the core's tables for the next documents."""
+        found = pa.record_batch(matches)
+        rows = found["document"]
+        if "result" in found.schema.names:
+            rows = rows.filter(pc.is_null(found["result"]))
+        self.matched.update(len(self.wanted_by) + row for row in pc.unique(rows).to_pylist())
+        self.wanted_by.extend(payloads.ids_by_row(wanted_by, documents))
+
+
+class _Report:
+    """Collects the `PublishReport` of one call, as `BatchTables` does its tables."""
+
+    def __init__(self, ids: NotificationIds) -> None:
+        self._ids, self._repetitions = ids, 0
+        self._notifications: list[Notification] = []
+        self._derived: list[Document] = []
+        self.letters: list[DeadLetter] = []
+
+    def add_matches(self, report: MatchReport, documents: Sequence[Document]) -> None:
+        names = [document.document_id for document in documents]
+        self._notifications += report.notifications(names, [each.stream for each in documents], self._ids)
+        self.letters += report.dead_letters(names)
+
+    def add_tables(
+        self, tables: Sequence[pa.RecordBatch], documents: Sequence[Document], unreadable: dict[int, EncodingError]
+    ) -> None:
+        if tables[0].num_rows or tables[1].num_rows:
+            collected = payloads.collect([(0, (tables[0], tables[1]))], unreadable)
+            self.add_matches(MatchReport(*collected, len(documents), 0, timedelta(), 0), documents)
+
+    def add_joined(self, joined: Joined, derived: DerivedMatches) -> None:
+        self._notifications += joined.notifications
+        self.letters += joined.dead_letters
+        self._repetitions += joined.repetitions
+        self._derived += joined.derived
+        for rows, tables in derived:
+            self.add_tables(tables, joined.derived[rows], {})
+
+    def report(self, documents: int) -> PublishReport:
+        found = (tuple(self._notifications), tuple(self.letters))
+        return PublishReport(*found, documents, self._repetitions, tuple(self._derived))
+
+
+class Batches:
+    """Matches and publishes for one `Broker`, whose methods describe the arguments. Thread-safe."""
+
+    def __init__(self, index: _core.Index, session: JoinSession, matcher: MatcherName, threads: int | None) -> None:
+        self._index, self._session, self._matcher, self._threads = index, session, matcher, threads
+        self.has_joined = False
+        """Whether joins get the documents: they do from the first on that is published while there is a join."""
+
+    def _workers(self, threads: int | None) -> int:
+        return threads or self._threads or processors()
+
+    def match(
+        self,
+        documents: Any,
+        streams: Sequence[str | None] | None,
+        arrival: datetime | Sequence[datetime] | None,
+        threads: int | None,
+        view: _core.View,
+        shares: int = 1,
+        routes: Routes | None = None,
+        fields: Fields | None = None,
+        size_limit: int | None = None,
+    ) -> MatchReport:
+        """As `Broker.match_batch`. With `size_limit` (see `Index.match_batch`), only the first may be matched."""
+        started = time.perf_counter()
+        workers = self._workers(threads)
+        if size_limit is not None:  # each thread may exceed the limit by the results of one document
+            workers = min(workers, documents_at_once(shares))
+        batch = payloads.many(documents, streams, arrival)
+        routing = None if routes is None else routes.index
+        reader = None if fields is None else fields._reader
+        parts, records, count = [], [], batch.documents
+        for part in batch.parts:
+            given = (part.payloads, part.streams, workers, self._matcher, view, shares, routing, part.arrivals_us)
+            matches, errors, *others = self._index.match_batch(*given, part.trees, reader, size_limit)
+            matched, size = (0, 0) if size_limit is None else others.pop()
+            parts.append((part.start, (matches, errors)))
+            if fields is not None:
+                records.append((part.start, others[-2:]))
+            if routes is not None:
+                routes._add(matches, others[0], len(part.payloads))
+            if size_limit is not None and (size_limit := size_limit - size) <= 0:
+                count = part.start + matched
+                break
+        matches, errors = payloads.collect(parts, batch.unreadable)
+        values, field_errors = (None, None) if fields is None else payloads.collect_fields(records, fields.schema)
+        return MatchReport(
+            matches=matches,
+            errors=errors,
+            documents=count,
+            payload_bytes=batch.payload_bytes,
+            duration=timedelta(seconds=time.perf_counter() - started),
+            threads=workers,
+            fields=values,
+            field_errors=field_errors,
+        )
+
+    def publish_many(
+        self,
+        documents: Iterable[Document | bytes | str],
+        ids: NotificationIds,
+        threads: int | None,
+        together: bool,
+        routes: Routes | None,
+        shares: int,
+    ) -> PublishReport:
+        """As `Broker.publish_many`."""
+        found, count = _Report(ids), 0
+        items = iter(payloads.published(documents) if isinstance(documents, Sequence) else documents)
+        while chunk := payloads.published(items if together else islice(items, _PUBLISH_DOCUMENTS)):
+            count += len(chunk)
+            # Everything is matched and joined with the subscriptions of one moment.
+            view, now = self._index.view(), datetime.now(UTC)
+            if not self._joins(view):
+                found.add_matches(self.match(chunk, None, now, threads, view, shares, routes), chunk)
+                continue
+            arrived = self._session.reception.receive(chunk, now)
+            said = self._join(arrived, together, threads, shares, routes)
+            is_text = arrived.texts is not None and said["matched"][1].num_rows
+            unreadable = payloads.unreadable_texts(each.payload for each in chunk) if is_text else {}
+            found.add_tables(said["matched"], chunk, unreadable)
+            if arrived.ids.null_count:
+                found.letters += unnamed(chunk)
+            found.add_joined(Joined.of(said, arrived), self._match_derived(said, arrived.now_us, threads, shares))
+        return found.report(count)
+
+    def publish_table(self, documents: Any, ids: NotificationIds, threads: int | None, together: bool) -> PublishTables:
+        """As `Broker.publish_batch`."""
+        table, found = document_columns(documents), BatchTables(ids)
+        step = max(table.num_rows, 1) if together else _PUBLISH_DOCUMENTS
+        for start in range(0, table.num_rows, step):
+            view, arrived = self._index.view(), self._session.reception.receive_table(table.slice(start, step))
+            if self._joins(view):
+                said = self._join(arrived, together, threads)
+                found.add_matches(said["matched"], arrived.ids, arrived.streams)
+                found.add_joined(said, arrived, self._match_derived(said, arrived.now_us, threads))
+            else:
+                given = (arrived.payloads, arrived.streams, self._workers(threads), self._matcher, view)
+                matched = self._index.match_batch(*given, arrivals_us=arrived.now_us)
+                found.add_matches(matched, arrived.ids, arrived.streams)
+        return found.report(table.num_rows)
+
+    def advance(self, time_us: int, ids: NotificationIds) -> PublishReport:
+        """As `Broker.advance`."""
+        found, now_us = _Report(ids), to_microseconds(datetime.now(UTC))
+        said = self._session.state.advance(self._index, time_us, now_us)
+        found.add_joined(Joined.of(said, now_us), self._match_derived(said, now_us, None))
+        return found.report(0)
+
+    def advance_tables(self, time_us: int, ids: NotificationIds) -> PublishTables:
+        """As `Broker.advance_batch`."""
+        found, now_us = BatchTables(ids), to_microseconds(datetime.now(UTC))
+        said = self._session.state.advance(self._index, time_us, now_us)
+        found.add_joined(said, None, self._match_derived(said, now_us, None))
+        return found.report(0)
+
+    def _joins(self, view: _core.View) -> bool:
+        self.has_joined = self.has_joined or view.joins > 0
+        return self.has_joined
+
+    def _join(
+        self, arrived: Arrived, together: bool, threads: int | None, shares: int = 1, routes: Routes | None = None
+    ) -> dict[str, Any]:
+        """Match and join documents in one parse; returns the answer of `_core.JoinState.publish`."""
+        matching = (self._matcher, shares, None if routes is None else routes.index)
+        said = self._session.publish(self._index, arrived, together, self._workers(threads), matching)
+        if routes is not None:
+            routes._add(said["matched"][0], said["matched"][2], len(arrived.payloads))
+        return said
+
+    def _match_derived(
+        self, said: dict[str, Any], now_us: pa.Array | int, threads: int | None, shares: int = 1
+    ) -> DerivedMatches:
+        """Match the documents that joins published. Those of one origin share its budget and its arrival."""
+        derived = said["derived"]
+        for siblings, start, end in sharing(derived["budget"].to_pylist()) if derived.num_rows else ():
+            some, workers = derived[start:end], self._workers(threads)
+            given = (some["payload"], some["stream"], workers, self._matcher, said["view"], shares * siblings)
+            arrivals = now_us if isinstance(now_us, int) else now_us.take(some["document"])
+            yield slice(start, end), self._index.match_batch(*given, arrivals_us=arrivals)
