@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 
@@ -11,10 +12,10 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from sardonyx import _core
-from sardonyx.routing.generalisation import generalised
+from sardonyx.routing.generalisation import Generaliser, Query
 from sardonyx.subscriptions import tabular
 
-__all__ = ["EVERYTHING", "QUERIES", "Change", "Interests", "conditions", "filters_of"]
+__all__ = ["EVERYTHING", "QUERIES", "CappedQueries", "Change", "Interests", "conditions", "filters_of"]
 
 EVERYTHING = "/*"
 """The routing query that every document satisfies."""
@@ -116,14 +117,10 @@ class Interests:
         >>> sorted(exact.aggregated(most_queries=2).queries["query"].to_pylist())
         ['/offer', '/order/@region']
         """
-        columns = [name for name in QUERIES.names if name != "subscription_id"]
-        distinct = _distinct(self.queries.select(columns))
-        if most_queries is not None and distinct.num_rows > most_queries:
-            wider = generalised(distinct.to_pylist(), most_queries)
-            distinct = _distinct(pa.Table.from_pylist(wider, schema=distinct.schema))
-        ids = [hashlib.blake2b(text.encode(), digest_size=12).hexdigest() for text in _texts(distinct).to_pylist()]
-        named = distinct.add_column(0, tabular.SCHEMA.field(0), pa.array(ids, pa.string()))
-        return replace(self, queries=named.select(QUERIES.names).cast(QUERIES))
+        queries = _named(self.queries)
+        if most_queries is not None and queries.num_rows > most_queries:
+            queries = CappedQueries(most_queries).change(queries)
+        return replace(self, queries=queries)
 
     def content_hash(self) -> str:
         """An order-independent hash of the queries, to compare two sites' copies."""
@@ -181,8 +178,40 @@ class Change:
         return cls(site, generation - 1, generation, conditions(subscriptions), tuple(withdrawn))
 
 
-def _distinct(rows: pa.Table) -> pa.Table:
-    return rows.group_by(rows.column_names, use_threads=False).aggregate([])
+class CappedQueries:
+    """`Interests.aggregated` for queries that keep changing, without starting over each time. Not thread-safe."""
+
+    def __init__(self, most_queries: int) -> None:
+        self._generaliser = Generaliser(most_queries)
+        self._by_id: dict[str, Query] = {}
+        self._by_text: dict[str, Query] = {}
+        self._holders: Counter[Query] = Counter()
+
+    def change(self, queries: pa.Table, gone: Iterable[str] = ()) -> pa.Table:
+        """Take new or changed routing queries (`QUERIES`) and the ids that are gone; returns all to announce."""
+        former = [self._by_id.pop(name, None) for name in gone]
+        for row in queries.to_pylist():
+            name = row.pop("subscription_id")
+            text = json.dumps({column: value for column, value in row.items() if value is not None})
+            former.append(self._by_id.get(name))
+            query = self._by_id[name] = self._by_text.setdefault(text, Query(text))
+            self._holders[query] += 1
+            self._generaliser.put(query, roots=1)
+        for query in filter(None, former):
+            self._holders[query] -= 1
+            if not self._holders[query]:
+                del self._holders[query], self._by_text[query.text]
+                self._generaliser.put(query, roots=0)
+        rows = [{"notify_empty": False, **json.loads(text)} for text in self._generaliser.table()]
+        return _named(pa.Table.from_pylist(rows, QUERIES.remove(0)))
+
+
+def _named(queries: pa.Table) -> pa.Table:
+    """The distinct queries, with their hashes as ids."""
+    columns = QUERIES.names[1:]
+    distinct = queries.select(columns).group_by(columns, use_threads=False).aggregate([])
+    ids = [hashlib.blake2b(text.encode(), digest_size=12).hexdigest() for text in _texts(distinct).to_pylist()]
+    return distinct.add_column(0, QUERIES.field(0), pa.array(ids, pa.string())).select(QUERIES.names).cast(QUERIES)
 
 
 def _texts(queries: pa.Table) -> pa.Array:

@@ -17,9 +17,9 @@ from sardonyx.inputs import payloads
 from sardonyx.kafka.records import Received, Record
 from sardonyx.model import DeadLetter, Document, Notification, Subscription
 from sardonyx.reports import RegisterReport
-from sardonyx.routing.aggregation import Aggregator
+from sardonyx.routing.capping import aggregator_of
 from sardonyx.routing.entries import for_site
-from sardonyx.routing.interests import QUERIES, Change, Interests
+from sardonyx.routing.interests import CappedQueries, Change, Interests
 from sardonyx.routing.records import Arrival, arrivals
 from sardonyx.routing.router import Router
 from sardonyx.routing.sharded_router import ShardedRouter
@@ -73,8 +73,8 @@ class Network:
     ) -> None:
         """`links` as `Sites` takes them; `settings` are those of every site's broker. Raises `SettingsError`.
 
-        With `most_queries` a site announces at most so many of its own, see `Interests.aggregated`. With `aggregate` it
-        tells only its neighbours, and only what is not covered, as sites on Kafka do; otherwise all sites hear all.
+        With `aggregate` a site tells only its neighbours, and only what is not covered, as sites on Kafka do; otherwise
+        all sites hear all. `most_queries` caps a site's own queries, and with `aggregate` the table of each link too.
         With `shards` each site without joins partitions its subscriptions, and a document visits only some shards.
         """
         self.sites = Sites(links)
@@ -86,10 +86,10 @@ class Network:
         self.announced_bytes: Counter[tuple[str, str]] = Counter()
         """With `aggregate`, the bytes of the table entries that each site has read of each neighbour."""
         self._sharded = {site: ShardedRouter(router, shards) for site, router in self.routers.items() if shards}
-        self._most_queries = most_queries
-        self._interests = {site: Interests(site, 0, QUERIES.empty_table()) for site in self.routers}
+        self._capped = {site: CappedQueries(most_queries) for site in self.routers if most_queries is not None}
+        self._generations: Counter[str] = Counter()
         self._aggregators = {
-            site: Aggregator(site, self.sites, router.broker.settings.limits)
+            site: aggregator_of(site, self.sites, router.broker.settings.limits, most_queries)
             for site, router in self.routers.items()
             if aggregate
         }
@@ -163,9 +163,11 @@ class Network:
         return self.routers[site]
 
     def _announce(self, site: str, subscriptions: pa.Table, withdrawn: Iterable[str] = ()) -> None:
-        change = Change.of(site, self._interests[site].generation + 1, subscriptions, withdrawn)
-        interests = self._interests[site] = self._interests[site].changed(change)
-        news = change if self._most_queries is None else interests.aggregated(self._most_queries)
+        self._generations[site] += 1
+        change = Change.of(site, self._generations[site], subscriptions, withdrawn)
+        news: Change | Interests = change
+        if site in self._capped:
+            news = Interests(site, change.generation, self._capped[site].change(change.queries, change.withdrawn))
         if (aggregator := self._aggregators.get(site)) is not None:
             aggregator.register(news.queries, news.withdrawn if isinstance(news, Change) else aggregator.held(site))
             return

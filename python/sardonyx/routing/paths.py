@@ -1,12 +1,11 @@
-"""The linear paths of `_core.decompose` as queries: `/{urn:a}order//item/@sku` and its shorter forms."""
+"""The linear paths of `_core.decompose`, such as `/{urn:a}order//item/@sku`: their steps, and their XPath."""
 
 from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterable
 
-__all__ = ["query_of", "shortened", "steps_of"]
+__all__ = ["PathWriter", "steps_of"]
 
 _STEP = re.compile(r"(//?)(@?)(\{[^}]*\})?([^/{}]+)")
 _WHOLE, _BEGINNING = "\x01", "\x02"
@@ -22,36 +21,33 @@ def steps_of(path: str) -> tuple[str, ...]:
     return steps if "".join(steps) == path else ()
 
 
-def shortened(steps: tuple[str, ...], depth: int) -> tuple[str, ...]:
-    """The first `depth` steps: a document that has the whole path has these, too."""
-    return steps[:depth]
+class PathWriter:
+    """Writes the paths of one query in XPath, and collects the namespaces that they use.
 
-
-def query_of(paths: Iterable[tuple[str, ...]]) -> tuple[str, str | None, bool]:
-    """The filter that asks for any of some paths: query, namespaces as JSON text, and whether it ignores these.
-
-    >>> query_of([("/{urn:a}order", "//item")])
+    >>> writer = PathWriter()
+    >>> writer.write("/{urn:a}order//item"), writer.namespaces, writer.ignores_namespaces
     ('/n1:order//item', '{"n1": ["urn:a"]}', False)
     """
-    prefixes: dict[str, str] = {}
-    ignores = False
-    texts = []
-    for steps in paths:
-        text = ""
-        for step in steps:
-            match = _STEP.fullmatch(step)
-            assert match is not None, step
-            slashes, at, uri, name = match.groups()
-            if uri == "{*}":
-                ignores, prefix = True, ""
-            elif uri is None:
-                prefix = ""
-            else:
-                prefix = prefixes.setdefault(uri[1:-1], f"n{len(prefixes) + 1}") + ":"
-            text += f"{slashes}{at}{prefix}{name}"
-        texts.append(text)
-    bound = {prefix: _uris(uri) for uri, prefix in prefixes.items()}
-    return " | ".join(sorted(texts)), json.dumps(bound) if bound else None, ignores
+
+    def __init__(self) -> None:
+        self._prefixes: dict[str, str] = {}
+        self.ignores_namespaces = False
+
+    @property
+    def namespaces(self) -> str | None:
+        """The prefixes so far, as JSON."""
+        return json.dumps({prefix: _uris(uri) for uri, prefix in self._prefixes.items()}) if self._prefixes else None
+
+    def write(self, path: str) -> str:
+        """The XPath of a path that `steps_of` can take apart."""
+        return "".join(f"{slashes}{at}{self._prefix(uri)}{name}" for slashes, at, uri, name in _STEP.findall(path))
+
+    def _prefix(self, uri: str) -> str:
+        if uri == "{*}":
+            self.ignores_namespaces = True
+        elif uri:
+            return self._prefixes.setdefault(uri[1:-1], f"n{len(self._prefixes) + 1}") + ":"
+        return ""
 
 
 def _uris(uri: str) -> list[str]:

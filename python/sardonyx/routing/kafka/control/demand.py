@@ -11,8 +11,8 @@ import pyarrow.compute as pc
 from sardonyx import _core
 from sardonyx.kafka import clients
 from sardonyx.model import Subscription
-from sardonyx.routing.aggregation import Aggregator
-from sardonyx.routing.interests import EVERYTHING, QUERIES, Change, Interests
+from sardonyx.routing.capping import aggregator_of
+from sardonyx.routing.interests import EVERYTHING, CappedQueries, conditions
 from sardonyx.routing.kafka.control.announcements import OwnInterests
 from sardonyx.routing.kafka.settings import SiteSettings
 from sardonyx.routing.sites import Sites
@@ -26,7 +26,8 @@ class Demand:
 
     def __init__(self, settings: SiteSettings, sites: Sites, by_link: bool) -> None:
         self._settings = settings
-        self.aggregator = Aggregator(settings.site, sites, settings.limits) if by_link else None
+        most_queries = settings.most_queries
+        self.aggregator = aggregator_of(settings.site, sites, settings.limits, most_queries) if by_link else None
         """The aggregated table; None while all sites hear the queries of all."""
         self.own = OwnInterests(settings.site)
         """What all sites hear. Beside an aggregated table it is everything, which is true for whoever relies on it."""
@@ -36,8 +37,7 @@ class Demand:
         self.offset = clients.OFFSET_BEGINNING
         """How far it has read `registrations`, which had the id `topic_id`."""
         self.topic_id = ""
-        self._all = Interests(settings.site, 0, QUERIES.empty_table())
-        """Kept only where fewer are announced."""
+        self._capped = None if most_queries is None else CappedQueries(most_queries)
 
     def register(self, changed: Mapping[str, Subscription | None]) -> None:
         """Subscriptions by id; None for those that are gone. What the workers refuse counts as gone."""
@@ -52,11 +52,9 @@ class Demand:
         if settings.most_queries is None and self.aggregator is None:
             self.own.change(table, gone)
             return
-        change = Change.of(settings.site, self._all.generation + 1, table, gone)
-        queries = change.queries
-        if settings.most_queries is not None:
-            self._all = self._all.changed(change)
-            queries = self._all.aggregated(settings.most_queries).queries
+        queries = conditions(table)
+        if self._capped is not None:
+            queries = self._capped.change(queries, gone)
         if self.aggregator is None:
             self.own.replace(queries)
         else:
