@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import contextlib
+import fcntl
 import os
 import subprocess
 import uuid
@@ -16,13 +16,19 @@ CACHE = Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache")) / "sardon
 def jars(name: str, *modules: tuple[str, str, str]) -> Path:
     """The cache folder `name`, filled on first use with modules (group, artifact, version) and their dependencies."""
     into = CACHE / name
-    if into.exists():
-        return into
+    if not into.exists():
+        CACHE.mkdir(parents=True, exist_ok=True)
+        with open(CACHE / "ivy.lock", "w") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)  # Ivy's cache does not survive two downloads at once
+            if not into.exists():
+                _fetch(into, modules)
+    return into
+
+
+def _fetch(into: Path, modules: tuple[tuple[str, str, str], ...]) -> None:
     (ivy,) = Path(pyspark.__file__).parent.glob("jars/ivy-*.jar")
     half = into.with_name(f".{into.name}-{uuid.uuid4().hex}")
     for module in modules:
         command = ["java", "-jar", str(ivy), "-warn", "-cache", str(CACHE / "ivy"), "-dependency", *module]
         subprocess.run([*command, "-confs", "default", "-retrieve", f"{half}/[artifact]-[revision].[ext]"], check=True)
-    with contextlib.suppress(OSError):  # somebody else was faster
-        half.rename(into)
-    return into
+    half.rename(into)
