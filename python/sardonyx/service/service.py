@@ -12,6 +12,7 @@ from sardonyx.compat.service import OldService
 from sardonyx.model import Document
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.clock import Clock
+from sardonyx.service.connectors.apprise.stored import open_stored
 from sardonyx.service.maintenance import Maintenance
 from sardonyx.service.publishing.upgrade import adopt_stored
 from sardonyx.service.settings import ServiceSettings
@@ -76,6 +77,9 @@ class Service(Account, OldService):
         if self.stages.claim is None:
             self.stages.claim = Claim(self.store, self.settings.data)
             self.stages.publishing.take_over()
+            if self.settings.is_postgresql:  # the process that served until now may have changed them
+                self.stages.channels.drop_stored()
+                open_stored(self.store, self.stages.channels)
 
     async def keep_claim(self) -> None:
         """Stop delivering if another process took over, as it can after a restart of the database."""

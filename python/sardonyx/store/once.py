@@ -120,8 +120,8 @@ class Keys(NamedTuple):
 
     digests: Sequence[tuple[str, Rule, int]] = ()
     """A subscription's id and rule, and the `digest_of` a key."""
-    are_cancelled: bool = False
-    """Whether the document is a cancellation. Then nothing is suppressed, and these keys are forgotten."""
+    ended: Sequence[tuple[str, Rule, int]] = ()
+    """The keys that are forgotten, because the document cancels or changes what had them."""
 
 
 KeysOf = Callable[[Document, Sequence[str]], Keys]
@@ -180,7 +180,7 @@ class Ledger:
         """`selected` has each document with its number, if it is stored, and its recipients."""
         self._connection, self._allowance, now = connection, allowance, datetime.now(UTC)
         self._documents = [(keys_of(each, ids), number, each.arrival or now) for each, number, ids in selected]
-        wanted = [(digest, rule.tag) for keys, _, _ in self._documents for _, rule, digest in keys.digests]
+        wanted = [(digest, rule.tag) for keys, _, _ in self._documents for own in keys for _, rule, digest in own]
         if len(wanted) > _MANY_KEYS and connection.dialect.name == "sqlite":
             engines.execute(connection, f"PRAGMA cache_size = -{_CACHE_KIB}")
         found = self._run(_FIND_KEYS, wanted).fetchall() if wanted else ()
@@ -191,11 +191,11 @@ class Ledger:
 
     def repeats(self, position: int) -> dict[str, int | None]:
         """The recipients of a document that are not to be notified, each with the number of the earlier document."""
-        (digests, are_cancelled), number, arrival = self._documents[position]
+        (digests, ended), number, arrival = self._documents[position]
+        for _, rule, digest in ended:
+            self._live.pop((digest, rule.tag), None)
         found: dict[str, int | None] = {}
         for name, rule, digest in digests:
-            if are_cancelled:
-                self._live.pop((digest, rule.tag), None)
             earlier = self._live.get((digest, rule.tag))
             # A key that lies ahead was written before a clock was set back, or before this document was retried.
             if earlier is None or abs(_ms(arrival) - earlier[0]) >= rule.window_ms:
@@ -209,8 +209,8 @@ class Ledger:
 
     def note(self, position: int, notified: Collection[str]) -> None:
         """Remember the keys of a document for the subscriptions that are notified."""
-        (digests, are_cancelled), number, arrival = self._documents[position]
-        if digests and not are_cancelled:
+        (digests, _), number, arrival = self._documents[position]
+        if digests:
             names, value = notified if len(digests) == 1 else set(notified), (_ms(arrival), number)
             for name, rule, digest in digests:
                 if name in names:
@@ -221,8 +221,8 @@ class Ledger:
     def write(self) -> None:
         """Store what has changed."""
         stored, live = self._stored, self._live
-        if cancelled := [(*key, value[0]) for key, value in stored.items() if key not in live]:
-            self._run(_DELETE_KEYS, cancelled)
+        if ended := [(*key, value[0]) for key, value in stored.items() if key not in live]:
+            self._run(_DELETE_KEYS, ended)
         if changed := [key + value for key, value in live.items() if stored.get(key) is not value]:
             self._run(_PUT_KEYS, sorted(changed))
         if self._suppressed:

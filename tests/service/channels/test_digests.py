@@ -252,12 +252,18 @@ def test_a_refused_item_does_not_stop_its_digest(opened, settings, mailbox, plac
             while service.endpoint("ana").waiting:
                 clock.move(timedelta(seconds=5))
                 await asyncio.sleep(0.02)
+            await service.publish_many(alerts(20, 100))
+            await soon(lambda: service.endpoint("ana").held_until)
+            clock.move(timedelta(days=1))
+            await soon(lambda: service.endpoint("ana").waiting == 0)
             return len(service.dead_letters())
 
     letters = asyncio.run(run())
+    assert numbers(mailbox.mails.pop().text) == list(range(100, 120))  # the next digest is whole again
     text = "\n".join(mail.text for mail in mailbox.mails)
     linked = sum(map(int, re.findall(r"And (\d+) more", text)))
     assert (letters, len(numbers(text)) + linked) == ((0, 8) if place else (1, 7))
+    assert place or not linked
 
 
 def test_a_digest_reads_only_what_a_message_can_hold():

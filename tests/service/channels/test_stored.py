@@ -1,6 +1,8 @@
 """Channels that the operator adds, changes and removes while the service runs."""
 
+import asyncio
 import logging
+import re
 import socket
 import sys
 import time
@@ -8,11 +10,13 @@ import time
 import pytest
 from requests.adapters import HTTPAdapter
 
+from sardonyx.service.accounts import channels
 from sardonyx.service.connectors.apprise.channel import Channel
 from sardonyx.service.connectors.apprise.fields import fields_of
 from sardonyx.service.operations.backup import backup, restore
 from sardonyx.service.settings import ServiceSettings
 from tests.service.clock import SimulatedClock
+from tests.service.conftest import make
 from tests.service.tenants.conftest import User, on_both, site  # noqa: F401
 from tests.service.tenants.visitor import Visitor, text_of
 
@@ -151,6 +155,54 @@ def test_a_correction_delivers_what_waited_without_the_backoff(site, mailbox, lo
     operator.ok("PUT", MAIL, login)
     until(lambda: operator.get("/v1/endpoints/bo")["waiting"] == 0)
     assert mailbox.subjects() == ["notes: n1"]
+
+
+def test_a_new_url_resumes_the_endpoints_that_the_revoked_one_paused(site, vendor):
+    operator = site.start()
+    operator.ok("PUT", "/v1/channels/desk", {"kind": "chat", "url": SLACK})
+    subscribe(operator, "desk", None)
+    operator.ok("PUT", "/v1/endpoints/resting", {"channel": "desk"})
+    operator.ok("POST", "/v1/endpoints/resting/pause")
+    vendor.respond = lambda texts: (404, "no_service", {})
+    operator.publish("shop", "n1", "<note>one</note>")
+    until(lambda: operator.get("/v1/endpoints/bo")["paused_at"])
+    vendor.respond = lambda texts: (200, "ok", {})
+    operator.ok("PUT", "/v1/channels/desk", {"kind": "chat", "url": f"{SLACK}2"})
+    assert [each["endpoint_id"] for each in operator.get("/v1/endpoints") if each["paused_at"]] == ["resting"]
+    until(lambda: operator.get("/v1/endpoints/bo")["waiting"] == 0)
+
+
+def test_a_new_tenant_does_not_inherit_the_chat_of_a_removed_namesake(site):
+    operator = site.start()
+    site.tenant("acme")
+    operator.ok("PUT", "/v1/channels/desk", {"kind": "chat", "url": SLACK, "tenants": ["acme", "other"]})
+    operator.ok("DELETE", "/v1/tenants/acme")
+    assert [len(site.tenant(name).get("/v1/channels")) for name in ("acme", "other")] == [0, 1]
+    stored = operator.get("/v1/channels/desk")
+    assert (stored["fields"]["tenants"], stored["has_secret"]) == (["other"], True)
+
+
+def test_a_service_that_takes_over_has_the_latest_channels(tmp_path, database, plain):
+    async def run():
+        active = make(tmp_path / "active", store=database)
+        await channels.put(active.stages, "removed", fields_of(plain))
+        waiting = make(tmp_path / "waiting", store=database)
+        await channels.remove(active.stages, "removed")
+        await channels.put(active.stages, "added", fields_of(plain))
+        await active.close()
+        await waiting.start()
+        await waiting.close()
+        return [each.name for each in waiting.stages.channels.usable_by(None)]
+
+    assert asyncio.run(run()) == ["added"]
+
+
+def test_the_webhook_of_a_self_hosted_chat_gets_advice_that_works(site, vendor):
+    operator, path = site.start(), "/v1/channels/desk"
+    advice = operator.refused(422, "PUT", path, {"kind": "chat", "url": "https://chat.example.org/hooks/s3cret"})
+    url = re.search(r"mmosts://\S+", advice)[0].replace("HOST", "chat.example.org").replace("TOKEN", "s3cret")
+    assert operator.ok("PUT", path, {"kind": "chat", "url": url})["service"] == "Mattermost"
+    assert operator.ok("POST", f"{path}/test")["sent"]
 
 
 def test_no_change_cuts_an_endpoint_off(site, mailbox, plain):

@@ -1,8 +1,11 @@
 """`once_per` suppresses repeats, and nothing else."""
 
 import json
+import re
 from datetime import UTC, datetime, timedelta
+from pathlib import Path
 
+import pytest
 import sqlalchemy as sa
 
 from sardonyx import Document, Subscription, _core
@@ -109,6 +112,53 @@ def test_cancellations_pass_and_end_their_keys(site):
     site.settle()
     for name in WAYS:
         assert user.told(name) == ["a", "c", "again", "d", "late", "overtaking", "last"]
+
+
+@pytest.mark.parametrize("names_all", [False, True])
+def test_an_update_that_returns_to_a_former_key_notifies(site, names_all):
+    user = site.start(**CAP)
+    for name, fields in WAYS.items():
+        user.subscribe(name, "//cap:info", **SEVERITY, **fields)
+    # The alert b takes the key that a has left, and the further updates of a leave it alone.
+    steps = {
+        "a1": "Severe",
+        "a2": "Severe",
+        "a3": "Minor",
+        "a4": "Severe",
+        "b1": "Minor",
+        "a5": "Severe",
+        "b2": "Minor",
+    }
+    messages = {}
+    for name, severity in steps.items():
+        earlier = [each for each in messages if each[0] == name[0]][0 if names_all else -1 :]
+        kind = "Update" if earlier else "Alert"
+        messages[name] = alert(name, NEAR, severity=severity, kind=kind, references=refer(*earlier))
+    user.publish_many("cap", messages)
+    site.settle()
+    for name in WAYS:
+        assert user.told(name) == ["a1", "a3", "a4", "b1"]
+
+
+def test_an_exercise_does_not_suppress_the_real_alert(site):
+    user = site.start(**CAP)
+    for name, fields in WAYS.items():
+        user.subscribe(name, "//cap:info", **SEVERITY, **fields)
+    statuses = {"e1": "Exercise", "e2": "Exercise", "a1": "Actual", "a2": "Actual"}
+    user.publish_many("cap", {name: alert(name, NEAR, status=status) for name, status in statuses.items()})
+    site.settle()
+    for name in WAYS:
+        assert user.told(name) == ["e1", "a1"]
+
+
+def test_the_guides_key_covers_every_part_of_an_alert(site):
+    guide = (Path(__file__).parents[3] / "docs/guides/service-once.md").read_text(encoding="utf-8")
+    user = site.start(**CAP)
+    user.subscribe("s", "//cap:info", stream="cap", once_per=re.search("`([^`]*//cap:severity.*?)`", guide)[1])
+    for name, severity in (("1", "Minor"), ("2", "Minor"), ("3", "Extreme")):
+        second = f"<info><severity>{severity}</severity></info></alert>"
+        user.publish("cap", name, alert(name, NEAR).replace("</alert>", second))
+    assert user.told("s") == ["1", "3"]
 
 
 def test_what_a_change_keeps(site):

@@ -16,9 +16,10 @@ from sardonyx.service.delivery.channels import OpenChannel
 from sardonyx.service.wiring import Stages
 from sardonyx.store import channels
 from sardonyx.store.channels import StoredChannel
+from sardonyx.store.delivery import endpoints
 from sardonyx.store.scope import tenant_of
 
-__all__ = ["NAME", "ChannelConflictError", "Described", "described", "put", "remove", "test"]
+__all__ = ["NAME", "ChannelConflictError", "Described", "described", "forget_tenant", "put", "remove", "test"]
 
 NAME = r"[A-Za-z0-9._-]{1,100}"
 _MOST = 100
@@ -97,7 +98,26 @@ async def put(stages: Stages, name: str, fields: ChannelFields, *, only_new: boo
     async with stages.channels.changing:
         is_new = await asyncio.to_thread(write)
     await stages.delivery.retry_now(name)
+    for row in await asyncio.to_thread(endpoints.load, stages.store, channel=name):
+        # Without a recipient, only the channel can have been at fault.
+        if row.recipient is None and row.paused_at is not None and row.paused_reason != endpoints.PAUSED_BY_USER:
+            await stages.delivery.change(row.endpoint_id, endpoints.resume)
     return is_new
+
+
+async def forget_tenant(stages: Stages, tenant_id: str) -> None:
+    """Take a tenant off the stored channels, so that a later tenant of that name cannot write to its chats."""
+
+    def write() -> None:
+        for name, stored in channels.load(stages.store).items():
+            if tenant_id in (stored.fields["tenants"] or ()):
+                others = tuple(each for each in stored.fields["tenants"] if each != tenant_id)
+                channels.put(stages.store, replace(stored, fields=stored.fields | {"tenants": others}))
+                if name not in stages.settings.channels and (opened := stages.channels.get(name)) is not None:
+                    stages.channels.put(replace(opened, tenants=others))
+
+    async with stages.channels.changing:
+        await asyncio.to_thread(write)
 
 
 async def remove(stages: Stages, name: str) -> None:

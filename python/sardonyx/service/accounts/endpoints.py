@@ -128,7 +128,7 @@ async def remove(account: Account, endpoint_id: str) -> int:
 @_in_turn
 async def pause(account: Account, endpoint_id: str) -> EndpointState:
     """Deliver nothing until `resume`; everything waits. Raises `SettingsError`."""
-    values: dict[str, Any] = {"paused_at": account.clock.now(), "paused_reason": "a user paused it"}
+    values: dict[str, Any] = {"paused_at": account.clock.now(), "paused_reason": endpoints.PAUSED_BY_USER}
     await account.stages.delivery.change(
         account.scope.stored(endpoint_id), endpoints.update, unless_paused=True, **values
     )
@@ -150,11 +150,10 @@ async def resume(
     _, last = await asyncio.to_thread(account.ends)
     if after is not None and after > max(last, known.cursor):
         raise SettingsError(f"after is {after}; the last notification has the number {last}")
-    values: dict[str, Any] = dict.fromkeys(("tried_up_to", "failing_since", "due_at", "paused_at", "paused_reason"))
-    values |= {"attempts": 0, "changed_at": account.clock.now()}
+    values: dict[str, Any] = {"changed_at": account.clock.now()}
     if after is not None:  # otherwise the worker's cursor holds, which may be ahead of `known.cursor`
         values |= {"cursor": after, "held_until": None, "digest_up_to": None}
-    await account.stages.delivery.change(account.scope.stored(endpoint_id), endpoints.update, **values)
+    await account.stages.delivery.change(account.scope.stored(endpoint_id), endpoints.resume, **values)
     return await _known(account, endpoint_id)
 
 

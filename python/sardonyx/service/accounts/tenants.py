@@ -6,7 +6,7 @@ import asyncio
 import re
 
 from sardonyx.errors import SettingsError
-from sardonyx.service.accounts import sources
+from sardonyx.service.accounts import channels, sources
 from sardonyx.service.accounts.account import Account
 from sardonyx.store import suspension, tenants
 from sardonyx.store.delivery import endpoints
@@ -74,6 +74,7 @@ async def remove(operator: Account, tenant_id: str) -> bool:
         async with stages.changing_endpoints[account.scope.prefix]:
             for each in await asyncio.to_thread(account.endpoints):
                 await stages.delivery.change(account.scope.stored(each.endpoint_id), endpoints.delete)
+        await channels.forget_tenant(stages, tenant_id)
         await asyncio.to_thread(tenants.delete_history, operator.store, account.scope)
         await asyncio.to_thread(tenants.delete, operator.store, tenant_id)
         stages.tenants.forget(tenant_id)

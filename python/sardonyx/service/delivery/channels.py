@@ -92,6 +92,11 @@ class Channels:
         self._by_name = {other: each for other, each in self._by_name.items() if other != name}
         self.problems.pop(name, None)
 
+    def drop_stored(self) -> None:
+        """Forget all channels but those of the settings."""
+        for name in {*self._by_name, *self.problems}.difference(self.context.settings.channels):
+            self.drop(name)
+
     def get(self, name: str) -> OpenChannel | None:
         """A channel, whoever may use it."""
         return self._by_name.get(name)

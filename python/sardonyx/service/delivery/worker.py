@@ -60,6 +60,8 @@ class Worker:
         self._given_up: tuple[int | None, str] | None = None
         """The document of the notification that was just given up: its others are refused for the same reason."""
         self._size = _MOST
+        self._refused_up_to = 0
+        """The last number of the message in which the cause of a refusal is being sought."""
 
     async def run(self, empty_up_to: int) -> None:
         """Deliver until the endpoint is paused or the service ends. Up to `empty_up_to` the log has nothing for it."""
@@ -115,6 +117,8 @@ class Worker:
             return True
         if await self._holding.holds(self._waiting[0], partial(self._rest, follower)):
             return True
+        if self._size < _MOST and self._waiting[0].number > self._refused_up_to and self._sender.makes_digests:
+            self._size = _MOST  # doubling it with each message would cut the digests of the next days short
         offered, digest = self._batch(), None
         # A notification that may be the cause of refusals is tried alone.
         if self._sender.makes_digests and self._size > 1:
@@ -133,7 +137,7 @@ class Worker:
             self._arrived(count)
         elif is_refusal and attempt.last > attempt.first:
             # Perhaps because of one of them.
-            self._size = max(count // 2, 1)
+            self._size, self._refused_up_to = max(count // 2, 1), attempt.last
         elif not (is_refusal and await self._goes_on_without(follower, attempt)):
             await self._failed(attempt)
         return True
@@ -175,7 +179,7 @@ class Worker:
         if _document(refused) != self._given_up and not await self._takes_another(follower, refused):
             return False
         self._journal.give_up(self._progress.endpoint_id, refused, attempt)
-        self._given_up = _document(refused)
+        self._given_up, self._refused_up_to = _document(refused), 0
         self._arrived(1)
         return True
 

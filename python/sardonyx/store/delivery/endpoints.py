@@ -13,6 +13,9 @@ from sardonyx.store import Store, tables
 
 _endpoint, _subscription, _document = tables.endpoint.c, tables.subscription.c, tables.document.c
 
+PAUSED_BY_USER = "a user paused it"
+"""The `paused_reason` that is no failure."""
+
 
 @dataclass(slots=True)
 class Progress:
@@ -62,6 +65,12 @@ def update(store: Store, endpoint_id: str, *, unless_paused: bool = False, **val
     statement = sa.update(tables.endpoint).filter_by(endpoint_id=endpoint_id).values(values)
     with store.writing() as connection:
         connection.execute(statement.filter_by(paused_at=None) if unless_paused else statement)
+
+
+def resume(store: Store, endpoint_id: str, **values: Any) -> None:
+    """End an endpoint's pause, forget its failures, and set further columns."""
+    cleared: dict[str, Any] = dict.fromkeys(("tried_up_to", "failing_since", "due_at", "paused_at", "paused_reason"))
+    update(store, endpoint_id, attempts=0, **cleared, **values)
 
 
 def rewind(store: Store, number: int) -> None:

@@ -175,6 +175,11 @@ class Channel:
                 plugin = self._apprise.Apprise.instantiate(url, self._asset, suppress_exceptions=False)
             except Exception as error:  # noqa: BLE001  plugins raise anything, and quote the URL
                 raise SettingsError(self._redacted(str(error))) from None
+        if plugin is None and url.lower().startswith(("http://", "https://")):
+            raise SettingsError(
+                "Apprise knows no service with such a URL; a self-hosted chat needs its Apprise URL, such as "
+                "mmosts://HOST/TOKEN for Mattermost's https://HOST/hooks/TOKEN"
+            )
         if plugin is None:
             raise SettingsError("Apprise knows no service with such a URL, or lacks a package that the service needs")
         if recipient is not None:
