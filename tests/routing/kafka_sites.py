@@ -32,6 +32,9 @@ __all__ = ["FAST_JAVA", "STARTED", "Sites", "knows_all", "until"]
 FAST_JAVA = {"JDK_JAVA_OPTIONS": "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC"}
 """A JVM that starts with half of the work, and would be slow later; the environment may say something else."""
 
+STALE_AFTER_SECONDS = 5
+"""The default of the setting."""
+
 STARTED: list[subprocess.Popen[bytes]] = []
 """Processes that end with their test, also if it fails."""
 
@@ -61,15 +64,17 @@ class Sites:
         only: Iterable[str] | None = None,
         aggregate: bool | Iterable[str] = True,
         prefix: str | None = None,
+        stale_after_seconds: float | None = None,
         **options: Any,
     ) -> None:
         """`ways` are the settings by which one site reaches another, `options` those of a site's own Kafka.
 
         With `make` only those sites get their topics, with `only` only those are set up at all. `purposes` selects rows
         of the table of ACLs. A site is one user at home and another one elsewhere, as in separate clusters. `aggregate`
-        may name the sites that do. A `prefix` replaces the random start of the real names.
+        may name the sites that do. A `prefix` replaces the random start of the real names. Without
+        `stale_after_seconds`, a busy machine does not change what links carry; with the default, files do not name it.
         """
-        self.folder, self.servers = folder, servers
+        self.folder, self.servers, self.partitions = folder, servers, partitions
         self.admin = Administrator(servers)
         self.prefix = prefix or f"t{uuid.uuid4().hex[:6]}-"
         links = list(links)
@@ -93,6 +98,8 @@ class Sites:
             }
             if aggregate is not True and name not in (aggregate or ()):
                 given["aggregate"] = False
+            if stale_after_seconds != STALE_AFTER_SECONDS:
+                given["stale_after_seconds"] = stale_after_seconds
             self.files[name] = folder / f"{name}.yaml"
             self.files[name].write_text(yaml.safe_dump(given))
             self.settings[name] = SiteSettings.read(self.files[name])
@@ -102,6 +109,17 @@ class Sites:
             if make is None or name in make:
                 create_topics(self.settings[name], partitions)
                 self.admin.wait_for(self.settings[name].own_topics())
+
+    def relink(self, site: str, links: Iterable[tuple[str, str]]) -> None:
+        """Give one site other links in its file, with the topics and ACLs that these need."""
+        given = yaml.safe_load(self.files[site].read_text())
+        given["links"] = [[self.prefix + one, self.prefix + other] for one, other in links]
+        self.files[site].write_text(yaml.safe_dump(given))
+        settings = self.settings[site] = SiteSettings.read(self.files[site])
+        home, guest = (settings.clusters[name]["sasl.username"] for name in (settings.site, settings.neighbours[0]))
+        self.admin.grant(documented_acls(settings, home, guest, USUAL))
+        create_topics(settings, self.partitions)
+        self.admin.wait_for(settings.own_topics())
 
     def register(self, site: str, *subscriptions: tuple[str, str] | Subscription) -> None:
         given = [one if isinstance(one, Subscription) else Subscription(*one) for one in subscriptions]

@@ -1,4 +1,4 @@
-"""A worker of release f61aa92, built from the git history, runs between two sites of today, and is then upgraded."""
+"""A worker of an earlier release, built from the git history, runs between two sites of today, and is then upgraded."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import pytest
 
 from sardonyx import Broker, Document, Subscription
 from sardonyx.routing.kafka.admin.explain import explain
-from tests.routing.kafka_sites import Sites, until
+from tests.routing.kafka_sites import STALE_AFTER_SECONDS, Sites, until
 from tests.support.release_build import built
 
 RELEASE = "import sys; sys.path.insert(0, {!r}); from sardonyx.cli import main; main(['route', 'run', sys.argv[1]])"
@@ -17,9 +17,12 @@ TITLES = "for $o in /order where $o/@n > {} return <t>{{count($o/item)}}</t>"
 
 @pytest.mark.soak
 @pytest.mark.timeout(2400)
-def test_a_site_of_the_release_routes_between_new_ones(cluster, tmp_path):
-    program = RELEASE.format(str(built("f61aa92")))
-    sites = Sites(tmp_path, cluster[0], [("a", "b"), ("b", "old"), ("old", "d")])
+@pytest.mark.parametrize(("release", "aggregates"), [("f61aa92", False), ("9a070ee", True)])
+def test_a_site_of_the_release_routes_between_new_ones(cluster, tmp_path, release, aggregates):
+    program = RELEASE.format(str(built(release)))
+    sites = Sites(
+        tmp_path, cluster[0], [("a", "b"), ("b", "old"), ("old", "d")], stale_after_seconds=STALE_AFTER_SECONDS
+    )
     brokers = {name: Broker() for name in sites.settings}
     expected = {name: [] for name in sites.settings}
     turns = iter(range(9))
@@ -66,7 +69,9 @@ def test_a_site_of_the_release_routes_between_new_ones(cluster, tmp_path):
     with sites.running("a", "b", "d") as workers:
         for is_release in (True, False, True):
             process = sites.start("old", program=program if is_release else None, fresh=True)
-            exchange(workers, by_link=not is_release)
+            exchange(workers, by_link=aggregates or not is_release)
+            behind = set() if not is_release else {sites.prefix + "old", sites.prefix + "d"}
+            until(lambda stale=behind: workers["a"].control.liveness.stale() == stale, "heartbeats of new sites only")
             process.send_signal(signal.SIGINT)
             assert process.wait(120) == 0, sites.errors()
     assert "ERROR" not in (tmp_path / "errors").read_text()

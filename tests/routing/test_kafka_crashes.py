@@ -15,7 +15,7 @@ import yaml
 
 from sardonyx import Document
 from sardonyx.routing.kafka.admin.status import status
-from tests.routing.kafka_sites import Sites, until
+from tests.routing.kafka_sites import STALE_AFTER_SECONDS, Sites, until
 from tests.support.servers import kafka
 
 pytestmark = pytest.mark.slow
@@ -147,7 +147,11 @@ def kill_at_random(flow: Flow, times: int, seed: int) -> None:
 
 
 def test_killed_at_any_moment(cluster: tuple[str, kafka.Line], tmp_path: Path) -> None:
-    kill_at_random(Flow(Sites(tmp_path, cluster[0], [("a", "b")], partitions=2)), 3, seed=1)
+    kill_at_random(
+        Flow(Sites(tmp_path, cluster[0], [("a", "b")], partitions=2, stale_after_seconds=STALE_AFTER_SECONDS)),
+        3,
+        seed=1,
+    )
 
 
 @pytest.mark.soak

@@ -20,6 +20,7 @@ from rich.text import Text
 from sardonyx.cli import codes, common
 from sardonyx.cli.documents import RECORD, read_one
 from sardonyx.cli.route_demo import demo
+from sardonyx.cli.route_reroute import reroute
 from sardonyx.cli.route_site import FILE, opened
 from sardonyx.cli.route_subscriptions import subscribe, unsubscribe
 from sardonyx.cli.run import load_spark, spark_failures
@@ -29,6 +30,7 @@ from sardonyx.system.shutdown import end_within
 
 if TYPE_CHECKING:
     from sardonyx.routing.kafka.admin.shard_status import ShardsStatus
+    from sardonyx.routing.kafka.admin.status import LinkStatus
 
 _END_SECONDS = 10.0
 """A transaction in hand has so long to end."""
@@ -233,7 +235,7 @@ def topics(context: click.Context, file: Path, create: bool, partitions: int, re
             table.add_row(topic, "made" if topic in made else "missing" if topic in missing else "", about)
     common.console().print(table)
     for topic, needs in requirements(settings).items():
-        click.echo(f"{topic} needs {needs}")
+        click.echo(f"{topic} {'was made with' if topic in made else 'needs'} {needs}")
     context.exit(codes.NOTHING if missing else codes.FOUND)
 
 
@@ -241,7 +243,7 @@ def topics(context: click.Context, file: Path, create: bool, partitions: int, re
 @FILE
 @click.pass_context
 def check(context: click.Context, file: Path) -> None:
-    """Check a site's topics, shards, neighbours and link configuration.
+    """Check a site's topics, shards, neighbours, heartbeats and link configuration.
 
     The exit code is 0 if nothing is wrong, and else 3.
 
@@ -302,11 +304,19 @@ def status(file: Path, as_json: bool) -> None:
             f"{link.forwarded:,}",
             "" if link.share is None else f"{link.share:.1%}",
             "unknown" if link.waiting_there is None else f"{link.waiting_there:,}",
-            _agreed(link.generation_here, link.generation_announced, "unknown: gets everything"),
-            _agreed(link.generation_there, found.generation, "unknown there: sends everything"),
+            *_tables(link, found.generation),
         )
     out.print(table)
+    if found.not_in_force_at:
+        click.echo(f"the newest subscriptions are not known to be in force at {', '.join(found.not_in_force_at)}")
+    else:
+        click.echo("all subscriptions are in force at all sites")
+    for site, seconds in ((found.site, found.silent_seconds), *((one.site, one.silent_seconds) for one in found.links)):
+        if seconds is not None:
+            click.echo(f"{site} is silent: no heartbeat for {seconds:,.0f} s")
     for link in found.links:
+        if link.stale:
+            click.echo(f"the link to {link.site} takes every document: no current heartbeat of {', '.join(link.stale)}")
         if link.queries is not None:
             click.echo(f"aggregated routing queries for {link.site}: {link.queries:,}")
     if second is not None:
@@ -327,10 +337,21 @@ def _print_shards(found: ShardsStatus) -> None:
     out.print(table)
 
 
+def _tables(link: LinkStatus, generation: int | None) -> tuple[str, str]:
+    """The state of a link's routing table here, and of the neighbour's table for this site."""
+    here = _agreed(link.generation_here, link.generation_announced, "unknown: gets everything")
+    there = _agreed(link.generation_there, generation, "unknown there: sends everything")
+    if link.waiting_here is None or link.silent_seconds is not None:
+        there = "unknown"
+    elif link.stale_there:
+        there = "stale there: sends everything"
+    return "stale: gets everything" if link.stale and link.generation_here is not None else here, there
+
+
 def _agreed(known: int | None, announced: int | None, unknown: str) -> str:
     if known is None:
         return unknown
-    return "up to date" if announced in (None, known) else "behind"
+    return "unknown" if announced is None else "up to date" if announced == known else "behind"
 
 
 @route.command()
@@ -380,5 +401,5 @@ def _cell(value: object) -> Text:
     return Text("" if value is None else printable(str(value)))
 
 
-for _command in (demo, subscribe, unsubscribe):
+for _command in (demo, reroute, subscribe, unsubscribe):
     route.add_command(_command)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -13,8 +14,11 @@ from sardonyx.explanation import printable
 
 if TYPE_CHECKING:
     from sardonyx.routing.hosts import Host
+    from sardonyx.routing.kafka import SiteSettings
 
 __all__ = ["subscribe", "unsubscribe"]
+
+_PROGRESS_SECONDS = 2.0
 
 
 def _place(_context: click.Context, parameter: click.Parameter, value: str | None) -> tuple[float, float] | None:
@@ -36,6 +40,9 @@ def _place(_context: click.Context, parameter: click.Parameter, value: str | Non
               help="Register new ones at a site near this location.")  # fmt: skip
 @click.option("--anywhere", is_flag=True, help="Register new ones at any site that can be reached.")
 @click.option("--dry-run", is_flag=True, help="Only say where each one would be registered.")
+@click.option("--wait", is_flag=True, help="Return only when all sites route by the subscriptions.")
+@click.option("--timeout", type=click.FloatRange(0), default=600, show_default=True, metavar="SECONDS",
+              help="The longest wait for the sites. With 0, the command only registers.")  # fmt: skip
 @common.naming_options
 @click.pass_context
 def subscribe(
@@ -45,6 +52,8 @@ def subscribe(
     near: tuple[float, float] | None,
     anywhere: bool,
     dry_run: bool,
+    wait: bool,
+    timeout: float,
     namespaces: dict[str, str],
     ignore_namespaces: bool,
 ) -> None:
@@ -53,12 +62,15 @@ def subscribe(
     Existing ids are replaced at the site that hosts them. New ones go to SITE or, with --near or --anywhere, to the
     eligible site that already receives most of their documents. Subscribers read their notifications there.
 
-    Other sites forward matching documents within a second, if workers run there and here. What cannot be registered is
-    listed and changes nothing, and the exit code is 3. The limits are those of SITE.
+    The command returns when each site routes by the subscriptions or, in an outage, keeps all documents for them. With
+    --wait only the first counts: after the timeout it names the other sites, and the exit code is 2.
+
+    What cannot be registered is listed and changes nothing, and the exit code is 3. The limits are those of SITE.
 
     \b
     Examples:
       sardonyx route subscribe london.yaml -s alerts.yaml
+      sardonyx route subscribe london.yaml -s alerts.yaml --wait --timeout 60
       sardonyx route subscribe london.yaml -s alerts.yaml --near 59.9,10.7
     """
     if near is not None and anywhere:
@@ -84,8 +96,7 @@ def subscribe(
         for site in registered:
             if not has_workers(settings.at(site)):
                 common.warn(
-                    f"no worker of {site} is running. Unless the site runs on Spark, other sites send nothing for "
-                    "these subscriptions until one does"
+                    f"no worker of {site} is running. Unless it runs on Spark, nobody is notified until one does"
                 )
         if joins := [name for name in broker if broker[name].language == "xscl"]:
             common.warn(f"joins run only where the site runs on Spark (route run --spark): {', '.join(joins[:10])}")
@@ -94,7 +105,48 @@ def subscribe(
     if not dry_run:
         for site, count in (registered or {settings.site: 0}).items():
             click.echo(f"{common.counted(count, 'subscription')} registered at {site}")
-    context.exit(codes.REFUSED if refused else codes.FOUND)
+    deadline = time.monotonic() + timeout
+    in_force = [_await(settings.at(site), deadline, wait) for site in registered if wait or timeout]
+    context.exit(codes.FAILED if wait and not all(in_force) else codes.REFUSED if refused else codes.FOUND)
+
+
+def _await(settings: SiteSettings, deadline: float, is_strict: bool) -> bool:
+    """Wait for the subscriptions of a site; returns whether they are in force everywhere, and says where not."""
+    from sardonyx.kafka.clients import KafkaException
+    from sardonyx.routing.kafka.admin.propagation import Propagation, wait_in_force, wait_until_safe
+
+    shown, show_at = "", time.monotonic() + _PROGRESS_SECONDS
+
+    def show(found: Propagation) -> None:
+        nonlocal shown, show_at
+        left = {site: found.offset - found.acknowledged[site] for site in found.waiting}
+        text = ", ".join(
+            f"{site} ({'not heard' if site in found.unheard else f'about {count:,} to go'})"
+            for site, count in left.items()
+        )
+        if text not in ("", shown) and time.monotonic() >= show_at:
+            shown, show_at = text, time.monotonic() + _PROGRESS_SECONDS
+            click.echo(f"waiting for {text}", err=True)
+
+    try:
+        found = (wait_in_force if is_strict else wait_until_safe)(settings, deadline - time.monotonic(), show)
+    except KafkaException as error:
+        common.warn(f"cannot tell when the subscriptions of {settings.site} are in force: {error.args[0].str()}")
+        return False
+    if not found.waiting:
+        if is_strict:
+            click.echo(f"the subscriptions of {settings.site} are in force at all sites")
+        return True
+    consequence = "Until they are, they may miss documents"
+    if not is_strict and time.monotonic() < deadline and settings.stale_after_seconds is not None:
+        consequence = "Meanwhile all documents are kept for them"
+        consequence += ", except by sites that run a version before 0.3, or other `links`" if found.unheard else ""
+    elif is_strict:
+        consequence = "They stay registered; `sardonyx route check` names the cause"
+    common.warn(
+        f"the subscriptions of {settings.site} are not yet in force at {', '.join(found.waiting)}. {consequence}"
+    )
+    return False
 
 
 def _said(host: Host) -> str:

@@ -59,8 +59,10 @@ __all__ = [
     "insist",
     "is_end",
     "missing_topics",
+    "offset_ranges",
     "partitions",
     "place_of",
+    "plain_producer",
     "positions_of",
     "producer",
     "read_all",
@@ -217,6 +219,12 @@ def producer(cluster: Mapping[str, Any], transactional_id: str, timeout_ms: int 
     return made
 
 
+def plain_producer(cluster: Mapping[str, Any]) -> Producer:
+    """A producer without transactions, for records that soon lose their value: it keeps few, and retries none."""
+    own = {"allow.auto.create.topics": False, "linger.ms": 0, "retries": 0, "queue.buffering.max.messages": 100}
+    return Producer(_for(cluster, (*_CONSUMERS_ONLY, *_PRODUCERS_ONLY, "enable.idempotence")) | own, logger=LOG)
+
+
 def admin(cluster: Mapping[str, Any]) -> AdminClient:
     """A client for topics and groups. Keep it until its futures are done."""
     settings = _for(cluster, _CONSUMERS_ONLY + _PRODUCERS_ONLY)
@@ -348,6 +356,12 @@ def partitions(client: Consumer, topic: str, wait_s: float = WAIT_S) -> range:
     if found.error.code() == KafkaError.UNKNOWN_TOPIC_OR_PART:
         text = f"there is no topic {topic}; `sardonyx route topics FILE --create` creates missing topics"
     raise KafkaException(KafkaError(found.error.code(), text))
+
+
+def offset_ranges(client: Consumer, topic: str) -> dict[int, tuple[int, int]]:
+    """The oldest and the last stable offset of each partition of a topic. Raises `KafkaException`."""
+    numbers = partitions(client, topic)
+    return {number: client.get_watermark_offsets(TopicPartition(topic, number), WAIT_S) for number in numbers}
 
 
 def high_watermarks(asked: AdminClient, topic: str, numbers: Iterable[int]) -> dict[int, int]:

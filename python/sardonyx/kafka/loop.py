@@ -60,6 +60,9 @@ class TransactionalLoop(ABC):
     def revoked(self) -> None:  # noqa: B027  optional
         """What was read and is not committed belongs to others now. Called from within a poll."""
 
+    def leaving(self) -> None:  # noqa: B027  optional
+        """Called after the last commit, while the member still has its partitions."""
+
     @abstractmethod
     def batch(self, polled: list[Received]) -> list[Received]:
         """The input of the next transaction, given what the consumer has returned."""
@@ -83,6 +86,7 @@ class TransactionalLoop(ABC):
                     while not stop.is_set():
                         self.step()
                     self.commit([])
+                    self.leaving()
             except KafkaException as error:
                 check_fenced(self._name, error.args[0])
                 LOG.warning("%s: %s; rejoining the consumer group", self._name, error.args[0].str())

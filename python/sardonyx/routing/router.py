@@ -9,7 +9,7 @@ from pathlib import Path
 
 from sardonyx._core import is_json
 from sardonyx.broker import Broker, Routes
-from sardonyx.errors import GenerationError, SettingsError
+from sardonyx.errors import DocumentError, GenerationError, SettingsError
 from sardonyx.generations import clean, publish_generation
 from sardonyx.inputs.encoding import as_bytes
 from sardonyx.kafka.records import Headers, Record
@@ -64,6 +64,8 @@ class Router:
         self.broker = broker
         self.table = RoutingTable(site, sites, wanted)
         self.table.generations = generations
+        self.stale: frozenset[str] = frozenset()
+        """Sites whose newest subscriptions the table may lack: the links to them take every document, whole."""
 
     @property
     def generations(self) -> dict[str, int]:
@@ -165,7 +167,7 @@ class Router:
         """
         payload, limits = as_bytes(document.payload), self.broker.settings.limits
         found = []
-        for hop in self.table.hops(self.site, self.table.match([document])[0]):
+        for hop in self.table.hops(self.site, [*self.table.match([document])[0], *self._stale_ids()]):
             part = None if hop.needs is None else part_of(payload, hop.takers, hop.needs, limits)
             found.append(Cargo.of(hop.neighbour, payload, part, hop.needs or ()))
         return found
@@ -182,6 +184,10 @@ class Router:
             records += (self._pass_on if in_part else self._route_whole)(list(run))
         return records
 
+    def _stale_ids(self) -> list[str]:
+        """A stale site counts like a site that has announced nothing."""
+        return [f"{site}\n" for site in sorted(self.stale)]
+
     def _route_whole(self, arrivals: Sequence[Arrival]) -> list[Record]:
         # One pass over each document decides who wants it, here and elsewhere.
         routes = Routes(self.table.wanted.index)
@@ -193,8 +199,13 @@ class Router:
         records: list[Record] = []
         undecided = {one.document_id for one in letters if (one.subscription_id or "").startswith(SERVICE_PREFIX)}
         links: dict[tuple[object, ...], list[Hop]] = {}
+        stale = self._stale_ids()
+        refused = {one.document_id for one in letters if one.subscription_id is None}
         for number, (arrival, wanted_by) in enumerate(zip(arrivals, routes.wanted_by, strict=True)):
             document, root = arrival.document, arrival.root or self.site
+            # Another document of the batch may have the id of a refused one.
+            if stale and (document.document_id not in refused or self._is_readable(document)):
+                wanted_by = [*wanted_by, *stale]
             # The site that published it could read it, and so may those behind this one.
             is_unread = arrival.root is not None and document.document_id in unread
             is_matched = number in routes.matched or (document.document_id in undecided and bool(document.payload))
@@ -223,6 +234,13 @@ class Router:
         records += map(refusal, letters)
         return records
 
+    def _is_readable(self, document: Document) -> bool:
+        try:
+            Broker(self.broker.settings).match(document.payload or b"")
+        except DocumentError:
+            return False
+        return True
+
     def _pass_on(self, arrivals: Sequence[Arrival]) -> list[Record]:
         """The records of documents that came in part: each link takes what is needed behind it.
 
@@ -247,7 +265,7 @@ class Router:
             if root not in self.sites.neighbours:
                 letters.append(DeadLetter.of(_unknown_root(name, root)))
                 continue
-            for hop in self._onward(root, part, wanted_by, name in unread):
+            for hop in self._onward(root, part, [*wanted_by, *self._stale_ids()], name in unread):
                 assert isinstance(payload, bytes), "it has been matched"
                 came = replace(part, sites=hop.takers)
                 smaller = None if hop.needs is None else part_of(payload, hop.takers, hop.needs, limits, came)

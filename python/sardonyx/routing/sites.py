@@ -77,6 +77,20 @@ class Sites:
                     waiting.append(other)
         return tree
 
+    def path(self, start: str, end: str) -> tuple[str, ...]:
+        """The sites that a document of `start` passes after that site, up to and including `end`.
+
+        Every other tree that leads through `start` to `end` has the same path between them.
+
+        >>> Sites([("paris", "london"), ("london", "oslo")]).path("paris", "oslo")
+        ('london', 'oslo')
+        """
+        tree, backwards = self._tree(start), []
+        while (before := tree[end]) is not None:
+            backwards.append(end)
+            end = before
+        return tuple(reversed(backwards))
+
     def behind(self, site: str, root: str) -> dict[str, frozenset[str]]:
         """The neighbours that get documents of `root` from `site`, each with all sites that get them through it."""
         return self._behind(site, root)

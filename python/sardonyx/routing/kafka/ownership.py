@@ -25,7 +25,10 @@ _FORMATS = {
     "notifications": (rb"[0-9a-f]+", rb'\{"notification_id": "\w+", "document_id": '),
     "dead-letters": (rb".*", rb'\{"document_id": .*, "subscription_id": .*, "error": '),
     "registrations": (rb"(subscription|source)/.*", rb""),
-    "interests": (rb"(~\w*|[\w-]+)(/\d+)?", rb'\{"(generation|query)": |\[\{"subscription_id": '),
+    "interests": (
+        rb"(~\w*|!?[\w-]+)(/\d+)?",
+        rb'\{"(generation|query)": |\{"time":[\d.]+,"links"|\[\{"subscription_id": ',
+    ),
     "routes": (rb"[\w-]+/\w*", rb'\{"(generation|query)": '),
     "links": (rb"progress", rb"\{"),
     "partitioning": (rb"[0-9a-f]+", rb'\{"buckets":'),

@@ -11,7 +11,10 @@ from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
-__all__ = ["METADATA_BYTES", "Progress"]
+__all__ = ["INELIGIBLE", "METADATA_BYTES", "Progress"]
+
+INELIGIBLE = "ineligible:"
+"""With a neighbour's name, counts the documents from other neighbours whose tree does not include its link."""
 
 METADATA_BYTES = 4096
 """Kafka's default `offset.metadata.max.bytes`; `ledger` stores progress that is larger."""

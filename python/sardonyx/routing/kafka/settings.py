@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -25,7 +25,7 @@ TOPICS: Mapping[str, str] = {
     "matched": "each document that matches a filter of this site, once, wherever it was published",
     "dead-letters": "documents and subscriptions that could not be processed, with the reason",
     "registrations": "the subscriptions and sources of this site",
-    "interests": "the routing queries of all sites",
+    "interests": "the routing queries of all sites, and heartbeats",
     "routes": "the aggregated routing table of each link; without it, every site holds the queries of all sites",
     "links": "the offsets of the links; its partitions divide them among the workers",
 }
@@ -83,6 +83,14 @@ class SiteSettings(Settings, frozen=True):
         description="Announce to each neighbour only what is not covered. If any site turns it off, lacks the topic "
         "`routes` or runs version 0.1, every site holds the ids and queries of all sites.",
     )
+    stale_after_seconds: float | None = Field(
+        default=5,
+        ge=2,
+        allow_inf_nan=False,
+        description="After so long without a heartbeat of another site, plus a second for each site between, this site "
+        "keeps every document for it. None: it trusts its last table, and subscriptions made during an outage miss "
+        "documents.",
+    )
     shards: int | None = Field(
         default=None,
         ge=2,
@@ -128,6 +136,10 @@ class SiteSettings(Settings, frozen=True):
     def sorted_links(self) -> tuple[tuple[str, str], ...]:
         """The links in one order, however they are given."""
         return tuple(sorted((min(link), max(link)) for link in set(self.links)))
+
+    def has_links(self, links: Iterable[tuple[str, str]]) -> bool:
+        """Whether these `sorted_links` of another site describe the same network."""
+        return all(one == other for one, other in set(links) ^ set(self.sorted_links))
 
     @property
     def neighbours(self) -> tuple[str, ...]:

@@ -36,12 +36,14 @@ _UNLIMITED = 3 * 10**12
 _LAG_MS = 7 * 24 * 3_600_000
 """For shards with a backlog, `registrations` keeps former versions as long as Kafka keeps documents by default."""
 _SHORT_LAG_S = 3_600
+_SEGMENT_MS = 3_600_000
 _COMPACT = {"cleanup.policy": "compact"}
 _DELETE = {"cleanup.policy": "delete"}
 _CONFIGS = {
     **dict.fromkeys(_TABLES, _COMPACT),
     "registrations": _COMPACT | {"min.compaction.lag.ms": str(_LAG_MS)},
-    # Only the newest snapshot counts, and Kafka never compacts the active segment.
+    # Only the newest heartbeat or snapshot counts, and Kafka never compacts the active segment.
+    "interests": _COMPACT | {"segment.ms": str(_SEGMENT_MS)},
     "links": _COMPACT | {"segment.bytes": str(64 * 1024 * 1024)},
 }
 
@@ -49,6 +51,7 @@ _CONFIGS = {
 def requirements(settings: SiteSettings) -> dict[str, str]:
     """The settings that topics need, by topic name, for people who create them."""
     needs = dict.fromkeys(_TABLES, "cleanup.policy=compact, 1 partition")
+    needs["interests"] += f", segment.ms={_SEGMENT_MS}"
     if settings.shards:
         needs["registrations"] += f", min.compaction.lag.ms={_LAG_MS}"
     needs["links"] = "cleanup.policy=compact, as many partitions as documents"
@@ -170,6 +173,12 @@ def _risks(settings: SiteSettings, there: Mapping[str, int], configs: Mapping[st
         yield (
             f"shards that restart or repartition may notify twice: {settings.topic('registrations')} needs "
             f"min.compaction.lag.ms={_LAG_MS} and the ACL DescribeConfigs"
+        )
+    interests = configs.get("interests", _COMPACT)
+    if "compact" not in interests["cleanup.policy"] or int(interests.get("segment.ms", 0)) > 24 * _SEGMENT_MS:
+        yield (
+            f"{settings.topic('interests')} keeps old heartbeats, which slow down restarts: set "
+            f"cleanup.policy=compact and segment.ms={_SEGMENT_MS}"
         )
     links = [kind for kind in _links(settings) if kind in configs]
     if compacted := [settings.topic(kind) for kind in links if "compact" in configs[kind]["cleanup.policy"]]:

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Mapping
+from functools import partial
 
 from sardonyx.broker import Broker
 from sardonyx.kafka.clients import LOG
 from sardonyx.routing.kafka.control.plane import Control
 from sardonyx.routing.kafka.control.subscriptions import held_by_router
 from sardonyx.routing.kafka.data.dispatcher import Dispatcher
+from sardonyx.routing.kafka.data.ledger import link_positions
 from sardonyx.routing.kafka.data.routing_stage import RoutingStage
 from sardonyx.routing.kafka.progress import Progress
 from sardonyx.routing.kafka.settings import SiteSettings
@@ -26,7 +28,8 @@ class Worker:
         """Raises `SettingsError` and `confluent_kafka.KafkaException`, also where topics are missing."""
         self.settings = settings
         self.router = Router(settings.site, settings.sites, Broker(settings.for_broker()))
-        self.control = Control(settings, self.router, subscriptions=held_by_router(settings, self.router.broker))
+        subscriptions, positions = held_by_router(settings, self.router.broker), partial(link_positions, settings)
+        self.control = Control(settings, self.router, subscriptions=subscriptions, positions=positions)
         self.dispatcher = Dispatcher(settings, self.control.subscriptions, lambda: self.control.leads)
         self._stage: RoutingStage | None = None
         self._stop = threading.Event()
@@ -52,12 +55,12 @@ class Worker:
         """
         require_topics(self.settings)
         self._stage = RoutingStage(self.settings, self.router, self.control, self.dispatcher)
-        self.control.start()
-        LOG.info(
-            "%s: started, waiting for partitions; a dead worker's are reassigned after session.timeout.ms",
-            self.settings.site,
-        )
         try:
+            self.control.start()
+            LOG.info(
+                "%s: started, waiting for partitions; a dead worker's are reassigned after session.timeout.ms",
+                self.settings.site,
+            )
             self.dispatcher.start()
             self._stage.run(self._stop)
         finally:

@@ -37,7 +37,7 @@ from sardonyx.routing.kafka.catalog import Catalog, TopicWatch, recreated_error
 from sardonyx.routing.kafka.control.plane import Control
 from sardonyx.routing.kafka.control.subscriptions import held_by_router
 from sardonyx.routing.kafka.data.dispatcher import Dispatcher
-from sardonyx.routing.kafka.data.ledger import Ledger, document_offsets
+from sardonyx.routing.kafka.data.ledger import Ledger, document_offsets, link_positions
 from sardonyx.routing.kafka.data.outbox import Outbox
 from sardonyx.routing.kafka.progress import Progress
 from sardonyx.routing.kafka.topics import require_topics
@@ -116,7 +116,9 @@ class SparkRunner:
         self._population = Broker(broker)
         self._router = Router(settings.site, settings.sites, Broker(broker))
         subscriptions = held_by_router(settings, self._router.broker, self._population)
-        self._control = Control(settings, self._router, subscriptions=subscriptions)
+        self._control = Control(
+            settings, self._router, subscriptions=subscriptions, positions=partial(link_positions, settings)
+        )
         second = SecondStage(self._spark, settings, self._router.broker)
         self._dispatcher = Dispatcher(settings, subscriptions, lambda: True, second.match)
         brokers = {"here": self._router.broker, "wanted": self._router.wanted, "population": self._population}
@@ -344,6 +346,7 @@ class SparkRunner:
 
     def _task(self) -> RouteTask:
         handover = self._dispatcher.handover()
+        stale = self._control.liveness.stale()  # first: the index must have what the heartbeats vouch for
         return RouteTask(
             site=self.settings.site,
             links=self.settings.links,
@@ -356,6 +359,7 @@ class SparkRunner:
             needs=dict(self._router.needs),
             positions={site: dict(offsets) for site, offsets in self._offsets.items()},
             handover=handover,
+            stale=stale,
         )
 
     def _joined(self, batch: DataFrame, batch_id: int, task: RouteTask, advance_us: int | None) -> list[Record]:

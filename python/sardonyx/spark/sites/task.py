@@ -21,6 +21,7 @@ from sardonyx.routing import Router, Sites
 from sardonyx.routing.kafka.data.outbox import route, routed
 from sardonyx.routing.records import arrivals
 from sardonyx.routing.shards import Handover, match_handed
+from sardonyx.routing.source_routes import SourceRoutes
 from sardonyx.settings import BrokerSettings, Limits
 from sardonyx.spark.task_overhead import reduce_task_overhead
 from sardonyx.spark.worker import IndexReference
@@ -62,6 +63,8 @@ class RouteTask:
     notification_ids: IdRule | None = None
     handover: Handover | None = None
     """If a second stage matches."""
+    stale: frozenset[str] = frozenset()
+    """See `Router.stale`."""
 
     def records(self, batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
         """What documents lead to, some documents a row, and a null if there are more than fit.
@@ -95,9 +98,10 @@ class RouteTask:
 
     def documents(self, batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
         """The documents themselves, for joins."""
+        routes = SourceRoutes(self.site, Sites([*self.links, (self.site, self.site)]))
         for batch in batches:
             # A document that comes in part satisfies no join.
-            arrived = arrivals(_received(batch), self.site, self.sources)[0]
+            arrived = arrivals(filter(routes.is_for_here, _received(batch)), self.site, self.sources)[0]
             given = [arrival.document for arrival in arrived if not arrival.parts]
             # Routing makes a dead letter of a compressed payload, which the column of joins would unpack.
             given = [one for one in given if not (isinstance(one.payload, bytes) and container_format(one.payload))]
@@ -113,7 +117,7 @@ class RouteTask:
             self.limits.model_dump_json(),
             self.notification_ids,
         )
-        router.needs = dict(self.needs)
+        router.needs, router.stale = dict(self.needs), self.stale
         return router
 
 

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterator
 
 from sardonyx.kafka import clients
 from sardonyx.kafka.clients import KafkaException
-from sardonyx.routing.kafka.admin.state import SHORT_S, interests
+from sardonyx.routing.kafka.admin.state import SHORT_S, interests, silence_s, stale_sites
+from sardonyx.routing.kafka.control.former_links import reused_topics, unrerouted
+from sardonyx.routing.kafka.control.tables import InterestsTopic
 from sardonyx.routing.kafka.settings import SiteSettings
 from sardonyx.routing.kafka.topics import topic_problems
 
@@ -14,7 +17,7 @@ __all__ = ["check"]
 
 
 def check(settings: SiteSettings) -> Iterator[str]:
-    """What is wrong with a site: topics, neighbours, and whether all know the same links. Logs lesser risks."""
+    """What is wrong with a site: topics, neighbours, heartbeats, and differing links. Logs lesser risks."""
 
     def problems(site: str) -> list[str]:
         try:
@@ -45,7 +48,7 @@ def _problems(settings: SiteSettings, site: str) -> Iterator[str]:
         others = {site}
     if settings.topic("interests", site) not in there:
         return
-    known_at = interests(settings, site)
+    known_at, read_at = interests(settings, site), time.time()
     if site == settings.site and settings.aggregate:
         sites = settings.sites.neighbours.keys() - {site}
         if flooding := sorted(other for other in sites if not known_at.all_aggregate([other])):
@@ -57,5 +60,37 @@ def _problems(settings: SiteSettings, site: str) -> Iterator[str]:
         announced = known_at.by_site.get(other)
         if announced is None:
             yield f"{other} has announced nothing yet: is a worker running there?"
-        elif announced.links != settings.sorted_links:
+        elif not settings.has_links(announced.links):
             yield f"{other} has different `links`: {announced.links}, here {settings.sorted_links}"
+    yield from _outages(settings, site, known_at, read_at)
+    if site == settings.site:
+        yield from (*reused_topics(settings, known_at), *unrerouted(settings, known_at))
+
+
+def _outages(settings: SiteSettings, site: str, known: InterestsTopic, now: float) -> Iterator[str]:
+    """What the heartbeat of this site or of a neighbour shows."""
+    heartbeat = known.heartbeat()
+    if heartbeat is None:
+        if site in known.by_site:
+            clients.LOG.warning("%s has sent no heartbeat, as before version 0.3: its outages go unnoticed", site)
+        return
+    if (seconds := silence_s(settings, heartbeat, now)) is not None:
+        yield f"{site} is silent: no heartbeat for {seconds:,.0f} s. Is a worker running there, and is its clock right?"
+        return
+    if heartbeat.links != settings.sites.fingerprint:
+        if site == settings.site:
+            yield f"the workers of {site} run with other `links` than this file: restart them"
+        return
+    for other in stale_sites(settings, known, now, site):
+        if settings.site not in (site, other):
+            continue
+        if (mark := heartbeat.watermarks.get(other)) is None:
+            if site != settings.site:
+                clients.LOG.warning("%s has no heartbeat of %s yet: can it read this site's Kafka?", site, other)
+            else:
+                clients.LOG.warning("%s has no heartbeat of %s yet, and keeps every document for it", site, other)
+        else:
+            yield (
+                f"the table of {site} for {other} is stale: its last heartbeat there is {now - mark.time:,.0f} s old, "
+                f"so the link to {settings.sites.path(site, other)[0]} takes every document"
+            )

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+import time
 from dataclasses import dataclass
 
 import pyarrow as pa
 
 from sardonyx.broker import Broker
+from sardonyx.kafka.clients import LOG
 from sardonyx.model import Document
 from sardonyx.routing.entries import SILENT_KEY
 from sardonyx.routing.interests import Interests, filters_of
-from sardonyx.routing.kafka.admin.state import interests, link_router, link_tables, queries_at, registered
+from sardonyx.routing.kafka.admin.state import interests, link_router, link_tables, queries_at, registered, stale_sites
 from sardonyx.routing.kafka.settings import SiteSettings
 from sardonyx.routing.parts import Cargo
 from sardonyx.routing.router import Router
@@ -76,10 +78,17 @@ def explain(settings: SiteSettings, document: Document) -> list[Taker]:
 def link_payloads(settings: SiteSettings, document: Document) -> list[Cargo]:
     """`Router.explain` as a worker that starts now would say it. Raises `KafkaException`."""
     known = interests(settings)
+    stale = frozenset(stale_sites(settings, known, time.time()))
     if (tables := link_tables(settings, known)) is not None:
-        return link_router(settings, tables).explain(document)
-    router = Router(settings.site, settings.sites, Broker(BrokerSettings(limits=settings.limits)))
-    for site, announced in known.by_site.items():
-        if site != settings.site and site in settings.sites.neighbours:
-            router.learn(Interests(site, announced.generation, known.queries(site)))
+        router = link_router(settings, tables)
+    else:
+        router = Router(settings.site, settings.sites, Broker(BrokerSettings(limits=settings.limits)))
+        for site, announced in known.by_site.items():
+            if site != settings.site and site in settings.sites.neighbours:
+                router.learn(Interests(site, announced.generation, known.queries(site)))
+    if stale:
+        LOG.warning(
+            "no current heartbeat of %s, so the links that lead there take every document", ", ".join(sorted(stale))
+        )
+    router.stale = stale
     return router.explain(document)

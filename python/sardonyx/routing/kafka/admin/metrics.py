@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 
 from sardonyx.errors import MissingExtraError
+from sardonyx.routing.kafka.progress import INELIGIBLE
 from sardonyx.routing.shards import POSSIBLE_VISITS, VISITS
 
 __all__ = ["serve"]
@@ -50,7 +51,7 @@ def serve(
                 kind, _, link = name.partition(" ")
                 if link:
                     families[kind].add_metric([site, link], count)
-                elif kind not in (VISITS, POSSIBLE_VISITS):
+                elif kind not in (VISITS, POSSIBLE_VISITS) and not kind.startswith(INELIGIBLE):
                     results.add_metric([site, kind], count)
             waiting = GaugeMetricFamily(
                 "sardonyx_documents_waiting", "Consumer lag, in documents.", labels=["site", "link"]

@@ -11,6 +11,7 @@ from sardonyx.broker import Broker
 from sardonyx.kafka import clients
 from sardonyx.kafka.clients import KafkaException
 from sardonyx.routing.entries import SILENT_KEY
+from sardonyx.routing.heartbeats import Heartbeat
 from sardonyx.routing.interests import conditions
 from sardonyx.routing.kafka.control.registrations import Registration
 from sardonyx.routing.kafka.control.tables import InterestsTopic, RoutesTopic, SealedTable
@@ -19,10 +20,22 @@ from sardonyx.routing.router import Router
 from sardonyx.settings import BrokerSettings
 from sardonyx.subscriptions import tabular
 
-__all__ = ["SHORT_S", "has_workers", "interests", "link_router", "link_tables", "queries_at", "registered"]
+__all__ = [
+    "SHORT_S",
+    "has_workers",
+    "interests",
+    "link_router",
+    "link_tables",
+    "queries_at",
+    "registered",
+    "silence_s",
+    "stale_sites",
+]
 
 SHORT_S = 5.0
 """How long to wait for a neighbour, which may be down."""
+SILENT_S = 120.0
+"""After so long a site is reported as silent, if `stale_after_seconds` is None."""
 
 
 def interests(settings: SiteSettings, site: str | None = None) -> InterestsTopic:
@@ -34,6 +47,20 @@ def interests(settings: SiteSettings, site: str | None = None) -> InterestsTopic
         with suppress(ValueError):  # the workers' log tells of what is no announcement
             found.take(key, value)
     return found
+
+
+def silence_s(settings: SiteSettings, heartbeat: Heartbeat | None, now: float) -> float | None:
+    """For how long the sender of a heartbeat has been silent; None if it is not, or never sent one."""
+    if heartbeat is None or now - heartbeat.time <= (settings.stale_after_seconds or SILENT_S):
+        return None
+    return now - heartbeat.time
+
+
+def stale_sites(settings: SiteSettings, known: InterestsTopic, now: float, site: str | None = None) -> list[str]:
+    """The sites for which a site, by default this one, keeps every document. `known` are its `interests`."""
+    sites = settings.sites
+    heartbeat = known.heartbeat() or Heartbeat(0, sites.fingerprint)
+    return sorted(heartbeat.stale(site or settings.site, sites, now, settings.stale_after_seconds))
 
 
 def link_tables(settings: SiteSettings, known: InterestsTopic) -> dict[str, SealedTable] | None:

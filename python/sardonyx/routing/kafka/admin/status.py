@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
+import time
 from contextlib import closing
 from dataclasses import dataclass, replace
 
 from sardonyx.kafka import clients
 from sardonyx.kafka.clients import Consumer, KafkaError, KafkaException, TopicPartition
 from sardonyx.routing.kafka.admin import shard_status
-from sardonyx.routing.kafka.admin.state import SHORT_S, interests, link_tables, registered
+from sardonyx.routing.kafka.admin.propagation import Propagation, registrations_end
+from sardonyx.routing.kafka.admin.state import SHORT_S, interests, link_tables, registered, silence_s, stale_sites
 from sardonyx.routing.kafka.control.tables import InterestsTopic
 from sardonyx.routing.kafka.data.ledger import Ledger
-from sardonyx.routing.kafka.progress import Progress
+from sardonyx.routing.kafka.progress import INELIGIBLE, Progress
 from sardonyx.routing.kafka.settings import SiteSettings
 
 __all__ = ["LinkStatus", "SiteStatus", "status"]
@@ -44,6 +46,12 @@ class LinkStatus:
     """What it knows of the interests of this site."""
     queries: int | None = None
     """The routing queries of the link's aggregated table; None if the sites do not aggregate."""
+    silent_seconds: float | None = None
+    """For how long the neighbour has sent no heartbeat; None if it sends them, never did, or cannot be reached."""
+    stale: tuple[str, ...] = ()
+    """The sites behind the link whose heartbeats are overdue here. If there are any, it takes every document."""
+    stale_there: bool = False
+    """Whether the neighbour's heartbeat shows the same of this site."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,6 +74,10 @@ class SiteStatus:
     """Documents that could not be processed, and subscriptions that could not be evaluated on one."""
     links: tuple[LinkStatus, ...]
     """One for each neighbour."""
+    silent_seconds: float | None = None
+    """For how long its workers have sent no heartbeat; None if they send them, or never did."""
+    not_in_force_at: tuple[str, ...] = ()
+    """The sites that have not acknowledged the newest subscriptions of this site."""
 
 
 def status(settings: SiteSettings) -> SiteStatus:
@@ -73,7 +85,9 @@ def status(settings: SiteSettings) -> SiteStatus:
     reader = clients.reader(settings.cluster(), settings.group)
     try:
         progress = Ledger(settings, reader).total()
-        known = interests(settings)
+        end = registrations_end(settings)
+        known, now = interests(settings), time.time()
+        stale, behind = stale_sites(settings, known, now), settings.sites.behind(settings.site, settings.site)
         tables = link_tables(settings, known)
         own = known.by_site.get(settings.site)
         counts = progress.counts + shard_status.written(settings)
@@ -84,7 +98,9 @@ def status(settings: SiteSettings) -> SiteStatus:
             of_neighbour = known.by_site.get(site)
             announced, ours = there.by_site.get(site), there.by_site.get(settings.site)
             received, forwarded = counts[f"from {site}"], counts[f"to {site}"]
-            possible = arrived - received
+            # A detour may leave on the link that it came by.
+            possible = max(forwarded, arrived - received - counts[INELIGIBLE + site])
+            heartbeat, read_at = there.heartbeat(), time.time()
             found = LinkStatus(
                 site=site,
                 received=received,
@@ -95,6 +111,9 @@ def status(settings: SiteSettings) -> SiteStatus:
                 generation_here=None if of_neighbour is None else of_neighbour.generation,
                 generation_announced=None if announced is None else announced.generation,
                 generation_there=None if ours is None else ours.generation,
+                silent_seconds=silence_s(settings, heartbeat, read_at),
+                stale=tuple(other for other in stale if other in behind[site]),
+                stale_there=heartbeat is not None and settings.site in stale_sites(settings, there, read_at, site),
             )
             if tables is None:
                 return found
@@ -116,6 +135,8 @@ def status(settings: SiteSettings) -> SiteStatus:
             notifications=counts["notifications"],
             dead_letters=counts["dead-letters"],
             links=tuple(clients.concurrently(link, settings.neighbours)),
+            silent_seconds=silence_s(settings, known.heartbeat(), now),
+            not_in_force_at=Propagation.of(settings, known.heartbeat(), end).waiting,
         )
     finally:
         reader.close()

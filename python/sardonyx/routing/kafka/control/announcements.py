@@ -16,11 +16,12 @@ from zlib import crc32
 
 import pyarrow as pa
 
+from sardonyx.routing.heartbeats import Heartbeat
 from sardonyx.routing.interests import QUERIES, Change, Interests
 from sardonyx.routing.kafka.topics import PART_BYTES
 from sardonyx.subscriptions import tabular
 
-__all__ = ["TABLE", "Announcement", "Announcements", "OwnInterests"]
+__all__ = ["HEARTBEAT", "STATE", "TABLE", "Announcement", "Announcements", "OwnInterests", "Positions", "state_key"]
 
 PARTS = 1024
 """In how many parts the queries of a site lie; so a million make parts of about a thousand."""
@@ -28,7 +29,19 @@ PARTS = 1024
 TABLE = b"~"
 """Begins the keys of the site's aggregated table, see `sardonyx.routing.kafka.control.tables`."""
 
+STATE = "!"
+"""Begins the keys of records that are not relayed. Earlier releases ignore them as parts of an unknown site."""
+HEARTBEAT = "heartbeat"
+
+Positions = Mapping[str, Mapping[int, int]]
+"""As `Progress.positions`."""
+
 _UNSAID = {"language": "xpath", **dict.fromkeys(tabular.FLAGS, False)}
+
+
+def state_key(name: str) -> bytes:
+    """The key of a record for `Announcements.state`."""
+    return f"{STATE}{name}/0".encode()
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,12 +60,15 @@ class Announcement:
     """Latitude and longitude of the site in degrees."""
     aggregates: bool = False
     """Whether the site keeps an aggregated table. While all do, they route by those, and `parts` say everything."""
+    unlinked: Positions | None = None
+    """How far the site has read the links that it no longer has; None if its links never changed."""
 
     def to_bytes(self) -> bytes:
         """As a record's value."""
         parts = {str(number): digest for number, digest in sorted(self.parts.items())}
         said = {"generation": self.generation, "parts": parts, "sources": dict(self.sources), "links": self.links}
         said |= {"aggregates": True} if self.aggregates else {}
+        said |= {} if self.unlinked is None else {"unlinked": self.unlinked}
         return json.dumps(said | ({} if self.location is None else {"location": self.location})).encode()
 
     @classmethod
@@ -65,7 +81,9 @@ class Announcement:
             place = given.get("location")
             location = None if place is None else (float(place[0]), float(place[1]))
             aggregates = given.get("aggregates") is True
-            return cls(int(given["generation"]), parts, dict(given["sources"]), links, location, aggregates)
+            if (unlinked := given.get("unlinked")) is not None:
+                unlinked = {link: {int(n): int(end) for n, end in ends.items()} for link, ends in unlinked.items()}
+            return cls(int(given["generation"]), parts, dict(given["sources"]), links, location, aggregates, unlinked)
         except (LookupError, TypeError, AttributeError) as error:
             raise ValueError(f"invalid announcement: {error!r}") from None
 
@@ -85,6 +103,8 @@ class Announcements:
     def __init__(self) -> None:
         self.by_site: dict[str, Announcement] = {}
         """The newest announcement of each site."""
+        self.state: dict[str, bytes] = {}
+        """By name, the records of the topic's own site that begin with `STATE`."""
         self._parts: dict[str, dict[int, bytes]] = {}
         self._digests: dict[str, dict[int, str]] = {}
         self._learned: dict[str, dict[int, bytes]] = {}
@@ -94,6 +114,12 @@ class Announcements:
         if key.startswith(TABLE):
             return ""
         site, _, number = key.decode().partition("/")
+        if site.startswith(STATE):
+            if value is None:
+                self.state.pop(site[1:], None)
+            else:
+                self.state[site[1:]] = value
+            return STATE
         if number:
             parts, digests = self._parts.setdefault(site, {}), self._digests.setdefault(site, {})
             if value is None:
@@ -108,9 +134,13 @@ class Announcements:
                 self.by_site[site] = given
         return site
 
+    def heartbeat(self) -> Heartbeat | None:
+        """The last heartbeat of the topic's own site."""
+        return Heartbeat.from_bytes(self.state.get(HEARTBEAT))
+
     def clear(self) -> None:
         """Forget all records, as for a re-created topic. `news` still knows what it has reported."""
-        self.by_site, self._parts, self._digests = {}, {}, {}
+        self.by_site, self.state, self._parts, self._digests = {}, {}, {}, {}
 
     def forget_news(self) -> None:
         """Let `news` report all queries again."""

@@ -1,21 +1,24 @@
 """`Announcer`: one process of a site leads. It announces what is wanted here, and copies what neighbours announce.
 
-It is the only writer of `interests` and `routes`: the name of its producer fences former leaders.
+It is the only writer of the tables in `interests` and `routes`: the name of its producer fences former leaders.
 """
 
 from __future__ import annotations
 
 import threading
 import time
+from collections.abc import Callable
 from contextlib import ExitStack, closing, suppress
 from dataclasses import replace
 
 from sardonyx.kafka import clients
 from sardonyx.kafka.clients import LOG, KafkaException
+from sardonyx.routing.heartbeats import Heartbeat, Watermark
 from sardonyx.routing.kafka.catalog import Catalog, TopicWatch
-from sardonyx.routing.kafka.control.announcements import Announcement
+from sardonyx.routing.kafka.control.announcements import Announcement, Positions
 from sardonyx.routing.kafka.control.demand import Demand
 from sardonyx.routing.kafka.control.following import POLL_S, Follower, registrations
+from sardonyx.routing.kafka.control.liveness import Pacer, heartbeat_record
 from sardonyx.routing.kafka.control.neighbours import ALL, Neighbour
 from sardonyx.routing.kafka.control.tables import InterestsTopic, Records, RoutesTopic
 from sardonyx.routing.kafka.settings import SiteSettings
@@ -32,7 +35,17 @@ KEPT_S = 600.0
 class Announcer:
     """`run` is for one thread; any thread may set `leads`."""
 
-    def __init__(self, settings: SiteSettings, sites: Sites, catalog: Catalog, stop: threading.Event) -> None:
+    def __init__(
+        self,
+        settings: SiteSettings,
+        sites: Sites,
+        catalog: Catalog,
+        stop: threading.Event,
+        workers: Callable[[], list[Heartbeat]] = list,
+        positions: Callable[[], Positions] = dict,
+    ) -> None:
+        """`workers` gives the heartbeats of the site's workers, and `positions` the committed offsets of its links."""
+        self._workers, self._positions = workers, positions
         self._settings, self._sites, self._catalog, self._stop = settings, sites, catalog, stop
         self._demand: Demand | None = None
         self.leads = False
@@ -59,6 +72,7 @@ class Announcer:
         watch = TopicWatch(self._catalog, topics)
         with ExitStack() as stack:
             term = stack.enter_context(closing(_Term(settings, self._sites, self._catalog, aggregates)))
+            term.adopt_links(self._positions)
             by_link, demand = term.by_link(), self._demand
             if demand is None or by_link != (demand.aggregator is not None):
                 demand = self._demand = Demand(settings, self._sites, by_link)
@@ -66,7 +80,9 @@ class Announcer:
             if topic_id != demand.topic_id:
                 demand.topic_id, demand.offset = topic_id, clients.OFFSET_BEGINNING
             reader = stack.enter_context(closing(Follower(settings, None, "registrations", demand.offset)))
+            caught_up_at = 0.0
             while self.leads and not self._stop.is_set() and not watch.recreated():
+                polled_at = round(time.time(), 3)
                 if changed := registrations(reader.poll(POLL_S), demand.sources, quiet=True):
                     demand.register(changed)
                 demand.offset = reader.offset
@@ -74,6 +90,8 @@ class Announcer:
                     return
                 if reader.is_current:
                     term.announce(demand)
+                    caught_up_at = caught_up_at if reader.has_backlog else polled_at
+                    term.beat(Watermark(caught_up_at, reader.reached), self._workers)
 
 
 class _Term:
@@ -92,6 +110,11 @@ class _Term:
         # Copies are not kept up to date while the site runs an earlier release.
         self._is_stale = own is None or not own.aggregates
         self._is_first = True
+        self._former = own
+        last = self._known.heartbeat()
+        # The copies outlive a term, and so do their watermarks.
+        self._heartbeat = last if last and last.links == sites.fingerprint else Heartbeat(0, sites.fingerprint)
+        self._pacer = Pacer()
         self._announced = Announcement(0, {}, {}, settings.sorted_links, settings.location, aggregates)
         # Announcements whose parts have expired or were deleted are written again in full: readers ignore them.
         for site in [site for site in self._known.by_site if not self._known.is_whole(site)]:
@@ -100,6 +123,37 @@ class _Term:
 
     def close(self) -> None:
         clients.concurrently(Neighbour.close, self._neighbours)
+
+    def adopt_links(self, positions: Callable[[], Positions]) -> None:
+        """If the site's links have changed, drop the tables of the former trees, and tell the neighbours to do so."""
+        if self._former is None:
+            return
+        if has_changed := not self._settings.has_links(self._former.links):
+            self._is_stale = True
+            for name, copy in self._routes.tables.items():
+                self._write(self._routes.update(name, copy.replacing(ALL), 0), self._known.acknowledge(name, 0))
+            self._write([], [heartbeat_record(Heartbeat(time.time(), self._sites.fingerprint))])
+        if has_changed or self._former.unlinked is not None:
+            neighbours = self._settings.neighbours
+            unlinked = {link: ends for link, ends in positions().items() if link.partition(" ")[0] not in neighbours}
+            self._announced = replace(self._announced, unlinked=unlinked)
+
+    def beat(self, own: Watermark, workers: Callable[[], list[Heartbeat]]) -> None:
+        """Write the site's heartbeat if it is due. Call it after `announce`, for whose records it vouches."""
+
+        def make() -> Heartbeat:
+            site = self._settings.site
+            heard = {one.name: last for one in self._neighbours if (last := one.heartbeat()) is not None}
+            return replace(
+                self._heartbeat,
+                time=round(time.time(), 3),
+                watermarks={**self._heartbeat.watermarks, site: own},
+                generations={name: copy.generation or 0 for name, copy in self._routes.tables.items()},
+            ).merged(site, self._sites, heard, workers())
+
+        if (heartbeat := self._pacer.due(make)) is not None:
+            self._heartbeat = heartbeat
+            self._write([], [heartbeat_record(heartbeat)])
 
     def by_link(self) -> bool:
         return self._aggregates and self._known.all_aggregate(self._sites.neighbours.keys() - {self._settings.site})

@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+import time
+from dataclasses import replace
+
 from sardonyx.kafka.clients import LOG, close_in_time
 from sardonyx.routing import entries
 from sardonyx.routing.entries import Entries
+from sardonyx.routing.heartbeats import Heartbeat
 from sardonyx.routing.kafka.catalog import Catalog, TopicWatch
+from sardonyx.routing.kafka.control.announcements import HEARTBEAT, STATE
 from sardonyx.routing.kafka.control.following import Follower, taken
 from sardonyx.routing.kafka.control.tables import InterestsTopic, SealedTable
 from sardonyx.routing.kafka.settings import SiteSettings
@@ -21,6 +26,7 @@ class Neighbour:
 
     def __init__(self, settings: SiteSettings, catalog: Catalog, name: str) -> None:
         self._settings, self.name = settings, name
+        self._fingerprint = settings.sites.fingerprint
         self._watch = TopicWatch(catalog, [settings.topic("interests", name)], name)
         self._connect()
 
@@ -29,6 +35,7 @@ class Neighbour:
         self.known = InterestsTopic()
         self._is_copied = False
         self._has_news = False
+        self._heartbeat: Heartbeat | None = None
 
     def _reconnect(self) -> None:
         former = self._follower
@@ -43,9 +50,25 @@ class Neighbour:
         """Read on; returns the sites of which it has a new, complete announcement."""
         if self._watch.recreated():
             self._reconnect()
-        sites = taken(self.known.take, self._follower.poll(0))
+        before = self.known.state.get(HEARTBEAT)
+        sites = taken(self.known.take, self._follower.poll(0)) - {STATE}
+        if self.known.state.get(HEARTBEAT) != before:
+            agreed, heartbeat = self._agrees(), self.known.heartbeat()
+            self._heartbeat = heartbeat and heartbeat.received_at(round(time.time(), 3))
+            self._has_news |= agreed != self._agrees()
         self._has_news |= bool(sites)
         return [site for site in sorted(sites) if self.known.is_whole(site)]
+
+    def _agrees(self) -> bool:
+        """New links are in a heartbeat before the table changes, and in the announcement only after that."""
+        return self._heartbeat is None or self._heartbeat.links == self._fingerprint
+
+    def heartbeat(self) -> Heartbeat | None:
+        """Its last heartbeat, with the watermarks that `news` and `changes` have covered."""
+        if self._heartbeat is None or not self._follower.is_current:
+            return None
+        marks = {site: mark for site, mark in self._heartbeat.watermarks.items() if self.known.is_whole(site)}
+        return replace(self._heartbeat, watermarks=marks)
 
     def changes(self, copy: SealedTable) -> tuple[Entries, int] | None:
         """What brings this site's copy of its table up to date, and the generation; None if there is no news."""
@@ -53,9 +76,9 @@ class Neighbour:
         if not (self._has_news and self._follower.is_current) or announced is None:
             return None
         self._has_news = False
-        # Until it runs with this link, its entries leave out what only this site could send.
-        link = min(self.name, self._settings.site), max(self.name, self._settings.site)
-        if table.is_broken or not announced.aggregates or link not in announced.links:
+        # With other links, its entries are made for other spanning trees.
+        has_links = self._agrees() and self._settings.has_links(announced.links)
+        if table.is_broken or not announced.aggregates or not has_links:
             was_copied, self._is_copied = self._is_copied, False
             if table.is_broken and was_copied:
                 self._reconnect()  # compaction may have dropped withdrawals that this reader had not seen

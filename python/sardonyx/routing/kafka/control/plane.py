@@ -21,8 +21,11 @@ from sardonyx.kafka.clients import LOG, Consumer, KafkaException, Message
 from sardonyx.routing import entries
 from sardonyx.routing.interests import EVERYTHING, Interests
 from sardonyx.routing.kafka.catalog import Catalog, TopicWatch
+from sardonyx.routing.kafka.control.announcements import Positions
 from sardonyx.routing.kafka.control.announcer import Announcer
 from sardonyx.routing.kafka.control.following import AT_ONCE, POLL_S, follower, registrations, taken
+from sardonyx.routing.kafka.control.former_links import require_new_topics, unrerouted
+from sardonyx.routing.kafka.control.liveness import Liveness
 from sardonyx.routing.kafka.control.subscriptions import LocalSubscriptions
 from sardonyx.routing.kafka.control.tables import Acknowledgements, RoutesTopic
 from sardonyx.routing.kafka.settings import SiteSettings
@@ -43,10 +46,12 @@ class Control:
         *,
         subscriptions: LocalSubscriptions | None = None,
         routes: bool = True,
+        positions: Callable[[], Positions] = dict,
     ) -> None:
         """`router` has no subscriptions yet. It gets no joins; `population`, if it is given, gets everything.
 
         `subscriptions` takes the place of these two. Without `routes` the router learns nothing of other sites.
+        `positions` reads the committed offsets of the site's links.
         """
         self._settings = settings
         self._catalog = Catalog(settings)
@@ -66,7 +71,10 @@ class Control:
         self._ends: set[str] = set()
         self._stop = threading.Event()
         self._ready = threading.Event()
-        self._announcer = Announcer(settings, router.sites, self._catalog, self._stop)
+        self._reached = 0
+        """The offset in `registrations` before which all is applied, with the markers of transactions."""
+        self.liveness = Liveness(settings, router.sites)
+        self._announcer = Announcer(settings, router.sites, self._catalog, self._stop, self.liveness.workers, positions)
         self._threads: list[threading.Thread] = []
         self._failure: BaseException | None = None
         self.sources: dict[str, Mapping[str, Any]] = {}
@@ -97,6 +105,9 @@ class Control:
         self._ready.wait()
         self.check()
         if self._routes:
+            require_new_topics(self._settings, self._known)
+            for problem in unrerouted(self._settings, self._known):
+                LOG.warning("%s", problem)
             self._spawn("announcer", partial(self._announcer.run, aggregates))
 
     def _spawn(self, name: str, work: Callable[[], None]) -> None:
@@ -124,9 +135,10 @@ class Control:
 
     def _run(self) -> None:
         watch = TopicWatch(self._catalog, [*self._topics, self._settings.topic("links")])
-        while not self._stop.is_set():
-            with closing(follower(self._settings, None, self._offsets)) as reader:
-                self._read(reader, watch)
+        with closing(self.liveness):
+            while not self._stop.is_set():
+                with closing(follower(self._settings, None, self._offsets)) as reader:
+                    self._read(reader, watch)
 
     def _read(self, reader: Consumer, watch: TopicWatch) -> None:
         """Follow, until the thread is stopped or a topic is re-created."""
@@ -138,6 +150,8 @@ class Control:
                 if not self._ready.is_set():
                     self._ends |= catch_up.topics(messages)
                 self._follow(messages)
+                if self._routes and self._ready.is_set():
+                    self.liveness.send(self.leads)
                 if recreated := watch.recreated():
                     self._start_over(recreated)
             except KafkaException as error:
@@ -172,6 +186,8 @@ class Control:
             if error is not None and not clients.is_end(message):
                 continue
             topic, _, offset = clients.place_of(message)
+            if self._topics[topic] == "registrations":
+                self._reached = offset + (error is None)
             if error is not None:
                 self._ends.add(topic)
             else:
@@ -184,6 +200,8 @@ class Control:
         if len(self._ends) == len(self._topics):
             if self._news or not self._ready.is_set():
                 self._learn()
+            if messages:
+                self.liveness.follow(self._known, self._reached, self._router.generations if self._by_link else None)
             self._ready.set()
 
     def _learn(self) -> None:
@@ -245,13 +263,13 @@ class Control:
 
     def _compare_links(self, site: str) -> None:
         """Tell once when another site knows other links than this one, and once when it no longer does."""
-        if self._known.by_site[site].links == self._settings.sorted_links:
+        if self._settings.has_links(self._known.by_site[site].links):
             if site in self._disagreeing:
                 self._disagreeing.remove(site)
                 LOG.info("%s: %s has the same `links` again", self._settings.site, site)
         elif site not in self._disagreeing:
             self._disagreeing.add(site)
             LOG.warning(
-                "%s: %s has different `links`. Until all workers run with the same `links`, documents may "
-                "miss a site or reach it twice", self._settings.site, site,
+                "%s: %s has different `links`. Until all workers run with the same `links`, links carry "
+                "every document, and a new site may miss some", self._settings.site, site,
             )  # fmt: skip

@@ -22,7 +22,7 @@ from sardonyx.routing.kafka.progress import METADATA_BYTES, Progress
 from sardonyx.routing.kafka.settings import SiteSettings
 from sardonyx.routing.kafka.topics import keeps_records
 
-__all__ = ["Ledger", "document_offsets"]
+__all__ = ["Ledger", "document_offsets", "link_positions"]
 
 _SNAPSHOT = "snapshot"
 
@@ -121,6 +121,12 @@ class Ledger:
             f"cleanup.policy=compact. To read the links again from their beginning, with duplicates, delete the "
             f"offsets of the group {self._settings.group} for {self._topic}"
         )
+
+
+def link_positions(settings: SiteSettings) -> dict[str, dict[int, int]]:
+    """The committed `Progress.positions` of a site. Raises `KafkaException` and `SettingsError`."""
+    with closing(clients.reader(settings.cluster(), settings.group)) as reader:
+        return Ledger(settings, reader).total().positions
 
 
 def document_offsets(places: Mapping[int, TopicPartition], topic_id: str) -> dict[int, int]:

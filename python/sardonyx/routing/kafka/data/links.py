@@ -180,9 +180,9 @@ class Link:
             LOG.warning("%s at %s: %s; trying again", self.topic, self.neighbour, error.args[0].str())
             return share, self.name, None
 
-    def tell(self, positions: Mapping[int, int]) -> None:
-        """Tell the neighbour's Kafka how far this site has read, now and then."""
-        if self._assigned and positions and positions != self._told and time.monotonic() >= self._tell_at:
+    def tell(self, positions: Mapping[int, int], *, is_last: bool = False) -> None:
+        """Tell the neighbour's Kafka how far this site has read: now and then, and before the worker leaves."""
+        if self._assigned and positions and positions != self._told and (is_last or time.monotonic() >= self._tell_at):
             self._tell_at = time.monotonic() + TELL_S
             self._told = dict(positions)
             offsets = [TopicPartition(self.topic, number, offset) for number, offset in positions.items()]

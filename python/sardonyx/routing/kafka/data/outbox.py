@@ -15,10 +15,12 @@ from sardonyx.kafka.clients import Consumer, KafkaError, KafkaException, Message
 from sardonyx.kafka.records import Received, Record
 from sardonyx.model import Document
 from sardonyx.routing.kafka.data.sizes import SizeLimits
+from sardonyx.routing.kafka.progress import INELIGIBLE
 from sardonyx.routing.kafka.settings import SiteSettings
 from sardonyx.routing.records import Arrival, arrivals, dead_letter
 from sardonyx.routing.router import Router
 from sardonyx.routing.shards import LANE, TICKET, Handover, forwarder, with_letter
+from sardonyx.routing.source_routes import source_routes
 
 __all__ = ["Outbox", "route", "routed"]
 
@@ -34,9 +36,30 @@ def route(
 ) -> list[Record]:
     """What records of `documents` and of links lead to; `sources` are this site's, which may change meanwhile.
 
-    With a `handover` the router only forwards, and a second stage gets the documents.
+    With a `handover` the router only forwards, and a second stage gets the documents. A record whose topic begins with
+    `INELIGIBLE` is only a count for `Outbox.commit`.
     """
-    sources = dict(sources)
+    sources, routes = dict(sources), source_routes(router.site, router.sites)
+    has_cycles = sum(map(len, router.sites.neighbours.values())) >= 2 * len(router.sites.neighbours)
+    records: list[Record] = []
+    for detour, group in groupby(received, routes.detour):
+        run = list(group)
+        if detour:
+            onward = routes.onward(detour)
+            records += (record for one in run for record in routes.forwarded(one, onward))
+            local = _route(router, map(routes.adopted, filter(routes.is_for_here, run)), sources, handover)
+            records += (record for record in local if not record.topic.startswith("link."))
+        else:
+            records += map(routes.with_route, _route(router, run, sources, handover))
+        if detour or has_cycles:
+            counts = routes.ineligible(run, detour)
+            records += (Record(INELIGIBLE + site, b"", b"%d" % count) for site, count in counts.items())
+    return records
+
+
+def _route(
+    router: Router, received: Iterable[Received], sources: Mapping[str, Mapping[str, Any]], handover: Handover | None
+) -> list[Record]:
     if handover is None:
         arrived, refused = arrivals(received, router.site, sources)
         return routed(router, arrived) + refused
@@ -72,7 +95,7 @@ class Outbox:
 
         `queues` has the partition counts of the topics between the stages that it writes to. Raises `KafkaException`.
         """
-        self._links = settings.topic("links")
+        self._links, self._interests = settings.topic("links"), settings.topic("interests")
         self._topics = {topic: settings.topic(topic) for topic in ("notifications", "matched", "dead-letters")}
         self._topics |= {f"link.{site}": settings.topic(f"link.{site}") for site in settings.neighbours}
         self._queues = dict(queues or {})
@@ -101,15 +124,21 @@ class Outbox:
         transaction is retried. Raises `KafkaException`, also if the reader is no longer a member of its group, and
         `SettingsError` if the broker refuses the metadata of `places`.
         """
-        batch = list(records)
+        batch, ineligible = [], Counter[str]()
+        for record in records:
+            if record.topic.startswith(INELIGIBLE):
+                ineligible[record.topic] += int(record.value)
+            else:
+                batch.append(record)
         self._sizes.reset()
         while True:
             self._was_refused, self._oversized = False, set()
             try:
                 with clients.transaction(self._producer):
-                    counts = Counter(map(self._send, batch))
+                    counts = Counter(map(self._send, batch)) + ineligible
                     del counts["verdicts"]
-                    clients.commit_with(self._producer, reader, places(counts))
+                    if offsets := places(counts):
+                        clients.commit_with(self._producer, reader, offsets)
                     check()
                 return
             except KafkaException as error:
@@ -121,6 +150,10 @@ class Outbox:
                     ) from error
                 if not self._was_refused:
                     raise
+
+    def note(self, key: bytes, value: bytes) -> None:
+        """Write a record to `interests` from within `places`. Raises `KafkaException`."""
+        clients.send(self._producer, self._interests, value, key)
 
     def snapshot(self, partition: int, value: bytes) -> int:
         """Write a record to `links` from within `places`, and return its offset. Raises `KafkaException`."""

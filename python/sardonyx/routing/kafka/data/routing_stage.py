@@ -116,6 +116,11 @@ class RoutingStage(TransactionalLoop):
         for link in self._links:
             link.stop()
 
+    def leaving(self) -> None:
+        """If the site never returns, its neighbours reroute from these offsets."""
+        for link in self._links:
+            link.tell(self._positions.get(link.name, {}), is_last=True)
+
     def batch(self, polled: list[Received]) -> list[Received]:
         """With what has arrived on the links."""
         return polled + self._from_links()
@@ -185,6 +190,7 @@ class RoutingStage(TransactionalLoop):
             here = [TopicPartition(self._documents, number, after, self._topic_id) for number, after in offsets.items()]
             return here + [ledger.stage(number, step, outbox.snapshot) for number, step in steps.items()]
 
+        self._router.stale = self._control.liveness.stale()
         records = route(self._router, received, self._control.sources, handover) if received else []
         outbox.commit(records, self.consumer, places)
         ledger.accept()

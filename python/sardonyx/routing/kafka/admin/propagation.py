@@ -1,0 +1,135 @@
+"""Where the subscriptions of a site are in force, as the site's heartbeat says."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Mapping
+from contextlib import closing
+from dataclasses import dataclass
+
+from sardonyx.kafka import clients
+from sardonyx.kafka.clients import Consumer, TopicPartition
+from sardonyx.routing.heartbeats import UNKNOWN, Heartbeat, expiry
+from sardonyx.routing.kafka.admin.state import SHORT_S, has_workers
+from sardonyx.routing.kafka.control.announcements import HEARTBEAT, state_key
+from sardonyx.routing.kafka.settings import SiteSettings
+
+__all__ = ["HeartbeatReader", "Propagation", "registrations_end", "wait_in_force", "wait_until_safe"]
+
+POLL_S = 0.1
+_TAIL = 64
+"""So many offsets at the end of `interests` nearly always hold a heartbeat."""
+
+
+@dataclass(frozen=True, slots=True)
+class Propagation:
+    """How far the subscriptions that a site had at some moment have come. Immutable."""
+
+    offset: int
+    """The end of the site's topic `registrations` at that moment."""
+    acknowledged: Mapping[str, int]
+    """For each site, the offset up to which its documents reach the subscriptions; -1 if it has acknowledged none."""
+
+    @classmethod
+    def of(cls, settings: SiteSettings, heartbeat: Heartbeat | None, offset: int) -> Propagation:
+        """According to the site's last heartbeat."""
+        return cls(offset, (heartbeat or Heartbeat(0, "")).acknowledged(settings.site, settings.sites))
+
+    @property
+    def waiting(self) -> tuple[str, ...]:
+        """The sites at which they are not known to be in force."""
+        return tuple(site for site, offset in self.acknowledged.items() if offset < self.offset)
+
+    @property
+    def unheard(self) -> tuple[str, ...]:
+        """The sites that have acknowledged nothing: unreachable, with other links, or of a version before 0.3."""
+        return tuple(site for site, offset in self.acknowledged.items() if offset == UNKNOWN)
+
+
+class HeartbeatReader:
+    """Finds the last heartbeat of a site without reading its routing table. Not thread-safe."""
+
+    def __init__(self, settings: SiteSettings, reader: Consumer) -> None:
+        """`reader` is a `clients.reader`, which `latest` assigns."""
+        self._topic, self._reader = settings.topic("interests"), reader
+        self._last: Heartbeat | None = None
+        self._end = 0
+
+    def latest(self) -> Heartbeat | None:
+        """None if the site has sent none. Raises `KafkaException`."""
+        oldest, end = self._reader.get_watermark_offsets(TopicPartition(self._topic, 0), clients.WAIT_S)
+        if end < self._end:  # the topic was re-created
+            self._last, self._end = None, 0
+        oldest, start, key = max(oldest, self._end), end, state_key(HEARTBEAT)
+        while start > oldest:
+            start, stop = max(oldest, start - max(_TAIL, 8 * (end - start))), start
+            messages = clients.read_on(self._reader, self._topic, 0, start, stop)
+            values = [message.value() for message in messages if message.key() == key]
+            self._reader.unassign()
+            if values:
+                self._last = Heartbeat.from_bytes(values[-1])
+                break
+        self._end = end
+        return self._last
+
+
+def registrations_end(settings: SiteSettings) -> int:
+    """An offset after all that is registered at a site by now. Raises `KafkaException`."""
+    asked = clients.admin(settings.cluster())
+    return clients.high_watermarks(asked, settings.topic("registrations"), [0])[0]
+
+
+def wait_in_force(
+    settings: SiteSettings, timeout_seconds: float = 600, progress: Callable[[Propagation], None] = lambda _: None
+) -> Propagation:
+    """Wait until the workers of all sites route by the subscriptions that a site has now.
+
+    `progress` is called several times a second. After the timeout, `waiting` of the result is not empty. Raises
+    `KafkaException`. Thread-safe.
+    """
+    return _wait(settings, timeout_seconds, progress, lambda *_: False)
+
+
+def wait_until_safe(
+    settings: SiteSettings, timeout_seconds: float, progress: Callable[[Propagation], None]
+) -> Propagation:
+    """Like `wait_in_force`, but also content with sites whose tables have gone stale, since these keep everything."""
+    sites = settings.sites
+    hops = max(len(sites.path(other, settings.site)) for other in sites.neighbours)
+    loaded_at: float | None = None
+    asked_at, is_running = 0.0, True
+
+    def is_safe(found: Propagation, heartbeat: Heartbeat | None) -> bool:
+        nonlocal loaded_at, asked_at, is_running
+        now = time.time()
+        if heartbeat is None or heartbeat.links != sites.fingerprint:
+            return True  # no site has a heartbeat that it trusts, or this file cannot tell
+        if settings.site not in found.waiting:
+            last = loaded_at = loaded_at or now
+        else:
+            if now - heartbeat.time > SHORT_S and now - asked_at > SHORT_S:
+                asked_at, is_running = now, has_workers(settings)
+            if is_running or now - heartbeat.time <= SHORT_S:
+                return False
+            last = min(now, heartbeat.time)  # workers load all subscriptions before they route again
+        return now > expiry(last, hops, settings.stale_after_seconds or SHORT_S)
+
+    return _wait(settings, timeout_seconds, progress, is_safe)
+
+
+def _wait(
+    settings: SiteSettings,
+    timeout_seconds: float,
+    progress: Callable[[Propagation], None],
+    is_enough: Callable[[Propagation, Heartbeat | None], bool],
+) -> Propagation:
+    deadline, offset = time.monotonic() + timeout_seconds, registrations_end(settings)
+    with closing(clients.reader(settings.cluster(), settings.group)) as consumer:
+        clients.partitions(consumer, settings.topic("interests"))  # names a missing topic or ACL
+        reader = HeartbeatReader(settings, consumer)
+        while True:
+            found = Propagation.of(settings, heartbeat := reader.latest(), offset)
+            progress(found)
+            if not found.waiting or is_enough(found, heartbeat) or time.monotonic() >= deadline:
+                return found
+            time.sleep(POLL_S)
