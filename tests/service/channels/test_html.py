@@ -1,15 +1,20 @@
 """A mail has a sender's name and an HTML part, to which a document adds only text."""
 
 import asyncio
+from datetime import timedelta
 from html.parser import HTMLParser
 
 import pytest
 
+from sardonyx import Document, Subscription
+from sardonyx.service.accounts import endpoints
 from sardonyx.service.connectors.apprise.channel import Channel
 from sardonyx.service.connectors.apprise.messages import Item, compose
 from sardonyx.service.connectors.apprise.settings import AppriseSettings
+from sardonyx.store import Delivery
 from tests.service.channels.test_delivery import alert, settings, subscribe  # noqa: F401
 from tests.service.conftest import soon
+from tests.support.feeds import item, rss
 
 MARKUP = "</title><script>x()</script><img src=x onerror=y()><a href='javascript:z()'>\"&lt;"
 
@@ -64,6 +69,32 @@ def test_a_mail_shows_the_passage_that_matched(opened, settings, mailbox):  # no
         assert line.startswith("Matched: … ")
         assert "Hail & ice in Zürich today." in line
     assert 'Hail &amp; ice in <b class="hit">Zürich</b> today.</blockquote>' in mailbox.mails[1].html
+
+
+@pytest.mark.parametrize("delay", [None, timedelta(microseconds=1)])
+def test_several_articles_are_short_and_show_the_words_of_every_alert(opened, settings, mailbox, delay):  # noqa: F811
+    settings["streams"]["news"] = {"profile": "rss"}
+    long = f"A zebra. {'Grass. ' * 200}Its stripes. {'Sand. ' * 200}The end."
+    entries = [
+        item("1", "Savanna", "https://example.org/1", f"<description>{long}</description>"),
+        "<item><description>Only a zebra</description></item>",
+        item("3", "Without a link", "", f"<description>A zebra. {'Dust. ' * 200}All of it.</description>"),
+    ]
+
+    async def run():
+        async with opened(**settings) as service:
+            await endpoints.put(service, "ana", channel="mail", recipient="ana@example.org")
+            for word in ("zebra", "stripes"):
+                service.register(Subscription(word, f"//item[sx:search(*, '{word}')]"), Delivery(endpoint="ana"), delay)
+            await service.publish_many([Document(str(at), rss(each), "news") for at, each in enumerate(entries)])
+            await service.match_waiting()
+            await soon(lambda: mailbox.mails)
+
+    asyncio.run(run())
+    (mail,) = mailbox.mails
+    assert [mail.text.count(each) for each in ("The end.", "(shortened)", "Only a zebra", "All of it.")] == [0, 1, 1, 1]
+    assert 'A <b class="hit">zebra</b>. Grass.' in mail.html
+    assert 'Its <b class="hit">stripes</b>' in mail.html
 
 
 def test_the_senders_name_and_mail_without_html(mailbox):

@@ -10,9 +10,10 @@ from sardonyx import _core
 from sardonyx.model import Namespaces, Subscription
 from sardonyx.subscriptions import lookups, tabular
 
-__all__ = ["passage", "searches_in", "spans"]
+__all__ = ["MOST_SEARCHES", "passage", "searches_in", "spans"]
 
-_MOST_SEARCHES = 10
+MOST_SEARCHES = 10
+"""Searches whose words are highlighted in one text."""
 _START_CHARACTERS = 150
 """A match within these needs no passage: every excerpt begins with them."""
 _AROUND_CHARACTERS = 90
@@ -29,7 +30,7 @@ def searches_in(query: str, language: str = "xpath", namespaces: Namespaces | No
     if (translated := lookups.translate(query, language)) is not None:
         query = translated.stand_in
     table = tabular.table_of([Subscription("1", query, language, namespaces, ignore_namespaces=True)])
-    return tuple(dict.fromkeys(_core.searches(table)))[:_MOST_SEARCHES]
+    return tuple(dict.fromkeys(_core.searches(table)))[:MOST_SEARCHES]
 
 
 def spans(text: str, searches: Sequence[str]) -> list[tuple[int, int]]:

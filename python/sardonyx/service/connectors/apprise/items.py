@@ -6,13 +6,13 @@ import re
 from xml.etree.ElementTree import fromstring
 
 from sardonyx._core import is_json
-from sardonyx.service.connectors.apprise.messages import TEXT_CHARACTERS, Item
+from sardonyx.service.connectors.apprise.messages import TEXT_CHARACTERS, TITLE_CHARACTERS, Item
 from sardonyx.service.contracts.transports import TransportContext
 from sardonyx.service.delivery import timed
 from sardonyx.service.delivery.facts import written
 from sardonyx.service.delivery.log import as_fields
 from sardonyx.service.delivery.passages import passage
-from sardonyx.service.delivery.text import excerpt, plain, readable, readable_json
+from sardonyx.service.delivery.text import excerpt, one_line, plain, readable, readable_json
 from sardonyx.store.records import StoredNotification
 from sardonyx.store.scope import NOTICES
 
@@ -39,7 +39,7 @@ def item_of(
     as_lines = readable_json if is_json(payload) else readable
     text = readable(shown.result) if shown.result else own or ("" if facts.title else as_lines(payload))
     link = (facts.link or "").strip()
-    if not (_LINK.fullmatch(link) and link.isprintable()):
+    if not (has_link := bool(_LINK.fullmatch(link)) and link.isprintable()):
         link = "" if shown.document is None else f"{context.base_url}/documents/{shown.document}"
     title = facts.title or f"{shown.subscription_id}: {shown.document_id}"
     if (pair := context.pair_of(tenant, shown)) is not None:
@@ -59,7 +59,12 @@ def item_of(
             expiry = f"{'Expired' if has_expired else 'Expires'} {written(facts.end)}"
             text = f"{expiry}\n{text}"
             essential.add(expiry)
+    if one_line(text) == one_line(title) and len(text) <= TITLE_CHARACTERS:  # as for an entry without a title
+        text = ""
+    is_hit = bool(searches) and has_link and not (shown.result or essential or facts.status)
     matched = passage(plain(text), searches) if searches else ""
     # More than is shown, so that the message says that it is shortened.
     text = excerpt(plain(text), 2 * TEXT_CHARACTERS, essential) if essential else text[: TEXT_CHARACTERS + 1]
-    return Item(title, text, link, shown.subscription_id, shown.document_id, frozenset(essential), searches, matched)
+    return Item(
+        title, text, link, shown.subscription_id, shown.document_id, frozenset(essential), searches, matched, is_hit
+    )

@@ -45,6 +45,8 @@ class Item:
     """What the subscription looks for with `sx:search`."""
     passage: str = ""
     """The line around the first match, unless the text begins with it."""
+    is_search_hit: bool = False
+    """Whether it is an article that a search has found, and that its link shows whole."""
 
 
 def page(heading: str, blocks: Sequence[tuple[Item, str]], more: str = "", note: str = "", footer: str = "") -> str:

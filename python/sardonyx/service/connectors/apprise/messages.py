@@ -7,19 +7,22 @@ from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
 from sardonyx.service.connectors.apprise.mail import Item, page
+from sardonyx.service.delivery.passages import MOST_SEARCHES
 from sardonyx.service.delivery.text import cut, excerpt, inert, one_line, plain, shortened
 
-__all__ = ["TEXT_CHARACTERS", "Item", "Layout", "Message", "compose", "compose_digest"]
+__all__ = ["TEXT_CHARACTERS", "TITLE_CHARACTERS", "Item", "Layout", "Message", "compose", "compose_digest"]
 
 TEXT_CHARACTERS = 20_000
 """The most of one notification's text that any message shows."""
-_TITLE_CHARACTERS = 150
+TITLE_CHARACTERS = 150
 _LEAST_TITLE_CHARACTERS = 40
 """A link is left out if it would leave less of the title."""
 _SHORTENED = "(shortened)"
 """The line that ends a message from which anything is left out."""
 _EXCERPTS = (TEXT_CHARACTERS, 1000, 200, 0)
 """Characters of each text in a digest, tried in turn."""
+_HIT_CHARACTERS = 300
+"""The most that a digest shows of a search hit's text, beside its passage."""
 _REPEAT_CHARACTERS = 10
 """What a further notification of a document counts when a digest is gathered, so that their number is bounded."""
 
@@ -115,14 +118,14 @@ def _gathered(items: Iterable[Item], size: int) -> list[Item]:
         if key in known:
             used += _REPEAT_CHARACTERS
         else:
-            title, text = cut(one_line(item.title), 2 * _TITLE_CHARACTERS), plain(item.text)
-            used += min(len(title), _TITLE_CHARACTERS) + len(item.link) + 2
-            texts = {each: sum_ + min(len(text), each) for each, sum_ in texts.items()}
+            title, text = cut(one_line(item.title), 2 * TITLE_CHARACTERS), plain(item.text)
+            used += min(len(title), TITLE_CHARACTERS) + len(item.link) + 2
+            texts = {each: sum_ + min(len(text), _room(item, each)) for each, sum_ in texts.items()}
             if found:  # more than is shown, so that the message says that it is shortened
                 room = max(each for each, sum_ in texts.items() if sum_ <= size)
-                text = excerpt(text, 2 * room + 2, item.essential)
+                text = excerpt(text, 2 * _room(item, room) + 2, item.essential)
             known[key] = replace(item, title=title, text=text, essential=item.essential & set(text.split("\n")))
-        found.append(replace(known[key], subscription_id=item.subscription_id))
+        found.append(replace(item, title=known[key].title, text=known[key].text, essential=known[key].essential))
         if used > size:
             break
     return found
@@ -132,10 +135,17 @@ def _merged(items: Sequence[Item]) -> list[tuple[Item, list[str]]]:
     """Each item with its subscriptions: a document that several of them match is shown once."""
     found: dict[tuple[str, ...], tuple[Item, list[str]]] = {}
     for item in items:
-        found.setdefault((item.document_id, item.title, item.text, item.link), (item, []))[1].append(
-            item.subscription_id
-        )
+        first, names = found.setdefault(key := (item.document_id, item.title, item.text, item.link), (item, []))
+        names.append(item.subscription_id)
+        if item.searches != first.searches and len(first.searches) < MOST_SEARCHES:
+            searches = tuple(dict.fromkeys(first.searches + item.searches))
+            found[key] = replace(first, searches=searches, passage=first.passage or item.passage), names
     return list(found.values())
+
+
+def _room(item: Item, characters: int) -> int:
+    """The characters of an item's text in a digest that has room for so many of each."""
+    return min(characters, _HIT_CHARACTERS) if item.is_search_hit else characters
 
 
 def _join(separator: str, *parts: str) -> str:
@@ -144,7 +154,7 @@ def _join(separator: str, *parts: str) -> str:
 
 def _source(subscription_ids: Sequence[str]) -> str:
     names = ", ".join(dict.fromkeys(filter(None, subscription_ids)))
-    return names and f"Subscription: {cut(one_line(names), _TITLE_CHARACTERS)}"
+    return names and f"Subscription: {cut(one_line(names), TITLE_CHARACTERS)}"
 
 
 def _matched(passage: str) -> str:
@@ -152,7 +162,7 @@ def _matched(passage: str) -> str:
 
 
 def _is_cut(item: Item, characters: int) -> bool:
-    return len(one_line(item.title)) > _TITLE_CHARACTERS or len(plain(item.text)) > characters
+    return len(one_line(item.title)) > TITLE_CHARACTERS or len(plain(item.text)) > characters
 
 
 class _Draft:
@@ -176,8 +186,8 @@ class _Draft:
             (
                 replace(
                     item,
-                    title=cut(one_line(item.title), _TITLE_CHARACTERS),
-                    text=excerpt(plain(item.text), characters, item.essential) if characters else "",
+                    title=cut(one_line(item.title), TITLE_CHARACTERS),
+                    text=excerpt(plain(item.text), _room(item, characters), item.essential) if characters else "",
                     passage=item.passage if characters else "",
                 ),
                 _source(names) if characters else "",
@@ -188,7 +198,7 @@ class _Draft:
         first, suffix = (merged[0][0].title, f" (and {len(merged) + left_out - 1:,} more)") if merged else (heading, "")
         title = self._title(first, suffix) if self._layout.title_size else ""
         more = f"{f'And {left_out:,} more' if merged else heading}: {link}" if left_out else ""
-        note = _SHORTENED if any(_is_cut(item, characters) for item, _ in merged) else ""
+        note = _SHORTENED if any(_is_cut(item, _room(item, characters)) for item, _ in merged) else ""
         text = "\n\n".join(
             _join("\n", each.title, _matched(each.passage), each.text, each.link, source) for each, source in blocks
         )
@@ -197,7 +207,7 @@ class _Draft:
 
     def single(self, item: Item, subscription_ids: Sequence[str]) -> Message:
         """One document. Its HTML part is left out before any of its text is."""
-        heading = whole_heading = cut(one_line(item.title), _TITLE_CHARACTERS)
+        heading = whole_heading = cut(one_line(item.title), TITLE_CHARACTERS)
         title = self._title(heading) if self._layout.title_size else ""
         if title == self._safe(heading):
             heading = ""
@@ -226,5 +236,5 @@ class _Draft:
 
     def _title(self, text: str, suffix: str = "") -> str:
         room = min(self._layout.title_size, self._layout.size // 2) - len(suffix)
-        text = cut(one_line(text), _TITLE_CHARACTERS)
+        text = cut(one_line(text), TITLE_CHARACTERS)
         return self._safe(shortened(text, lambda start: self._layout.title_length(self._safe(start)) <= room)) + suffix
