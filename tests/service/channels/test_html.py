@@ -86,6 +86,7 @@ def test_several_articles_are_short_and_show_the_words_of_every_alert(opened, se
             await endpoints.put(service, "ana", channel="mail", recipient="ana@example.org")
             for word in ("zebra", "stripes"):
                 service.register(Subscription(word, f"//item[sx:search(*, '{word}')]"), Delivery(endpoint="ana"), delay)
+            assert service.subscription_count() == 2
             await service.publish_many([Document(str(at), rss(each), "news") for at, each in enumerate(entries)])
             await service.match_waiting()
             await soon(lambda: mailbox.mails)
@@ -95,6 +96,30 @@ def test_several_articles_are_short_and_show_the_words_of_every_alert(opened, se
     assert [mail.text.count(each) for each in ("The end.", "(shortened)", "Only a zebra", "All of it.")] == [0, 1, 1, 1]
     assert 'A <b class="hit">zebra</b>. Grass.' in mail.html
     assert 'Its <b class="hit">stripes</b>' in mail.html
+
+
+def test_the_passage_may_lie_outside_the_summary(opened, settings, mailbox):  # noqa: F811
+    settings["streams"]["news"] = {"profile": "rss"}
+    content = f"<![CDATA[<p>{'Grass. ' * 9000}</p><p>One <i>zebra</i> &lt;3</p>]]>"
+    fields = (
+        f"<description>Hot.</description><encoded xmlns='http://purl.org/rss/1.0/modules/content/'>{content}</encoded>"
+    )
+    entries = [
+        rss(item("1", "Savanna", "https://example.org/1", fields), title="Zebra Times"),
+        "<feed xmlns='http://www.w3.org/2005/Atom'><entry><title>Zoo</title><category term='Zebra'/></entry></feed>",
+    ]
+
+    async def run():
+        async with opened(**settings) as service:
+            await endpoints.put(service, "ana", channel="mail", recipient="ana@example.org")
+            service.register(Subscription("s", "/*[sx:search(. | //@term, 'zebra')]"), Delivery(endpoint="ana"))
+            await service.publish_many([Document(str(at), each, "news") for at, each in enumerate(entries)])
+            await soon(lambda: mailbox.mails)
+
+    asyncio.run(run())
+    (mail,) = mailbox.mails
+    assert 'Grass. One <b class="hit">zebra</b> &lt;3</blockquote>' in mail.html
+    assert "Zoo\nMatched: Zebra\n" in mail.text
 
 
 def test_the_senders_name_and_mail_without_html(mailbox):

@@ -127,9 +127,10 @@ class Account(Queries):
         return self._publishing.population.profile(stream) if is_visible else None
 
     def subscription_count(self) -> int:
-        """How many subscriptions a tenant has; for the operator, how many are matched at once."""
+        """How many subscriptions a tenant has; for the operator, how many are matched, at once or delayed."""
         if self.scope.tenant is None:
-            return self._publishing.population.count + self._publishing.tenant_joins.subscriptions
+            at_once = self._publishing.population.count + self._publishing.tenant_joins.subscriptions
+            return at_once + self.delayed_count()
         return Holdings(self.store).subscriptions(self.scope.prefix)
 
     def require_publishing(self, stream: str | None) -> None:

@@ -204,6 +204,8 @@ class TransportContext:
     """What has changed or held, for the default result of a join with `NEXT` or `WHERE`. It blocks."""
     searches_of: Callable[[str | None, str], tuple[str, ...]] = lambda *_: ()
     """What a subscription of a tenant or the operator looks for with `sx:search`. It blocks."""
+    passage_of: Callable[[str | None, StoredNotification, Sequence[str]], str] = lambda *_: ""
+    """The line in which some searches match a feed's entry, in any of its fields. It blocks."""
 
 
 class Transport(ABC):

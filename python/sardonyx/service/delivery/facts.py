@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
 
@@ -19,7 +20,7 @@ from sardonyx.service.areas.geometry import read_area
 from sardonyx.service.areas.parts import PartSelector
 from sardonyx.service.areas.selection import document_area, relevant_parts
 from sardonyx.service.contracts.transports import Pair
-from sardonyx.service.delivery.passages import searches_in
+from sardonyx.service.delivery.passages import passage_in_fields, searches_in
 from sardonyx.service.delivery.text import cut
 from sardonyx.service.publishing.subscriptions import LiveSubscriptions
 from sardonyx.service.publishing.wording import Wording
@@ -64,10 +65,21 @@ class FactsReader:
             return ()
         return searches_in(known.subscription.query, known.subscription.language, known.subscription.namespaces)
 
-    def facts_of(self, tenant: str | None, notification: StoredNotification) -> Facts:
-        """What a document says of itself, as far as it is known. Ids are as the tenant or operator writes them."""
+    def passage_of(self, tenant: str | None, notification: StoredNotification, searches: Sequence[str]) -> str:
+        """Where searches match in a feed's entry, also outside the text of its facts: in its content or a category."""
+        if (found := self._document_of(tenant, notification)) is not None:
+            *_, payload = found
+            with suppress(DocumentError):  # `facts_of` logs it
+                if (profile := Profile.of_feed(payload)) is not None:
+                    return passage_in_fields(profile, payload, searches)
+        return ""
+
+    def _document_of(
+        self, tenant: str | None, notification: StoredNotification
+    ) -> tuple[Queries, Profile | None, bytes] | None:
+        """The owner's view of the store, the stream's profile and the payload; None if no format is known."""
         if (owner := self._tenants.get(tenant)) is None:
-            return _UNKNOWN
+            return None
         queries, streams = Queries(self._store, scope=owner.scope), self._population.streams
         is_shared = owner.scope.tenant is None or notification.stream in owner.scope.tenant.streams
         profile = self._population.profile(notification.stream) if is_shared else None
@@ -75,7 +87,7 @@ class FactsReader:
             each.connector == "feed" for each in streams.settings.stream(notification.stream).sources
         )
         if profile is None and not has_feeds:
-            return _UNKNOWN
+            return None
         payload = notification.payload  # what a join published has no number
         if (
             payload is None
@@ -83,8 +95,13 @@ class FactsReader:
             and (document := queries.document(notification.document))
         ):
             payload = document.payload
-        if payload is None:
+        return None if payload is None else (queries, profile, payload)
+
+    def facts_of(self, tenant: str | None, notification: StoredNotification) -> Facts:
+        """What a document says of itself, as far as it is known. Ids are as the tenant or operator writes them."""
+        if (found := self._document_of(tenant, notification)) is None:
             return _UNKNOWN
+        queries, profile, payload = found
         try:
             # RSS and Atom mix in one stream.
             if (profile is None or profile.name in ROOTS) and (entry := entry_content(payload)):
@@ -97,7 +114,7 @@ class FactsReader:
         except (DocumentError, GEOSException) as error:
             unread = Document(notification.document_id, payload, notification.stream)
             advice = "messages and feed entries show no title, and at most its raw text"
-            streams.warn(unread, "facts", f"its title and text cannot be read: {error}", advice)
+            self._population.streams.warn(unread, "facts", f"its title and text cannot be read: {error}", advice)
             return _UNKNOWN
 
     def _of_parts(self, queries: Queries, notification: StoredNotification, profile: Profile, payload: bytes) -> Facts:

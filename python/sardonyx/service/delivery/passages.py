@@ -5,12 +5,16 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 from contextlib import suppress
+from typing import Any
 
 from sardonyx import _core
+from sardonyx.errors import SardonyxError
 from sardonyx.model import Namespaces, Subscription
+from sardonyx.profiles import Profile
+from sardonyx.service.delivery.text import plain
 from sardonyx.subscriptions import lookups, tabular
 
-__all__ = ["MOST_SEARCHES", "passage", "searches_in", "spans"]
+__all__ = ["MOST_SEARCHES", "passage", "passage_in_fields", "searches_in", "spans"]
 
 MOST_SEARCHES = 10
 """Searches whose words are highlighted in one text."""
@@ -46,14 +50,28 @@ def spans(text: str, searches: Sequence[str]) -> list[tuple[int, int]]:
     return disjoint
 
 
-def passage(text: str, searches: Sequence[str]) -> str:
-    """One line around the first match in a plain text; empty if there is none, or the text begins with it."""
+def passage_in_fields(profile: Profile, payload: bytes, searches: Sequence[str]) -> str:
+    """The passage in the first of a profile's searched fields that has a match; empty if there is none."""
+    if (search := profile.search) is None:
+        return ""
+    fields = " | ".join(f"({search.within})/{path}" for path in search.text.split(" | "))
+    try:
+        nodes: Any = _core.Document.parse(payload, {"json_documents": True}).evaluate(fields, profile.prefixes())
+    except SardonyxError:  # the message does without
+        return ""
+    texts = (plain(_core.visible_text(node["value"])) for node in nodes)
+    return next(filter(None, (passage(text, searches, is_shown=False) for text in texts)), "")
+
+
+def passage(text: str, searches: Sequence[str], *, is_shown: bool = True) -> str:
+    """One line around the first match in a plain text; empty if there is none, or a shown text begins with it."""
     start, end = next(iter(spans(text, searches)), (0, 0))
-    if end <= _START_CHARACTERS:
+    if end <= (_START_CHARACTERS if is_shown else 0):
         return ""
     before = text[max(start - _AROUND_CHARACTERS, 0) : start]
     after = text[end : end + _AROUND_CHARACTERS]
     is_cut = end + len(after) < len(text)
-    before = re.sub(r"\A\S*\s", "", before)  # no half words
+    if len(before) < start:
+        before = "… " + re.sub(r"\A\S*\s", "", before)  # no half words
     after = re.sub(r"\s\S*\Z", "", after) if is_cut else after
-    return " ".join(f"… {before}{text[start:end][:200]}{after}{' …' if is_cut else ''}".split())
+    return " ".join(f"{before}{text[start:end][:200]}{after}{' …' if is_cut else ''}".split())

@@ -190,6 +190,12 @@ class Queries:
                 for row in connection.execute(asked)
             }
 
+    def delayed_count(self) -> int:
+        """How many subscriptions have a delay."""
+        asked = self._subscriptions(sa.func.count()).where(_subscription.delay_seconds.is_not(None))
+        with self.store.reading() as connection:
+            return int(connection.execute(asked).scalar_one())
+
     def all_joins(self) -> list[Subscription]:
         """The subscriptions that are joins."""
         asked = self._subscriptions().where(_subscription.language == "xscl")

@@ -11,7 +11,7 @@ from sardonyx.service.contracts.transports import TransportContext
 from sardonyx.service.delivery import timed
 from sardonyx.service.delivery.facts import written
 from sardonyx.service.delivery.log import as_fields
-from sardonyx.service.delivery.passages import passage
+from sardonyx.service.delivery.passages import passage, spans
 from sardonyx.service.delivery.text import excerpt, one_line, plain, readable, readable_json
 from sardonyx.store.records import StoredNotification
 from sardonyx.store.scope import NOTICES
@@ -63,6 +63,9 @@ def item_of(
         text = ""
     is_hit = bool(searches) and has_link and not (shown.result or essential or facts.status)
     matched = passage(plain(text), searches) if searches else ""
+    # A transformation has chosen what its recipient may see of the document.
+    if searches and not (matched or shown.result is not None or spans(plain(f"{title}\n{text}"), searches)):
+        matched = context.passage_of(tenant, shown, searches)
     # More than is shown, so that the message says that it is shortened.
     text = excerpt(plain(text), 2 * TEXT_CHARACTERS, essential) if essential else text[: TEXT_CHARACTERS + 1]
     return Item(
