@@ -24,7 +24,9 @@ ELSEWHERE = {
     "service-webhooks.md": "tests/service/test_page.py",
     "spark-exactly-once.md": "tests/routing/test_spark_pages_on_kafka.py",
     "connectors.md": "tests/service/test_connector_example.py",
-    "over-time.md": "tests/docs/test_time_pages.py",
+    "over-time-changes.md": "tests/docs/test_time_pages.py",
+    "over-time-silence.md": "the same",
+    "over-time-totals.md": "the same",
     "public-alerts.md": "tests/docs/test_service_pages.py",
 }
 

@@ -13,6 +13,7 @@ from sardonyx import Broker, Document
 from sardonyx.profiles import Profile
 from sardonyx.service import Service, ServiceSettings
 from tests.service.conftest import listening, soon
+from tests.service.test_page import follow as follow_commands
 from tests.support.feeds import atom, item, rss, serving
 from tests.support.servers.smtp import mail_server
 
@@ -45,6 +46,25 @@ def test_the_settings_of_sources_can_be_read(repository: Path, tmp_path: Path) -
 def test_the_settings_of_each_task_can_be_read(name: str, streams: list[str], repository: Path) -> None:
     texts = re.findall(r"```yaml\n(.*?)```", (repository / "docs" / "guides" / f"{name}.md").read_text(), re.DOTALL)
     assert [stream for text in texts for stream in ServiceSettings(**yaml.safe_load(text)).streams] == streams
+
+
+@pytest.mark.parametrize(
+    "name", ["channels-consent", "service-deadlines", "service-kafka", "service-kafka-writing", "service-outages"]
+)
+def test_the_first_settings_of_a_page_are_valid(name: str, repository: Path) -> None:
+    given = yaml.safe_load(block(repository / "docs" / "guides" / f"{name}.md", "yaml"))
+    assert ServiceSettings(**given).model_fields_set >= set(given)
+
+
+def test_a_tenant_may_take_the_steps_that_resume_a_subscription(repository: Path, tmp_path: Path) -> None:
+    text = "".join((repository / "docs" / "guides" / f"tenants{name}.md").read_text() for name in ("", "-suspended"))
+    commands = "".join(re.findall(r"```sh\n(.*?)```", text, re.DOTALL))
+
+    async def run() -> None:
+        async with listening(service := Service(ServiceSettings(data=tmp_path / "data"))):
+            await asyncio.to_thread(follow_commands, f"```sh\n{commands}```", service.channels.base_url, tmp_path)
+
+    asyncio.run(run())
 
 
 def test_the_profile_that_the_page_makes_works(repository: Path, tmp_path: Path) -> None:
@@ -106,9 +126,9 @@ def test_the_steps_of_the_snapshot_page_notify_once_of_each_accident(repository,
             async with listening(service := Service(ServiceSettings(data=tmp_path / "sardonyx-data", **settings))):
                 steps = block(page, "sh").replace("http://127.0.0.1:8484", service.channels.base_url)
                 await asyncio.to_thread(subprocess.check_output, ["bash", "-ec", steps], cwd=tmp_path)
-                site.put("/situations.xml.gz", snapshot("Accident", "Roadworks"))
-                await soon(lambda: len(service.documents()) == 2)
-                assert sorted(each.notifications for each in service.documents()) == [0, 1]
+                site.put("/situations.xml.gz", snapshot("Accident", "Roadworks", "sit:Accident"))
+                await soon(lambda: len(service.documents()) == 3)
+                assert sorted(each.notifications for each in service.documents()) == [0, 1, 1]
 
     asyncio.run(follow())
 

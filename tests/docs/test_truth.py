@@ -41,7 +41,7 @@ def test_the_table_of_papers_names_modules_that_exist(repository: Path) -> None:
     table = (repository / "docs" / "internals" / "papers.md").read_text().partition("\n|")[2]
     named = re.findall(r"`(\w+/[\w./]+)`", table)
     assert len(named) > 25
-    roots = (repository / "rust", repository / "python" / "sardonyx")
+    roots = (repository, repository / "rust", repository / "python" / "sardonyx")
     assert [name for name in named if not any((root / name).exists() for root in roots)] == []
 
 
