@@ -141,8 +141,9 @@ class Sites:
         return [json.loads(message.value() or b"null") for message in self.records(site, topic)]
 
     def records(self, site: str, topic: str) -> list[clients.Message]:
-        """All that a reader of committed records finds now."""
-        return self.admin.read(self.settings[site].topic(topic))
+        """All that a reader of committed records finds now, without heartbeats."""
+        found = self.admin.read(self.settings[site].topic(topic))
+        return [one for one in found if topic != "interests" or not (one.key() or b"").startswith(b"!")]
 
     def heard(self, site: str) -> list[tuple[str, str]]:
         """Documents and subscriptions of the notifications at a site, sorted."""

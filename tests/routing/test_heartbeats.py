@@ -9,6 +9,7 @@ import pytest
 from sardonyx.routing import Sites
 from sardonyx.routing.heartbeats import Heartbeat, Watermark
 from sardonyx.routing.kafka import SiteSettings
+from sardonyx.routing.kafka.admin.propagation import End, Propagation
 from sardonyx.routing.kafka.control.announcements import Announcements, state_key
 from sardonyx.routing.kafka.control.liveness import Liveness, heartbeat_record
 from tests.routing.test_source_routes import NAMES, random_links
@@ -50,6 +51,20 @@ def test_a_neighbour_with_other_links_vouches_for_nothing():
     merged = own.merged("a", PAIR.sites, {"b": replace(own, links="other")}, [])
     assert merged.stale("a", PAIR.sites, 1, 5) == {"b"}
     assert merged.acknowledged("a", PAIR.sites) == {"a": 9, "b": -1}
+
+
+def test_acknowledgements_of_a_former_topic_do_not_count():
+    heartbeat = Heartbeat(1, LINKS, {"a": Watermark(1, 1000)}, topic_id="old")
+    assert [Propagation.of(PAIR, heartbeat, End(name, 5)).waiting for name in ("old", "new")] == [(), ("a", "b")]
+
+
+def test_the_heartbeat_of_a_hub_stays_small_and_claims_nothing():
+    sites = Sites(("hub", f"leaf-{number}") for number in range(300))
+    own = Heartbeat(1, sites.fingerprint, dict.fromkeys(sites.neighbours, Watermark(1, 9)))
+    merged = own.merged("hub", sites, {}, [])
+    assert len(merged.to_bytes()) < 30_000
+    acknowledged = own.merged("leaf-0", sites, {"hub": merged}, []).acknowledged("leaf-0", sites)
+    assert [site for site, offset in acknowledged.items() if offset == 9] == ["leaf-0"]
 
 
 def test_a_clock_that_is_ahead_does_not_hide_an_outage():

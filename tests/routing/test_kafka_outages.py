@@ -173,6 +173,12 @@ def test_documents_that_wait_for_a_removed_site_take_the_new_link(cluster, tmp_p
         assert scene.heard("c").keys() == scene.expected["c"].keys()
         scene.compare("a")
 
+        scene.stop("c")
+        scene.sites.admin.recreate(scene.sites.settings["c"].topic(f"link.{scene.sites.prefix}b"))
+        scene.sites.relink("c", TRIANGLE)
+        with pytest.raises(SettingsError, match=r"link to .*b were rerouted"):  # b still has its end of the link
+            Worker(scene.sites.settings["c"]).run()
+
 
 def test_a_link_is_added_and_another_removed_while_all_sites_publish(cluster, tmp_path):
     with Scene(tmp_path, cluster[0], CHAIN) as scene:
@@ -188,7 +194,7 @@ def test_a_link_is_added_and_another_removed_while_all_sites_publish(cluster, tm
         until(lambda: not scene.workers["b"].control.liveness.stale(), "current tables")
         scene.compare("abc")
         scene.sites.relink("b", TRIANGLE)
-        with pytest.raises(SettingsError, match=r"link\..*c were rerouted"):
+        with pytest.raises(SettingsError, match=r"link to .*c were rerouted"):
             Worker(scene.sites.settings["b"]).run()
 
 
@@ -209,3 +215,27 @@ def test_a_subscription_is_in_force_only_when_every_worker_has_it(cluster, tmp_p
         assert wait_in_force(sites.settings["a"], 60).waiting == ()
         shown = CliRunner().invoke(main, ["route", "status", str(sites.files["a"]), "--json"])
         assert json.loads(shown.stdout)["not_in_force_at"] == []
+
+
+@pytest.mark.soak
+@pytest.mark.spark
+@pytest.mark.timeout(1300)
+def test_a_site_on_spark_keeps_documents_and_is_removed(cluster, tmp_path):
+    with Scene(tmp_path, cluster[0], CHAIN) as scene:
+        scene.start("ac")
+        spark = scene.sites.start("b", "--spark", str(tmp_path / "state"), "--trigger", "0.2")
+        for site in "abc":
+            assert scene.subscribe(site, "early", "--wait")[0] == 0, scene.sites.errors()
+        scene.stop("c")
+        assert scene.subscribe("c", "late")[0] == 0
+        scene.publish("ab", "early", "late")
+        scene.wait_for_notifications("ab")
+        until(lambda: status(scene.sites.settings["a"]).links[0].waiting_there == 0, "the offsets of Spark")
+        spark.terminate()
+        spark.wait(120)
+        scene.publish("a", "early", "late")
+        for site in "ac":
+            scene.relink(site, [("a", "c")])
+        for site in "ac":
+            scene.says("reroute", site, 0)
+        scene.compare("ac")

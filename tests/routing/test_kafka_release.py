@@ -167,7 +167,10 @@ def test_spark_continues_with_its_open_joins(restored: Sites) -> None:
 
 
 def test_the_release_can_read_what_is_written(cluster: tuple[str, kafka.Line], tmp_path: Path) -> None:
-    """On the release's topics, the same input leads to its records and offset metadata, with two headers more."""
+    """On the release's topics, the same input leads to its records and offset metadata, with three headers more.
+
+    The release takes heartbeats for parts of an unknown site, and ignores them.
+    """
     sites = Sites(tmp_path, cluster[0], scenario.LINKS, make="")
     for name, topic in saved(sites)["topics"].items():
         sites.admin.create(name, config={"cleanup.policy": topic["cleanup.policy"]})
@@ -180,14 +183,19 @@ def test_the_release_can_read_what_is_written(cluster: tuple[str, kafka.Line], t
     for name, topic in saved(sites)["topics"].items():
         old = [one for one in topic["records"] if not any(f'-{n}"' in f'{one["key"]}"{one["value"]}' for n in (1, 2))]
         new = scenario.records(sites.admin, name)
+        if name.endswith(".interests"):
+            new = [one for one in new if not (one["key"].startswith("!") and one["key"].endswith("/0"))]
         for record in (*old, *new):
             del record["offset"]
+            if name.endswith(".registrations"):
+                record["value"] = record["value"] and json.loads(record["value"])
             if name.endswith(".interests") and "/" not in record["key"]:
                 record["value"] = json.loads(record["value"])
                 assert record["value"].pop("generation") > 0
         for record in new:
             assert record["headers"].pop("origin-site", paris.site) == paris.site
             record["headers"].pop("arrival-time", None)
+            assert bool(record["headers"].pop("route", None)) == (".link." in name)
         if name.endswith(".matched"):
             old = [one | {"headers": one["headers"] | {"root-site": paris.site}} for one in old]
         assert {one["key"]: one for one in new} == {one["key"]: one for one in old}, name

@@ -42,6 +42,7 @@ __all__ = [
     "WAIT_S",
     "ConfigResource",
     "Consumer",
+    "ConsumerGroupTopicPartitions",
     "KafkaError",
     "KafkaException",
     "Message",
@@ -413,11 +414,16 @@ def read_all(cluster: Mapping[str, Any], topic: str, group: str = "sardonyx") ->
 def read_on(short: Consumer, topic: str, partition: int, offset: int, end: int | None = None) -> Iterator[Message]:
     """The records from an offset on, up to `end` or the partition EOF. `short` is a `reader`.
 
-    A partition that is written without a pause has no EOF.
+    A partition that is written without a pause has no EOF. Raises `KafkaException`, also after `WAIT_S` of silence.
     """
     short.assign([TopicPartition(topic, partition, offset)])
+    silent_s = 0.0
     while True:
-        for message in short.consume(10_000, 0.02):
+        messages = short.consume(10_000, 0.02)
+        silent_s = 0.0 if messages else silent_s + 0.02
+        if silent_s > WAIT_S:
+            raise KafkaException(KafkaError(KafkaError._TIMED_OUT, f"timed out reading {topic}"))
+        for message in messages:
             error = message.error()
             if error is None:
                 if end is not None and place_of(message)[2] >= end:

@@ -19,6 +19,8 @@ INTERVAL_S = 1.0
 """The time between the heartbeats of a site, unless it has news."""
 UNKNOWN = -1
 """In the place of an offset: nothing is acknowledged."""
+_MOST_LAGGING = 2_000
+"""At a hub, each neighbour may lag behind each other one."""
 
 
 class Watermark(NamedTuple):
@@ -50,6 +52,10 @@ class Heartbeat:
     beyond these are left out."""
     generations: Mapping[str, int] = field(default_factory=dict)
     """The generation of each link's table in the topic `routes`, from which on `watermarks` hold."""
+    topic_id: str = ""
+    """Of the sender's topic `registrations`."""
+    on_spark: bool = False
+    """Whether the site runs on Spark, so that its consumer group has no members."""
 
     def to_bytes(self) -> bytes:
         """As a record's value."""
@@ -62,7 +68,8 @@ class Heartbeat:
             given = json.loads(value or b"")
             marks = {site: Watermark(float(mark[0]), int(mark[1])) for site, mark in given["watermarks"].items()}
             lagging = {site: _numbers(offsets) for site, offsets in given["lagging"].items()}
-            return cls(float(given["time"]), str(given["links"]), marks, lagging, _numbers(given["generations"]))
+            more = _numbers(given["generations"]), str(given["topic_id"]), given["on_spark"] is True
+            return cls(float(given["time"]), str(given["links"]), marks, lagging, *more)
         except (ValueError, LookupError, TypeError, AttributeError, OverflowError, RecursionError):
             return None
 
@@ -102,7 +109,10 @@ class Heartbeat:
                     lagging[other][name] = offset if offset < marks[other].offset else UNKNOWN
                 for laggard, offset in theirs.lagging.get(other, {}).items():
                     lagging[other][laggard] = min(offset, lagging[other].get(laggard, offset))
-        return replace(self, watermarks=marks, lagging={other: own for other, own in lagging.items() if own})
+        lagging = {other: own for other, own in lagging.items() if own}
+        if sum(map(len, lagging.values())) > _MOST_LAGGING:  # this site then stands for the sites beyond it
+            lagging = {other: own if other == site else {site: min(own.values())} for other, own in lagging.items()}
+        return replace(self, watermarks=marks, lagging=lagging)
 
     def acknowledged(self, site: str, sites: Sites) -> dict[str, int]:
         """For each site, the offset of the sender's subscriptions that all sites on its path to the sender route by.

@@ -65,6 +65,11 @@ class Sites:
         links = sorted(link for link in self.links if link[0] != link[1])
         return hashlib.blake2b(repr(links).encode(), digest_size=6).hexdigest()
 
+    @cached_property
+    def has_cycles(self) -> bool:
+        """Whether some spanning trees leave out a link."""
+        return sum(map(len, self.neighbours.values())) >= 2 * len(self.neighbours)
+
     def _make_tree(self, root: str) -> dict[str, str | None]:
         """For each site the one from which it gets the documents of `root`."""
         tree: dict[str, str | None] = {root: None}

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from concurrent.futures import Future, wait
 from typing import TYPE_CHECKING, Any
 
@@ -37,14 +37,22 @@ class Catalog:
 
     def request(self, topics: Iterable[str], site: str | None = None) -> dict[str, Future[Any]]:
         """A future `TopicDescription` for each topic in the cluster of `site` (default: this site). Does not block."""
-        cluster = self._settings.cluster(site)
-        key = repr(cluster)
         with self._lock:
-            if key not in self._clients:
-                self._clients[key] = clients.admin(cluster)
-            client = self._clients[key]
-            client.poll(0)  # drains its log queue
-            return client.describe_topics(clients.TopicCollection(list(topics)), request_timeout=TIMEOUT_S)
+            return self._client(site).describe_topics(clients.TopicCollection(list(topics)), request_timeout=TIMEOUT_S)
+
+    def tell(self, neighbour: str, topic: str, offsets: Mapping[int, int]) -> None:
+        """Tell a neighbour's Kafka how far this site has read its link. Does not block, and ignores failures."""
+        places = [clients.TopicPartition(topic, number, offset) for number, offset in offsets.items()]
+        request = clients.ConsumerGroupTopicPartitions(self._settings.link_group(), places)
+        with self._lock:
+            self._client(neighbour).alter_consumer_group_offsets([request], request_timeout=TIMEOUT_S)
+
+    def _client(self, site: str | None) -> AdminClient:
+        cluster = self._settings.cluster(site)
+        if (key := repr(cluster)) not in self._clients:
+            self._clients[key] = clients.admin(cluster)
+        self._clients[key].poll(0)  # drains its log queue
+        return self._clients[key]
 
     def describe(self, topic: str, site: str | None = None) -> tuple[str, int]:
         """The id and the partition count of a topic. Raises `KafkaException`."""

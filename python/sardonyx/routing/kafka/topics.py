@@ -11,7 +11,7 @@ from sardonyx.errors import SettingsError
 from sardonyx.kafka import clients
 from sardonyx.kafka.clients import LOG
 from sardonyx.routing.kafka.ownership import foreign_group, foreign_topics
-from sardonyx.routing.kafka.progress import METADATA_BYTES, Progress
+from sardonyx.routing.kafka.progress import INELIGIBLE, METADATA_BYTES, Progress
 from sardonyx.routing.kafka.settings import SiteSettings
 
 __all__ = [
@@ -206,6 +206,8 @@ def _progress_bytes(settings: SiteSettings, partitions: int) -> int:
     for site in settings.neighbours:
         progress.positions[f"{site} {'topic id':22}"] = dict.fromkeys(range(partitions), large)
         progress.counts.update({f"from {site}": large, f"to {site}": large})
+        if settings.sites.has_cycles:
+            progress.counts[INELIGIBLE + site] = large
     return len(progress.said())
 
 

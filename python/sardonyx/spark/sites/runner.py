@@ -165,7 +165,7 @@ class SparkRunner:
         self._reader = clients.consumer(self.settings.cluster(), self.settings.group)
         try:
             self._open_spark_sockets()
-            self._control.leads = True
+            self._control.lead_on_spark()
             self._control.start()
             self._dispatcher.start()
             if self.settings.shards is None:
@@ -421,6 +421,9 @@ class SparkRunner:
         self._ledger.accept()
         self._routed = self._ledger.total()
         self._group.accept(staged)
+        for one in links:
+            if one.name in positions or time.monotonic() >= self._refresh_at:
+                self._catalog.tell(one.site, one.topic, read[one.site])
         self._offsets, self._refresh_at = read, time.monotonic() + REFRESH_S
 
     def _wait_until_alone(self) -> None:

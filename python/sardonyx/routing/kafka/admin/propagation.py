@@ -6,19 +6,27 @@ import time
 from collections.abc import Callable, Mapping
 from contextlib import closing
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from sardonyx.kafka import clients
 from sardonyx.kafka.clients import Consumer, TopicPartition
 from sardonyx.routing.heartbeats import UNKNOWN, Heartbeat, expiry
-from sardonyx.routing.kafka.admin.state import SHORT_S, has_workers
+from sardonyx.routing.kafka.admin.state import SHORT_S, SILENT_S, has_workers
 from sardonyx.routing.kafka.control.announcements import HEARTBEAT, state_key
 from sardonyx.routing.kafka.settings import SiteSettings
 
-__all__ = ["HeartbeatReader", "Propagation", "registrations_end", "wait_in_force", "wait_until_safe"]
+__all__ = ["End", "HeartbeatReader", "Propagation", "registrations_end", "wait_in_force", "wait_until_safe"]
 
 POLL_S = 0.1
 _TAIL = 64
 """So many offsets at the end of `interests` nearly always hold a heartbeat."""
+
+
+class End(NamedTuple):
+    """The end of a site's topic `registrations`."""
+
+    topic_id: str
+    offset: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,9 +39,11 @@ class Propagation:
     """For each site, the offset up to which its documents reach the subscriptions; -1 if it has acknowledged none."""
 
     @classmethod
-    def of(cls, settings: SiteSettings, heartbeat: Heartbeat | None, offset: int) -> Propagation:
+    def of(cls, settings: SiteSettings, heartbeat: Heartbeat | None, end: End) -> Propagation:
         """According to the site's last heartbeat."""
-        return cls(offset, (heartbeat or Heartbeat(0, "")).acknowledged(settings.site, settings.sites))
+        if heartbeat is None or heartbeat.topic_id != end.topic_id:
+            heartbeat = Heartbeat(0, "")
+        return cls(end.offset, heartbeat.acknowledged(settings.site, settings.sites))
 
     @property
     def waiting(self) -> tuple[str, ...]:
@@ -73,10 +83,10 @@ class HeartbeatReader:
         return self._last
 
 
-def registrations_end(settings: SiteSettings) -> int:
+def registrations_end(settings: SiteSettings) -> End:
     """An offset after all that is registered at a site by now. Raises `KafkaException`."""
-    asked = clients.admin(settings.cluster())
-    return clients.high_watermarks(asked, settings.topic("registrations"), [0])[0]
+    asked, topic = clients.admin(settings.cluster()), settings.topic("registrations")
+    return End(clients.topic_id(settings.cluster(), topic), clients.high_watermarks(asked, topic, [0])[0])
 
 
 def wait_in_force(
@@ -94,24 +104,28 @@ def wait_until_safe(
     settings: SiteSettings, timeout_seconds: float, progress: Callable[[Propagation], None]
 ) -> Propagation:
     """Like `wait_in_force`, but also content with sites whose tables have gone stale, since these keep everything."""
-    sites = settings.sites
-    hops = max(len(sites.path(other, settings.site)) for other in sites.neighbours)
+    site, sites = settings.site, settings.sites
     loaded_at: float | None = None
-    asked_at, is_running = 0.0, True
+    asked_at, may_run = 0.0, True
 
-    def is_safe(found: Propagation, heartbeat: Heartbeat | None) -> bool:
-        nonlocal loaded_at, asked_at, is_running
+    def is_safe(heartbeat: Heartbeat | None, end: End) -> bool:
+        nonlocal loaded_at, asked_at, may_run
+        if heartbeat is None:
+            return True  # so all other sites keep everything
         now = time.time()
-        if heartbeat is None or heartbeat.links != sites.fingerprint:
-            return True  # no site has a heartbeat that it trusts, or this file cannot tell
-        if settings.site not in found.waiting:
+        loaded = heartbeat.lagging.get(site, {}).get(site, heartbeat.offsets.get(site, UNKNOWN))
+        if heartbeat.topic_id == end.topic_id and loaded >= end.offset:
             last = loaded_at = loaded_at or now
         else:
+            # Workers that are busy with a large registration are silent, too.
             if now - heartbeat.time > SHORT_S and now - asked_at > SHORT_S:
-                asked_at, is_running = now, has_workers(settings)
-            if is_running or now - heartbeat.time <= SHORT_S:
+                asked_at, may_run = now, heartbeat.on_spark or has_workers(settings)
+            if now - heartbeat.time <= (SILENT_S if may_run else SHORT_S):
                 return False
-            last = min(now, heartbeat.time)  # workers load all subscriptions before they route again
+            last = heartbeat.time  # workers load all subscriptions before they route again
+        hops = max(len(sites.path(other, site)) for other in sites.neighbours)
+        if heartbeat.links != sites.fingerprint:  # the file is ahead of the workers
+            hops = len(heartbeat.watermarks)
         return now > expiry(last, hops, settings.stale_after_seconds or SHORT_S)
 
     return _wait(settings, timeout_seconds, progress, is_safe)
@@ -121,15 +135,15 @@ def _wait(
     settings: SiteSettings,
     timeout_seconds: float,
     progress: Callable[[Propagation], None],
-    is_enough: Callable[[Propagation, Heartbeat | None], bool],
+    is_enough: Callable[[Heartbeat | None, End], bool],
 ) -> Propagation:
-    deadline, offset = time.monotonic() + timeout_seconds, registrations_end(settings)
+    deadline, end = time.monotonic() + timeout_seconds, registrations_end(settings)
     with closing(clients.reader(settings.cluster(), settings.group)) as consumer:
         clients.partitions(consumer, settings.topic("interests"))  # names a missing topic or ACL
         reader = HeartbeatReader(settings, consumer)
         while True:
-            found = Propagation.of(settings, heartbeat := reader.latest(), offset)
+            found = Propagation.of(settings, heartbeat := reader.latest(), end)
             progress(found)
-            if not found.waiting or is_enough(found, heartbeat) or time.monotonic() >= deadline:
+            if not found.waiting or is_enough(heartbeat, end) or time.monotonic() >= deadline:
                 return found
             time.sleep(POLL_S)

@@ -11,7 +11,7 @@ from datetime import datetime
 
 from sardonyx.errors import SettingsError
 from sardonyx.kafka import clients
-from sardonyx.kafka.clients import LOG, Consumer, KafkaException, Message, TopicPartition
+from sardonyx.kafka.clients import Consumer, KafkaException, Message, TopicPartition
 from sardonyx.kafka.loop import AT_ONCE
 from sardonyx.kafka.records import Record
 from sardonyx.routing.kafka.admin.state import SHORT_S, interests
@@ -97,7 +97,7 @@ class _Rerouting:
             offsets = {}
         if not offsets and self._since is None and name not in rerouted(self._known, site) and self._has_records(topic):
             raise SettingsError(
-                f"the group {settings.link_group(site)} does not say how far {site} has read {topic}: it ran on Spark, "
+                f"the group {settings.link_group(site)} does not say how far {site} has read {topic}: it "
                 "has read nothing, or the ACL Describe is missing. Say with --since when it last worked. Nothing was "
                 "rerouted"
             )
@@ -118,10 +118,11 @@ class _Rerouting:
             name = None
         unlinked = self._known.by_site[here].unlinked
         if name is None or unlinked is None:
-            LOG.warning(
-                "the Kafka of %s cannot be read, or is not in `clusters`. Documents that it had read but not handed on "
-                "are missing, unless each of its neighbours reroutes with --since", site,
-            )  # fmt: skip
+            if self._since is None and self._name(here, site, clients.WAIT_S) not in rerouted(self._known, site):
+                raise SettingsError(
+                    f"the Kafka of {site} cannot be read, or is not in `clusters`, and documents may wait there. If it "
+                    "is lost, reroute at each of its neighbours with --since. Nothing was rerouted"
+                )
             return
         if (heartbeat := interests(settings, site).heartbeat()) is not None and time.time() < heartbeat.time + SHORT_S:
             time.sleep(SHORT_S)

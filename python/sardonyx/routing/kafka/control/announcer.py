@@ -49,6 +49,7 @@ class Announcer:
         self._settings, self._sites, self._catalog, self._stop = settings, sites, catalog, stop
         self._demand: Demand | None = None
         self.leads = False
+        self.on_spark = False
 
     def run(self, aggregates: bool) -> None:
         """Announce whenever this process leads, until it is stopped. With `aggregates` the site has `routes`."""
@@ -91,7 +92,7 @@ class Announcer:
                 if reader.is_current:
                     term.announce(demand)
                     caught_up_at = caught_up_at if reader.has_backlog else polled_at
-                    term.beat(Watermark(caught_up_at, reader.reached), self._workers)
+                    term.beat(Watermark(caught_up_at, reader.reached), self._workers, topic_id, self.on_spark)
 
 
 class _Term:
@@ -138,7 +139,7 @@ class _Term:
             unlinked = {link: ends for link, ends in positions().items() if link.partition(" ")[0] not in neighbours}
             self._announced = replace(self._announced, unlinked=unlinked)
 
-    def beat(self, own: Watermark, workers: Callable[[], list[Heartbeat]]) -> None:
+    def beat(self, own: Watermark, workers: Callable[[], list[Heartbeat]], topic_id: str, on_spark: bool) -> None:
         """Write the site's heartbeat if it is due. Call it after `announce`, for whose records it vouches."""
 
         def make() -> Heartbeat:
@@ -149,6 +150,8 @@ class _Term:
                 time=round(time.time(), 3),
                 watermarks={**self._heartbeat.watermarks, site: own},
                 generations={name: copy.generation or 0 for name, copy in self._routes.tables.items()},
+                topic_id=topic_id,
+                on_spark=on_spark,
             ).merged(site, self._sites, heard, workers())
 
         if (heartbeat := self._pacer.due(make)) is not None:

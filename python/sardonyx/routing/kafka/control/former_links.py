@@ -38,23 +38,27 @@ def rerouted_record(site: str, positions: Positions) -> tuple[bytes, bytes]:
 
 def unrerouted(settings: SiteSettings, known: Announcements) -> Iterator[str]:
     """A message for each former link in whose topic documents may wait. Raises `KafkaException`."""
+    own = known.by_site.get(settings.site)
     for site in former_neighbours(settings, known):
-        topic, offsets = settings.topic(f"link.{site}"), _rerouted_offsets(settings, known, site) or {}
+        topic, offsets = settings.topic(f"link.{site}"), _rerouted_offsets(settings, known, site)
+        # A site that has left may also hold documents for this one.
+        has_left = site not in settings.sites.neighbours and own is not None and own.unlinked is not None
         with closing(clients.reader(settings.cluster(), settings.group)) as reader:
             ranges = clients.offset_ranges(reader, topic)
-        if any(max(oldest, offsets.get(number, 0)) < end for number, (oldest, end) in ranges.items()):
+        has_backlog = any(max(oldest, (offsets or {}).get(number, 0)) < end for number, (oldest, end) in ranges.items())
+        if has_backlog or (has_left and offsets is None):
             yield (
-                f"documents may wait in {topic}, but {site} is no longer a neighbour: when all sites run with the new "
-                "`links`, run `sardonyx route reroute FILE`"
+                f"documents may wait in {topic} or at {site}, which is no longer a neighbour: when all sites run with "
+                "the new `links`, run `sardonyx route reroute FILE`"
             )
 
 
 def reused_topics(settings: SiteSettings, known: Announcements) -> Iterator[str]:
     """A message for each link that was added again on a rerouted topic. Raises `KafkaException`."""
     for site in settings.neighbours:
-        if _rerouted_offsets(settings, known, site) is not None:
+        if _rerouted_offsets(settings, known, site) is not None or _is_inbound_rerouted(settings, known, site):
             yield (
-                f"the documents of {settings.topic(f'link.{site}')} were rerouted, and {site} would repeat them: "
+                f"the documents of the link to {site} were rerouted, and would be repeated: "
                 "delete the link's topics at both sites, and run `sardonyx route topics FILE --create`"
             )
 
@@ -63,6 +67,15 @@ def require_new_topics(settings: SiteSettings, known: Announcements) -> None:
     """Raise `SettingsError` for `reused_topics`."""
     if problems := list(reused_topics(settings, known)):
         raise SettingsError("\n".join(problems))
+
+
+def _is_inbound_rerouted(settings: SiteSettings, known: Announcements, site: str) -> bool:
+    names = [name for name in rerouted(known, site) if name.startswith(f"{site} ")]
+    topic = settings.topic(f"link.{settings.site}", site)
+    try:
+        return bool(names) and f"{site} {clients.topic_id(settings.cluster(site), topic, clients.SOON_S)}" in names
+    except clients.KafkaException:  # a neighbour's outage must not keep this site from starting
+        return False
 
 
 def _rerouted_offsets(settings: SiteSettings, known: Announcements, site: str) -> dict[int, int] | None:

@@ -31,14 +31,16 @@ class Pacer:
 
     def __init__(self) -> None:
         self._sent: object = None
-        self._sent_at = self._asked_at = -INTERVAL_S
+        self._sent_at = self._ask_at = -INTERVAL_S
 
     def due(self, make: Callable[[], Heartbeat]) -> Heartbeat | None:
         """The heartbeat to send now, if any."""
         now = time.monotonic()
-        if now < self._asked_at + SOONEST_S:
+        if now < self._ask_at:
             return None
-        self._asked_at, heartbeat = now, make()
+        began, heartbeat = time.thread_time(), make()
+        # At a hub, making a heartbeat takes long enough to slow down routing.
+        self._ask_at = now + min(max(SOONEST_S, 50 * (time.thread_time() - began)), INTERVAL_S)
         content = heartbeat.offsets, heartbeat.lagging, heartbeat.generations
         if content == self._sent and now < self._sent_at + INTERVAL_S - SOONEST_S:
             return None

@@ -94,6 +94,10 @@ class Control:
     def leads(self, leads: bool) -> None:
         self._announcer.leads = leads
 
+    def lead_on_spark(self) -> None:
+        """Lead for good, as the only process of the site."""
+        self._announcer.leads = self._announcer.on_spark = True
+
     def start(self) -> None:
         """Wait until the router knows what the topics hold now."""
         routes = self._settings.topic("routes")

@@ -182,7 +182,11 @@ class Link:
 
     def tell(self, positions: Mapping[int, int], *, is_last: bool = False) -> None:
         """Tell the neighbour's Kafka how far this site has read: now and then, and before the worker leaves."""
-        if self._assigned and positions and positions != self._told and (is_last or time.monotonic() >= self._tell_at):
+        if (
+            self._assigned
+            and positions
+            and (is_last or (positions != self._told and time.monotonic() >= self._tell_at))
+        ):
             self._tell_at = time.monotonic() + TELL_S
             self._told = dict(positions)
             offsets = [TopicPartition(self.topic, number, offset) for number, offset in positions.items()]

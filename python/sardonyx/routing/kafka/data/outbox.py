@@ -40,7 +40,6 @@ def route(
     `INELIGIBLE` is only a count for `Outbox.commit`.
     """
     sources, routes = dict(sources), source_routes(router.site, router.sites)
-    has_cycles = sum(map(len, router.sites.neighbours.values())) >= 2 * len(router.sites.neighbours)
     records: list[Record] = []
     for detour, group in groupby(received, routes.detour):
         run = list(group)
@@ -51,7 +50,7 @@ def route(
             records += (record for record in local if not record.topic.startswith("link."))
         else:
             records += map(routes.with_route, _route(router, run, sources, handover))
-        if detour or has_cycles:
+        if detour or router.sites.has_cycles:
             counts = routes.ineligible(run, detour)
             records += (Record(INELIGIBLE + site, b"", b"%d" % count) for site, count in counts.items())
     return records
