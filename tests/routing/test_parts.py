@@ -96,7 +96,8 @@ def test_a_later_hop_claims_nothing_that_was_left_out_before(topic: str, child: 
     journey = travel(network, "paris", Document("1", FEED), lambda _: network.register("oslo", late))
     first, second = journey.part("london"), journey.part("oslo")
     assert first and second and second.needs < first.needs
-    assert journey.subscribers() == ["sport summary", "storm title"]
+    assert journey.subscribers() == ["late", "sport summary", "storm title"]
+    assert [said["subscription_id"] for said in map(json.loads, journey.told) if "error" in said] == ["late"]
 
 
 @pytest.mark.parametrize(

@@ -160,14 +160,17 @@ def test_a_remainder_query_may_be_longer_than_a_site_allows() -> None:
     ],
 )
 def test_a_subscription_that_changes_on_the_way(reached: str, query: str, is_answered: bool) -> None:
-    """It gets its right result or none."""
+    """It gets its right result or a dead letter."""
     network, one = Network(CHAIN, aggregate=True), Broker()
     network.register("oslo", Subscription("s", of(1), language="xquery"))
     changed = Subscription("s", query, language="xquery", notify_empty=query.startswith("<"))
     one.register(changed)
     journey = travel(network, "paris", orders(), lambda site: site == reached and network.register("oslo", changed))
     assert journey.steps("london") == 2
-    assert journey.told == (told_by(one, [orders()]) if is_answered else {})
+    if is_answered:
+        assert journey.told == told_by(one, [orders()])
+    else:
+        assert [json.loads(value)["error"]["kind"] for value in journey.told] == ["evaluation"]
 
 
 def _announcing(change: Any) -> tuple[Journey, Broker]:

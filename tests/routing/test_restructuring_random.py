@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+import zlib
 from collections import Counter
 from collections.abc import Iterable
 from dataclasses import replace
@@ -25,6 +27,11 @@ NOON = datetime(2026, 5, 1, 12, tzinfo=UTC)
 STEPS = (
     "count({})", "sum({})", "max({})", "avg({})", "distinct-values({})", "exists({})", "string-length(({})[1])",
     "substring(string-join({}, ' '), 2, 9)", "contains(({})[last()], 'a')", "min({}/string())",
+)  # fmt: skip
+
+TAGS = (
+    "<li>{}</li>", "<li>{}</li>", "<li xmlns:z='urn:z' z:k='&lt;&#10;'>{}</li>", "<z:li xmlns:z='urn:other'>{}</z:li>",
+    "<li xmlns='urn:d'>{}</li>", "<li xmlns=''>{}<!--é--><?t d?></li>", "<z:li xmlns:z='urn:z' xmlns=''>{}3:(</z:li>",
 )  # fmt: skip
 
 
@@ -73,11 +80,43 @@ class Family:
         return f"<all>{{{query}}}</all>" if pick.chance(30) else query
 
 
+class Constructing(Family):
+    """Most of its steps construct nodes."""
+
+    def step(self) -> str:
+        return self.loop(self.item, 2) if self.pick.chance(80) else super().step()
+
+    def loop(self, start: Path, depth: int) -> str:
+        pick, wide, name = self.pick, self.wide, f"$each{depth}"
+        nodes = wide.leaf(start)[0].text if pick.chance(25) else start.text + pick.of(("/*", "/*", "//*", "/node()"))
+        each = Path(name, start.kind, single=True, exact=False)
+        simple = ("{}", "{}/@*", "{}/node()", "string({})", "count({}/*)", "name({}), 1", "{}/*[1]", "{}/@*, {}/text()")
+
+        def content() -> str:
+            if depth and pick.chance(35):
+                return self.loop(each, depth - 1)
+            return wide.items(1) if pick.chance(12) else pick.of(simple).replace("{}", name)
+
+        element = pick.of(TAGS).format("".join(f"{{{content()}}}" for _ in range(1 + pick.below(2))))
+        result = pick.of(
+            (element, element, f"if ({name}/*) then {element} else {name}", f"({content()}, {element})",
+             f"({element}, {content()}, text {{{name}/@*}})")
+        )  # fmt: skip
+        clause = pick.of(("", "", "", f"where {name}/*", f"where {name}/@* != '1'", f"order by string({name})"))
+        return f"(for {name} in {nodes} {clause} return {result})"
+
+    def query(self) -> str:
+        query = super().query()
+        return self.pick.of(TAGS[:4]).format(f"{{{query}}}") if self.pick.chance(30) else query
+
+
 def at_any_size(
     payload: bytes, sites: Iterable[str], needs: tuple[frozenset[str], ...], limits: Limits, came: Part | None = None
 ) -> tuple[bytes, str] | None:
     """`part_of`, but it restructures whenever it can: generated documents are too small for that to pay."""
-    for way in reversed(parts._ways(needs, came and replace(came, sites=frozenset()), limits)):
+    ways = parts._ways(needs, came and replace(came, sites=frozenset()), limits)
+    turn = 1 + zlib.crc32(payload) % max(1, len(ways) - 1)
+    for way in (*ways[turn:], *reversed(ways[:turn])):
         if (part := way.write(payload)) is not None:
             return part, replace(way.part, sites=frozenset(sites)).header()
     return None
@@ -86,21 +125,24 @@ def at_any_size(
 class World:
     """A network, and a broker for each site that has the same subscriptions."""
 
-    def __init__(self, pick: Pick) -> None:
+    def __init__(self, pick: Pick, family: type[Family] = Family) -> None:
         write = pick.of((bib, book, namespaced))
         self.pick, self.payloads = pick, [write(pick, pick.chance(70)) for _ in range(4)]
         self.namespaces = NAMESPACES if write is namespaced else {}
         vocabulary = Vocabulary.of(self.payloads, self.namespaces)
-        self.families = [Family(pick, vocabulary) for _ in range(1 + pick.below(2))]
+        self.families = [family(pick, vocabulary) for _ in range(1 + pick.below(2))]
         self.network = Network(links(pick), SETTINGS, aggregate=pick.chance(50))
         self.sites = tuple(self.network.routers)
         self.one = Broker(SETTINGS)
+        self.changed: set[str] = set()
+        """The ids that have been registered since the first document."""
 
     def register(self, site: str | None = None) -> None:
         site = site or self.pick.of(self.sites)
         name, query = f"{site}{self.pick.below(2)}", self.pick.of(self.families).query()
         subscription = Subscription(name, query, "xquery", self.namespaces, notify_empty=self.pick.chance(10))
         self.one.register(subscription)
+        self.changed.add(name)
         self.network.register(site, subscription)
 
     def document(self) -> Document:
@@ -115,6 +157,7 @@ def tally(journey: Journey) -> Counter[str]:
     for site, origin in journey.origins.items():
         before, part = journey.part(origin), journey.part(site)
         found["restructured"] += journey.steps(site) > 0
+        found["constructed"] += b"2:li" in journey.links[site].value
         if before is not None and part is not None:
             found["projected again"] += len(journey.links[site].value) < len(journey.links[origin].value)
             found["further steps"] += not part.steps <= before.steps
@@ -122,11 +165,12 @@ def tally(journey: Journey) -> Counter[str]:
 
 
 @rounds(40, 1000)
-def test_as_one_broker(count: int, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("family", [Family, Constructing])
+def test_as_one_broker(count: int, family: type[Family], monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(router, "part_of", at_any_size)
     seen: Counter[str] = Counter()
     for number in range(count):
-        world = World(RandomPick(SEED * 1_000_003 + number))
+        world = World(RandomPick(SEED * 1_000_003 + number), family)
         for _ in range(6):
             world.register()
             for root in world.sites[:3]:
@@ -136,16 +180,21 @@ def test_as_one_broker(count: int, monkeypatch: pytest.MonkeyPatch) -> None:
                 seen += tally(journey)
     assert seen["restructured"] > 3 * count and seen["projected again"] > count, seen
     assert seen["further steps"] > count // 10, seen
+    assert family is Family or seen["constructed"] > 2 * count, seen
 
 
 @rounds(15, 500)
-def test_subscriptions_that_change_on_the_way_get_no_wrong_result(count: int, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("family", [Family, Constructing])
+def test_subscriptions_that_change_on_the_way_get_no_wrong_result(
+    count: int, family: type[Family], monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(router, "part_of", at_any_size)
     seen: Counter[str] = Counter()
     for number in range(count):
-        world = World(RandomPick(SEED * 1_000_003 + number))
+        world = World(RandomPick(SEED * 1_000_003 + number), family)
         for _ in range(5):
             world.register()
+        world.changed.clear()
         for _ in range(6):
             document, root = world.document(), world.pick.of(world.sites)
             right = told_by(world.one, [document])
@@ -157,6 +206,8 @@ def test_subscriptions_that_change_on_the_way_get_no_wrong_result(count: int, mo
                 right |= told_by(world.one, [document])
 
             journey = travel(world.network, root, document, change)
-            assert journey.told <= right, (number, root, document, world.shown())
+            for letter in map(json.loads, journey.told - right):
+                assert "changed after" in letter.get("error", {}).get("message", ""), (number, letter, world.shown())
+                assert letter["subscription_id"] in world.changed
             seen += tally(journey)
     assert seen["restructured"] > count and seen["told"] > 5 * count, seen

@@ -164,6 +164,31 @@ def test_onyx():
     }
 
 
+def test_onyx_transcoding():
+    """3.2 and 4.2.2 describe it in words: wireless users want no images or comments, and lists for tables."""
+    content = """for $part in $n/body/body.content/*[not(self::media)] return
+        if ($part/self::table) then <ul>{for $row in $part/tr return <li>{string-join($row/td, ', ')}</li>}</ul>
+        else <p>{string($part)}</p>"""
+    query = 'for $n in $msg/nitf where $n/head/pubdata/@edition.area = "SF" return <{0}>{{{1}}}</{0}>'
+    row = '<tr><td align="left">Pier {0}</td><td align="right">{0}:15</td><td align="right">1.{0} m</td></tr>'
+    table = f"<table>{''.join(map(row.format, range(24)))}</table>"
+    image = f"<media><media-object>{'R0lG' * 500}</media-object></media>"
+    payload = article("SF").replace(">C<", f"><p>Tides<!-- checked --></p>{image}{table}<").encode()
+    broker, network = Broker(), Network([("a", "b"), ("b", "phone"), ("b", "pager")], aggregate=True)
+    for site in ("phone", "pager"):
+        subscription = Subscription(site, query.format(site, content), "xquery")
+        broker.register(subscription)
+        network.register(site, subscription)
+    document = Document("1", payload)
+    routed = {site: each.result for site, (each,) in network.publish("a", document).notifications.items()}
+    assert routed == broker.transform(document)
+    assert routed["phone"].startswith("<phone><p>Tides</p><ul><li>Pier 0, 0:15, 1.0 m</li><li>")
+    (cargo,) = network.routers["a"].explain(document)
+    (step,) = cargo.steps
+    assert "<ul>" in step
+    assert cargo.size_bytes < len(table) / 2 and cargo.size_bytes < len(payload) / 4
+
+
 def test_joins():
     printed = {
         "Q1": "S//book->x1[.//author->x2][.//title->x3] FOLLOWED BY{x2=x5 AND x3=x6, T1} "

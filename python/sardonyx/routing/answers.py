@@ -3,23 +3,28 @@
 They run on a part as on any document. The answers of those that it was not made for are dropped: they had nothing for
 the document, or were not known where the part was made. One whose steps have been run on the way answers on the part
 whenever it would on the document, though not the same: its remainder query then gives the result.
+
+A subscription that a part was not made for gets a dead letter if it had an interest in the document. Either the part
+proves that, or a former version of the subscription has an answer: see `versions`.
 """
 
 from __future__ import annotations
 
 import json
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from functools import lru_cache
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import pyarrow as pa
 
 from sardonyx import _core
 from sardonyx.broker import Broker
+from sardonyx.errors import EvaluationError
 from sardonyx.model import DeadLetter, Document, Notification, Subscription
 from sardonyx.routing.parts import Part, lines_of, read_needs
 from sardonyx.routing.restructuring import TEMPLATE, Template
+from sardonyx.routing.versions import Versions
 from sardonyx.settings import BrokerSettings, Limits
 from sardonyx.subscriptions import tabular
 
@@ -31,6 +36,11 @@ _MOST_TRIES = 10
 _QUERY_LIMITS = Limits().model_dump(include={"query_bytes", "query_depth", "query_parts"})
 """Remainder queries are longer than the transformations that a site has accepted, but within these."""
 
+_TOO_LATE = (
+    "the subscription was registered or changed after another site had left out parts of this document that it needs; "
+    "publish the document again for a result"
+)
+
 _Said = dict[str | None, str | DeadLetter | None]
 """Of one document, the result or error of each subscription; that of the document itself is under None."""
 
@@ -38,39 +48,82 @@ _Said = dict[str | None, str | DeadLetter | None]
 class _Needs(NamedTuple):
     """What a transformation needs."""
 
-    lines: frozenset[str]
+    lines: frozenset[str] | None = None
+    """None for whole documents."""
+    deciding: frozenset[str] | None = None
+    """If it answers on a part with these lines, it answers on the document."""
     template: Template | None = None
     conditions: frozenset[str] = frozenset()
     """The lines that `template` does not have."""
-    remainder: str = ""
-    """The fields `query` and `namespaces` of its remainder query, as JSON."""
+    remainders: tuple[dict[str, Any], ...] = ()
+    """The fields `query` and `namespaces` of the remainder queries: that of `template`, then those of its variants."""
+
+    def are_in(self, part: Part) -> bool:
+        """Whether a part has all that the transformation itself reads."""
+        return self.lines is not None and all(map(part.has, self.lines))
+
+    def remainder_for(self, part: Part) -> int | None:
+        """The number of a remainder query for which a part has all."""
+        if self.template is None:
+            return None
+        variant = self.template.variant_for(part.steps, part.has)
+        is_complete = all(map(part.has, variant.lines(part.steps) | self.conditions))
+        return (self.template, *self.template.variants).index(variant) if is_complete else None
+
+    def are_met_by(self, part: Part) -> bool:
+        return self.are_in(part) or self.remainder_for(part) is not None
+
+    def are_decided_by(self, part: Part) -> bool:
+        return self.deciding is not None and all(part.has(line) or part.has(f"{line}#") for line in self.deciding)
 
 
 def answers(
     broker: Broker, documents: Sequence[Document], parts: Sequence[Part]
 ) -> tuple[list[Notification], list[DeadLetter]]:
     """The notifications and dead letters of parts, as those of the whole documents would be."""
+    versions = Versions.of(broker)
     for _ in range(_MOST_TRIES):
         generation = broker.generation
         found = _said(broker, documents)
-        asked = {name: _transformation(broker, name) for name in set().union(*found) if name is not None}
+        asked = {name: _registered(broker, name) for name in set().union(*found) if name is not None}
+        missed = list(_missed(broker, versions, documents, parts))
         if broker.generation == generation:
             break  # else a subscription may have been replaced between its answer and the look at what it needs
     known = {name: one for name, one in asked.items() if one is not None}
-    unfinished: dict[int, list[str]] = {}
+    needs = {name: _needs_of(one) for name, one in asked.items()}
+    unfinished: dict[int, dict[int, list[str]]] = {}  # by the number of the remainder query, and by row
     for row, (said, part) in enumerate(zip(found, parts, strict=True)):
-        for name in [name for name in said if name is not None]:
-            needs = known[name][1] if name in known else None
-            if needs is None or not all(map(part.has, needs.lines)):
-                del said[name]
-                if needs is not None and _can_finish(needs, part):
-                    unfinished.setdefault(row, []).append(name)
-    if unfinished:
-        remainders = _remainders(broker.settings, [known[name] for name in set().union(*unfinished.values())])
-        finished = _said(remainders, [documents[row] for row in unfinished])
-        for (row, names), said in zip(unfinished.items(), finished, strict=True):
+        for name in [name for name in said if name is not None and not needs[name].are_in(part)]:
+            answer = said.pop(name)
+            if (number := needs[name].remainder_for(part)) is not None:
+                unfinished.setdefault(number, {}).setdefault(row, []).append(name)
+            elif needs[name].are_decided_by(part) and not _is_undecided(answer):
+                missed.append((row, name))
+    for number, rows in unfinished.items():
+        remainders = [replace(known[name], **needs[name].remainders[number]) for name in set().union(*rows.values())]
+        finished = _said(_remainders(broker.settings, remainders), [documents[row] for row in rows])
+        for (row, names), said in zip(rows.items(), finished, strict=True):
             found[row] |= {name: said[name] for name in names if name in said}
+    versions.note((known[name] for name in set().union(*found) if name is not None), generation)
+    for row, name in missed:
+        error = EvaluationError(_TOO_LATE, document_id=documents[row].document_id, subscription_id=name)
+        found[row].setdefault(name, DeadLetter.of(error))
     return _reported(broker, documents, found)
+
+
+def _missed(
+    broker: Broker, versions: Versions, documents: Sequence[Document], parts: Sequence[Part]
+) -> Iterator[tuple[int, str]]:
+    """Rows and ids where a part was made for a former version of a subscription, and is too little for today's."""
+    for row, former in versions.answering(broker, documents):
+        today, part = _registered(broker, former.subscription_id), parts[row]
+        reads_stream = today is not None and today.stream in (None, documents[row].stream)
+        if reads_stream and _needs_of(former).are_met_by(part) and not _needs_of(today).are_met_by(part):
+            yield row, former.subscription_id
+
+
+def _is_undecided(answer: str | DeadLetter | None) -> bool:
+    return isinstance(answer, DeadLetter) and answer.kind == "cost_limit"
 
 
 def _said(broker: Broker, documents: Sequence[Document]) -> list[_Said]:
@@ -95,41 +148,37 @@ def _reported(
     return news, letters
 
 
-def _transformation(broker: Broker, subscription_id: str) -> tuple[Subscription, _Needs] | None:
-    """None if it is no longer there, or needs whole documents."""
+def _registered(broker: Broker, subscription_id: str) -> Subscription | None:
     try:
-        subscription = broker[subscription_id]
+        return broker[subscription_id]
     except KeyError:
         return None
-    if subscription.language != "xquery":
-        return None
-    needs = _needs(tuple((tabular.row_of(subscription) | {"subscription_id": "1"}).values()))
-    return None if needs is None else (subscription, needs)
+
+
+def _needs_of(subscription: Subscription | None) -> _Needs:
+    if subscription is None or subscription.language != "xquery":
+        return _Needs()
+    return _needs(tuple((tabular.row_of(subscription) | {"subscription_id": "1"}).values()))
 
 
 @lru_cache(maxsize=10_000)
-def _needs(row: tuple[object, ...]) -> _Needs | None:
+def _needs(row: tuple[object, ...]) -> _Needs:
     table = pa.Table.from_pylist([dict(zip(tabular.FIELDS, row, strict=True))], schema=tabular.SCHEMA)
     (found,) = pa.record_batch(_core.conditions(table, remainders=True)).to_pylist()
-    lines = read_needs(found["needs"])
+    lines, deciding = read_needs(found["needs"]), read_needs(found["deciding"])
     if lines is None or found["steps"] is None:
-        return None if lines is None else _Needs(lines)
+        return _Needs(lines, deciding)
     announced = lines_of(found["needs"], found["steps"])
     (line,) = (line for line in announced if line.startswith(TEMPLATE))
-    return _Needs(lines, Template.read(line), announced - {line}, found["remainder"])
+    remainder = json.loads(found["remainder"])
+    variants = remainder.pop("variants", ())
+    return _Needs(lines, deciding, Template.read(line), announced - {line}, (remainder, *variants))
 
 
-def _can_finish(needs: _Needs, part: Part) -> bool:
-    """Whether a part has all that the remainder query needs."""
-    return needs.template is not None and all(map(part.has, needs.template.lines(part.steps) | needs.conditions))
-
-
-def _remainders(settings: BrokerSettings, transformations: Sequence[tuple[Subscription, _Needs]]) -> Broker:
-    """A broker with their remainder queries, under the same ids."""
+def _remainders(settings: BrokerSettings, remainders: Sequence[Subscription]) -> Broker:
+    """A broker with these remainder queries."""
     limits = settings.limits.model_copy(update=_QUERY_LIMITS)
     broker = Broker(BrokerSettings(limits=limits, threads=settings.threads, strategy=settings.strategy))
-    report = broker.register_many(
-        [replace(one, **json.loads(needs.remainder)) for one, needs in transformations], stored=True
-    )
+    report = broker.register_many(remainders, stored=True)
     assert not report.refused, "the core has parsed them"
     return broker

@@ -11,7 +11,7 @@ from __future__ import annotations
 import hashlib
 import json
 from base64 import b64encode
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import lru_cache, partial
 from typing import Any, Literal, NamedTuple
@@ -19,7 +19,7 @@ from typing import Any, Literal, NamedTuple
 import pyarrow as pa
 
 from sardonyx import _core
-from sardonyx.routing.restructuring import TEMPLATE, Step, Template, shared_steps, template_line
+from sardonyx.routing.restructuring import TEMPLATE, Step, Template, shared_steps, template_line, without_variants
 from sardonyx.settings import Limits
 
 __all__ = ["IN_PARTS", "LINK", "Cargo", "Part", "lines_of", "needed", "needs_of", "part_of", "read_needs"]
@@ -41,7 +41,9 @@ _MOST_LINES = 10_000
 _EVERYTHING = "everything"
 """Takes the place of all lines."""
 _MOST_TEMPLATES = 200
-"""With more of them, their steps are left to later hops."""
+"""With more of them, their constructors are left to later hops, and if that leaves too many, all their steps."""
+_LEVELS = 2
+"""So many variants of a template are tried."""
 _STEPS_SHARE = 10
 """The steps of a link may cost this fraction of `Limits.cost_limit`; so they hardly add to a document's budget."""
 _TOKEN = 12
@@ -65,6 +67,9 @@ def needed(needs: Iterable[frozenset[str]]) -> frozenset[str]:
     """
     lines = frozenset[str]().union(*needs)
     templates = {line for line in lines if line.startswith(TEMPLATE)}
+    if len(templates) > _MOST_TEMPLATES:
+        lines = (lines - templates).union(*map(without_variants, templates))
+        templates = {line for line in lines if line.startswith(TEMPLATE)}
     if len(templates) > _MOST_TEMPLATES:
         read = map(Template.read, templates)
         lines = (lines - templates).union(*(one.lines() if one else {_EVERYTHING} for one in read))
@@ -144,7 +149,8 @@ class Cargo(NamedTuple):
             return cls(link, "whole", len(payload))
         names = Part.read(part[1]).steps
         templates = filter(None, (Template.read(line) for line in needed(needs) if line.startswith(TEMPLATE)))
-        steps = {step.query for template in templates for step in template.steps if step.name in names}
+        variants = (variant for template in templates for variant in (template, *template.variants))
+        steps = {step.query for variant in variants for step in variant.steps if step.name in names}
         return cls(link, "restructured" if names else "projected", sum(map(len, part)), tuple(sorted(steps)))
 
 
@@ -173,7 +179,7 @@ class _Way(NamedTuple):
 
 @lru_cache(maxsize=100)
 def _ways(needs: tuple[frozenset[str], ...], came: Part | None, limits: Limits) -> tuple[_Way, ...]:
-    """The projection to what several sites need, and the restructuring if there are steps to run; none for all."""
+    """The projection to what several sites need, and the restructurings if there are steps to run; none for all."""
     lines = needed(needs)
     plain = frozenset(line for line in lines if not line.startswith(TEMPLATE))
     read = [Template.read(line) for line in sorted(lines - plain)]
@@ -181,33 +187,52 @@ def _ways(needs: tuple[frozenset[str], ...], came: Part | None, limits: Limits) 
     if _EVERYTHING in lines or len(templates) < len(read):
         return ()
     earlier = came.steps if came else frozenset()
-    carried = [step for template in templates for step in template.steps if step.name in earlier]
+    current = [template.variant_for(earlier, came.has) if came else template for template in templates]
+    carried = [step for variant in current for step in variant.steps if step.name in earlier]
     attributes = sorted({f"{step.item}/@{step.name}" for step in carried})
-
-    def after(steps: Iterable[Step]) -> tuple[frozenset[str], frozenset[str]]:
-        names = frozenset(step.name for step in steps)
-        return names, plain.union(*(template.lines(names) for template in templates))
-
-    done, wanted = after(carried)
+    done = frozenset(step.name for step in carried)
+    wanted = plain.union(*(variant.lines(done) for variant in current))
     missing = {line for line in wanted if came and not came.has(line)}
     # Tokens do not tell which of them are conditions, nor whom the steps that have been run are for.
     if _ALL_ITEMS in missing or (earlier and any(_CONDITION not in line for line in missing)):
         return ()
     projection = _core.Projection([*sorted(wanted - missing - {_ALL_ITEMS}), *attributes])
-    projected = _Way(projection.project, Part(frozenset(), frozenset(map(_token, wanted - missing)), done))
-    new = [step for step in shared_steps(templates) if step.name not in done]
-    if missing or not new:
-        return (projected,)
-    done, wanted = after([*carried, *new])
-    restructuring = _core.Restructuring(
-        sorted(wanted - {_ALL_ITEMS}),
-        attributes,
-        [(step.name, step.query, list(step.uris)) for step in new],
-        limits.for_core(),
-        limits.cost_limit // _STEPS_SHARE,
-    )
-    write = partial(restructuring.restructure, earlier=sorted(earlier))
-    return projected, _Way(write, Part(frozenset(), frozenset(map(_token, wanted)), done))
+    ways = [_Way(projection.project, Part(frozenset(), frozenset(map(_token, wanted - missing)), done))]
+    for variants, new in () if missing else _choices(templates, current, done, wanted):
+        names = done.union(step.name for step in new)
+        left = plain.union(*(variant.lines(names) for variant in variants))
+        part = Part(frozenset(), frozenset(map(_token, left)), names)
+        if new and all(way.part != part for way in ways):
+            restructuring = _core.Restructuring(
+                sorted(left - {_ALL_ITEMS}),
+                attributes,
+                [(step.name, step.query, list(step.uris)) for step in new],
+                limits.for_core(),
+                limits.cost_limit // _STEPS_SHARE,
+            )
+            ways.append(_Way(partial(restructuring.restructure, earlier=sorted(earlier)), part))
+    return tuple(ways)
+
+
+def _choices(
+    templates: Sequence[Template], current: Sequence[Template], done: frozenset[str], there: frozenset[str]
+) -> Iterator[tuple[Sequence[Template], list[Step]]]:
+    """A variant of each template, and the steps to run: first the `current` variants, then each level of constructors.
+
+    The document has the lines `there`, and the values of the steps that are `done`.
+    """
+    yield current, [step for step in shared_steps(current) if step.name not in done]
+    for level in reversed(range(_LEVELS)):
+        tried = []
+        for template, own in zip(templates, current, strict=True):
+            variant = template.variants[: level + 1][-1] if template.variants else own
+            is_possible = template.needs <= there or all(
+                line in there or f"{line}#" in there for line in variant.lines(done)
+            )
+            tried.append(variant if is_possible else own)
+        new = [step for step in shared_steps(tried) if step.name not in done]
+        if made := frozenset(step.name for step in new if step.constructs):
+            yield [one if one.has_constructed(made) else own for one, own in zip(tried, current, strict=True)], new
 
 
 def part_of(

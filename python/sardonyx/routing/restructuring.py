@@ -1,19 +1,22 @@
 """Early restructuring (ONYX, section 4.2.2): which steps of transformations a site runs for those behind a link.
 
-A *step* is a call such as `sum($order/line/price)` that reads only inside the element of a `for` variable. Its value
-travels as an attribute of that element, in the place of what it reads. `rust/core/src/restructuring/` finds and runs
-steps, and says why results stay the same. Transformations that differ only in the constants of `where` have one
-*template*, which is one line of what a link needs.
+A *step* is a call such as `sum($order/line/price)`, or a constructor such as a list for each table, that reads only
+inside the element of a `for` variable. Its value travels as an attribute of that element, in the place of what it
+reads. `rust/core/src/restructuring/` finds and runs steps, and says why results stay the same. Transformations that
+differ only in the constants of `where` have one *template*, which is one line of what a link needs.
+
+The steps of a template give atomic values. Constructors may have such steps inside, so they are in its *variants*:
+other ways to divide the same transformations. Earlier releases pass over variants.
 """
 
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from functools import lru_cache
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
-__all__ = ["TEMPLATE", "Step", "Template", "shared_steps", "template_line"]
+__all__ = ["TEMPLATE", "Step", "Template", "shared_steps", "template_line", "without_variants"]
 
 TEMPLATE = "template "
 """Begins the line of a template."""
@@ -31,6 +34,7 @@ class Step(NamedTuple):
     """The line of the elements that get the attribute."""
     needs: frozenset[str]
     """The lines that are needed until it has been run."""
+    constructs: bool = False
 
     @property
     def path(self) -> str:
@@ -46,6 +50,8 @@ class Template(NamedTuple):
     remainder: frozenset[str]
     """The lines of their remainder queries, once all steps have been run."""
     steps: tuple[Step, ...]
+    variants: tuple[Template, ...] = ()
+    """Those with the outermost constructors first."""
 
     @staticmethod
     @lru_cache(maxsize=10_000)
@@ -54,7 +60,8 @@ class Template(NamedTuple):
         try:
             needs, text = json.loads(line.removeprefix(TEMPLATE))
             said = json.loads(text)
-            return Template(_lines(needs), _lines(said["needs"]), tuple(map(_step, said["steps"])))
+            template = _template(_lines(needs), said)
+            return template._replace(variants=tuple(_template(template.needs, one) for one in said.get("variants", ())))
         except (ValueError, TypeError, KeyError, RecursionError):
             return None
 
@@ -63,10 +70,31 @@ class Template(NamedTuple):
         left = [step.needs for step in self.steps if step.name not in done]
         return self.remainder.union(*left, self.needs if len(left) == len(self.steps) else ())
 
+    def has_constructed(self, done: frozenset[str]) -> bool:
+        """Whether one of its constructors is among the steps of these names."""
+        return any(step.constructs and step.name in done for step in self.steps)
+
+    def variant_for(self, done: frozenset[str], has: Callable[[str], bool]) -> Template:
+        """The variant that a part was made for, which `has` some lines after these steps; otherwise the template."""
+        fitting = (one for one in self.variants if one.has_constructed(done) and all(map(has, one.lines(done))))
+        return next(fitting, self)
+
 
 def template_line(needs: Iterable[str], steps: str) -> str:
     """The line of a routing query with these lines and this value of the column `steps`."""
     return TEMPLATE + json.dumps([sorted(needs), steps])
+
+
+def without_variants(line: str) -> frozenset[str]:
+    """The lines that stand for the line of a template if no constructor is to be run."""
+    template = Template.read(line)
+    if template is None or not template.variants:
+        return frozenset({line})
+    if not template.steps:
+        return template.needs
+    said = json.loads(json.loads(line.removeprefix(TEMPLATE))[1])
+    del said["variants"]
+    return frozenset({template_line(template.needs, json.dumps(said, separators=(",", ":")))})
 
 
 def shared_steps(templates: Iterable[Template]) -> list[Step]:
@@ -79,11 +107,15 @@ def shared_steps(templates: Iterable[Template]) -> list[Step]:
     return sorted(step for steps in shared.values() for step in steps.values())
 
 
+def _template(needs: frozenset[str], said: dict[str, Any]) -> Template:
+    return Template(needs, _lines(said["needs"]), tuple(map(_step, said["steps"])))
+
+
 def _step(said: dict[str, object]) -> Step:
     name, query, item = _texts([said["name"], said["query"], said["item"]])
     if _lines([item]) != {item}:
         raise ValueError("a condition in the place of an item")
-    return Step(name, query, _texts(said["uris"]), item, _lines(said["needs"]))
+    return Step(name, query, _texts(said["uris"]), item, _lines(said["needs"]), bool(said.get("constructs")))
 
 
 def _lines(given: object) -> frozenset[str]:

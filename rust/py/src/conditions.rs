@@ -5,11 +5,11 @@ use crate::errors::arrow_error;
 use crate::registration::{Columns, given};
 use crate::settings::AllLimits;
 use arrow_array::builder::{BooleanBuilder, StringBuilder};
-use arrow_array::{Array, ArrayRef, RecordBatch};
+use arrow_array::{Array, ArrayRef, RecordBatch, StringArray};
 use arrow_pyarrow::ToPyArrow;
 use pyo3::prelude::*;
 use pyo3::types::PyMapping;
-use sardonyx_core::restructuring::Split;
+use sardonyx_core::restructuring::{Split, Variant, deciding_needs};
 use sardonyx_core::subscriptions::{Condition, Wanted, wanted};
 use sardonyx_core::xpath::alternatives::uris;
 use serde_json::{Map, Value, json};
@@ -30,19 +30,40 @@ fn fields_text(condition: &Condition) -> String {
 }
 
 /// The steps of a transformation as JSON. Conditions on items are left out, so that it is the same for all constants.
+///
+/// Earlier releases cannot run constructors, and pass over the key `variants`.
 fn steps_text(split: &Split) -> String {
-    let steps = split.steps.iter().map(|step| {
-        let (query, uris) = (&step.query.query, &step.query.uris);
-        json!({"name": step.name, "query": query, "uris": uris, "item": step.item, "needs": step.needs})
-    });
-    let needs: Vec<&String> = split.needs.iter().filter(|line| !line.contains('\t')).collect();
-    json!({"needs": needs, "steps": steps.collect::<Vec<_>>()}).to_string()
+    let mut said = split.atomic.as_ref().map_or_else(|| json!({"needs": [], "steps": []}), variant_value);
+    if !split.constructing.is_empty() {
+        said["variants"] = split.constructing.iter().map(variant_value).collect();
+    }
+    said.to_string()
 }
 
-/// A remainder query as a JSON object of the fields of subscriptions.
+fn variant_value(variant: &Variant) -> Value {
+    let steps = variant.steps.iter().map(|step| {
+        let (query, uris) = (&step.query.query, &step.query.uris);
+        let mut said = json!({"name": step.name, "query": query, "uris": uris, "item": step.item, "needs": step.needs});
+        if step.constructs {
+            said["constructs"] = true.into();
+        }
+        said
+    });
+    let needs: Vec<&String> = variant.needs.iter().filter(|line| !line.contains('\t')).collect();
+    json!({"needs": needs, "steps": steps.collect::<Vec<_>>()})
+}
+
+/// The remainder query of the atomic variant as a JSON object of the fields of subscriptions, and the others in `variants`.
 fn remainder_text(split: &Split) -> String {
-    let namespaces = split.remainder.namespaces().map(|(prefix, uri)| (prefix, Value::from(uris(uri))));
-    json!({"query": split.remainder.query, "namespaces": namespaces.collect::<Map<_, _>>()}).to_string()
+    let fields = |Variant { remainder, .. }: &Variant| {
+        let namespaces = remainder.namespaces().map(|(prefix, uri)| (prefix, Value::from(uris(uri))));
+        json!({"query": remainder.query, "namespaces": namespaces.collect::<Map<_, _>>()})
+    };
+    let mut said = split.atomic.as_ref().map_or_else(|| json!({}), fields);
+    if !split.constructing.is_empty() {
+        said["variants"] = split.constructing.iter().map(fields).collect();
+    }
+    said.to_string()
 }
 
 /// The conditions of a table of subscriptions.
@@ -60,12 +81,17 @@ pub(crate) fn conditions<'py>(
         let columns = batches.iter().map(Columns::new).collect::<PyResult<Vec<_>>>()?;
         let count = columns.iter().map(|columns| columns.ids.len()).sum();
         let mut found: Vec<(Wanted, Option<String>, Option<String>)> = vec![Default::default(); count];
+        let mut deciding: Vec<Option<String>> = vec![None; count];
         given(&columns, |given, _| {
             for subscription in given {
                 // What is refused here may be registered elsewhere, where limits are higher.
                 let mut wanted = wanted(subscription, limits).unwrap_or_default();
                 let split = wanted.split.take();
                 let remainder = split.as_ref().filter(|_| remainders).map(remainder_text);
+                if remainders {
+                    deciding[subscription.row as usize] =
+                        deciding_needs(subscription, limits).map(|lines| lines.join("\n"));
+                }
                 found[subscription.row as usize] = (wanted, split.as_ref().map(steps_text), remainder);
             }
         });
@@ -82,7 +108,7 @@ pub(crate) fn conditions<'py>(
             ignoring.append_value(condition.is_some_and(|condition| condition.ignore_namespaces));
             sharpers.append_option(sharper.as_ref().map(fields_text));
         }
-        let columns: [(&str, ArrayRef, bool); 7] = [
+        let columns: [(&str, ArrayRef, bool); 8] = [
             ("query", Arc::new(queries.finish()), true),
             ("namespaces", Arc::new(namespaces.finish()), true),
             ("ignore_namespaces", Arc::new(ignoring.finish()), false),
@@ -90,6 +116,7 @@ pub(crate) fn conditions<'py>(
             ("needs", Arc::new(needs.finish()), true),
             ("steps", Arc::new(all_steps.finish()), true),
             ("remainder", Arc::new(all_remainders.finish()), true),
+            ("deciding", Arc::new(StringArray::from(deciding)), true),
         ];
         RecordBatch::try_from_iter_with_nullable(columns).map_err(arrow_error)
     })?;

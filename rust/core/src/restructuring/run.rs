@@ -1,5 +1,6 @@
 //! Steps on a document.
 
+use super::constructors::{self, constructs};
 use super::values::{PREFIX, name_of, written};
 use crate::document::{Document, Limits, NodeId, NodeKind, parse_str};
 use crate::library::Item;
@@ -18,6 +19,7 @@ struct Step {
     items: Program,
     slot: Slot,
     value: Program,
+    constructs: bool,
 }
 
 /// Writes projections with the values of steps.
@@ -47,7 +49,7 @@ impl Restructuring {
             let Expr::Flwor(flwor) = &module.body else { return None };
             let [Clause::For { slot, position: None, sequence }] = &flwor.clauses[..] else { return None };
             let [items, value] = [sequence, &flwor.result].map(|expr| Program::new(expr, module.slots, &mut symbols));
-            Some(Step { name: name.clone(), items, slot: *slot, value })
+            Some(Step { name: name.clone(), items, slot: *slot, value, constructs: constructs(&flwor.result) })
         });
         let steps = steps.collect::<Option<_>>()?;
         Some(Restructuring { projection, seen, steps, symbols })
@@ -68,13 +70,19 @@ impl Restructuring {
             return None;
         }
         let selection = self.projection.select(document)?;
-        let text = selection.written(&self.values(document, &selection, cost_limit)?);
+        let text = selection.written(&self.values(document, &selection, cost_limit, limits.document_bytes)?);
         let result = parse_str(&text, limits).ok()?;
         let seen = self.seen.select(&result)?;
         reserved(&result).all(|id| !seen.has(id)).then_some(text)
     }
 
-    fn values(&self, document: &Document, selection: &Selection<'_>, cost_limit: u64) -> Option<Vec<Added<'_>>> {
+    fn values(
+        &self,
+        document: &Document,
+        selection: &Selection<'_>,
+        cost_limit: u64,
+        mut most_bytes: usize,
+    ) -> Option<Vec<Added<'_>>> {
         let symbols = DocumentSymbols::new(document, &self.symbols);
         let mut evaluator = Evaluator::new(document, &symbols, cost_limit);
         let mut added = Vec::new();
@@ -86,7 +94,13 @@ impl Restructuring {
                 }
                 if selection.has(element) {
                     evaluator.bind(step.slot, element);
-                    let value = written(&evaluator.value(&step.value, 0).ok()?)?;
+                    let value = evaluator.value(&step.value, 0).ok()?;
+                    let value = if step.constructs {
+                        constructors::written(document, &value, most_bytes)?
+                    } else {
+                        written(&value)?
+                    };
+                    most_bytes = most_bytes.saturating_sub(value.len());
                     evaluator.charge_text(value.len()).ok()?;
                     added.push(Added { element, name: &step.name, value });
                 }

@@ -1,6 +1,7 @@
 //! Transformations as steps and a remainder query.
 
-use super::values::{name_of, read};
+use super::constructors::{self, constructs, has_reshaping, reshapes};
+use super::values::{self, name_of};
 use crate::library::Returns;
 use crate::projection::needs;
 use crate::xpath::parser::QueryLimits;
@@ -12,6 +13,9 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Further steps of one transformation, and longer ones, are left to its host.
 const MOST_STEPS: usize = 8;
 const MOST_STEP_BYTES: usize = 1000;
+const MOST_CONSTRUCTOR_BYTES: usize = 4000;
+/// Levels of nested constructors that have a variant: transformations that differ in one level may share the next.
+const LEVELS: usize = 2;
 /// Calls of one transformation that are looked at.
 const MOST_TRIES: usize = 64;
 
@@ -26,21 +30,48 @@ pub struct Step {
     pub item: String,
     /// The lines that are needed until it has been run, besides those of the remainder query.
     pub needs: Vec<String>,
+    /// Whether its value is nodes that it constructs.
+    pub constructs: bool,
+}
+
+/// The ways to divide a transformation: at least one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Split {
+    /// The variant whose steps all give atomic values. Earlier releases know only this one, and must find the same.
+    pub atomic: Option<Variant>,
+    /// Variants with constructors among their steps, the outermost constructors first.
+    pub constructing: Vec<Variant>,
 }
 
 /// A transformation in two parts.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Split {
+pub struct Variant {
     /// At least one.
     pub steps: Vec<Step>,
     /// The lines that the remainder query needs when all steps have been run.
     pub needs: Vec<String>,
-    /// The remainder query.
+    /// The remainder query, for this process only.
     pub remainder: Written,
 }
 
 /// The steps and the remainder query of a transformation; `None` if it has no steps that would make documents smaller.
 pub fn split(module: &Module, limits: QueryLimits) -> Option<Split> {
+    let atomic = variant(module, limits, None);
+    let levels = if has_inner_reshaping(&module.body) { LEVELS } else { 0 };
+    let constructing: Vec<Variant> = (0..levels).map_while(|level| variant(module, limits, Some(level))).collect();
+    (atomic.is_some() || !constructing.is_empty()).then_some(Split { atomic, constructing })
+}
+
+/// A quick test that most transformations fail: steps are inside FLWOR expressions.
+fn has_inner_reshaping(expr: &Expr) -> bool {
+    let test = if matches!(expr, Expr::Flwor(_)) { has_reshaping } else { has_inner_reshaping };
+    expr.operands_ref().into_iter().any(|(operand, _)| test(operand))
+}
+
+/// How many nested constructors are passed over before one becomes a step; `None` where none may become a step.
+type Level = Option<usize>;
+
+fn variant(module: &Module, limits: QueryLimits, level: Level) -> Option<Variant> {
     let mut body = module.body.clone();
     let mut finder = Finder {
         slots: module.slots,
@@ -52,9 +83,9 @@ pub fn split(module: &Module, limits: QueryLimits) -> Option<Split> {
         tries: 0,
     };
     finder.prepare(&mut body);
-    finder.around(&mut body);
+    finder.around(&mut body, level);
     let found = finder.found;
-    if found.is_empty() {
+    if !found.iter().any(|call| call.constructs == level.is_some()) {
         return None;
     }
     let filled = |fill: &dyn Fn(usize) -> Option<Expr>| {
@@ -84,7 +115,8 @@ pub fn split(module: &Module, limits: QueryLimits) -> Option<Split> {
         }
         let [line] = &further(number, &call.attribute())?[..] else { return None };
         let item = line.strip_suffix(&call.name)?.strip_suffix("/@")?.to_owned();
-        let step = Step { name: call.name.clone(), query: call.query.clone(), item, needs };
+        let step =
+            Step { name: call.name.clone(), query: call.query.clone(), item, needs, constructs: call.constructs };
         if !steps.contains(&step) {
             steps.push(step);
         }
@@ -92,13 +124,14 @@ pub fn split(module: &Module, limits: QueryLimits) -> Option<Split> {
     let remainder = filled(&|number| {
         let call = &found[number];
         let (attribute, own) = (call.attribute(), call.expr.clone());
+        let read = if call.constructs { constructors::read } else { values::read };
         Some(Expr::If(Box::new(attribute.clone()), Box::new(read(&attribute)), Box::new(own)))
     });
     let remainder = Written::of(&remainder, limits)?;
-    (!steps.is_empty()).then_some(Split { steps, needs: kept, remainder })
+    steps.iter().any(|step| step.constructs == level.is_some()).then_some(Variant { steps, needs: kept, remainder })
 }
 
-/// A call that is a step.
+/// A call or a constructor that is a step.
 struct Call {
     /// As the transformation has it.
     expr: Expr,
@@ -106,6 +139,7 @@ struct Call {
     item: Slot,
     name: String,
     query: Written,
+    constructs: bool,
 }
 
 impl Call {
@@ -157,41 +191,22 @@ impl Finder {
     }
 
     /// Looks for FLWOR expressions among those that decide whether there is a notification.
-    fn around(&mut self, expr: &mut Expr) {
+    fn around(&mut self, expr: &mut Expr, level: Level) {
         match expr {
-            Expr::Sequence(members) => members.iter_mut().for_each(|member| self.around(member)),
+            Expr::Sequence(members) => members.iter_mut().for_each(|member| self.around(member, level)),
             Expr::Element(element) => {
                 for part in &mut element.content {
                     if let Part::Expr(expr) = part {
-                        self.around(expr);
+                        self.around(expr, level);
                     }
                 }
             }
-            Expr::Flwor(flwor) if self.gives_something(&flwor.result, true) => self.flwor(flwor),
+            Expr::Flwor(flwor) if gives_something(&flwor.result, &self.lets) => self.flwor(flwor, level),
             Expr::Flwor(flwor) => {
                 self.bind(flwor);
-                self.around(&mut flwor.result);
+                self.around(&mut flwor.result, level);
             }
             _ => {}
-        }
-    }
-
-    /// Whether an expression gives an item or fails, whatever the document.
-    fn gives_something(&self, expr: &Expr, follows_lets: bool) -> bool {
-        let gives = |expr| self.gives_something(expr, follows_lets);
-        match expr {
-            Expr::Element(_) | Expr::Literal(_) => true,
-            Expr::Call(Function::Count | Function::StringLength, _) => true,
-            Expr::Call(Function::Sum, arguments) => arguments.len() == 1,
-            Expr::Call(function, _) => {
-                matches!(function.returns(), Returns::Boolean | Returns::String | Returns::Double)
-            }
-            Expr::Variable(slot) => {
-                follows_lets && self.lets.get(slot).is_some_and(|value| self.gives_something(value, false))
-            }
-            Expr::Sequence(members) => members.iter().any(gives),
-            Expr::If(_, a, b) | Expr::Arithmetic(_, a, b) => gives(a) && gives(b),
-            _ => false,
         }
     }
 
@@ -228,35 +243,57 @@ impl Finder {
     }
 
     /// From its end on, so that it is known of each `let` whether a step reads it.
-    fn flwor(&mut self, flwor: &mut Flwor) {
+    fn flwor(&mut self, flwor: &mut Flwor, level: Level) {
         self.bind(flwor);
-        self.inside(&mut flwor.result);
+        self.inside(&mut flwor.result, level);
         for clause in flwor.clauses.iter_mut().rev() {
             match clause {
-                Clause::OrderBy(keys) => keys.iter_mut().for_each(|key| self.inside(&mut key.key)),
-                Clause::Let { slot, value } if !self.fixed.contains(slot) => self.inside(value),
+                Clause::OrderBy(keys) => keys.iter_mut().for_each(|key| self.inside(&mut key.key, None)),
+                Clause::Let { slot, value } if !self.fixed.contains(slot) => self.inside(value, None),
                 _ => {}
             }
         }
     }
 
     /// Takes the outermost steps out of an expression whose context item is the document.
-    fn inside(&mut self, expr: &mut Expr) {
-        if let Some(call) = self.step(expr) {
-            *expr = Expr::Variable(self.slots + self.found.len() as Slot);
-            self.found.push(call);
-        } else if let Expr::Flwor(flwor) = expr {
-            self.flwor(flwor);
-        } else {
-            for (operand, _) in expr.operands().into_iter().filter(|(_, is_focused)| !is_focused) {
-                self.inside(operand);
+    fn inside(&mut self, expr: &mut Expr, mut level: Level) {
+        match (self.step(expr, level.is_some()), &mut level) {
+            (Some(call), Some(above @ 1..)) if call.constructs => *above -= 1,
+            (Some(call), _) => {
+                let read = self.with_lets(variables(expr));
+                self.fixed.extend(read);
+                *expr = Expr::Variable(self.slots + self.found.len() as Slot);
+                self.found.push(call);
+                return;
+            }
+            (None, _) => {}
+        }
+        // The operands from this one on go straight into the value.
+        let first_written = match expr {
+            Expr::Flwor(flwor) => return self.flwor(flwor, level),
+            Expr::Sequence(_) => 0,
+            Expr::If(..) => 1,
+            Expr::Element(element) => {
+                let parts = element.attributes.iter().flat_map(|(_, parts)| parts);
+                parts.filter(|part| matches!(part, Part::Expr(_))).count()
+            }
+            _ => usize::MAX,
+        };
+        for (at, (operand, is_focused)) in expr.operands().into_iter().enumerate() {
+            if !is_focused {
+                self.inside(operand, level.filter(|_| at >= first_written));
             }
         }
     }
 
-    fn step(&mut self, expr: &mut Expr) -> Option<Call> {
+    fn step(&mut self, expr: &mut Expr, may_construct: bool) -> Option<Call> {
         let is_call = matches!(expr, Expr::Call(function, _) if reduces(*function));
-        if !is_call || self.found.len() == MOST_STEPS || self.tries == MOST_TRIES {
+        let is_constructor = may_construct
+            && match &*expr {
+                Expr::Variable(slot) => self.lets.get(slot).is_some_and(has_reshaping),
+                other => reshapes(other),
+            };
+        if !(is_call || is_constructor) || self.found.len() == MOST_STEPS || self.tries == MOST_TRIES {
             return None;
         }
         self.tries += 1;
@@ -275,15 +312,32 @@ impl Finder {
         let mut free = read.difference(&inner).filter(|slot| !self.lets.contains_key(slot));
         let (Some(&item), None) = (free.next(), free.next()) else { return None };
         let sequence = Expr::Path(Box::new(Path { start: Expr::Root, steps: self.items.get(&item)?.clone() }));
-        if !is_local(&mut value, false) {
+        if !is_local(&mut value, false) || constructs(&value) != is_constructor {
             return None;
         }
         let clauses = vec![Clause::For { slot: item, position: None, sequence }];
         let mut whole = Expr::Flwor(Box::new(Flwor { clauses, result: value }));
         renumber(&mut whole, item);
-        let query = Written::of(&whole, self.limits).filter(|written| written.query.len() <= MOST_STEP_BYTES)?;
-        self.fixed.extend(read);
-        Some(Call { expr: expr.clone(), item, name: name_of(&query), query })
+        let most_bytes = if is_constructor { MOST_CONSTRUCTOR_BYTES } else { MOST_STEP_BYTES };
+        let query = Written::of(&whole, self.limits).filter(|written| written.query.len() <= most_bytes)?;
+        Some(Call { expr: expr.clone(), item, name: name_of(&query), query, constructs: is_constructor })
+    }
+}
+
+/// Whether an expression gives an item or fails, whatever the document.
+pub(super) fn gives_something(expr: &Expr, lets: &BTreeMap<Slot, Expr>) -> bool {
+    let gives = |expr| gives_something(expr, lets);
+    match expr {
+        Expr::Element(_) | Expr::Literal(_) => true,
+        Expr::Call(Function::Count | Function::StringLength, _) => true,
+        Expr::Call(Function::Sum, arguments) => arguments.len() == 1,
+        Expr::Call(function, _) => {
+            matches!(function.returns(), Returns::Boolean | Returns::String | Returns::Double)
+        }
+        Expr::Variable(slot) => lets.get(slot).is_some_and(|value| gives_something(value, &BTreeMap::new())),
+        Expr::Sequence(members) => members.iter().any(gives),
+        Expr::If(_, a, b) | Expr::Arithmetic(_, a, b) => gives(a) && gives(b),
+        _ => false,
     }
 }
 
@@ -296,7 +350,7 @@ fn reduces(function: Function) -> bool {
     ) || matches!(function, Exists | Empty | Contains | ContainsWords | Search | StartsWith | EndsWith | Matches)
 }
 
-/// Whether an expression reads nothing but what is inside the nodes of its variables, and constructs nothing.
+/// Whether an expression reads nothing but what is inside the nodes of its variables.
 fn is_local(expr: &mut Expr, is_focused: bool) -> bool {
     let leads_down = |step: &ast::Step| match step {
         ast::Step::Axis { axis, .. } => {
@@ -306,8 +360,6 @@ fn is_local(expr: &mut Expr, is_focused: bool) -> bool {
     };
     let itself = match expr {
         Expr::Root | Expr::Call(Function::Root | Function::Id | Function::Lang, _) => false,
-        Expr::Element(_) | Expr::ComputedAttribute(..) | Expr::ComputedText(_) => false,
-        Expr::Comment(_) | Expr::ProcessingInstruction(..) => false,
         Expr::Context => is_focused,
         Expr::Call(function, arguments) => {
             !function.uses_now() && (is_focused || !reads_focus(*function, arguments.len()))
@@ -366,7 +418,7 @@ fn renumber(expr: &mut Expr, first: Slot) {
 }
 
 /// An expression in which the `let` variables that nothing reads are empty.
-fn without_unused(mut body: Expr) -> Expr {
+pub(super) fn without_unused(mut body: Expr) -> Expr {
     let nothing = Expr::Sequence(Vec::new());
     loop {
         let (read, mut is_changed) = (variables(&mut body), false);
@@ -391,8 +443,8 @@ mod tests {
     use super::*;
     use crate::xquery::parser::{StaticContext, parse};
 
-    fn of(query: &str) -> Option<Split> {
-        split(&parse(query, &StaticContext::default()).unwrap(), QueryLimits::default())
+    fn of(query: &str) -> Option<Variant> {
+        split(&parse(query, &StaticContext::default()).unwrap(), QueryLimits::default())?.atomic
     }
 
     #[test]

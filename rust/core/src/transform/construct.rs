@@ -4,6 +4,7 @@
 //! event; nothing is copied before the text is written.
 
 use super::error::TransformError;
+use super::recording::{is_placeholder, replay};
 use crate::document::{Document, NodeId, NodeKind, Serializer, XML_URI};
 use crate::library::{Atomic, AttributeName, DynamicError, Event, Fragment, Item, Text};
 use crate::xquery::ast::ExactName;
@@ -211,7 +212,7 @@ impl<'a> Builder<'a> {
 }
 
 /// Prefix, local part and URI of an attribute.
-fn parts<'a>(document: &'a Document, name: AttributeName<'a>) -> (&'a str, &'a str, &'a str) {
+pub(super) fn parts<'a>(document: &'a Document, name: AttributeName<'a>) -> (&'a str, &'a str, &'a str) {
     match name {
         AttributeName::Constructed(ExactName(name)) => (&name.prefix, &name.local, &name.uri),
         AttributeName::Source(node) => {
@@ -233,9 +234,20 @@ pub fn write<'a>(
 ) -> Result<(), TransformError> {
     let mut depth = 0usize;
     serializer.limit(output_limit);
-    for event in events {
+    let mut events = events.iter();
+    while let Some(event) = events.next() {
         check_output(serializer, output_limit)?;
         match event {
+            Event::Start(ExactName(name), _) if is_placeholder(name) => {
+                let replayed = match (events.next(), events.next()) {
+                    (Some(Event::Attribute(_, value)), Some(Event::End)) => {
+                        replay(value.as_str(), output_limit, serializer)
+                    }
+                    _ => None,
+                };
+                let message = "the content that another site has constructed cannot be read";
+                replayed.ok_or_else(|| TransformError::dynamic("FODC0006", message.to_owned()))?;
+            }
             Event::Start(ExactName(name), namespaces) => {
                 let declared = namespaces.iter().map(|(prefix, uri)| (&**prefix, &**uri));
                 serializer.start_with(&name.prefix, &name.local, &name.uri, declared);

@@ -12,6 +12,7 @@ mod forms;
 mod necessary;
 pub mod plan;
 pub mod program;
+pub(crate) mod recording;
 pub mod results;
 pub mod segment;
 pub mod walk;
