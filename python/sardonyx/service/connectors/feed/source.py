@@ -21,6 +21,7 @@ from sardonyx.model import Document
 from sardonyx.profiles import Profile
 from sardonyx.service.connectors.feed.contents import Contents, ContentsReader
 from sardonyx.service.connectors.feed.losses import Losses
+from sardonyx.service.connectors.feed.rebuilds import ENTRY, article_mark, rebuilt
 from sardonyx.service.connectors.feed.settings import PolledSettings
 from sardonyx.service.connectors.feed.upgrade import published_before, warn_of_old_prefixes
 from sardonyx.service.contracts.backoff import Backoff, retry_after
@@ -41,7 +42,7 @@ _ENTRIES_AT_A_TIME = 100
 _REPAIRS = 8
 """So often a document that cannot be read is fetched again, in some hours; then it becomes a dead letter."""
 _PUBLISHED = "published"
-"""The mark of an item that is named by its fingerprint."""
+"""The mark of a document or a message that is named by its fingerprint."""
 
 _Entries = Sequence[tuple[Entry, Profile]]
 _Target = list[Document] | str | Exception
@@ -108,7 +109,8 @@ class FeedSource(Source):
         self._url, self._extract = settings.feed, settings.extract
         self._downloader, self._linked_version = Downloader(context.shared, settings), ("", "")
         """The hash of the last response that was one message with a link, and what `_version` made of it."""
-        self._has_checked_version = False
+        self._has_checked_version = self._has_logged_rebuild = False
+        self._skips_rebuilds = not settings.notify_backlog
         self._repeats_records = settings.skip_repeated_records is False
         self._every = timedelta(seconds=seconds)
         tenant = "" if context.tenancy is None else context.tenancy.prefix
@@ -162,6 +164,8 @@ class FeedSource(Source):
             _logger.warning("the feed %s is not well-formed and was repaired: %s", memory.source_id, repairs)
         memory.repairs = repairs
         if contents.is_document:
+            if any(mark.startswith(ENTRY) for mark in memory.items.values()):
+                contents.errors.append(f"{self._name} was a feed, and now serves another document, perhaps an error")
             ((version, document),) = contents.documents.items()
             return self._whole(version, {self._id: document.payload})
         if self._repeats_records and not contents.entries:
@@ -244,6 +248,10 @@ class FeedSource(Source):
 
         Failed links are added to `contents.errors`.
         """
+        entry_marks = dict.fromkeys(contents.entries, ENTRY)
+        if self._skips_rebuilds and self._contents.linked_format is None:
+            entry_marks = await self._work(self._article_marks, contents)
+            published = published | self._rebuilt(entry_marks)
         known = published | self._memory.items.keys()
         yield Batch(_oldest_first([each for key, each in contents.documents.items() if key not in known]), policy=FILES)
         # Feeds begin with the newest entry.
@@ -259,11 +267,32 @@ class FeedSource(Source):
                 async for batch in steps:
                     yield batch
         contents.errors += failed.values()
-        if published.isdisjoint(contents.entries):  # otherwise an earlier release had other fingerprints for them
+        if published.isdisjoint(contents.entries):  # otherwise the last poll had them under other fingerprints
             self._losses.check_overlap(self._memory.present, contents.entries)
-        marks = {key: _PUBLISHED for key in (*contents.documents, *contents.entries) if key not in failed}
+        marks = dict.fromkeys(contents.documents, _PUBLISHED)
+        marks |= {key: mark for key, mark in entry_marks.items() if key not in failed}
         yield Batch(marks=marks)
         self._memory.retain(marks)
+
+    def _article_marks(self, contents: Contents) -> dict[str, str]:
+        known = self._memory.items
+        return {
+            key: known[key] if known.get(key, "").startswith(ENTRY) else article_mark(entry)
+            for key, (entry, _) in contents.entries.items()
+        }
+
+    def _rebuilt(self, marks: Mapping[str, str]) -> set[str]:
+        """The entries of a response that only look new, and would send the feed's backlog after all."""
+        known = self._memory.items
+        new = {key: mark for key, mark in marks.items() if key not in known}
+        found = rebuilt(new, (mark for key, mark in known.items() if key not in marks), self._clock.now())
+        if found and not self._has_logged_rebuild:
+            self._has_logged_rebuild = True
+            _logger.warning(
+                "%s old entries of %s have changed only in ids, addresses, markup or times of update, and are not "
+                "published again (notify_backlog: false). This is logged once", len(found), self._memory.source_id,
+            )  # fmt: skip
+        return found
 
     def _as_documents(self, entries: _Entries) -> list[Document]:
         return [self._intake.read_entry(entry, profile, self._name, self._stream) for entry, profile in entries]

@@ -1,0 +1,55 @@
+"""Recognise the old articles of a site that was rebuilt or has moved: they have new fingerprints, but no news."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from datetime import datetime, timedelta
+
+from sardonyx import _core
+from sardonyx.errors import SardonyxError
+from sardonyx.inputs.feeds import Entry
+from sardonyx.inputs.feeds.formats import ENTRIES, evaluate
+from sardonyx.inputs.feeds.html_text import plain_text
+from sardonyx.profiles.profile import read_time
+from sardonyx.service.publishing.identity import fingerprint
+
+__all__ = ["ENTRY", "article_mark", "rebuilt"]
+
+ENTRY = "entry"
+"""The first word in the mark of an entry."""
+_OLD = timedelta(days=7)
+_FEWEST = 3
+"""Fewer entries were probably changed by their author, to announce an update."""
+_ENTRY = f"({' | '.join(ENTRIES.values())})[1]"
+_PUBLISHED = "normalize-space(rss:pubDate | atom:published | atom:issued | dc:date)"
+_FIELDS = (
+    "*[not(self::rss:guid or self::rss:link or self::atom:id or self::atom:link)]"
+    "[not(local-name() = 'updated' or local-name() = 'modified' or local-name() = 'edited')]"
+)
+_VALUES = f"{_FIELDS} | {_FIELDS}[not(self::atom:content)]//@* | @*"
+_ADDRESS = re.compile(r"https?://\S+")
+
+
+def article_mark(entry: Entry) -> str:
+    """`ENTRY`, and if the entry has a time of publication, that time and a hash of what the entry says.
+
+    The hash leaves out ids, addresses, HTML markup and the time of the last update.
+    """
+    with suppress(SardonyxError):  # an entry beyond the limits must not stop the others
+        document = _core.Document.parse(entry.payload)
+        if published := read_time(evaluate(document, _PUBLISHED, _ENTRY)):
+            values = [_ADDRESS.sub("", plain_text(node["value"])) for node in evaluate(document, _VALUES, _ENTRY)]
+            return f"{ENTRY} {int(published.timestamp())} {fingerprint(repr(values))}"
+    return ENTRY
+
+
+def rebuilt(new: Mapping[str, str], replaced: Iterable[str], now: datetime) -> set[str]:
+    """The fingerprints of the `new` entries that repeat an old article, if there are several.
+
+    `new` has their marks, and `replaced` the marks of the entries that have left the feed.
+    """
+    former, latest = set(replaced) - {ENTRY}, (now - _OLD).timestamp()
+    found = {key for key, mark in new.items() if mark in former and int(mark.split()[1]) < latest}
+    return found if len(found) >= _FEWEST else set()
