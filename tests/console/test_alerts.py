@@ -10,7 +10,7 @@ import pytest
 from sardonyx import Broker
 from sardonyx.inputs.feeds.json_feed import as_atom
 from sardonyx.profiles import Profile
-from sardonyx.service.accounts.searches import Formats
+from sardonyx.service.accounts.searches import Formats, surprises
 from tests.service.channels.conftest import mailbox  # noqa: F401
 from tests.service.tenants.conftest import on_both, site  # noqa: F401
 from tests.support.feeds import atom, item, rss
@@ -152,6 +152,30 @@ def test_the_preview_marks_the_words_and_keeps_text_as_text(operator):
     assert "finds whole words only" in send(operator, do="", words="caf")
     assert "contains()" not in send(operator, do="", words="C++")
     assert operator.get("/v1/subscriptions") == []
+
+
+def test_the_preview_shows_a_match_outside_the_summary(operator):
+    fields = "<title>A</title><summary>Short</summary><content>A long ferry</content><category term='Boats'/>"
+    operator.publish("mixed", "1", atom(fields))
+    assert "A long <mark>ferry</mark>" in send(operator, do="", words="ferry")
+    assert "<mark>Boats</mark>" in send(operator, do="", words="boats")
+
+
+def test_the_preview_warns_of_habits_from_other_search_boxes(operator):
+    advice = {
+        "python, rust": "put OR between",
+        '"big cat",dog': "put OR between",
+        "python or rust": "only in capitals",
+        "python - snake": "directly before",
+        "python –snake": "directly before",
+        "site:example.org python": "no prefixes",
+        "'big cat'": "double quotation marks",
+        '-cat NOT "big dog"': "everything else is sent",
+    }
+    for words, expected in advice.items():
+        assert expected in send(operator, do="", words=words)
+    for words in ('"to be, or not to be"', "10,000 e-mail", "-snake python OR rust", "l'eau d'ici", "std::vec 9:30"):
+        assert surprises(words) == []
 
 
 def test_an_article_comes_once_and_a_warning_every_time(operator):

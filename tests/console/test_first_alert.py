@@ -110,6 +110,7 @@ def test_from_the_first_page_to_a_mail(browser, picture, tmp_path, device):
         fill("#url", f"{site}/news.xml")
         check("2-feed")
         press("#new button[value=add]", "Added Morven Times")
+        browser.wait_for("healthy")
         check("3-feed-added")
 
         WebDriverWait(browser.driver, 20, 0.1).until(
@@ -133,7 +134,7 @@ def test_from_the_first_page_to_a_mail(browser, picture, tmp_path, device):
         check("6-alert")
         if not is_phone:
             picture("alert")
-        press("button[value=save]", "mail: ana@example.org")
+        press("#address" if is_phone else "button[value=save]", "mail: ana@example.org")
         check("7-alert-made")
         assert mailbox.mails == []
 

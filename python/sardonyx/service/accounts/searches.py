@@ -13,7 +13,7 @@ from sardonyx.profiles import Profile
 from sardonyx.profiles.profile import Search
 from sardonyx.service.delivery.text import plain
 
-__all__ = ["LONGEST_WORDS", "Formats", "read_words"]
+__all__ = ["LONGEST_WORDS", "Formats", "read_words", "surprises"]
 
 LONGEST_WORDS = 300
 _QUOTES = str.maketrans("“”„«»‘’", '"""""\'\'')
@@ -25,6 +25,18 @@ _OTHER_XML = Search(
     text=".",
 )
 """What is neither a feed's entry, nor a public alert, nor a notice of the service."""
+_PHRASE = re.compile(r'"[^"]*"?')
+_SURPRISES = {
+    r"(?<!\d)[,;，、]\s*\S|\d[,;]\s": "With commas, all the words must occur. To find any, put OR between them.",
+    r"\s(?:[Oo]r|[Aa]nd|[Nn]ot)\s": "OR, AND and NOT work only in capitals. In small letters they are words to find.",
+    r"(?:^|\s)(?:-\s|[–—−!]\w)": "To leave a word out, put a plain - directly before it, as in -snake.",
+    r"(?i)\b(?:site|(?:in)?(?:title|url|text)|author|tag|category|feed):\S": (
+        "A search has no prefixes such as site: or title:, and takes them as words to find."
+    ),
+    r"(?:^|\s)'\w+ [^']*\w'(?:\s|$)": 'A phrase needs double quotation marks, as in "machine learning".',
+    r"^(?:(?:-|NOT )\S+(?: |$))+$": "This search only leaves words out, so everything else is sent.",
+}
+"""Habits from other search boxes that are valid here, but mean something else."""
 
 
 def read_words(typed: str) -> str:
@@ -43,6 +55,12 @@ def read_words(typed: str) -> str:
     except ValueError as error:
         raise InvalidFieldError(re.sub(r"[;:] use contains\(\).*", "", str(error))) from None
     return words
+
+
+def surprises(words: str) -> list[str]:
+    """Where the result of `read_words` probably does not mean what its author thinks."""
+    unquoted = _PHRASE.sub("phrase", words)
+    return [advice for habit, advice in _SURPRISES.items() if re.search(habit, unquoted)]
 
 
 @dataclass(frozen=True, slots=True)

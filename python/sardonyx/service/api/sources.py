@@ -43,7 +43,7 @@ class FeedAddress(Model):
     )
 
 
-class FeedFields(FeedAddress):
+class SourceFields(FeedAddress):
     """A new feed."""
 
     title: str | None = Field(default=None, max_length=200, description="By default the feed's own.")
@@ -145,7 +145,7 @@ def router() -> APIRouter:
         return list(map(_status, [each for each in sources.listed(account) if each.id > after][:limit]))
 
     @routes.post("/sources", status_code=201, response_model=SourceStatus, responses=documented(409))
-    async def add(account: Caller, fields: FeedFields) -> Any:
+    async def add(account: Caller, fields: SourceFields) -> Any:
         """Add a feed, which is polled from now on. It is fetched first, and refused if it cannot be read.
 
         A site that names several feeds gets 422, with the feeds in `choices`. A feed that the stream has gets 409.

@@ -20,7 +20,7 @@ from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.alerts import Alert, Target, alert_of
 from sardonyx.service.accounts.backtesting import alone, cautions
 from sardonyx.service.accounts.plain_words import is_always_true, words_of
-from sardonyx.service.accounts.searches import LONGEST_WORDS, Formats, read_words
+from sardonyx.service.accounts.searches import LONGEST_WORDS, Formats, read_words, surprises
 from sardonyx.service.areas.geometry import as_geojson, as_written
 from sardonyx.service.console.hints import ignored_area, why_none
 from sardonyx.service.console.previews import Preview, previews
@@ -242,7 +242,7 @@ class Form:
                 found = answer.backtest = account.backtest(draft, area=area, payloads=False)
                 answer.previews = list(previews(account, found.documents[:_SHOWN], alert.words))
                 notes = [*cautions(alone(account, draft), "draft"), *ignored, why_none(account, draft, area, found)]
-            answer.hints = [
+            answer.hints = surprises(alert.words) + [
                 _XPATH_ADVICE.sub(lambda said: "." if said[0][0] == ":" else "the search", each)
                 for each in notes
                 if each

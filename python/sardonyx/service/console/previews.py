@@ -13,7 +13,7 @@ from sardonyx.inputs.feeds import entry_content
 from sardonyx.profiles import Profile
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.console.source_text import as_text
-from sardonyx.service.delivery.passages import passage, spans
+from sardonyx.service.delivery.passages import passage, passage_in_fields, spans
 from sardonyx.service.delivery.text import cut, plain, readable
 from sardonyx.store.records import StoredDocument
 
@@ -37,20 +37,23 @@ def previews(account: Account, documents: Iterable[StoredDocument], words: str) 
     """The documents that a search has found. It loads one at a time."""
     for each in documents:
         stored = account.document(each.number) if each.size <= _LARGEST_BYTES else None
-        title, text = None, ""
+        title, shown = None, ""
         if stored is not None and stored.payload is not None:
             with suppress(DocumentError):
-                title, text = _content(account.profile(each.stream), stored.payload)
-        text = plain(text)
-        shown = passage(text, [words]) or cut(" ".join(text.split()), _CHARACTERS)
+                title, shown = _title_and_passage(account.profile(each.stream), stored.payload, words)
         yield Preview(each, marked(cut(plain(title or each.document_id), _CHARACTERS), words), marked(shown, words))
 
 
-def _content(profile: Profile | None, payload: bytes) -> tuple[str | None, str]:
+def _title_and_passage(profile: Profile | None, payload: bytes, words: str) -> tuple[str | None, str]:
+    profile = profile or Profile.load("cap")
     if (entry := entry_content(payload)) is not None:
-        return entry.title, entry.text or ""
-    facts = (profile or Profile.load("cap")).facts(payload)
-    return facts.title, "\n".join(facts.paragraphs) or readable(as_text(payload))
+        profile, title, text = Profile.of_feed(payload) or profile, entry.title, plain(entry.text or "")
+    else:
+        facts = profile.facts(payload)
+        title, text = facts.title, plain("\n".join(facts.paragraphs) or readable(as_text(payload)))
+    is_in_text = spans(f"{title or ''}\n{text}", [words])
+    found = passage(text, [words]) if is_in_text else passage_in_fields(profile, payload, [words])
+    return title, found or cut(" ".join(text.split()), _CHARACTERS)
 
 
 def marked(text: str, words: str) -> Markup:

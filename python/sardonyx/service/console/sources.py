@@ -55,9 +55,9 @@ def router(pages: Pages) -> APIRouter:
     def listing(
         account: Account, request: Request, q: str = "", page: int = 0, added: str = "", **shown: Any
     ) -> Response:
-        """Failing sources come first."""
+        """The source that was just `added` comes first, and then the failing sources."""
         every = sources.listed(account)
-        every.sort(key=lambda each: (not each.state.error, (each.title or each.address).casefold()))
+        every.sort(key=lambda each: (each.id != added, not each.state.error, (each.title or each.address).casefold()))
         found = [
             each for each in every if q.casefold() in f"{each.title or ''} {each.address} {each.stream}".casefold()
         ]

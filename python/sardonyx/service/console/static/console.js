@@ -40,6 +40,12 @@ document.querySelector("#try #stream")?.addEventListener("input", () => {
   };
   form.addEventListener("input", show);
   show();
+  // Enter clicks the first button of a form. After the address, people expect it to save.
+  document.getElementById("show-matches").addEventListener("click", (event) => {
+    if (event.detail || !document.activeElement.closest("#where")) return;
+    event.preventDefault();
+    form.elements.do.click();
+  });
 })();
 
 // The live view can pause, and does not grow for ever.
