@@ -42,6 +42,7 @@ BENCHMARKS = {
     "routing": "documents between sites (Diao et al. 2004): links, partitions of a population, wire formats",
     "aggregation": "routing tables and traffic of 200 and 1,000 simulated sites, beside flooding",
     "sites": "documents between sites on Kafka: latency and costs of a hop",
+    "propagation": "CPU time and memory until 100,000 new subscriptions are in force two hops away on Kafka",
     "shards": "the second stage of a site: memory of shards, forwarding beside a costly transformation",
     "service": "`sardonyx serve` from end to end: import, publishing, delivery, event streams",
     "queues": "routing between queues with 1,000 XPath filters, beside the XPath selectors of ActiveMQ Artemis",
@@ -58,8 +59,8 @@ BENCHMARKS = {
     "spark_buckets": "CPU time of stream joins on the driver and on the executors, and with ten times the state",
     "spark_joins": "joins in micro-batches on Spark, beside its own stream-stream join over the same rows",
 }
-_COMPARING = ("mixed", "spark_column", "spark_files", "corpora", "events", "publishing", "endpoints")
-_SIZED = ("esper", "stateful")
+_COMPARING = ("mixed", "spark_column", "spark_files", "corpora", "events", "publishing", "endpoints", "propagation")
+_SIZED = ("esper", "stateful", "propagation")
 
 
 @click.command(epilog="\b\n" + "\n".join(f"{name}: {about}" for name, about in BENCHMARKS.items()))
@@ -96,7 +97,8 @@ def main(full: bool, only: tuple[str, ...], against: str | None, size: int | Non
         try:
             for name in names:
                 progress.update(task, description=f"{name}: {BENCHMARKS[name]}")
-                options = {"against": against} if name in _COMPARING else {"size": size} if name in _SIZED else {}
+                options: dict[str, object] = {"against": against} if name in _COMPARING else {}
+                options |= {"size": size} if name in _SIZED else {}
                 try:
                     for figure in import_module(f"benchmarks.{name}").run(full, **options):
                         figures.append(figure)

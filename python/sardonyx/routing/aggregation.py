@@ -7,7 +7,6 @@ also where links form cycles.
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterable
 from functools import lru_cache, partial, reduce
 from operator import or_
@@ -40,7 +39,10 @@ class _Query:
 
     @property
     def covered(self) -> int:
-        return reduce(or_, (each.wanted for each in self.coverers), 0)
+        roots = 0
+        for each in self.coverers:
+            roots |= each.wanted
+        return roots
 
 
 class Aggregator:
@@ -71,17 +73,19 @@ class Aggregator:
         """This site's routing queries (`interests.QUERIES`) that are new or changed, and the ids that are gone."""
         for name in gone:
             self._hold(self._site, name, "", 0)
-        for row in queries.to_pylist():
-            self._hold(self._site, row["subscription_id"], entries.text_of(row), self._inbound)
+        for name, text in zip(queries["subscription_id"].to_pylist(), entries.texts_of(queries), strict=True):
+            self._hold(self._site, name, text, self._inbound)
 
     def learn(self, neighbour: str, changed: Entries) -> None:
         """Entries of a neighbour, as `entries.for_site` gave them."""
+        if not (relayed := self._sites.roots(self._site, neighbour) & self._inbound):
+            return
         for key, value in changed.items():
             if value is None:
                 self._hold(neighbour, key, "", 0)
             else:
-                row, roots = entries.read(value, self._site, neighbour, self._sites)
-                self._hold(neighbour, key, entries.text_of(row), roots & self._inbound)
+                text, roots = entries.read_text(value, self._sites)
+                self._hold(neighbour, key, text, roots & relayed)
 
     def held(self, site: str) -> list[str]:
         """The ids of this site's queries, or the keys of a neighbour's entries that others have to hear of."""
@@ -120,9 +124,11 @@ class Aggregator:
         self._uncovered = {}
         for start in range(0, len(uncovered), _AT_ONCE):
             some = uncovered[start : start + _AT_ONCE]
-            shapes = shapes_of([json.loads(query.text) for query in some], self._limits)
-            for query, shape in sorted(zip(some, shapes, strict=True), key=lambda pair: pair[1].size):
-                changed |= dict.fromkeys(self._cover(query, shape))
+            shapes = shapes_of(entries.rows_of([query.text for query in some]), self._limits)
+            sizes = [shape.form.size for shape in shapes]
+            for at in sorted(range(len(some)), key=sizes.__getitem__):
+                for narrower in self._cover(some[at], shapes[at]):
+                    changed[narrower] = None
         found: dict[str, bytes | None] = {}
         for query in changed:
             if (roots := query.wanted & ~query.covered) != query.announced:
@@ -140,13 +146,13 @@ class Aggregator:
     def _cover(self, query: _Query, shape: Shape) -> list[_Query]:
         """Look for coverers of a query; returns the indexed queries that it covers in turn."""
         narrower = []
-        for other, its in self._coverers.near(shape).items():
+        for other, is_wider in self._coverers.related(shape):
             if other is query:
                 continue
-            if its.covers(shape):
+            if is_wider:
                 if other.wanted & ~query.covered:
                     self._depend(query, other)
-            elif shape.covers(its) and query.wanted & ~other.covered and self._depend(other, query):
+            elif query.wanted & ~other.covered and self._depend(other, query):
                 narrower.append(other)
                 if not other.wanted & ~other.covered:
                     self._coverers.discard(other)

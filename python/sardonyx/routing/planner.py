@@ -6,12 +6,13 @@ import hashlib
 import statistics
 import threading
 from collections import Counter
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from contextlib import contextmanager
+from typing import Any
 
 import pyarrow as pa
 
-from sardonyx.model import Subscription
+from sardonyx.routing.changes import Changed, SubscriptionChanges
 from sardonyx.routing.partitions import Partitions, compared_paths
 from sardonyx.subscriptions import tabular
 
@@ -30,26 +31,24 @@ class Planner:
 
     def __init__(self, count: int) -> None:
         self._count = count
-        self._sample: dict[str, Subscription] = {}
+        self._sample: dict[str, dict[str, Any]] = {}
         self._below = 1 << 32
         self._changes = 0
         self._compared: frozenset[frozenset[str]] = frozenset()
         self._lock = threading.Lock()
 
-    def apply(self, changed: Mapping[str, Subscription | None]) -> None:
-        """Take note of subscriptions by id; those that are None are removed."""
-        present = [one for one in changed.values() if one is not None]
-        compared = self._compared | compared_paths(tabular.table_of(present))
+    def apply(self, changed: Changed) -> None:
+        """Take note of subscriptions that are new, replaced or removed."""
+        changes = SubscriptionChanges.of(changed)
+        compared = self._compared | compared_paths(changes.table)
         is_hopeless = len(compared) > SAMPLE or frozenset() in compared
         self._compared = frozenset({frozenset()}) if is_hopeless else compared
         with self._lock:
-            for name, one in changed.items():
-                if _rank(name) < self._below and self._sample.get(name) != one:
-                    self._changes += 1
-                    if one is None:
-                        del self._sample[name]
-                    else:
-                        self._sample[name] = one
+            self._changes += sum(self._sample.pop(name, None) is not None for name in changes.gone)
+            is_sampled = pa.array([_rank(name) < self._below for name in changes.ids()], pa.bool_())
+            for row in changes.table.filter(is_sampled).to_pylist():
+                self._changes += self._sample.get(row["subscription_id"]) != row
+                self._sample[row["subscription_id"]] = row
             while len(self._sample) > SAMPLE:
                 self._below //= 2
                 self._sample = {name: one for name, one in self._sample.items() if _rank(name) < self._below}
@@ -68,7 +67,7 @@ class Planner:
     def proposing(self, current: Partitions) -> Iterator[Partitions | None]:
         """A clearly better partitioning, if there is one. If the block raises an error, judging stays due."""
         with self._lock:
-            changes, table = self._changes, tabular.table_of(list(self._sample.values()))
+            changes, table = self._changes, pa.Table.from_pylist(list(self._sample.values()), tabular.SCHEMA)
         yield self._better(current, table) if table.num_rows else None
         with self._lock:
             self._changes -= changes

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterable, Iterator, Sequence
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -18,7 +18,7 @@ from sardonyx.inputs import payloads
 from sardonyx.model import Document
 from sardonyx.routing import entries
 from sardonyx.routing.entries import Entries
-from sardonyx.routing.interests import EVERYTHING, QUERIES, Change, Interests, filters_of
+from sardonyx.routing.interests import EVERYTHING, Change, Interests, filters_of
 from sardonyx.routing.parts import IN_PARTS, LINK, needed, needs_of
 from sardonyx.routing.sites import Sites
 
@@ -46,7 +46,7 @@ class RoutingTable:
         self.generations: dict[str, int] = {}
         self.needs: dict[str, frozenset[str]] = {}
         """By target, what its transformations need."""
-        self._targets: dict[tuple[str, str], str] = {}
+        self._starts: dict[str, dict[str, str]] = {}
         """By neighbour and key, the start of an entry's id, unless it is just the link's target."""
 
     def start_over(self, by_link: bool) -> None:
@@ -58,40 +58,52 @@ class RoutingTable:
             ids = [f"{other}\n" for other in self.sites.neighbours if other != self.site]
         self.wanted.register_many([(name, EVERYTHING) for name in ids])
         self.wanted.unregister(former.difference(ids))
-        self.generations, self._targets = {}, {}
+        self.generations, self._starts = {}, {}
 
     def learn_link(self, neighbour: str, changed: Entries) -> None:
         """Apply changes of a neighbour's aggregated table, as `entries.for_site` gave them."""
+        if not changed:
+            return
         link, every_root = LINK + neighbour, self.sites.roots(self.site, neighbour)
-        by_needs: dict[str, list[dict[str, Any]]] = {}
-        former = []
-        for key, value in changed.items():
-            before, start = self._targets.pop((neighbour, key), link), None
-            row, roots = ({}, 0) if value is None else entries.read(value, self.site, neighbour, self.sites)
-            if roots:
-                target = link if roots == every_root else f"{link}{_ROOTS}{roots:x}"
-                start = target + (IN_PARTS if "needs" in row else "")
-                by_needs.setdefault(target, []).append(row | {"subscription_id": f"{start}\n{key}"})
+        present = {key: value.decode() for key, value in changed.items() if value is not None}
+        starts = self._starts.setdefault(neighbour, {})
+        former = [f"{starts.pop(key, link)}\n{key}" for key, value in changed.items() if value is None]
+        in_parts: dict[str, list[int]] = {}
+        ids: list[str] = []
+        rows = []
+        for key, row in zip(present, entries.rows_of(present.values()), strict=True):
+            before, start = starts.pop(key, link), None
+            if roots := every_root & entries.roots_of(row["roots"], self.sites) if "roots" in row else every_root:
+                start = link if roots == every_root else f"{link}{_ROOTS}{roots:x}"
+                if "needs" in row:
+                    in_parts.setdefault(start, []).append(len(ids))
+                    start += IN_PARTS
+                ids.append(f"{start}\n{key}")
+                rows.append(row)
                 if start != link:
-                    self._targets[neighbour, key] = start
+                    starts[key] = start
             if start != before:
                 former.append(f"{before}\n{key}")
-        for target, rows in by_needs.items():
-            if in_part := [row for row in rows if "needs" in row]:
-                lines = needs_of(pa.Table.from_pylist(in_part, QUERIES))
-                self.needs[target] = needed([self.needs[target], lines]) if target in self.needs else lines
-        self._replace(former, pa.Table.from_pylist([row for rows in by_needs.values() for row in rows], QUERIES))
+        queries = entries.table_of(rows, ids)
+        for target, numbers in in_parts.items():
+            lines = needs_of(queries.take(numbers))
+            self.needs[target] = needed([self.needs[target], lines]) if target in self.needs else lines
+        self._replace(former, queries)
 
     def _replace(self, former: list[str], queries: pa.Table) -> None:
         # New ones first: while both are there, a link carries too much, and never too little.
         if queries.num_rows:
+            # Not `register_many`, whose warnings cost as much as indexing and are for the subscriber's site.
+            register = self.wanted.index.register
             plain, *sharper = filters_of(queries)
-            report = self.wanted.register_many(plain)
-            # What this site cannot read, because its limits are lower, stands for everything.
-            unread = [letter.subscription_id for letter in report.refused if letter.kind != "duplicate_id"]
-            self.wanted.register_many([(name, EVERYTHING) for name in unread if name is not None])
             for table in sharper:
-                self.wanted.register_many(table, stored=True)
+                refused = {row for row, _, _ in register(table, stored=True)}
+                done = [name for row, name in enumerate(table["subscription_id"].to_pylist()) if row not in refused]
+                plain = plain.filter(pc.invert(pc.is_in(plain["subscription_id"], pa.array(done, pa.string()))))
+            # What this site cannot read, because its limits are lower, stands for everything.
+            unread = [(name, EVERYTHING) for _, name, _ in register(plain) if name]
+            if unread:
+                self.wanted.register_many(unread)
         self.wanted.unregister(former)
 
     def learn(self, news: Interests | Change) -> bool:

@@ -10,12 +10,13 @@ import pyarrow.compute as pc
 
 from sardonyx import _core
 from sardonyx.kafka import clients
-from sardonyx.model import Subscription
 from sardonyx.routing.capping import aggregator_of
+from sardonyx.routing.changes import Changed, SubscriptionChanges
 from sardonyx.routing.interests import EVERYTHING, CappedQueries, conditions
 from sardonyx.routing.kafka.control.announcements import OwnInterests
 from sardonyx.routing.kafka.settings import SiteSettings
 from sardonyx.routing.sites import Sites
+from sardonyx.settings import Limits
 from sardonyx.subscriptions import tabular
 
 __all__ = ["Demand"]
@@ -39,16 +40,14 @@ class Demand:
         self.topic_id = ""
         self._capped = None if most_queries is None else CappedQueries(most_queries)
 
-    def register(self, changed: Mapping[str, Subscription | None]) -> None:
-        """Subscriptions by id; None for those that are gone. What the workers refuse counts as gone."""
+    def register(self, changed: Changed) -> None:
+        """Take new, replaced and removed subscriptions. What the workers refuse counts as gone."""
         settings = self._settings
         if not settings.neighbours and self.aggregator is not None:
             return
-        table = tabular.table_of([one for one in changed.values() if one is not None])
-        errors = pa.record_batch(_core.decompose(table, settings.limits.for_core())["errors"])
-        refused = table["subscription_id"].take(errors["row"]).combine_chunks()
-        table = table.filter(pc.invert(pc.is_in(table["subscription_id"], refused)))
-        gone = [name for name, one in changed.items() if one is None] + refused.to_pylist()
+        changes = SubscriptionChanges.of(changed)
+        changes = changes.removing(_refused(changes.table, settings.limits))
+        table, gone = changes.table, changes.gone
         if settings.most_queries is None and self.aggregator is None:
             self.own.change(table, gone)
             return
@@ -59,3 +58,12 @@ class Demand:
             self.own.replace(queries)
         else:
             self.aggregator.register(queries, self.aggregator.held(settings.site) if settings.most_queries else gone)
+
+
+def _refused(table: pa.Table, limits: Limits) -> list[str]:
+    """The ids of the subscriptions that workers refuse. Filters are indexed faster than they are decomposed."""
+    are_filters = tabular.are_filters(table["language"])
+    refused = _core.Index(limits.for_core()).register(table.filter(are_filters), stored=True)
+    others = table.filter(pc.invert(are_filters))
+    errors = pa.record_batch(_core.decompose(others, limits.for_core())["errors"])
+    return [*(str(name) for _, name, _ in refused), *others["subscription_id"].take(errors["row"]).to_pylist()]

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import suppress
 from typing import Any
 
 from sardonyx.kafka import clients
 from sardonyx.kafka.catch_up import CatchUp
 from sardonyx.kafka.clients import LOG, Consumer, Message, TopicPartition
 from sardonyx.model import Subscription
-from sardonyx.routing.kafka.control.registrations import Registration, Source
+from sardonyx.routing.changes import Changed
+from sardonyx.routing.kafka.control.registrations import Registration, Source, subscription_changes
 from sardonyx.routing.kafka.settings import SiteSettings
 
 __all__ = ["AT_ONCE", "POLL_S", "Follower", "follower", "registrations", "taken"]
@@ -38,18 +40,23 @@ class Follower:
         self._catch_up = CatchUp(self._reader)
         self.offset = offset
         """Where to resume."""
+        self.reached = max(0, offset)
+        """Like `offset`, but also past the markers of transactions."""
+        self.has_backlog = False
+        """Whether the last `poll` has left records for the next one."""
         self.is_current = False
         """Whether it has reached the end once."""
 
     def poll(self, timeout_s: float) -> Iterator[Message]:
         """The next records; errors are logged."""
         messages = self._reader.consume(AT_ONCE, timeout_s)
+        self.has_backlog = len(messages) == AT_ONCE
         for message in messages:
             if message.error() is None:
-                self.offset = clients.place_of(message)[2] + 1
+                self.reached = self.offset = clients.place_of(message)[2] + 1
                 yield message
             elif clients.is_end(message):
-                self.is_current = True
+                self.reached, self.is_current = clients.place_of(message)[2], True
         self.is_current = self.is_current or bool(self._catch_up.topics(messages))
 
     def close(self) -> None:
@@ -70,8 +77,11 @@ def taken(take: Callable[[bytes, bytes | None], str], messages: Iterable[Message
 
 def registrations(
     messages: Iterable[Message], sources: dict[str, Mapping[str, Any]], *, quiet: bool = False
-) -> dict[str, Subscription | None]:
-    """The subscriptions that records of `registrations` change, by id; `sources` is updated in place."""
+) -> Changed:
+    """The subscriptions that records of `registrations` change; `sources` is updated in place."""
+    if messages := list(messages):
+        with suppress(ValueError):  # sources, hosts and invalid records are read one by one
+            return subscription_changes([one.key() or b"" for one in messages], [one.value() for one in messages])
     subscriptions: dict[str, Subscription | None] = {}
     for message in messages:
         one = Registration.of(message.key() or b"", message.value())

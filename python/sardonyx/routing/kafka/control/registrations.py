@@ -3,29 +3,36 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from typing import Any, Self
 
+import pyarrow as pa
 from pydantic import Field
+from pydantic_core import from_json, to_json
 
+from sardonyx import _core
 from sardonyx.broker import Broker
-from sardonyx.errors import SardonyxError
+from sardonyx.errors import SardonyxError, from_core
 from sardonyx.kafka import clients
-from sardonyx.model import Subscription
+from sardonyx.model import DeadLetter, Subscription
 from sardonyx.reports import RegisterReport
+from sardonyx.routing.changes import SubscriptionChanges, table_of_fields
 from sardonyx.routing.kafka.settings import SiteSettings
 from sardonyx.routing.kafka.topics import require_registrations
 from sardonyx.settings import BrokerSettings, Settings
 from sardonyx.subscriptions import tabular
 
 __all__ = [
+    "LINGER_MS",
     "Registration",
     "Source",
     "host_of",
     "register",
+    "register_held",
     "register_source",
+    "subscription_changes",
     "unregister",
     "unregister_source",
     "write_hosts",
@@ -34,6 +41,10 @@ __all__ = [
 _SHORTEST_MS, _LONGEST_MS = 30_000, 900_000
 """Bounds of a transaction's timeout; the second is Kafka's default `transaction.max.timeout.ms`."""
 _RECORDS_PER_MS = 10
+_CHECKED_AT_ONCE = 20_000
+_SUBSCRIPTION = b"subscription/"
+LINGER_MS = 100
+"""How long a producer gathers records into a batch. A commit sends them at once."""
 
 
 class Source(Settings, frozen=True):
@@ -63,8 +74,26 @@ def register(settings: SiteSettings, subscriptions: Iterable[Subscription]) -> R
     """
     broker = Broker(BrokerSettings(limits=settings.limits))
     report = broker.register_many(subscriptions)
-    _write(settings, (("subscription", name, _said(asdict(broker[name]))) for name in broker))
+    _write(settings, (("subscription", name, _fields(broker, name)) for name in broker))
     return report
+
+
+def register_held(settings: SiteSettings, broker: Broker, subscription_ids: Iterable[str]) -> list[DeadLetter]:
+    """As `register`, but faster, for subscriptions that a broker holds; returns those that are refused."""
+    names, letters = list(subscription_ids), []
+
+    def records() -> Iterator[tuple[str, str, Mapping[str, Any]]]:
+        for start in range(0, len(names), _CHECKED_AT_ONCE):
+            rows = {name: _fields(broker, name) for name in names[start : start + _CHECKED_AT_ONCE]}
+            # The broker may have other limits, or come from a saved index.
+            table = table_of_fields(list(rows), list(rows.values()))
+            for _, name, error in _core.Index(settings.limits.for_core()).register(table):
+                letters.append(DeadLetter.of(from_core(error["kind"], {**error, "subscription_id": name})))
+                del rows[str(name)]
+            yield from (("subscription", name, row) for name, row in rows.items())
+
+    _write(settings, records())
+    return letters
 
 
 def unregister(settings: SiteSettings, subscription_ids: Iterable[str]) -> None:
@@ -82,20 +111,20 @@ def unregister_source(settings: SiteSettings, source_id: str) -> None:
     _write(settings, [("source", source_id, None)])
 
 
-def _said(row: Mapping[str, Any]) -> dict[str, Any]:
-    """The fields that say something."""
-    return {name: value for name, value in row.items() if value not in (None, False)}
+def _fields(broker: Broker, name: str) -> dict[str, Any]:
+    """The fields of a subscription that say something."""
+    row = {"subscription_id": name, **(broker.index.get(name) or {})}
+    return {field: value for field, value in row.items() if value is not None and value is not False}
 
 
 def _write(settings: SiteSettings, records: Iterable[tuple[str, str, Mapping[str, Any] | None]]) -> None:
     require_registrations(settings)
-    encoded = [
-        (f"{kind}/{name}", None if value is None else json.dumps(value).encode()) for kind, name, value in records
-    ]
+    encoded = [(f"{kind}/{name}", None if value is None else to_json(value)) for kind, name, value in records]
     # The timeout of a transaction is also how long a writer that dies holds up all readers of the topic.
     timeout_ms = min(_SHORTEST_MS + len(encoded) // _RECORDS_PER_MS, _LONGEST_MS)
     # A name of its own for each call, so that people who register at the same time do not stop each other.
-    writer = clients.producer(settings.cluster(), clients.unique_id(f"{settings.group}-registrations"), timeout_ms)
+    transactional_id = clients.unique_id(f"{settings.group}-registrations")
+    writer = clients.producer({"linger.ms": LINGER_MS} | settings.cluster(), transactional_id, timeout_ms)
     with clients.transaction(writer):
         topic = settings.topic("registrations")
         for key, value in encoded:
@@ -161,3 +190,19 @@ def _read(kind: str, name: str, fields: object) -> Subscription | Source:
     if kind == "source":
         return Source(**{**fields, "source_id": name})
     return tabular.check(tabular.subscription_of({**fields, "subscription_id": name}))
+
+
+def subscription_changes(keys: Sequence[bytes], values: Sequence[bytes | None]) -> SubscriptionChanges:
+    """What `Registration.of` finds in many records; the last one of an id counts.
+
+    Raises `ValueError` unless each record is a valid subscription or its removal.
+    """
+    start = len(_SUBSCRIPTION)
+    names = [key[start:].decode() for key in keys if key[:start] == _SUBSCRIPTION]
+    present = [name for name, value in zip(names, values, strict=True) if value is not None]
+    table = table_of_fields(present, [from_json(value) for value in values if value is not None])
+    last = dict(zip(names, values, strict=True))
+    if len(last) < len(names):
+        rows = {name: row for row, name in enumerate(present) if last[name] is not None}
+        table = table.take(pa.array(rows.values(), pa.int64()))
+    return SubscriptionChanges(table, [name for name, value in last.items() if value is None])

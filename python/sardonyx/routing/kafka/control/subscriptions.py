@@ -3,17 +3,12 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Mapping
-
-import pyarrow as pa
-import pyarrow.compute as pc
 
 from sardonyx.broker import Broker
 from sardonyx.kafka.clients import LOG
-from sardonyx.model import Subscription
+from sardonyx.routing.changes import Changed, SubscriptionChanges
 from sardonyx.routing.kafka.settings import SiteSettings
 from sardonyx.routing.planner import Planner
-from sardonyx.subscriptions import tabular
 
 __all__ = ["LocalSubscriptions", "SampledSubscriptions", "held_by_router"]
 
@@ -38,24 +33,22 @@ class LocalSubscriptions:
             time.sleep(0.005)
         return self.version >= version
 
-    def apply(self, changed: Mapping[str, Subscription | None]) -> None:
-        """Register or replace subscriptions by id, and remove those that are None."""
-        table = tabular.table_of([one for one in changed.values() if one is not None])
-        self.transformations.difference_update(
-            [name for name, one in changed.items() if one and one.language != "xquery"]
-        )
-        self.transformations.update(name for name, one in changed.items() if one and one.language == "xquery")
+    def apply(self, changed: Changed) -> None:
+        """Register, replace and remove subscriptions."""
+        changes = SubscriptionChanges.of(changed)
+        ids, transformations = changes.ids(), changes.ids("xquery")
+        self.transformations -= self.transformations.intersection(ids).difference(transformations)
+        self.transformations.update(transformations)
         # New ones first: who replaces a subscription by another one hears of a document twice rather than never.
-        reports = [self.broker.register_many(table.filter(pc.not_equal(table["language"], "xscl")), stored=True)]
+        reports = [self.broker.register_many(changes.removing(changes.ids("xscl")).table, stored=True)]
         if self._population is not None:
-            reports.append(self._population.register_many(table, stored=True))
+            reports.append(self._population.register_many(changes.table, stored=True))
         # `register` writes nothing that is refused. If somebody else did, a former one of its id is gone from the
         # topic, and whoever starts later finds neither: so it is here.
         refused = {str(letter.subscription_id) for report in reports for letter in report.refused}
-        table = table.filter(pc.invert(pc.is_in(table["subscription_id"], pa.array(sorted(refused), pa.string()))))
-        gone = [name for name, one in changed.items() if one is None or name in refused]
-        joins = table.filter(pc.equal(table["language"], "xscl"))["subscription_id"].to_pylist()
-        self.joins = (self.joins - changed.keys()) | set(joins)
+        changes = changes.removing(sorted(refused))
+        gone, joins = changes.gone, changes.ids("xscl")
+        self.joins = self.joins.difference(ids, gone).union(joins)
         self.transformations.difference_update(gone)
         self.broker.unregister([*gone, *joins])
         if self._population is not None:
@@ -77,14 +70,16 @@ class SampledSubscriptions(LocalSubscriptions):
         self.planner = Planner(shards)
         self._joining = LocalSubscriptions(site, Broker(broker.settings), population)
 
-    def apply(self, changed: Mapping[str, Subscription | None]) -> None:
-        """Sample subscriptions by id; `population` gets all, since filters may want what joins publish."""
-        joins = {name: one for name, one in changed.items() if one is not None and one.language == "xscl"}
-        self.planner.apply({name: None if name in joins else one for name, one in changed.items()})
+    def apply(self, changed: Changed) -> None:
+        """Sample subscriptions; `population` gets all, since filters may want what joins publish."""
+        changes = SubscriptionChanges.of(changed)
+        joins = changes.ids("xscl")
+        others = changes.removing(joins)
+        self.planner.apply(others)
         if self._joining._population is not None:
-            self._joining.apply(changed)
+            self._joining.apply(changes)
         elif joins or self.joins:
-            self._joining.apply({name: joins.get(name) for name in changed})
+            self._joining.apply(changes.removing(others.ids()))
         self.joins = self._joining.joins
 
 

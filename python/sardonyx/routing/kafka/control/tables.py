@@ -6,9 +6,9 @@ ignore. `routes` has its copy of each neighbour's entries, with keys `NEIGHBOUR/
 
 from __future__ import annotations
 
-import hashlib
 import json
 from collections.abc import Iterable, Mapping
+from hashlib import blake2b
 
 from sardonyx.routing.entries import Entries
 from sardonyx.routing.kafka.control.announcements import TABLE, Announcements
@@ -42,15 +42,17 @@ class SealedTable:
         self.is_broken = False
         """Whether the last seal did not match: records are missing, or compaction has overtaken the reader."""
         self._hash = 0
+        self._unhashed: dict[str, bytes | None] = {}
+        """The records since the last seal."""
         self._unsealed: dict[str, bytes | None] = {}
         self._changes: dict[str, bytes | None] = {}
 
     def take(self, key: str, value: bytes | None) -> None:
         """Apply a record."""
         if key != _SEAL:
-            self._hash ^= _hash(key, self._written(key)) ^ _hash(key, value)
-            self._unsealed[key] = value
+            self._unhashed[key] = value
             return
+        self._update_hash()
         try:
             seal = json.loads(value or b"")
             generation, self.is_broken = int(seal["generation"]), int(seal["hash"], 16) != self._hash
@@ -58,9 +60,11 @@ class SealedTable:
             self.is_broken = True
         if not self.is_broken:
             self.generation = generation
-            self.entries.update((name, entry) for name, entry in self._unsealed.items() if entry is not None)
-            for name in (name for name, entry in self._unsealed.items() if entry is None):
-                self.entries.pop(name, None)
+            for name, entry in self._unsealed.items():
+                if entry is None:
+                    self.entries.pop(name, None)
+                else:
+                    self.entries[name] = entry
             self._changes |= self._unsealed
             self._unsealed = {}
 
@@ -71,24 +75,38 @@ class SealedTable:
 
     def update(self, changed: Entries, generation: int, *, always: bool = False) -> dict[str, bytes | None]:
         """Apply changes, and return the records to write, the seal last. Unless `always`, none if nothing changes."""
-        records = {key: value for key, value in changed.items() if value != self._written(key)}
+        self._update_hash()
+        written = self._written(changed)
+        records = {key: value for key, value in changed.items() if value != written.get(key)}
         if records or always or self._unsealed or self.is_broken or self.generation is None:
-            for key, value in records.items():
-                self.take(key, value)
+            self._unhashed.update(records)
+            self._update_hash()
             records[_SEAL] = json.dumps({"generation": generation, "hash": f"{self._hash:x}"}).encode()
             self.take(_SEAL, records[_SEAL])
         return records
 
     def replacing(self, entries: Mapping[str, bytes | None]) -> Entries:
         """The changes that leave exactly these entries."""
-        return {**dict.fromkeys(self.entries), **dict.fromkeys(self._unsealed), **entries}
+        return {**dict.fromkeys(self.entries), **dict.fromkeys(self._unsealed | self._unhashed), **entries}
 
-    def _written(self, key: str) -> bytes | None:
-        return self._unsealed.get(key, self.entries.get(key))
+    def _written(self, changed: Entries) -> Entries:
+        """The values that `_hash` has for these keys."""
+        tables = (self.entries, self._unsealed)
+        return {key: table[key] for table in tables for key in table.keys() & changed.keys()}
+
+    def _update_hash(self) -> None:
+        if self._unhashed:
+            self._hash ^= _hash(self._written(self._unhashed)) ^ _hash(self._unhashed)
+            self._unsealed |= self._unhashed
+            self._unhashed = {}
 
 
-def _hash(key: str, value: bytes | None) -> int:
-    return 0 if value is None else int.from_bytes(hashlib.blake2b(b"%b/%b" % (key.encode(), value)).digest()[:16])
+def _hash(entries: Entries) -> int:
+    found, number = 0, int.from_bytes
+    for key, value in entries.items():
+        if value is not None:
+            found ^= number(blake2b(key.encode() + b"/" + value).digest()[:16])
+    return found
 
 
 class Acknowledgements(Announcements):
@@ -144,7 +162,7 @@ class InterestsTopic(Acknowledgements):
 
 
 def _key(name: str) -> bytes:
-    return b"%b%b/0" % (TABLE, name.encode())
+    return TABLE + name.encode() + b"/0"
 
 
 class RoutesTopic:
