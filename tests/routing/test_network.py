@@ -39,8 +39,8 @@ class Compared:
         self.documents = 0
         self.told: Counter[str] = Counter()
 
-    def register(self) -> None:
-        name = f"s{self.pick.below(30)}"
+    def register(self, name: str | None = None) -> None:
+        name = name or f"s{self.pick.below(30)}"
         if name in self.home and self.pick.chance(50):
             assert self.network.unregister(self.home.pop(name), name) == []
             assert self.single.unregister(name) == []
