@@ -14,6 +14,7 @@ from sardonyx.reports import RegisterReport
 from sardonyx.subscriptions import tabular, typography
 from sardonyx.subscriptions.cautions import Cautions, caution
 from sardonyx.subscriptions.duplicates import Registered, replaced
+from sardonyx.subscriptions.hints import add_hints
 from sardonyx.subscriptions.tabular import SubscriptionBatch
 
 __all__ = ["register_batches", "register_one"]
@@ -33,7 +34,8 @@ def register_one(index: _core.Index, subscription: Subscription, has_joined: boo
     # In one call: each return from the core takes the GIL from threads that match.
     found: list[tuple[bool, str]] = []
     if (refused := index.register_one(**row, warnings=found)) is not None:
-        raise typography.add_hint(from_core(refused["kind"], {**refused, "subscription_id": name}), subscription.query)
+        error = from_core(refused["kind"], {**refused, "subscription_id": name})
+        raise add_hints(error, subscription.query, subscription.language)
     if cause := typography.warning(subscription.query, subscription.language):
         warnings.append(tabular.may_miss(name, cause))
     return warnings + [(tabular.never_matching if never else caution)(name, reason) for never, reason in found]

@@ -25,6 +25,16 @@ def read(content, record=None, limits=ON, **options):
     return [each.message if isinstance(each, DeadLetter) else each.payload for each in found], warnings
 
 
+@pytest.mark.parametrize(
+    "comment",
+    [b"# export\n", b"\xef\xbb\xbf// a\r\n\r\n// b\r\n", b"/* a\nb */ ", pytest.param(b"# a\n" * 500, id="long")],
+)
+def test_a_leading_comment_is_named(comment):
+    (message,), _ = read(comment + b'{"n": 1}\n{"n": 2}\n', "*")
+    assert "begins with a comment, which JSON does not allow" in message
+    assert read(comment + b'{"xml": "<a/>"}\n', "a")[0] == [b"<a/>"]
+
+
 class Dribble:
     """A stream that has only a few bytes at a time, so that tokens are cut at the end of the splitter's buffer."""
 

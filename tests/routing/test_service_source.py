@@ -121,9 +121,11 @@ def test_offsets_wait_for_the_store_and_a_cut_connection_is_shown_and_heals(
             opened.enter_context(line.open())
             until(lambda: len(stored(service)) == 2 and not error_of(service), "the recovery")
 
+            assert not any(each.loss for each in service.stages.supervisor.progress())
             admin.recreate(topic, partitions=2)
             admin.send(topic, [(f"n{number}", "<order/>") for number in range(10)])
             until(lambda: len(stored(service)) == 12, "all of the new topic")
+            assert any(each.loss for each in service.stages.supervisor.progress())
     assert f"the topic {topic} was re-created" in caplog.text
     assert "s3cret" not in caplog.text
 

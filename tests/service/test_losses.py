@@ -87,6 +87,7 @@ def test_a_feed_that_moves_faster_than_it_is_polled_is_reported(tmp_path, caplog
             site.put("/feed", rss(*(item(str(first + number)) for number in range(5))))
             await reader.look()
             assert caplog.text.count("all 5 entries changed between two polls") == warnings
+            assert any(each.loss for each in reader.runner.progress(reader.runner.health.started_at)) == bool(warnings)
 
     run(tmp_path, test)
 

@@ -18,7 +18,7 @@ from sardonyx.errors import DocumentError, LimitError, NotWellFormedError, Setti
 from sardonyx.inputs.containers import HEAD_BYTES, Member, unpack
 from sardonyx.inputs.entities import Entities
 from sardonyx.inputs.extraction import Extracted, Link, check_extract, extracted
-from sardonyx.inputs.json_records import JSON_IS_OFF, begins_like_json, json_records
+from sardonyx.inputs.json_records import JSON_IS_OFF, begins_like_json, is_commented_json, json_records
 from sardonyx.inputs.streams import unreadable
 from sardonyx.model import DeadLetter, Document
 from sardonyx.settings import Limits
@@ -187,6 +187,7 @@ class FileReader:
 
     def _records(self, member: Member, record: str, name: str, warn: Callable[[str], None]) -> Iterator[Item]:
         is_json, splitter = begins_like_json(member.content.peek(HEAD_BYTES)), None
+        is_commented = is_commented_json(member.content)
         if is_json and self.limits.json_documents:
             records = json_records(member.content, record, self.limits)
         else:  # also for JSON, since a log of JSON lines may quote XML
@@ -205,6 +206,8 @@ class FileReader:
             failure = error
         if count == 0 and is_json and not self.limits.json_documents:
             failure = NotWellFormedError(f"it is {JSON_IS_OFF}")
+        elif count == 0 and is_commented:
+            failure = NotWellFormedError("it begins with a comment, which JSON does not allow: remove the comment")
         if failure is not None:
             yield Item(member.suffix, count, failure)
         elif count == 0:

@@ -16,7 +16,7 @@ from sardonyx.errors import DocumentError, EncodingError, LimitError, NotWellFor
 from sardonyx.inputs.streams import CHUNK_BYTES, Stream, chunks
 from sardonyx.settings import Limits
 
-__all__ = ["JSON_IS_OFF", "begins_like_json", "json_records"]
+__all__ = ["JSON_IS_OFF", "begins_like_json", "is_commented_json", "json_records"]
 
 JSON_IS_OFF = "JSON, which is read only with limits.json_documents"
 """Completes a message that begins with "it is"."""
@@ -26,6 +26,7 @@ _LITERAL = rb"(?:true|false|null|-?[0-9][0-9.eE+-]*+)"
 _SCALAR, _KEY = re.compile(_STRING + b"|" + _LITERAL), re.compile(_STRING)
 _ARRAY_START = rb'\[\s*(?:%s\s*,\s*)*(?:[{\["]|%s?\s*(?:\]\s*)?(?:\Z|\n[{\[]))' % (_LITERAL, _LITERAL)
 _START = re.compile(rb'(?:\xef\xbb\xbf)?\s*(?:\{\s*["}]|%s)' % _ARRAY_START)
+_COMMENTS = re.compile(rb"(?:\xef\xbb\xbf)?(?>\s*(?:(?:#|//)[^\n]*|/\*.*?\*/))+", re.DOTALL)
 _SPACE = re.compile(rb"(?:[ \t\r\n]++|\xef\xbb\xbf)*+")
 _TWO_LINES = re.compile(rb"^(?:\xef\xbb\xbf)?[{\[].*[}\]]\s*\n[{\[]", re.MULTILINE)
 """Two values on consecutive lines. Inside one value, a comma would stand between them."""
@@ -54,6 +55,14 @@ def begins_like_json(head: bytes) -> bool:
     (True, False, False)
     """
     return _START.match(head.decode(codec, "ignore").encode() if (codec := _wide_codec(head)) else head) is not None
+
+
+def is_commented_json(content: Stream) -> bool:
+    """Whether a file would be JSON without the comments at its start. It only peeks."""
+    if not content.peek(16).removeprefix(codecs.BOM_UTF8).lstrip().startswith((b"#", b"/")):
+        return False
+    head = content.peek(CHUNK_BYTES)
+    return (found := _COMMENTS.match(head)) is not None and begins_like_json(head[found.end() :])
 
 
 def json_records(content: Stream, record: str, limits: Limits) -> Iterator[bytes | DocumentError]:

@@ -43,6 +43,8 @@ class Reader:
         """The partitions whose last event was their end."""
         self.is_caught_up = False
         """Whether the last `take` has shown that each partition's leader is there, and that none has a backlog."""
+        self.has_lost = False
+        """Whether records were deleted before they were read, or with their topic. The caller resets it."""
 
     @property
     def position(self) -> tuple[str, dict[int, int]]:
@@ -67,11 +69,13 @@ class Reader:
             raise KafkaException(error)
         if stored and topic.topic_id not in stored:
             LOG.warning("the topic %s was re-created; records of the former one that were unread are lost", name)
+            self.has_lost = True
         known = self._starts(places, topic.topic_id, stored or {})
         if skips_history and not known:
             known = {each.partition: consumer.get_watermark_offsets(each, clients.WAIT_S)[1] for each in places}
         positions = {each.partition: known.get(each.partition) for each in places}
         starts = clients.resume(consumer, name, positions, cluster=config)
+        self.has_lost |= any(positions[each.partition] not in (None, each.offset) for each in starts)
         self._topic, self._checked_at = topic, time.monotonic()
         self._at_end = set()
         self._offsets, self._committed = {each.partition: each.offset for each in starts}, {}

@@ -13,7 +13,7 @@ from sardonyx.model import DeadLetter, Notification
 
 __all__ = ["Details", "Outage", "OutageCause", "plain_details"]
 
-OutageCause = Literal["down", "failing", "backlog", "bypassed", "refused", "rebuilt"]
+OutageCause = Literal["down", "failing", "backlog", "bypassed", "refused", "rebuilt", "lost"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,7 +23,8 @@ class Outage:
     cause: OutageCause
     """`down` for the service itself; a source is `failing`, or has a `backlog`.
 
-    An absence also names when a document `bypassed` the service or was `refused`, and when its state was `rebuilt`."""
+    An absence also names when a document `bypassed` the service or was `refused`, when a source has `lost` documents,
+    and when its state was `rebuilt`."""
     since: datetime
     """The last time at which all was known to be well."""
     until: datetime | None = None
@@ -49,6 +50,9 @@ class Outage:
             return f"The state of the join was rebuilt at {since} UTC, without some of the earlier documents."
         who = "A source" if self.source is None else f"The source {self.source}"
         who = "The service" if self.cause == "down" else f"{who} of the stream {self.stream}" if self.stream else who
+        if self.cause == "lost":
+            until = f"{self.until or self.since:%Y-%m-%d %H:%M:%S}"
+            return f"{who} may have lost documents between {since} and {until} UTC."
         if self.until is None:
             state = "has had unread documents" if self.cause == "backlog" else f"has been {self.cause}"
             return f"{who} {state} since {since} UTC."

@@ -21,6 +21,7 @@ from sardonyx.compat.members import OldRefused
 from sardonyx.errors import InvalidFieldError, SardonyxError, SubscriptionError
 from sardonyx.model import FILTER_LANGUAGES, DeadLetter, Namespaces, Subscription, is_unicode
 from sardonyx.subscriptions import typography
+from sardonyx.subscriptions.hints import add_hints
 
 __all__ = [
     "FIELDS",
@@ -322,7 +323,8 @@ def _prefix_maps(table: pa.Table, name: str) -> pa.ChunkedArray:
 
 def rejection(batch: SubscriptionBatch, row: int, error: SardonyxError) -> DeadLetter:
     """The dead letter for a row of a batch that the core refused."""
-    letter = DeadLetter.of(typography.add_hint(error, batch.table["query"][row].as_py()))
+    language = batch.table["language"][row].as_py() if "language" in batch.table.column_names else None
+    letter = DeadLetter.of(add_hints(error, batch.table["query"][row].as_py(), language))
     return letter if batch.locate is None else dataclasses.replace(letter, source=batch.locate(row))
 
 

@@ -190,7 +190,8 @@ class OutageState(Model):
 
     cause: OutageCause = Field(
         description="`down` for the service; a source is `failing` or has a `backlog`. An absence also names when a "
-        "document `bypassed` the service or was `refused`, and when the join's state was `rebuilt` without some."
+        "document `bypassed` the service or was `refused`, when a source has `lost` documents, and when the join's "
+        "state was `rebuilt` without some."
     )
     since: datetime = Field(description="The last time before it at which all was well.")
     until: datetime | None = Field(description="The first such time after it; null while it lasts.")

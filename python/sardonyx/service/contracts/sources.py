@@ -72,6 +72,8 @@ class Batch:
     """Whether a pushed source had no backlog left when it took this batch. Deadlines wait for such a batch.
 
     None means yes for an empty batch, except the first of a connection, and otherwise no."""
+    follows_loss: bool = False
+    """Whether messages may have been lost for good since the source last caught up. Absences then name that loss."""
 
     def __post_init__(self) -> None:
         # A busy service goes through the messages again, which a generator would not survive.

@@ -29,6 +29,8 @@ class Progress(NamedTuple):
     """What is wrong with it now."""
     is_starting: bool = False
     """Whether the outage is only the usual time that a source needs after a start, which is not remembered."""
+    loss: Outage | None = None
+    """The latest time in which it has lost documents."""
 
     @property
     def holds(self) -> bool:
@@ -43,20 +45,23 @@ class Outages:
         self.progress: Callable[[], Sequence[Progress]] = tuple
         """Tells how the sources fare now."""
         self._known: dict[Origin, list[Outage]] = {}
+        self._losses: dict[Origin, list[Outage]] = {}
+        """Never merged with the other outages, for which a longer window makes up."""
         self._unsaved: set[Origin] = set()
 
     def resume(self, stored: Mapping[Origin, Sequence[Outage]], now: datetime) -> None:
         """Take over what earlier runs have stored. The outages that still lasted end now."""
         for origin, own in stored.items():
-            self._known[origin] = [
-                replace(it, until=it.until or now) for it in own if now - (it.until or now) < _KEPT_FOR
-            ]
-            if self._known[origin] != own:
+            kept = [replace(it, until=it.until or now) for it in own if now - (it.until or now) < _KEPT_FOR]
+            self._known[origin] = [each for each in kept if each.cause != "lost"]
+            self._losses[origin] = [each for each in kept if each.cause == "lost"]
+            if kept != own:
                 self._unsaved.add(origin)
 
     def add(self, outage: Outage) -> None:
         """Remember an outage, as part of the previous one of its origin if the two overlap."""
-        own = self._known.setdefault(origin := (outage.source, outage.stream), [])
+        known = self._losses if outage.cause == "lost" else self._known
+        own = known.setdefault(origin := (outage.source, outage.stream), [])
         if own and (own[-1].until is None or outage.since <= own[-1].until):
             cause = "failing" if own[-1].cause == "failing" else outage.cause
             outage = replace(outage, cause=cause, since=min(outage.since, own[-1].since))
@@ -68,8 +73,16 @@ class Outages:
             own[:2] = [replace(own[1], since=own[0].since)]
         self._unsaved.add(origin)
 
+    def note_losses(self, progress: Sequence[Progress]) -> None:
+        """Remember what the sources have lost. An outdated `progress` does not shorten a loss."""
+        for loss in (each.loss for each in progress if each.loss is not None):
+            own = self._losses.get((loss.source, loss.stream))
+            if not own or (loss.until or loss.since) > (own[-1].until or own[-1].since):
+                self.add(loss)
+
     def follow(self, progress: Sequence[Progress], now: datetime) -> None:
         """Begin and end the outages of sources."""
+        self.note_losses(progress)
         lasting = {(each.source, each.stream) for each in progress if each.outage is not None}
         for each in progress:
             if each.outage is not None and not each.is_starting:
@@ -83,16 +96,18 @@ class Outages:
         return [each.outage for each in self.progress() if each.outage is not None]
 
     def all(self, now: datetime) -> list[Outage]:
-        """The outages that last, and then the others, newest first. One that `follow` has yet to end, ends `now`."""
+        """Losses, lasting outages, and the others, each newest first. One that `follow` has yet to end, ends `now`."""
+        self.note_losses(self.progress())
+        losses = sorted((it for own in self._losses.values() for it in own), key=lambda it: it.since, reverse=True)
         lasting = self.lasting()
         origins = {(each.source, each.stream) for each in lasting}
         past = (it for origin, own in self._known.items() for it in own if it.until or origin not in origins)
         ended = (each if each.until else replace(each, until=now) for each in past)
-        return [*lasting, *sorted(ended, key=lambda each: each.since, reverse=True)]
+        return [*losses, *lasting, *sorted(ended, key=lambda each: each.since, reverse=True)]
 
     def unsaved(self) -> dict[Origin, list[Outage]]:
         """The outages of the origins that have changed since `mark_saved`."""
-        return {origin: self._known[origin] for origin in self._unsaved}
+        return {origin: [*self._losses.get(origin, ()), *self._known.get(origin, ())] for origin in self._unsaved}
 
     def mark_saved(self) -> None:
         """Note that the store has all outages."""

@@ -18,6 +18,8 @@ __all__ = ["Pauses", "Window"]
 
 _CATCHING_UP_US = 1_000_000
 """The stamps of the documents that end an outage may be so much later than its end."""
+_NEVER_JOINED = ("bypassed", "lost")
+"""The causes whose documents are not merely held up."""
 
 
 class Pauses:
@@ -130,7 +132,7 @@ class Window:
         That is not so if the outage may have held up the left document too: within one stream, its partner may then
         have overtaken it.
         """
-        if outage.until is None or outage.cause == "bypassed":
+        if outage.until is None or outage.cause in _NEVER_JOINED:
             return False
         since_us, until_us, due_us = map(to_microseconds, (outage.since, outage.until, due))
         is_left = outage.stream is None or self._has_any_left or outage.stream in self._left
@@ -144,7 +146,7 @@ class Window:
         That is so if only some entries failed: the source then counts as read, and there is no pause.
         """
         since_us, opened_us = to_microseconds(outage.since), self._opened_us(to_microseconds(due))
-        if outage.cause == "bypassed" or outage.stream in self._dated or opened_us < since_us:
+        if outage.cause in _NEVER_JOINED or outage.stream in self._dated or opened_us < since_us:
             return False
         until_us = opened_us if outage.until is None else min(to_microseconds(outage.until), opened_us)
         spans = self._pauses(outage.stream)

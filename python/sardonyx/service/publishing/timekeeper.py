@@ -109,7 +109,7 @@ class Timekeeper:
         return [Outage("down", since, now)] if since is not None and is_down else []
 
     def all_outages(self) -> list[Outage]:
-        """All outages up to now, the newest first."""
+        """All outages up to now; those of one cause come newest first."""
         return [*self._downtime(now := self._clock.now()), *self.outages.all(now)]
 
     def catch_up(self, streams: Collection[str]) -> datetime | None:
@@ -208,6 +208,8 @@ class Timekeeper:
                 )
                 if idle != self._saved.get(key):
                     changed[key] = idle
+        if is_last:
+            self.outages.note_losses(self.outages.progress())
         outages = self.outages.unsaved()
         if is_last or outages or (intervals and total_us - self._saved_us >= min(intervals)):
             uptime.save(self._store, uptime.Heartbeat(total_us, self._running_at, changed, outages))

@@ -48,6 +48,9 @@ class Health:
         self.is_answering = False
         """Whether it has brought documents, or ended a poll well, since its last error."""
         self.started_at = clock.now()
+        self._read_at: datetime | None = None
+        """As `caught_up_at`, but it outlasts a failure."""
+        self._loss: tuple[datetime, datetime | None] | None = None
         self._clock, self._is_pushed = clock, is_pushed
         self._logged_at: dict[bool, datetime] = {}
         self._is_reported = False
@@ -83,7 +86,19 @@ class Health:
 
     def note_caught_up(self, moment: datetime, *, has_problem: bool) -> None:
         """Note that all that the source had at a moment is published, or all but some entries."""
+        self._read_at, self._loss = moment, self.loss(self._clock.now())
         self.caught_up_at, self.failing_since = moment, self.failing_since if has_problem else None
+
+    def note_loss(self, read_before_start: datetime | None) -> None:
+        """Note that documents were lost since the source last caught up, in this run or else in an earlier one."""
+        self._loss = (self._read_at or read_before_start or self.started_at, None)
+
+    def loss(self, now: datetime) -> tuple[datetime, datetime] | None:
+        """The start and end of the latest loss. Thread-safe.
+
+        A loss lasts until the source has caught up: any request in the backlog may have had its reply lost.
+        """
+        return None if (loss := self._loss) is None else (loss[0], loss[1] or now)
 
     def note_duplicates(self, count: int, advice: str | None) -> None:
         """Count the duplicates of a batch. Without `advice` they are expected, and not logged."""

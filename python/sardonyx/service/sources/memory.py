@@ -45,6 +45,8 @@ class Memory:
         self.failures: int = row.failures
         self.due_at: datetime | None = row.due_at
         self.checked_at: datetime | None = row.checked_at
+        self.succeeded_at: datetime | None = row.succeeded_at
+        """When the source had last been read without an error, when this was loaded."""
         self.repairs: str | None = row.repairs
         self.backlog_since: datetime | None = row.backlog_since
         """When a first poll began that does not notify, until it is complete."""

@@ -155,6 +155,8 @@ class Runner:
                     if not isinstance(batch, Batch):
                         raise SourceError(f"batches must yield Batch, but the connector gave {type(batch).__name__}")
                     self.health.is_answering |= bool(batch.messages)
+                    if batch.follows_loss:
+                        self.health.note_loss(memory.succeeded_at)
                     await self._publish(source, batch)
                     memory.note(batch.marks)
                     await self._in_time(source, "acknowledge a batch", source.acknowledge(batch))
@@ -231,9 +233,11 @@ class Runner:
         elif caught_up_at is None or is_overdue:
             outage, is_starting = Outage("backlog", since), not is_overdue
         others = tuple(self._source.other_streams) if self.stream and self._source is not None else ()
+        lost = health.loss(now)
         for stream in dict.fromkeys((self.stream or None, *others)):
             own = outage and replace(outage, source=self.name, stream=stream)
-            yield Progress(self.name, stream, caught_up_at, own, is_starting)
+            loss = None if lost is None else Outage("lost", *lost, self.name, stream)
+            yield Progress(self.name, stream, caught_up_at, own, is_starting, loss)
 
     async def _in_time(self, source: Source, action: str, step: Awaitable[_T]) -> _T:
         """Await a step of the source. After its timeout the step is cancelled, and again if its clean-up hangs too."""

@@ -17,7 +17,8 @@ from sardonyx.store.reference_data.explaining import as_written
 from sardonyx.store.reference_data.lookups import Lookups, failure
 from sardonyx.store.reference_data.matcher import LookupMatcher
 from sardonyx.store.reference_data.queries import Values
-from sardonyx.subscriptions import tabular, typography
+from sardonyx.subscriptions import tabular
+from sardonyx.subscriptions.hints import add_hints
 from sardonyx.subscriptions.lookups import translate
 
 __all__ = ["Alone"]
@@ -39,7 +40,7 @@ class Alone:
         checked = row if found is None else {**row, "query": found.stand_in}
         if (refused := self._broker.index.register_one(**checked)) is not None:
             error = from_core(refused["kind"], {**refused, "subscription_id": subscription.subscription_id})
-            raise typography.add_hint(error, subscription.query)
+            raise add_hints(error, subscription.query, subscription.language)
         if found is not None:
             if refusal := lookups.refusal(found.uses, tenant):
                 raise refusal

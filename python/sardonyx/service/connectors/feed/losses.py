@@ -33,10 +33,11 @@ class Losses:
         self._failing: dict[str, str] = {}
         """The last error of each link whose document is not published yet."""
 
-    def check_overlap(self, before: Collection[str], now: Collection[str]) -> None:
+    def check_overlap(self, before: Collection[str], now: Collection[str]) -> bool:
         """Warn if a feed of fixed length has none of the last poll's entries: others may have passed through unseen.
 
         A short feed gets the warning the first time, and later if that happens at two polls in a row.
+        Returns whether a loss is likely.
         """
         is_replaced = len(now) >= len(before) > 0 and not any(key in before for key in now)
         is_likely = self._was_replaced or len(before) >= _FEW_ENTRIES
@@ -49,6 +50,7 @@ class Losses:
                 self._name,
                 f"all {len(now)} entries" if len(now) > 1 else "its only entry",
             )
+        return is_replaced and is_likely
 
     def note_unchanged(self) -> None:
         """The server says that the feed is as at the last poll."""

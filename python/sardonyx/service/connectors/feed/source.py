@@ -267,11 +267,11 @@ class FeedSource(Source):
                 async for batch in steps:
                     yield batch
         contents.errors += failed.values()
-        if published.isdisjoint(contents.entries):  # otherwise the last poll had them under other fingerprints
-            self._losses.check_overlap(self._memory.present, contents.entries)
+        are_new = published.isdisjoint(contents.entries)  # otherwise the last poll had them under other fingerprints
+        has_lost = are_new and self._losses.check_overlap(self._memory.present, contents.entries)
         marks = dict.fromkeys(contents.documents, _PUBLISHED)
         marks |= {key: mark for key, mark in entry_marks.items() if key not in failed}
-        yield Batch(marks=marks)
+        yield Batch(marks=marks, follows_loss=has_lost)
         self._memory.retain(marks)
 
     def _article_marks(self, contents: Contents) -> dict[str, str]:

@@ -70,7 +70,8 @@ class TopicSource(KafkaLink):
         while True:
             records = await self._connection.call(self._reader.take)
             batch = await asyncio.to_thread(self._batch, records) if records else Batch()
-            yield replace(batch, is_caught_up=self._reader.is_caught_up)
+            has_lost, self._reader.has_lost = self._reader.has_lost, False
+            yield replace(batch, is_caught_up=self._reader.is_caught_up, follows_loss=has_lost)
 
     async def acknowledge(self, _batch: Batch, /) -> None:
         """Save the offsets in the store, and commit them."""

@@ -15,6 +15,7 @@ from contextlib import suppress
 from typing import Any, NamedTuple, cast
 
 from sardonyx.service.connectors.messaging.address import Address
+from sardonyx.service.connectors.messaging.gaps import Gaps
 from sardonyx.service.contracts.sources import SourceError, SourceSettings
 from sardonyx.system.redaction import redact
 
@@ -31,7 +32,7 @@ __all__ = [
 ]
 
 PREFETCH = 1000
-"""The most unacknowledged messages that a source asks for."""
+"""The most unacknowledged messages that a source asks a queue for."""
 HEARTBEAT_SECONDS = 30
 _CONNECT_SECONDS = 20.0
 _CLOSE_SECONDS = 2.0
@@ -93,6 +94,10 @@ class Link(asyncio.Protocol, ABC):
         """The most messages that may await their confirmation."""
         self.is_new_session = False
         """Whether the broker should keep the subscription between connections, but had none."""
+        self.is_durable = True
+        """Whether the subscription is of a kind for which the broker keeps messages between connections."""
+        self.gaps = Gaps()
+        """For a protocol whose ids show dropped messages. A source gives all its links the same object."""
         self.warning: str | None = None
         """What the operator should know about the subscription."""
         self._loop = asyncio.get_running_loop()
@@ -136,6 +141,10 @@ class Link(asyncio.Protocol, ABC):
     @abstractmethod
     def send(self, record: Record) -> Reply:
         """Send a persistent message. The reply is the broker's confirmation."""
+
+    def check_for_drops(self) -> bool:
+        """When no message waits: returns whether `gaps` is up to date, and otherwise asks the broker."""
+        return True
 
     async def open(self) -> None:
         """Connect, log in, and subscribe or get ready to send. Also raises `SettingsError` for unusable TLS files."""

@@ -17,7 +17,6 @@ from paho.mqtt.subscribeoptions import SubscribeOptions
 from sardonyx.service.connectors.messaging.address import Address
 from sardonyx.service.connectors.messaging.link import (
     HEARTBEAT_SECONDS,
-    PREFETCH,
     Delivery,
     Link,
     LinkError,
@@ -25,12 +24,19 @@ from sardonyx.service.connectors.messaging.link import (
     Reply,
     TooLargeError,
 )
+from sardonyx.service.connectors.messaging.redeliveries import RECENT
 from sardonyx.service.publishing.identity import content_id
 
 __all__ = ["MqttLink"]
 
 _SESSION_SECONDS = 7 * 24 * 3600
 """So long the broker is asked to keep a source's messages while the service is away."""
+_WINDOW = RECENT
+"""The most unacknowledged messages: as many as can be recognised if they come again. A broker drops the part of a burst
+that fits neither this window nor its queue. The inbox still bounds the bytes that are read."""
+_VERSION_TOPIC = "$SYS/broker/version"
+_UNANSWERED_TICKS = 20
+"""After a backlog, so long a silent broker may owe the answer to a ping. Mosquitto drops answers with the messages."""
 _NO_SUBSCRIBERS, _PACKET_TOO_LARGE = 0x10, 0x95
 _HEADER_BYTES = 10
 """The most that a packet adds to its topic, properties and payload."""
@@ -101,6 +107,10 @@ class MqttLink(Link):
         super().__init__(address, client_id, settings)
         self._is_version_5 = settings.version != "3.1.1"
         self._packet_bytes = 2**28
+        self._may_ask_version = not settings.topic.startswith("$SYS/")
+        self._version_request: int | None = None
+        self._version_reply: Reply | None = None
+        self._silent_ticks = 0
         self._skipped: deque[list[int]] = deque()
         """For each unacknowledged delivery, the skipped packets after it: acknowledgements must keep their order."""
         self._client = client = _Client(
@@ -121,7 +131,7 @@ class MqttLink(Link):
     async def _log_in(self) -> None:
         options: dict[str, Any] = {}
         if self._is_version_5:
-            asked = {"SessionExpiryInterval": _SESSION_SECONDS, "ReceiveMaximum": PREFETCH} if self._is_source else {}
+            asked = {"SessionExpiryInterval": _SESSION_SECONDS, "ReceiveMaximum": _WINDOW} if self._is_source else {}
             options = {"clean_start": not self._is_source, "properties": _properties(PacketTypes.CONNECT, **asked)}
         self._client.connect(self.address.host, self.address.port, HEARTBEAT_SECONDS, **options)
         await self._wait_for("login")
@@ -137,12 +147,18 @@ class MqttLink(Link):
     def _feed(self, data: bytes) -> None:
         unread = self._client.stream.unread
         unread += data
+        self._silent_ticks = 0
         while unread and self.error is None:
             self._client.loop_read()
 
     def _tick(self) -> None:
         if self._is_paused:
             self._client.excuse_silence()
+        elif self._client.pings and self.gaps.is_counting:
+            self._silent_ticks += 1
+            if self._silent_ticks > _UNANSWERED_TICKS:
+                self.fail("the broker has not answered a ping")
+                return
         self._client.loop_misc()
 
     def _log_out(self) -> None:
@@ -160,6 +176,17 @@ class MqttLink(Link):
         key = object()
         self._client.ping(lambda: self._answer(key))
         return self._expect(key)
+
+    def check_for_drops(self) -> bool:
+        """After a backlog, fetch one more message for the sake of its packet id."""
+        if self._version_reply is not None and not self._version_reply.done():
+            return False
+        if not (self._may_ask_version and self.gaps.end_backlog()):
+            return True
+        _, self._version_request = self._client.subscribe(_VERSION_TOPIC, qos=1)
+        self._client.unsubscribe(_VERSION_TOPIC)
+        self._version_reply = self.round_trip()
+        return False
 
     def send(self, record: Record) -> Reply:
         """Publish to the channel's topic."""
@@ -183,16 +210,23 @@ class MqttLink(Link):
         what = "the broker closed the connection" if flags.is_disconnect_packet_from_server else "MQTT failed"
         self.fail(f"{what}: {reason}", TooLargeError if reason.value == _PACKET_TOO_LARGE else LinkError)
 
-    def _on_subscribe(self, _client: Client, _data: Any, _packet_id: int, reasons: list[ReasonCode], _: Any) -> None:
+    def _on_subscribe(self, _client: Client, _data: Any, packet_id: int, reasons: list[ReasonCode], _: Any) -> None:
+        if packet_id == self._version_request:
+            return
         if reasons[0].is_failure:
             self.fail(f"the broker refuses the subscription: {reasons[0]}")
         elif reasons[0].value == 0:
+            self.is_durable = False
             self.warning = "the broker grants only QoS 0, so messages are lost while the service is away or crashes"
         self._answer("subscription")
 
     def _on_message(self, _client: Client, _data: Any, message: MQTTMessage) -> None:
-        if message.retain and not (self._is_version_5 or self.is_new_session or message.dup):
-            # Version 3.1.1 sends retained messages at every connection, although the session has had them.
+        if is_version := self._may_ask_version and message.topic == _VERSION_TOPIC:
+            self.gaps.is_mosquitto = message.payload.startswith(b"mosquitto")
+        if message.qos:
+            self.gaps.note(message.mid)
+        # Version 3.1.1 sends retained messages at every connection, although the session has had them.
+        if is_version or (message.retain and not (self._is_version_5 or self.is_new_session or message.dup)):
             if message.qos and self._skipped:
                 self._skipped[-1].append(message.mid)
             else:

@@ -19,9 +19,9 @@ from itertools import chain
 
 from sardonyx.service.publishing.identity import fingerprint
 
-__all__ = ["Redeliveries", "new_name"]
+__all__ = ["RECENT", "Redeliveries", "new_name"]
 
-_RECENT = 10_000
+RECENT = 10_000
 """So many contents are remembered."""
 _RECURS = "+"
 """Marks a saved name whose content has come in more than one message."""
@@ -62,7 +62,7 @@ class Redeliveries:
         for name, was_acknowledged in self._unconfirmed.items():
             if not (was_acknowledged and self._recurs.get(_hash_in(name))):
                 self._awaited.setdefault(_hash_in(name), deque()).append(name)
-        self._awaited = dict(list(self._awaited.items())[-_RECENT:])
+        self._awaited = dict(list(self._awaited.items())[-RECENT:])
         self._unconfirmed, self._awaited_until = {}, time.monotonic() + _AWAITED_SECONDS
         self._has_caught_up = False
 
@@ -86,7 +86,7 @@ class Redeliveries:
             self.uncertain += (is_known and is_suspect) or (bool(awaited) and is_redelivered is None)
             self._recurs[content] = is_known
         self._recurs.move_to_end(content)
-        if len(self._recurs) > _RECENT:
+        if len(self._recurs) > RECENT:
             self._recurs.popitem(last=False)
         self._unconfirmed[name] = False
         return name

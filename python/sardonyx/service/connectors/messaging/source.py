@@ -8,8 +8,9 @@ from collections.abc import AsyncGenerator, Callable
 from contextlib import suppress
 
 from sardonyx.model import DeadLetter
+from sardonyx.service.connectors.messaging.gaps import Gaps
 from sardonyx.service.connectors.messaging.inbox import Inbox
-from sardonyx.service.connectors.messaging.link import Delivery, Link, Reply
+from sardonyx.service.connectors.messaging.link import Delivery, Link, LinkError, Reply
 from sardonyx.service.connectors.messaging.redeliveries import Redeliveries, new_name
 from sardonyx.service.contracts.messages import Message
 from sardonyx.service.contracts.sources import Batch, Source
@@ -35,7 +36,9 @@ class BrokerSource(Source):
         self._saved = context.marks.get(_UNCONFIRMED, "")
         self._redeliveries = Redeliveries(self._saved)
         self._unstored: list[Message] = []
-        self._warn_at = 0.0
+        self._gaps, self._has_lost = Gaps(), False
+        self._unlogged_drops = 0
+        self._warn_at = self._log_drops_at = 0.0
         self._given_warning: str | None = None
         if drops_equal:
             self.duplicates_advice = None
@@ -52,21 +55,31 @@ class BrokerSource(Source):
         link.on_delivery = lambda delivery: inbox.put(self._message(delivery), delivery.tag)
         link.on_end = inbox.wake
         self._redeliveries.connect()
+        link.gaps = self._gaps
+        self._gaps.connect()
         try:
-            await link.open()
-            self._warn_of_lost_session(link)
-            yield Batch(marks={_SUBSCRIBED: "yes"}, is_caught_up=False)
+            try:
+                await link.open()
+            finally:  # the next connection would find the new session
+                self._check_session(link)
+            yield Batch(marks={_SUBSCRIBED: "yes"}, is_caught_up=False, follows_loss=self._take_loss())
             while True:
                 taken = await inbox.take()
                 self._unstored = [each.message for each in taken]
                 if inbox.is_caught_up:
                     self._redeliveries.catch_up()
+                is_drained = inbox.is_caught_up and link.check_for_drops()
                 await self._save(self._redeliveries.to_save())
                 self._warn(link)
                 position = (link, inbox, [each.tag for each in taken if each.tag is not None])
-                yield Batch(self._unstored, position=position, is_caught_up=inbox.is_caught_up)
+                is_caught_up, has_lost = is_drained and not self._gaps.has_gap, self._take_loss()
+                yield Batch(self._unstored, position=position, is_caught_up=is_caught_up, follows_loss=has_lost)
                 self._unstored = []
+                if is_drained and not is_caught_up:
+                    # Mosquitto also drops packets that it counts as sent, and repeats them only on a new connection.
+                    raise LinkError("reconnecting, in case the broker still has some of the messages that it skipped")
         finally:
+            self._log_drops()
             self._unstored += inbox.irreplaceable()
             await link.close()
 
@@ -118,8 +131,29 @@ class BrokerSource(Source):
             await self._context.work(sources.save, store, memory.source_id, memory.stream, row, marks, ())
             self._saved = names
 
-    def _warn_of_lost_session(self, link: Link) -> None:
-        if link.is_new_session and _SUBSCRIBED in self._context.marks:
+    def _take_loss(self) -> bool:
+        """Whether messages were lost since the last call."""
+        has_lost = self._has_lost or self._gaps.skipped > 0
+        self._unlogged_drops += self._gaps.skipped
+        self._has_lost, self._gaps.skipped = False, 0
+        if time.monotonic() >= self._log_drops_at:
+            self._log_drops()
+        return has_lost
+
+    def _log_drops(self) -> None:
+        if self._unlogged_drops:
+            _logger.warning(
+                "%s: the broker has skipped %s packet ids, so it has probably dropped as many messages; raise its "
+                "limit on a client's queue (max_queued_messages on Mosquitto)",
+                self._label, f"{self._unlogged_drops:,}",
+            )  # fmt: skip
+            self._unlogged_drops, self._log_drops_at = 0, time.monotonic() + _WARNING_SECONDS
+
+    def _check_session(self, link: Link) -> None:
+        if _SUBSCRIBED not in self._context.marks:
+            return
+        self._has_lost |= link.is_new_session or not link.is_durable
+        if link.is_new_session:
             _logger.warning(
                 "%s: the broker has not kept the session, so messages that were published since the last connection "
                 "are lost; check the broker's persistence and session expiry", self._label,

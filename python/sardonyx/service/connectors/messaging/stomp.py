@@ -108,6 +108,8 @@ class StompLink(Link):
         await self._wait_for("login")
 
     async def _subscribe(self) -> None:
+        # Each broker has its own headers for a durable subscription.
+        self.is_durable = bool(self._settings.headers) or not self._settings.destination.startswith("/topic/")
         headers = {**_WINDOWS, **self._settings.headers, "receipt": "subscription"}
         self._client.subscribe(self._settings.destination, self._client_id, "client-individual", headers)
         await self._wait_for_subscription()
