@@ -135,7 +135,7 @@ class World:
         self.sites = tuple(self.network.routers)
         self.one = Broker(SETTINGS)
         self.changed: set[str] = set()
-        """The ids that have been registered since the first document."""
+        """The ids that have been registered since it was cleared."""
 
     def register(self, site: str | None = None) -> None:
         site = site or self.pick.of(self.sites)
@@ -194,8 +194,8 @@ def test_subscriptions_that_change_on_the_way_get_no_wrong_result(
         world = World(RandomPick(SEED * 1_000_003 + number), family)
         for _ in range(5):
             world.register()
-        world.changed.clear()
         for _ in range(6):
+            world.changed.clear()
             document, root = world.document(), world.pick.of(world.sites)
             right = told_by(world.one, [document])
 
@@ -208,6 +208,8 @@ def test_subscriptions_that_change_on_the_way_get_no_wrong_result(
             journey = travel(world.network, root, document, change)
             for letter in map(json.loads, journey.told - right):
                 assert "changed after" in letter.get("error", {}).get("message", ""), (number, letter, world.shown())
-                assert letter["subscription_id"] in world.changed
+                assert letter["subscription_id"] in world.changed & {
+                    json.loads(one)["subscription_id"] for one in right
+                }
             seen += tally(journey)
     assert seen["restructured"] > count and seen["told"] > 5 * count, seen

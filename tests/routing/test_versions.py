@@ -45,12 +45,14 @@ def test_the_projection_proves_an_interest(name: str, result: str) -> None:
     [_transformation(of(1, "$o/note")), _transformation(of(2, "$o/name")), Subscription("s", "//note")],
     ids=["return", "where", "filter"],
 )
-def test_the_former_version_had_an_interest(changed: Subscription) -> None:
+def test_the_former_version_had_an_interest(changed: Subscription, caplog: pytest.LogCaptureFixture) -> None:
     network = _network()
     assert travel(network, "paris", orders()).subscribers() == ["s"]
-    assert _missed(_overtaken(network, changed)) == ["s"]
+    assert not _overtaken(network, changed).told
     later = travel(network, "paris", orders())
     assert later.subscribers() == ["s"] and not _missed(later)
+    (warning,) = caplog.messages
+    assert "'s' have changed, and may have missed the documents '1'" in warning
 
 
 @pytest.mark.parametrize(
@@ -63,23 +65,27 @@ def test_the_former_version_had_an_interest(changed: Subscription) -> None:
         "/invoice/total",
     ],
 )
-def test_no_letter_without_an_interest(query: str) -> None:
+def test_no_letter_without_an_interest(query: str, caplog: pytest.LogCaptureFixture) -> None:
     """Some of them answer on the projection, because it lacks nodes."""
     network = _network()
     for _ in range(2):
         assert _overtaken(network, _transformation(query, "other")).subscribers() == ["s"]
+    assert not caplog.messages
 
 
-def test_no_letter_after_a_removal() -> None:
+def test_no_letter_after_a_removal(caplog: pytest.LogCaptureFixture) -> None:
     network = _network()
     travel(network, "paris", orders())
     assert not travel(network, "paris", orders(), lambda site: site == "oslo" and network.unregister("oslo", "s")).told
+    assert not caplog.messages
 
 
-def test_a_former_version_does_not_count_for_later_documents() -> None:
+def test_a_former_version_does_not_count_for_later_documents(caplog: pytest.LogCaptureFixture) -> None:
     network = _network()
     network.register("oslo", _transformation(of(1, "$o/name"), "twin"))
     travel(network, "paris", orders())
     network.register("oslo", "s", "/invoice")
     later = replace(orders(), arrival=datetime.now(UTC) + timedelta(days=1))
     assert travel(network, "paris", later).subscribers() == ["twin"]
+    assert not caplog.messages
+    assert travel(network, "paris", orders()).subscribers() == ["twin"], "a mere suspicion is no dead letter"

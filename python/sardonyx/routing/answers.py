@@ -4,13 +4,14 @@ They run on a part as on any document. The answers of those that it was not made
 the document, or were not known where the part was made. One whose steps have been run on the way answers on the part
 whenever it would on the document, though not the same: its remainder query then gives the result.
 
-A subscription that a part was not made for gets a dead letter if it had an interest in the document. Either the part
-proves that, or a former version of the subscription has an answer: see `versions`.
+A subscription that a part was not made for gets a dead letter if the part proves its interest in the document. If only
+a former version has an answer (see `versions`), the loss is likely but not certain, and the log has a warning.
 """
 
 from __future__ import annotations
 
 import json
+import logging
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from functools import lru_cache
@@ -29,6 +30,11 @@ from sardonyx.settings import BrokerSettings, Limits
 from sardonyx.subscriptions import tabular
 
 __all__ = ["answers"]
+
+_LOG = logging.getLogger("sardonyx")
+
+_MOST_NAMED = 10
+"""So many ids of each kind stand in a warning."""
 
 _MOST_TRIES = 10
 """So often documents are matched again while subscriptions change all the time."""
@@ -91,6 +97,7 @@ def answers(
             break  # else a subscription may have been replaced between its answer and the look at what it needs
     known = {name: one for name, one in asked.items() if one is not None}
     needs = {name: _needs_of(one) for name, one in asked.items()}
+    too_late: list[tuple[int, str]] = []
     unfinished: dict[int, dict[int, list[str]]] = {}  # by the number of the remainder query, and by row
     for row, (said, part) in enumerate(zip(found, parts, strict=True)):
         for name in [name for name in said if name is not None and not needs[name].are_in(part)]:
@@ -98,16 +105,22 @@ def answers(
             if (number := needs[name].remainder_for(part)) is not None:
                 unfinished.setdefault(number, {}).setdefault(row, []).append(name)
             elif needs[name].are_decided_by(part) and not _is_undecided(answer):
-                missed.append((row, name))
+                too_late.append((row, name))
     for number, rows in unfinished.items():
         remainders = [replace(known[name], **needs[name].remainders[number]) for name in set().union(*rows.values())]
         finished = _said(_remainders(broker.settings, remainders), [documents[row] for row in rows])
         for (row, names), said in zip(rows.items(), finished, strict=True):
             found[row] |= {name: said[name] for name in names if name in said}
     versions.note((known[name] for name in set().union(*found) if name is not None), generation)
-    for row, name in missed:
+    for row, name in too_late:
         error = EvaluationError(_TOO_LATE, document_id=documents[row].document_id, subscription_id=name)
-        found[row].setdefault(name, DeadLetter.of(error))
+        found[row][name] = DeadLetter.of(error)
+    if missed := [(row, name) for row, name in missed if name not in found[row]]:
+        _LOG.warning(
+            "the subscriptions %s have changed, and may have missed the documents %s, which arrived with only what "
+            "their former versions need; publish the documents again for their results",
+            _named({name for _, name in missed}), _named({documents[row].document_id for row, _ in missed}),
+        )  # fmt: skip
     return _reported(broker, documents, found)
 
 
@@ -120,6 +133,11 @@ def _missed(
         reads_stream = today is not None and today.stream in (None, documents[row].stream)
         if reads_stream and _needs_of(former).are_met_by(part) and not _needs_of(today).are_met_by(part):
             yield row, former.subscription_id
+
+
+def _named(ids: set[str]) -> str:
+    more = f" and {len(ids) - _MOST_NAMED:,} more" if len(ids) > _MOST_NAMED else ""
+    return ", ".join(map(repr, sorted(ids)[:_MOST_NAMED])) + more
 
 
 def _is_undecided(answer: str | DeadLetter | None) -> bool:

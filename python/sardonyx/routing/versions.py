@@ -1,7 +1,7 @@
 """`Versions`: former versions of transformations, for which projected documents may still be on their way.
 
 A projection cannot tell whether a transformation that it was not made for had no interest in the document, or was not
-known to the sender yet. But if a former version answers on the projection, the document was sent for that subscription.
+known to the sender yet. But if a former version answers on the projection, the second is likely.
 """
 
 from __future__ import annotations
