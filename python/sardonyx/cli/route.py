@@ -91,7 +91,7 @@ def run(file: Path, metrics: int | None, checkpoint: str | None, trigger: float,
             from sardonyx.routing.kafka.worker import Worker
             from sardonyx.system.memory import tune_garbage_collector
 
-            tune_garbage_collector()
+            tune_garbage_collector(has_large_tables=True)
             runner = ShardWorker(settings, shards) if shards else Worker(settings)
         else:
             load_spark()

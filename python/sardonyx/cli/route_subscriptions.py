@@ -83,22 +83,22 @@ def subscribe(
         reading = common.settings_from(limits=settings.limits)
         population = common.load_population(sources, namespaces, ignore_namespaces, reading)
         broker, refused = population.broker, population.report.refused
-        subscriptions = [broker[name] for name in broker]
         found: dict[str, Host] | None = None
         if near is not None or anywhere:
-            found = hosts.find_hosts(settings, subscriptions, near)
+            found = hosts.find_hosts(settings, [broker[name] for name in broker], near)
         elif dry_run:
             there = hosts.known_hosts(settings)
             found = {name: Host(there.get(name, settings.site), is_known=name in there) for name in broker}
         for name, host in (found or {}).items():
             click.echo(f"{printable(name)}: {_said(host)}")
-        registered = {} if dry_run else hosts.subscribe(settings, subscriptions, found)
+        registered = {} if dry_run else hosts.subscribe(settings, broker, found)
         for site in registered:
             if not has_workers(settings.at(site)):
                 common.warn(
                     f"no worker of {site} is running. Unless it runs on Spark, nobody is notified until one does"
                 )
-        if joins := [name for name in broker if broker[name].language == "xscl"]:
+        if broker.index.joins:
+            joins = [name for name in broker if broker[name].language == "xscl"]
             common.warn(f"joins run only where the site runs on Spark (route run --spark): {', '.join(joins[:10])}")
     if refused:
         common.console(stderr=True).print(common.refusals("refused subscriptions", refused))

@@ -12,21 +12,23 @@ __all__ = ["release_memory", "tune_garbage_collector"]
 
 _GC_THRESHOLDS = (5000, 1, 5)
 """Fewer young collections, which scan batches that are about to end; full ones stay about as frequent."""
+_RARE_FULL = 100
 _MALLOC_OPTIONS = ((-8, 2), (-3, 2**20), (-1, 8 * 2**20))
 """`M_ARENA_MAX`, `M_MMAP_THRESHOLD` and `M_TRIM_THRESHOLD` with their values."""
 
 
-def tune_garbage_collector() -> None:
+def tune_garbage_collector(*, has_large_tables: bool = False) -> None:
     """After start-up, exempt all existing objects from collections. Only for a process that Sardonyx owns.
 
     It also keeps glibc from retaining freed buffers: by default each thread's arena may keep 64 MiB of them.
+    `has_large_tables` makes full collections rarer, since each one walks all entries.
     """
     if sys.platform == "linux" and (mallopt := getattr(ctypes.CDLL(None), "mallopt", None)):
         for option, value in _MALLOC_OPTIONS:
             mallopt(option, value)
     gc.collect()
     gc.freeze()
-    gc.set_threshold(*_GC_THRESHOLDS)
+    gc.set_threshold(*_GC_THRESHOLDS[:2], _RARE_FULL if has_large_tables else _GC_THRESHOLDS[2])
 
 
 def release_memory() -> None:

@@ -10,6 +10,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from heapq import nlargest
 from operator import itemgetter
+from typing import Any
 
 from sardonyx.broker import Broker
 from sardonyx.errors import InvalidFieldError, SardonyxError, SettingsError
@@ -20,7 +21,7 @@ from sardonyx.routing.hosts import Host, Place, choose_hosts, near
 from sardonyx.routing.interests import QUERIES, Interests, conditions, filters_of
 from sardonyx.routing.kafka.admin.state import SHORT_S, interests, link_router, link_tables, queries_at
 from sardonyx.routing.kafka.control.announcements import Announcements
-from sardonyx.routing.kafka.control.registrations import host_of, register, unregister, write_hosts
+from sardonyx.routing.kafka.control.registrations import host_of, register, register_held, unregister, write_hosts
 from sardonyx.routing.kafka.settings import SiteSettings
 from sardonyx.routing.kafka.topics import require_registrations
 from sardonyx.routing.parts import IN_PARTS
@@ -111,7 +112,7 @@ def find_hosts(
 
 
 def subscribe(
-    settings: SiteSettings, subscriptions: Iterable[Subscription], hosts: Mapping[str, Host] | None = None
+    settings: SiteSettings, subscriptions: Iterable[Subscription] | Broker, hosts: Mapping[str, Host] | None = None
 ) -> dict[str, int]:
     """Register subscriptions, each at its host; returns how many there are at each site.
 
@@ -123,16 +124,20 @@ def subscribe(
         places = known_hosts(settings)
     else:
         places = _claimed(settings, {name: host.site for name, host in hosts.items()})
-    by_site: dict[str, list[Subscription]] = {}
-    for one in subscriptions:
-        by_site.setdefault(places.get(one.subscription_id, settings.site), []).append(one)
+    by_site: dict[str, list[Any]] = {}
+    for one in subscriptions:  # a broker gives ids
+        name = one if isinstance(one, str) else one.subscription_id
+        by_site.setdefault(places.get(name, settings.site), []).append(one)
     reached = {site: settings.at(site) for site in by_site}
     counts = {}
     for site, there in reached.items():
         with _named(site):
-            report = register(there, by_site[site])
-        counts[site] = report.registered
-        for letter in report.refused:
+            if isinstance(subscriptions, Broker):
+                refused = register_held(there, subscriptions, by_site[site])
+            else:
+                refused = list(register(there, by_site[site]).refused)
+        counts[site] = len(by_site[site]) - len(refused)
+        for letter in refused:
             clients.LOG.warning("%s: %s", site, letter)
     return counts
 

@@ -20,6 +20,7 @@ from sardonyx.routing.kafka.control.demand import Demand
 from sardonyx.routing.kafka.control.following import POLL_S, Follower, registrations
 from sardonyx.routing.kafka.control.liveness import Pacer, heartbeat_record
 from sardonyx.routing.kafka.control.neighbours import ALL, Neighbour
+from sardonyx.routing.kafka.control.registrations import LINGER_MS
 from sardonyx.routing.kafka.control.tables import InterestsTopic, Records, RoutesTopic
 from sardonyx.routing.kafka.settings import SiteSettings
 from sardonyx.routing.sites import Sites
@@ -100,7 +101,7 @@ class _Term:
 
     def __init__(self, settings: SiteSettings, sites: Sites, catalog: Catalog, aggregates: bool) -> None:
         self._settings, self._sites, self._aggregates = settings, sites, aggregates
-        self._writer = clients.producer(settings.cluster(), f"{settings.group}-control")
+        self._writer = clients.producer({"linger.ms": LINGER_MS} | settings.cluster(), f"{settings.group}-control")
         self._known, self._routes = InterestsTopic(), RoutesTopic(settings.neighbours if aggregates else ())
         for name, topic in (("interests", self._known), ("routes", self._routes))[: 1 + aggregates]:
             for key, value in clients.read_all(settings.cluster(), settings.topic(name), settings.group):
