@@ -128,7 +128,7 @@ def test_from_the_first_page_to_a_mail(browser, picture, tmp_path, device):
 
         press("#next", "What to look for")
         fill("#words", "harbour -bridge OR library")
-        browser.wait_for("2 of the last 3 documents would have matched")
+        browser.wait_for("2 of the last 3 documents would have matched", "#count > p")
         assert browser.texts(".matches mark") == ["library", "harbour"]
         fill("#address", "ana@example.org")
         check("6-alert")

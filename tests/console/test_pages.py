@@ -140,12 +140,12 @@ def test_the_answer_follows_the_query_while_it_is_typed(signed_in: Browser, serv
     signed_in.driver.execute_script("window.isSamePage = true")
     query = signed_in.find("#query")
     query.send_keys("//cap:info[cap:severity = 'Minor'")
-    signed_in.wait_for("The query cannot be used", "#verdict")
+    signed_in.wait_for("The query cannot be used", "#verdict > .bad")
     query.send_keys("]")
     signed_in.wait_for("This document does not match", "#verdict")
     signed_in.wait_for('values seen of cap:severity: "Severe"', ".clauses")
     query.send_keys(Keys.BACKSPACE * 7, "Severe']")
-    signed_in.wait_for("This document matches", "#verdict")
+    signed_in.wait_for("This document matches", "#verdict > .good")
     assert "Severe" in signed_in.texts(".source .held")
     assert signed_in.driver.execute_script("return window.isSamePage && document.activeElement.id") == "query"
     assert signed_in.errors() == []
