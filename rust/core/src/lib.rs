@@ -1,12 +1,17 @@
 //! The matching core of Sardonyx, free of Python.
 //!
-//! Rooms, lower ones first: [`document`] turns bytes into a flat tree, [`library`] has values and functions,
-//! [`xpath`] parses XPath 1.0 and evaluates all languages, [`xquery`] parses XQuery and XPath 3.1, [`xscl`] parses joins,
-//! [`pattern`] says what a query asks of a document, [`paths`] and [`predicates`] find what a document shares with many
-//! subscriptions, [`index`] keeps a population of subscriptions, [`matcher`] answers which of them a document satisfies,
-//! [`schema`] is what a DTD says of documents, [`relational`] makes rows of documents for databases that match,
-//! [`timestamps`] reads event times, [`readings`] finds the values that filters cannot read, and [`fields`] reads typed
-//! values for the columns of a table.
+//! - **Documents.** [`document`] turns XML or JSON into a flat tree. [`timestamps`] reads event times, [`fields`] reads
+//!   typed values for the columns of a table, and [`schema`] is what a DTD says of documents.
+//! - **Languages.** [`library`] has values and functions. [`xpath`] parses XPath 1.0 and evaluates all languages,
+//!   [`xquery`] parses XQuery and XPath 3.1, and [`xscl`] parses joins. [`budget`] bounds the work on one document.
+//! - **Filters.** [`pattern`] says what a query asks of a document, and [`paths`] and [`predicates`] find what a
+//!   document shares with many subscriptions. [`index`] stores subscriptions, [`population`] lets them change during
+//!   matching, and [`matcher`] answers which of them a document satisfies. [`readings`] finds the values that filters
+//!   cannot read.
+//! - **Transformations and joins.** [`transform`] builds results, and [`join`] relates documents over time.
+//!   [`subscriptions`] holds all three kinds under one set of ids.
+//! - **Matching elsewhere.** [`projection`] and [`restructuring`] shrink the documents that travel between sites, and
+//!   [`relational`] makes rows of documents and queries for databases.
 #![deny(unsafe_code)]
 
 pub mod budget;
