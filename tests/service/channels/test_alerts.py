@@ -15,6 +15,7 @@ from sardonyx.profiles.prose import laid_out
 from sardonyx.service.accounts import endpoints
 from sardonyx.store import Delivery
 from tests.service.conftest import soon
+from tests.support import formats
 from tests.support.feeds import atom
 
 CAP = "urn:oasis:names:tc:emergency:cap:1.2"
@@ -56,6 +57,13 @@ def test_a_mail_says_whether_the_alert_has_expired(mailed):
         ("Hail", "Expires 2 January 2999, 03:04 UTC\nStay in.\n\nhttps://a.test"),
         ("Cancelled: Hail", "Stay in.\n\nhttps://a.test"),
     ]
+
+
+def test_a_bare_cancellation_names_the_alert_that_it_ends(mailed):
+    hail = formats.alert("a").replace("</alert>", f"{info(headline='Hail at the lake')}</alert>")
+    _, known, unknown = mailed(hail, formats.cancel("c", "a"), formats.cancel("d", "unknown"))
+    assert (known[0], known[1].partition("\n")[0]) == ("Cancellation of a", "Cancelled: Hail at the lake")
+    assert "Cancelled:" not in unknown[1]
 
 
 def test_an_entry_of_an_index_has_its_expiry_and_bullets(mailed):

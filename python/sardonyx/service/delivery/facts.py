@@ -22,10 +22,13 @@ from sardonyx.service.areas.selection import document_area, relevant_parts
 from sardonyx.service.contracts.transports import Pair
 from sardonyx.service.delivery.passages import passage_in_fields, searches_in
 from sardonyx.service.delivery.text import cut
+from sardonyx.service.publishing.references import References
 from sardonyx.service.publishing.subscriptions import LiveSubscriptions
 from sardonyx.service.publishing.wording import Wording
 from sardonyx.service.tenants.registry import Tenants
 from sardonyx.store import Store
+from sardonyx.store.documents import as_bytes
+from sardonyx.store.lookup import Lookup
 from sardonyx.store.reading.queries import Queries
 from sardonyx.store.records import StoredNotification
 
@@ -37,6 +40,8 @@ _TITLE_CHARACTERS = 120
 _PARTS = 10
 """Parts of one document that are shown."""
 _LANGUAGE_CHARACTERS = 35
+_UNTITLED = "Cancellation"
+"""Begins the title that a profile gives a cancellation without one."""
 
 
 class FactsReader:
@@ -110,12 +115,28 @@ class FactsReader:
                 end = None if own is None else own.facts(payload).end
                 paragraphs = (with_bullets(entry.text),) if entry.text else ()
                 return Facts(None, None, title, entry.link, end=end, paragraphs=paragraphs)
-            return _UNKNOWN if profile is None else _labelled(self._of_parts(queries, notification, profile, payload))
+            if profile is None:
+                return _UNKNOWN
+            facts = self._of_parts(queries, notification, profile, payload)
+            if facts.is_cancellation and (facts.title or _UNTITLED).startswith(_UNTITLED):
+                cancelled = self._cancelled(queries, notification, profile, payload)
+                facts = replace(facts, paragraphs=(*cancelled, *facts.paragraphs))
+            return _labelled(facts)
         except (DocumentError, GEOSException) as error:
             unread = Document(notification.document_id, payload, notification.stream)
             advice = "messages and feed entries show no title, and at most its raw text"
             self._population.streams.warn(unread, "facts", f"its title and text cannot be read: {error}", advice)
             return _UNKNOWN
+
+    def _cancelled(
+        self, queries: Queries, notification: StoredNotification, profile: Profile, payload: bytes
+    ) -> list[str]:
+        """A line for each title of the stored alerts that a cancellation names only by their ids."""
+        references = References(self._population.streams, Lookup(self._store))
+        found = references.of(Document(notification.document_id, payload, notification.stream), notification.document)
+        payloads = (bytes(as_bytes(each.document.payload)) for each in found[-_PARTS:])
+        titles = dict.fromkeys(self._of_parts(queries, notification, profile, each).title for each in payloads)
+        return [f"Cancelled: {title}" for title in titles if title]
 
     def _of_parts(self, queries: Queries, notification: StoredNotification, profile: Profile, payload: bytes) -> Facts:
         """The facts of the parts that the subscription is about: one may warn of drizzle, another of a flood."""
@@ -174,7 +195,7 @@ def _labelled(facts: Facts) -> Facts:
     if facts.title is None:
         return facts
     labels = [facts.status] if facts.status not in (None, "Actual") else []
-    if facts.is_cancellation and not facts.title.startswith("Cancellation"):
+    if facts.is_cancellation and not facts.title.startswith(_UNTITLED):
         labels.append("Cancelled")
     return replace(facts, title=": ".join(filter(None, (*labels, facts.title))))
 

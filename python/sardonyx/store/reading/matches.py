@@ -1,4 +1,4 @@
-"""Exact match counts for a few subscriptions. The stored counts lag, since they are updated in batches."""
+"""Current match counts for a few subscriptions. The stored counts lag, since they are updated in batches."""
 
 from __future__ import annotations
 
@@ -16,6 +16,8 @@ __all__ = ["Matches", "matches_of"]
 
 _state, _subscription = tables.store.c, tables.subscription.c
 _notification, _document = tables.notification.c, tables.document.c
+_MOST_UNCOUNTED = 1000
+"""Notifications of one subscription that are counted beyond its stored count."""
 
 
 class Matches(NamedTuple):
@@ -23,6 +25,8 @@ class Matches(NamedTuple):
 
     since_change: int
     last_at: datetime | None
+    is_partial: bool = False
+    """Whether there may be more, which the stored count has yet to reach."""
 
 
 def matches_of(queries: Queries, numbers: Iterable[int]) -> dict[int, Matches]:
@@ -38,18 +42,21 @@ def matches_of(queries: Queries, numbers: Iterable[int]) -> dict[int, Matches]:
     # A batch that is being counted has reached the subscriptions up to `counted_subscription`.
     is_ahead = (_state.counting_up_to > _state.counted_up_to) & (_subscription.number <= _state.counted_subscription)
     counted = sa.case((is_ahead, _state.counting_up_to), else_=_state.counted_up_to)
-    uncounted = own.add_columns(sa.func.count()).where(
+    recent = own.add_columns(_notification.number).where(
         _notification.number > counted, _notification.notified_at >= _subscription.changed_at
     )
+    uncounted = sa.select(sa.func.count()).select_from(recent.limit(_MOST_UNCOUNTED).subquery())
     newest = own.add_columns(_notification.notified_at).order_by(_notification.number.desc()).limit(1)
     query = (
         sa.select(
             _subscription.number,
-            _subscription.match_count + uncounted.scalar_subquery(),
+            _subscription.match_count,
+            uncounted.scalar_subquery(),
             sa.func.coalesce(newest.scalar_subquery(), _subscription.last_matched_at),
         )
         .join_from(tables.subscription, tables.store, sa.true())
         .where(_subscription.number.in_(list(numbers)), queries.scope.owns(_subscription.subscription_id))
     )
     with queries.store.reading() as connection:
-        return {number: Matches(count, last) for number, count, last in connection.execute(query)}
+        rows = connection.execute(query)
+        return {number: Matches(stored + more, last, more == _MOST_UNCOUNTED) for number, stored, more, last in rows}
