@@ -15,7 +15,7 @@ from tests.routing.service_acls import service_acls
 def site_file(sites: Sites, name: str, way: Mapping[str, Any] | None = None) -> str:
     """The file of a site for its service; `way` are other settings to reach its Kafka."""
     settings, user = sites.settings[name], sites.admin.new_user()
-    topics = {topic: settings.topic(topic) for topic in ("documents", "registrations", "matched")}
+    topics = {topic: settings.topic(topic) for topic in ("documents", "registrations", "matched", "interests")}
     sites.admin.grant(service_acls(user["sasl.username"], "a site", SITE=settings.site, **topics))
     given = yaml.safe_load(sites.files[name].read_text())
     given["clusters"][settings.site] = {**(way or user), "sasl.username": user["sasl.username"]}

@@ -1,4 +1,4 @@
-"""What a service writes to the topics of its site; no worker runs."""
+"""What a service writes to the topics of its site, and what it reads of the workers."""
 
 from __future__ import annotations
 
@@ -177,3 +177,20 @@ def test_a_returned_document_that_has_expired_is_not_published_again(tmp_path: P
                 sites.admin.send(sites.settings["a"].topic(topic), [(key, value)], headers=list(headers))
         until(lambda: service.document_number("kept", "lacking"), "the last document")
         assert {each.document_id for each in service.documents()} == {"foreign", "lacking"}
+
+
+def test_the_service_says_where_its_subscriptions_are_in_force(tmp_path, cluster):
+    sites = Sites(tmp_path, cluster[0], [("a", "b")])
+    a, b = (sites.prefix + name for name in "ab")
+    with sites.running("a"), client_of(make_service(tmp_path, site=site_file(sites, "a"))) as client:
+        with sites.running("b"):
+            client.put("/v1/subscriptions/first", json={"query": "/first"}).raise_for_status()
+            found = client.get("/v1/site?wait_seconds=60").json()
+            assert found == {"site": a, "in_force": True, "not_in_force_at": [], "problem": None}
+            assert "in force at all sites" in client.get("/").text
+            sites.publish("b", [Document("1", b"<first/>")])
+            until(lambda: sites.matched("a") == ["1"], "the document")
+        client.put("/v1/subscriptions/second", json={"query": "/second"}).raise_for_status()
+        assert client.get("/v1/site").json()["in_force"] is False
+        until(lambda: client.get("/v1/site").json()["not_in_force_at"] == [b], "the stopped site alone")
+        assert f"not yet in force at {b}." in client.get("/").text

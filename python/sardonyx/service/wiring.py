@@ -10,7 +10,7 @@ from operator import attrgetter
 
 from sardonyx.service.clock import Clock
 from sardonyx.service.connectors.apprise.stored import open_stored
-from sardonyx.service.connectors.kafka.cluster import clusters_of, site_of
+from sardonyx.service.connectors.kafka.cluster import InForce, clusters_of, site_of
 from sardonyx.service.connectors.webhook.transport import WebhookTransport
 from sardonyx.service.delivery.channels import Channels
 from sardonyx.service.delivery.dispatcher import Dispatcher
@@ -51,6 +51,7 @@ class Stages:
         read_key_file(settings.data / "key")
         clusters_of(settings)
         self.site = site_of(settings)
+        self.in_force = None if self.site is None else InForce()
         self.channels = Channels(settings, clock, WebhookTransport)
 
         settings.data.mkdir(mode=0o700, parents=True, exist_ok=True)

@@ -35,6 +35,7 @@ _ROUTES = {
     """,
     OPERATOR: """
         GET /metrics
+        GET /v1/site
         GET /v1/channels/{name}
         PUT /v1/channels/{name}
         DELETE /v1/channels/{name}

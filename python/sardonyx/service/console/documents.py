@@ -83,6 +83,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
             deadlines=account.deadlines(),
             delivery=account.delivery_totals(),
             unrecognised={} if account.tenant_id else account.stages.remarks.unrecognised,
+            in_force=None if account.tenant_id else account.stages.in_force,
             streams=account.streams,
             publish_command=None if account.tenant_id else _publish_command(service, request),
         )

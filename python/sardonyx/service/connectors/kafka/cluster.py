@@ -11,7 +11,7 @@ from sardonyx.service.settings import ServiceSettings
 if TYPE_CHECKING:
     from sardonyx.routing.kafka import SiteSettings
 
-__all__ = ["Site", "clusters_of", "site_of"]
+__all__ = ["InForce", "Site", "clusters_of", "site_of"]
 
 
 def clusters_of(settings: ServiceSettings) -> dict[str, Cluster]:
@@ -24,6 +24,17 @@ class Site(NamedTuple):
 
     settings: SiteSettings
     cluster: Cluster
+
+
+class InForce(NamedTuple):
+    """Where the subscriptions that the service had at some moment are in force."""
+
+    checked_at: float = 0.0
+    """That moment, by `time.monotonic`."""
+    waiting: tuple[str, ...] = ()
+    """The sites that have not acknowledged them."""
+    problem: str | None = "the service has not registered them at its site yet"
+    """Why nothing is known."""
 
 
 def site_of(settings: ServiceSettings) -> Site | None:
