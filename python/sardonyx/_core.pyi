@@ -790,7 +790,8 @@ def conditions(table: Any, limits: Mapping[str, int | str] | None = None, remain
     `needs` (string: lines for `Projection`; null if the subscription needs whole documents). `query` is
     XPath 1.0, with `ignore_namespaces` (bool); `sharper` and `steps` are described at
     `sardonyx.routing.interests.QUERIES`. With `remainders`, `remainder` (string) has `query` and `namespaces` of the
-    remainder query as JSON, where there are `steps`.
+    remainder query as JSON, where there are `steps`, and `variants` for those with constructors. `deciding` (string)
+    then has the lines with which an answer on a projection proves an answer on the document.
     The filter of a transformation is its matching part, that of a join has the patterns of its blocks as alternatives.
     """
 

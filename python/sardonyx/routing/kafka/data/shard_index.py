@@ -26,6 +26,7 @@ from sardonyx.routing.kafka.control.subscriptions import LocalSubscriptions
 from sardonyx.routing.kafka.settings import SiteSettings
 from sardonyx.routing.kafka.topics import compaction_lag_s
 from sardonyx.routing.partitions import Partitions
+from sardonyx.routing.versions import Versions
 from sardonyx.subscriptions import tabular
 
 __all__ = ["ShardIndex"]
@@ -199,6 +200,8 @@ class ShardIndex:
             before = changed.get(name)
             if name not in changed and name in self.broker:
                 before = self.broker[name]
+            if before is not None and before.language == "xquery" and change.subscription not in (None, before):
+                Versions.of(self.broker).note([before])
             if before is not None or change.subscription is not None:
                 changed[name] = change.subscription
                 done.append(_Done(change, before, now))
