@@ -167,6 +167,7 @@ def test_documents_that_wait_for_a_removed_site_take_the_new_link(cluster, tmp_p
         scene.says("check", "a", 0)
         scene.drain("ac")
         assert scene.heard("c") == scene.expected["c"]
+        assert status(scene.sites.settings["a"]).links[0].share == 1.0, "of the documents since the link was added"
 
         assert scene.command("reroute", "a", "--since", "2020-01-01")[1].startswith("20 documents rerouted")
         until(lambda: scene.heard("c").total() == scene.expected["c"].total() + 20, "the repeats")

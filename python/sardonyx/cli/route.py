@@ -235,7 +235,8 @@ def topics(context: click.Context, file: Path, create: bool, partitions: int, re
             table.add_row(topic, "made" if topic in made else "missing" if topic in missing else "", about)
     common.console().print(table)
     for topic, needs in requirements(settings).items():
-        click.echo(f"{topic} {'was made with' if topic in made else 'needs'} {needs}")
+        if topic in made or not create:
+            click.echo(f"{topic} {'was made with' if create else 'needs'} {needs}")
     context.exit(codes.NOTHING if missing else codes.FOUND)
 
 

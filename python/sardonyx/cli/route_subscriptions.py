@@ -42,7 +42,7 @@ def _place(_context: click.Context, parameter: click.Parameter, value: str | Non
 @click.option("--dry-run", is_flag=True, help="Only say where each one would be registered.")
 @click.option("--wait", is_flag=True, help="Return only when all sites route by the subscriptions.")
 @click.option("--timeout", type=click.FloatRange(0), default=600, show_default=True, metavar="SECONDS",
-              help="The longest wait for the sites. With 0, the command only registers.")  # fmt: skip
+              help="The longest wait for the sites, after registering. With 0, it does not wait.")  # fmt: skip
 @common.naming_options
 @click.pass_context
 def subscribe(
@@ -121,7 +121,7 @@ def _await(settings: SiteSettings, deadline: float, is_strict: bool) -> bool:
         nonlocal shown, show_at
         left = {site: found.offset - found.acknowledged[site] for site in found.waiting}
         text = ", ".join(
-            f"{site} ({'not heard' if site in found.unheard else f'about {count:,} to go'})"
+            f"{site} ({'not heard' if site in found.unheard else f'up to {count:,} to go'})"
             for site, count in left.items()
         )
         if text not in ("", shown) and time.monotonic() >= show_at:

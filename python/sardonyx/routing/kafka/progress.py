@@ -39,6 +39,11 @@ class Progress:
     batches: dict[str, int] = field(default_factory=dict)
     """The last batch of Spark by the name of its checkpoint, where joins have to know what was committed."""
 
+    def eligible(self, neighbour: str) -> int:
+        """How many documents could have gone to a neighbour, if its link was always there."""
+        arrived = sum(count for name, count in self.counts.items() if name.startswith("from "))
+        return arrived - self.counts[f"from {neighbour}"] - self.counts[INELIGIBLE + neighbour]
+
     def said(self) -> str:
         """As JSON."""
         said = {"positions": self.positions, "counts": self.counts, "batches": self.batches}

@@ -75,7 +75,8 @@ class SiteSettings(Settings, frozen=True):
     most_queries: int | None = Field(
         default=None,
         ge=1,
-        description="The maximum number of its own routing queries that this site announces. More are generalised, "
+        description="The maximum number of routing queries that this site announces to each neighbour, for itself and "
+        "the sites behind it; without aggregation, of its own queries. More are replaced by what they have in common, "
         "and links carry more documents. Subscription ids are then not announced. None: all of them, exactly.",
     )
     aggregate: bool = Field(

@@ -11,7 +11,7 @@ from sardonyx.kafka.clients import LOG
 from sardonyx.routing.kafka.control.plane import Control
 from sardonyx.routing.kafka.control.subscriptions import held_by_router
 from sardonyx.routing.kafka.data.dispatcher import Dispatcher
-from sardonyx.routing.kafka.data.ledger import link_positions
+from sardonyx.routing.kafka.data.ledger import committed_progress
 from sardonyx.routing.kafka.data.routing_stage import RoutingStage
 from sardonyx.routing.kafka.progress import Progress
 from sardonyx.routing.kafka.settings import SiteSettings
@@ -28,8 +28,8 @@ class Worker:
         """Raises `SettingsError` and `confluent_kafka.KafkaException`, also where topics are missing."""
         self.settings = settings
         self.router = Router(settings.site, settings.sites, Broker(settings.for_broker()))
-        subscriptions, positions = held_by_router(settings, self.router.broker), partial(link_positions, settings)
-        self.control = Control(settings, self.router, subscriptions=subscriptions, positions=positions)
+        subscriptions, progress = held_by_router(settings, self.router.broker), partial(committed_progress, settings)
+        self.control = Control(settings, self.router, subscriptions=subscriptions, progress=progress)
         self.dispatcher = Dispatcher(settings, self.control.subscriptions, lambda: self.control.leads)
         self._stage: RoutingStage | None = None
         self._stop = threading.Event()

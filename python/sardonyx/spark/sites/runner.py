@@ -37,7 +37,7 @@ from sardonyx.routing.kafka.catalog import Catalog, TopicWatch, recreated_error
 from sardonyx.routing.kafka.control.plane import Control
 from sardonyx.routing.kafka.control.subscriptions import held_by_router
 from sardonyx.routing.kafka.data.dispatcher import Dispatcher
-from sardonyx.routing.kafka.data.ledger import Ledger, document_offsets, link_positions
+from sardonyx.routing.kafka.data.ledger import Ledger, committed_progress, document_offsets
 from sardonyx.routing.kafka.data.outbox import Outbox
 from sardonyx.routing.kafka.progress import Progress
 from sardonyx.routing.kafka.topics import require_topics
@@ -117,7 +117,7 @@ class SparkRunner:
         self._router = Router(settings.site, settings.sites, Broker(broker))
         subscriptions = held_by_router(settings, self._router.broker, self._population)
         self._control = Control(
-            settings, self._router, subscriptions=subscriptions, positions=partial(link_positions, settings)
+            settings, self._router, subscriptions=subscriptions, progress=partial(committed_progress, settings)
         )
         second = SecondStage(self._spark, settings, self._router.broker)
         self._dispatcher = Dispatcher(settings, subscriptions, lambda: True, second.match)

@@ -75,7 +75,7 @@ def _outages(settings: SiteSettings, site: str, known: InterestsTopic, now: floa
             clients.LOG.warning("%s has sent no heartbeat, as before version 0.3: its outages go unnoticed", site)
         return
     if (seconds := silence_s(settings, heartbeat, now)) is not None:
-        yield f"{site} is silent: no heartbeat for {seconds:,.0f} s. Is a worker running there, and is its clock right?"
+        yield f"{site} is silent: no heartbeat for {seconds:,.0f} s. It is stopped or busy, or its clock is behind"
         return
     if heartbeat.links != settings.sites.fingerprint:
         if site == settings.site:

@@ -76,8 +76,9 @@ class _Rerouting:
         heard = heartbeat.watermarks if heartbeat and heartbeat.links == self._sites.fingerprint else {}
         if missing := sorted(self._sites.neighbours.keys() - heard.keys()):
             raise SettingsError(
-                f"{self._settings.site} has no heartbeat with these `links` from {', '.join(missing)}: first start the "
-                "workers of all sites with the new `links`, on version 0.3 or later. Nothing was rerouted"
+                f"{self._settings.site} has no heartbeat with these `links` from {', '.join(missing)}: all sites must "
+                "run with the new `links`, on version 0.3 or later. If they do, try again when they have loaded their "
+                "subscriptions. Nothing was rerouted"
             )
 
     def _name(self, sender: str, receiver: str, wait_s: float) -> str:

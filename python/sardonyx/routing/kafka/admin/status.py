@@ -13,7 +13,7 @@ from sardonyx.routing.kafka.admin.propagation import Propagation, registrations_
 from sardonyx.routing.kafka.admin.state import SHORT_S, interests, link_tables, registered, silence_s, stale_sites
 from sardonyx.routing.kafka.control.tables import InterestsTopic
 from sardonyx.routing.kafka.data.ledger import Ledger
-from sardonyx.routing.kafka.progress import INELIGIBLE, Progress
+from sardonyx.routing.kafka.progress import Progress
 from sardonyx.routing.kafka.settings import SiteSettings
 
 __all__ = ["LinkStatus", "SiteStatus", "status"]
@@ -91,7 +91,7 @@ def status(settings: SiteSettings) -> SiteStatus:
         tables = link_tables(settings, known)
         own = known.by_site.get(settings.site)
         counts = progress.counts + shard_status.written(settings)
-        arrived = sum(count for name, count in counts.items() if name.startswith("from "))
+        before_link = {} if own is None else own.before_link
 
         def link(site: str) -> LinkStatus:
             there, waiting_here = _from(settings, site, progress)
@@ -99,7 +99,7 @@ def status(settings: SiteSettings) -> SiteStatus:
             announced, ours = there.by_site.get(site), there.by_site.get(settings.site)
             received, forwarded = counts[f"from {site}"], counts[f"to {site}"]
             # A detour may leave on the link that it came by.
-            possible = max(forwarded, arrived - received - counts[INELIGIBLE + site])
+            possible = max(forwarded, progress.eligible(site) - before_link.get(site, 0))
             heartbeat, read_at = there.heartbeat(), time.time()
             found = LinkStatus(
                 site=site,

@@ -62,13 +62,15 @@ class Announcement:
     """Whether the site keeps an aggregated table. While all do, they route by those, and `parts` say everything."""
     unlinked: Positions | None = None
     """How far the site has read the links that it no longer has; None if its links never changed."""
+    before_link: Mapping[str, int] = field(default_factory=dict)
+    """For each neighbour that was added, how many documents the site had routed by then."""
 
     def to_bytes(self) -> bytes:
         """As a record's value."""
         parts = {str(number): digest for number, digest in sorted(self.parts.items())}
         said = {"generation": self.generation, "parts": parts, "sources": dict(self.sources), "links": self.links}
         said |= {"aggregates": True} if self.aggregates else {}
-        said |= {} if self.unlinked is None else {"unlinked": self.unlinked}
+        said |= {} if self.unlinked is None else {"unlinked": self.unlinked, "before_link": self.before_link}
         return json.dumps(said | ({} if self.location is None else {"location": self.location})).encode()
 
     @classmethod
@@ -83,7 +85,8 @@ class Announcement:
             aggregates = given.get("aggregates") is True
             if (unlinked := given.get("unlinked")) is not None:
                 unlinked = {link: {int(n): int(end) for n, end in ends.items()} for link, ends in unlinked.items()}
-            return cls(int(given["generation"]), parts, dict(given["sources"]), links, location, aggregates, unlinked)
+            changes = unlinked, {name: int(count) for name, count in given.get("before_link", {}).items()}
+            return cls(int(given["generation"]), parts, dict(given["sources"]), links, location, aggregates, *changes)
         except (LookupError, TypeError, AttributeError) as error:
             raise ValueError(f"invalid announcement: {error!r}") from None
 

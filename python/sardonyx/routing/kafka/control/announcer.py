@@ -15,13 +15,14 @@ from sardonyx.kafka import clients
 from sardonyx.kafka.clients import LOG, KafkaException
 from sardonyx.routing.heartbeats import Heartbeat, Watermark
 from sardonyx.routing.kafka.catalog import Catalog, TopicWatch
-from sardonyx.routing.kafka.control.announcements import Announcement, Positions
+from sardonyx.routing.kafka.control.announcements import Announcement
 from sardonyx.routing.kafka.control.demand import Demand
 from sardonyx.routing.kafka.control.following import POLL_S, Follower, registrations
 from sardonyx.routing.kafka.control.liveness import Pacer, heartbeat_record
 from sardonyx.routing.kafka.control.neighbours import ALL, Neighbour
 from sardonyx.routing.kafka.control.registrations import LINGER_MS
 from sardonyx.routing.kafka.control.tables import InterestsTopic, Records, RoutesTopic
+from sardonyx.routing.kafka.progress import Progress
 from sardonyx.routing.kafka.settings import SiteSettings
 from sardonyx.routing.sites import Sites
 
@@ -43,10 +44,10 @@ class Announcer:
         catalog: Catalog,
         stop: threading.Event,
         workers: Callable[[], list[Heartbeat]] = list,
-        positions: Callable[[], Positions] = dict,
+        progress: Callable[[], Progress] = Progress,
     ) -> None:
-        """`workers` gives the heartbeats of the site's workers, and `positions` the committed offsets of its links."""
-        self._workers, self._positions = workers, positions
+        """`workers` gives the heartbeats of the site's workers, and `progress` what they have committed."""
+        self._workers, self._progress = workers, progress
         self._settings, self._sites, self._catalog, self._stop = settings, sites, catalog, stop
         self._demand: Demand | None = None
         self.leads = False
@@ -74,7 +75,7 @@ class Announcer:
         watch = TopicWatch(self._catalog, topics)
         with ExitStack() as stack:
             term = stack.enter_context(closing(_Term(settings, self._sites, self._catalog, aggregates)))
-            term.adopt_links(self._positions)
+            term.adopt_links(self._progress)
             by_link, demand = term.by_link(), self._demand
             if demand is None or by_link != (demand.aggregator is not None):
                 demand = self._demand = Demand(settings, self._sites, by_link)
@@ -126,7 +127,7 @@ class _Term:
     def close(self) -> None:
         clients.concurrently(Neighbour.close, self._neighbours)
 
-    def adopt_links(self, positions: Callable[[], Positions]) -> None:
+    def adopt_links(self, progress: Callable[[], Progress]) -> None:
         """If the site's links have changed, drop the tables of the former trees, and tell the neighbours to do so."""
         if self._former is None:
             return
@@ -136,9 +137,14 @@ class _Term:
                 self._write(self._routes.update(name, copy.replacing(ALL), 0), self._known.acknowledge(name, 0))
             self._write([], [heartbeat_record(Heartbeat(time.time(), self._sites.fingerprint))])
         if has_changed or self._former.unlinked is not None:
-            neighbours = self._settings.neighbours
-            unlinked = {link: ends for link, ends in positions().items() if link.partition(" ")[0] not in neighbours}
-            self._announced = replace(self._announced, unlinked=unlinked)
+            neighbours, now = self._settings.neighbours, progress()
+            unlinked = {link: ends for link, ends in now.positions.items() if link.partition(" ")[0] not in neighbours}
+            former = {site for link in self._former.links if self._settings.site in link for site in link}
+            # A new link has had no table yet, so what it did not take came before it.
+            before = {name: now.eligible(name) - now.counts[f"to {name}"] for name in neighbours if name not in former}
+            self._announced = replace(
+                self._announced, unlinked=unlinked, before_link={**self._former.before_link, **before}
+            )
 
     def beat(self, own: Watermark, workers: Callable[[], list[Heartbeat]], topic_id: str, on_spark: bool) -> None:
         """Write the site's heartbeat if it is due. Call it after `announce`, for whose records it vouches."""

@@ -21,13 +21,13 @@ from sardonyx.kafka.clients import LOG, Consumer, KafkaException, Message
 from sardonyx.routing import entries
 from sardonyx.routing.interests import EVERYTHING, Interests
 from sardonyx.routing.kafka.catalog import Catalog, TopicWatch
-from sardonyx.routing.kafka.control.announcements import Positions
 from sardonyx.routing.kafka.control.announcer import Announcer
 from sardonyx.routing.kafka.control.following import AT_ONCE, POLL_S, follower, registrations, taken
 from sardonyx.routing.kafka.control.former_links import require_new_topics, unrerouted
 from sardonyx.routing.kafka.control.liveness import Liveness
 from sardonyx.routing.kafka.control.subscriptions import LocalSubscriptions
 from sardonyx.routing.kafka.control.tables import Acknowledgements, RoutesTopic
+from sardonyx.routing.kafka.progress import Progress
 from sardonyx.routing.kafka.settings import SiteSettings
 from sardonyx.routing.kafka.topics import topic_problems
 from sardonyx.routing.router import Router
@@ -46,12 +46,12 @@ class Control:
         *,
         subscriptions: LocalSubscriptions | None = None,
         routes: bool = True,
-        positions: Callable[[], Positions] = dict,
+        progress: Callable[[], Progress] = Progress,
     ) -> None:
         """`router` has no subscriptions yet. It gets no joins; `population`, if it is given, gets everything.
 
         `subscriptions` takes the place of these two. Without `routes` the router learns nothing of other sites.
-        `positions` reads the committed offsets of the site's links.
+        `progress` reads what the site has committed.
         """
         self._settings = settings
         self._catalog = Catalog(settings)
@@ -74,7 +74,7 @@ class Control:
         self._reached = 0
         """The offset in `registrations` before which all is applied, with the markers of transactions."""
         self.liveness = Liveness(settings, router.sites)
-        self._announcer = Announcer(settings, router.sites, self._catalog, self._stop, self.liveness.workers, positions)
+        self._announcer = Announcer(settings, router.sites, self._catalog, self._stop, self.liveness.workers, progress)
         self._threads: list[threading.Thread] = []
         self._failure: BaseException | None = None
         self.sources: dict[str, Mapping[str, Any]] = {}

@@ -22,7 +22,7 @@ from sardonyx.routing.kafka.progress import METADATA_BYTES, Progress
 from sardonyx.routing.kafka.settings import SiteSettings
 from sardonyx.routing.kafka.topics import keeps_records
 
-__all__ = ["Ledger", "document_offsets", "link_positions"]
+__all__ = ["Ledger", "committed_progress", "document_offsets"]
 
 _SNAPSHOT = "snapshot"
 
@@ -123,10 +123,10 @@ class Ledger:
         )
 
 
-def link_positions(settings: SiteSettings) -> dict[str, dict[int, int]]:
-    """The committed `Progress.positions` of a site. Raises `KafkaException` and `SettingsError`."""
+def committed_progress(settings: SiteSettings) -> Progress:
+    """What all workers of a site have committed. Raises `KafkaException` and `SettingsError`."""
     with closing(clients.reader(settings.cluster(), settings.group)) as reader:
-        return Ledger(settings, reader).total().positions
+        return Ledger(settings, reader).total()
 
 
 def document_offsets(places: Mapping[int, TopicPartition], topic_id: str) -> dict[int, int]:
