@@ -51,7 +51,8 @@ help: ## list the targets
 python: ## check for Python 3.11 or later
 	@$(PYTHON) $(IS_NEW_ENOUGH) || { echo "$(PYTHON) is missing or older than 3.11; install a newer one, or name it with PYTHON=..." >&2; exit 1; }
 
-$(VENV)/bin/python: | python
+# Beside long jobs, make may not go on after a short one until a long one ends. So `test` does the short ones first.
+$(VENV)/bin/python: | $(if $(OVERLAP),,python)
 	$(PYTHON) -m venv $(VENV) || { rm -rf $(VENV)/bin; exit 1; }
 
 $(VENV)/.created: constraints.txt | $(VENV)/bin/python
@@ -132,7 +133,7 @@ collect: install ## compile the test modules, as `make test` does before its wor
 	$(call timed,collecting tests) $(PYTEST) --collect-only --quiet --quiet --quiet >$(REPORTS)/$@.log || true
 
 # Much of the release build uses one core, and many tests wait, so the stages overlap.
-test: java browser pgbouncer ## everything: lint, types, Rust tests, all Python tests (up to an hour the first time on two cores)
+test: java browser pgbouncer $(VENV)/.created $(VENV)/.profile-$(PROFILE) ## everything: lint, types, Rust tests, all Python tests (up to an hour the first time on two cores)
 	@rm -rf $(REPORTS)
 	$(call timed,ALL BUILDS AND CHECKS) $(MAKE) --jobs --no-print-directory OVERLAP=1 install rust-test lint types collect $(SPARK_CLASSES)
 	$(call timed,ALL PARALLEL TESTS) $(MAKE) --jobs --no-print-directory OVERLAP=1 python-test spark-test
