@@ -7,6 +7,7 @@ import warnings
 from datetime import datetime, timedelta
 from pathlib import Path
 
+import pyarrow as pa
 import pytest
 import yaml
 
@@ -56,6 +57,8 @@ def test_examples(page: Path) -> None:
         names = vars(pytest.importorskip("sardonyx.spark.pipeline.settings"))
     if page.name == "store-api.md":
         names = {**vars(sardonyx), **vars(pytest.importorskip("sardonyx.store")), "timedelta": timedelta}
+    if page.name == "routing-api.md":
+        names = {**vars(sardonyx), **vars(sardonyx.routing), "pa": pa}
     if page.name == "workloads.md":
         write_inputs()
     if "3cc8c1a" in page.parts:

@@ -32,7 +32,7 @@ def test_counts_and_windows_name_their_quota(site):
     a.ok("POST", "/v1/keys", {"name": "second", "scopes": ["read"]})
     assert "quotas.keys allows 2" in a.refused(422, "POST", "/v1/keys", {"name": "third", "scopes": ["read"]})
     usage = {"subscriptions": 3, "joins": 0, "endpoints": 1, "keys": 2, "event_streams": 0, "join_state_bytes": 0}
-    usage |= {"subscription_bytes": 357, "notification_bytes_per_day": 0, "buffered_bytes": 0}
+    usage |= {"subscription_bytes": 357, "notification_bytes_per_day": 0, "buffered_bytes": 0, "feeds": 0}
     assert a.get("/v1/tenant")["usage"] == usage
     assert operator.load([{"id": str(n), "query": "/b"} for n in range(5)])["registered"] == 5
     assert operator.ok("PUT", "/v1/tenants/a", {"quotas": {}})["streams"] == ["shop"]
