@@ -9,7 +9,9 @@ import pytest
 GUIDES = Path(__file__).parents[2] / "docs" / "guides"
 
 
-@pytest.mark.parametrize(("name", "count"), [("in-process", 2), ("projection", 2), ("aggregation", 3)])
+@pytest.mark.parametrize(
+    ("name", "count"), [("in-process", 2), ("projection", 1), ("restructuring", 2), ("aggregation", 3)]
+)
 def test_examples(name: str, count: int) -> None:
     page = GUIDES / f"routing-{name}.md"
     blocks = re.findall(r"```pycon\n(.*?)```", page.read_text(), re.DOTALL)

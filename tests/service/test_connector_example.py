@@ -106,9 +106,8 @@ def test_the_example_imports_only_public_names_of_the_contracts(example):
 
 def test_the_guide_shows_the_code_of_the_example(example, repository):
     files = {"toml": "pyproject.toml", "yaml": "service.yaml", "python": "sardonyx_sqlite_queue.py"}
-    blocks = re.findall(
-        r"```(\w+)\n(.*?)```", (repository / "docs" / "guides" / "connectors.md").read_text(), re.DOTALL
-    )
+    pages = "".join((repository / "docs" / "guides" / f"connectors{name}.md").read_text() for name in ("", "-channel"))
+    blocks = re.findall(r"```(\w+)\n(.*?)```", pages, re.DOTALL)
     assert [language for language, _ in blocks] == ["toml", "yaml", "python", "python"]
     for language, text in blocks:
         assert text in (example / files[language]).read_text()

@@ -144,7 +144,9 @@ def test_the_metrics_and_settings_that_the_pages_name_exist(tmp_path: Path) -> N
     assert named
     assert named <= set(re.findall(r"^sardonyx_\w+", asyncio.run(scrape()), re.MULTILINE))
 
-    limits = (DOCS / "reference" / "service-limits.md").read_text()
+    limits = "".join(
+        (DOCS / "reference" / f"{area}-limits.md").read_text() for area in ("service", "sources", "channel")
+    )
     settings = set(re.findall(r"`((?:broker|limits|webhooks)\.[\w.]+)`", limits))
     assert len(settings) > 5
     for name in settings:
