@@ -8,6 +8,7 @@ from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
 
+import pytest
 from click.testing import CliRunner
 
 from sardonyx import Broker, Subscription
@@ -58,12 +59,37 @@ def test_steps_run_at_two_hops(cluster: tuple[str, kafka.Line], tmp_path: Path) 
         assert [b"<line>" in (message.value() or b"") for message in carried] == [False, True, False]
 
 
-def test_a_restarted_worker_reports_a_projection_for_a_former_version(cluster, tmp_path, caplog):
+def _answer_a_projection(broker):
+    journey = travel(_network(), "paris", orders())
+    answers(broker, [replace(orders(), payload=journey.links["oslo"].value)], [journey.part("oslo")])
+
+
+@pytest.mark.parametrize("has_shards", [False, True])
+def test_a_restarted_worker_reports_a_projection_for_a_former_version(cluster, tmp_path, caplog, has_shards):
     sites = Sites(tmp_path, cluster[0], [("a", "a")])
     for result in ("$o/name", "$o/note"):
         sites.register("a", _transformation(of(1, result)))
     until(lambda: len(sites.records("a", "registrations")) == 2, "both versions")
-    journey = travel(_network(), "paris", orders())
-    with closing(ShardIndex(sites.settings["a"], 0, None)) as index:
-        answers(index.broker, [replace(orders(), payload=journey.links["oslo"].value)], [journey.part("oslo")])
+    if has_shards:
+        with closing(ShardIndex(sites.settings["a"], 0, None)) as index:
+            _answer_a_projection(index.broker)
+    else:
+        with sites.running() as workers:
+            _register_and_wait(sites, workers["a"], Subscription("later", "/later"))
+            _answer_a_projection(workers["a"].router.broker)
     assert "may have missed" in caplog.text
+
+
+def test_a_running_worker_reports_a_projection_for_a_version_that_never_answered(cluster, tmp_path, caplog):
+    sites = Sites(tmp_path, cluster[0], [("a", "a")])
+    with sites.running() as workers:
+        for one in (_transformation(of(1, "$o/name")), _transformation(of(1, "$o/note")), Subscription("later", "/a")):
+            _register_and_wait(sites, workers["a"], one)
+        _answer_a_projection(workers["a"].router.broker)
+    assert "may have missed" in caplog.text
+
+
+def _register_and_wait(sites, worker, subscription):
+    sites.register("a", subscription)
+    broker, name = worker.router.broker, subscription.subscription_id
+    until(lambda: name in broker and broker[name] == subscription, "the worker has it")

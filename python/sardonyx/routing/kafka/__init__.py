@@ -6,7 +6,7 @@ Needs the extra `kafka`. `sardonyx route` is the command line of all this. Impor
 - `worker`: wires the two planes;
 - `data`: the data plane, which routes and matches documents in transactions;
 - `control`: the control plane, which exchanges subscriptions and routing tables;
-- `topics`, `catalog`, `progress` and `settings`: what both planes share.
+- `topics`, `catalog`, `ownership`, `progress` and `settings`: what both planes share.
 """
 
 from sardonyx.routing.kafka.settings import SiteSettings

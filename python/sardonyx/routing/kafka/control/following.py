@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Any
 
@@ -12,9 +12,10 @@ from sardonyx.kafka.clients import LOG, Consumer, Message, TopicPartition
 from sardonyx.model import Subscription
 from sardonyx.routing.changes import Changed
 from sardonyx.routing.kafka.control.registrations import Registration, Source, subscription_changes
+from sardonyx.routing.kafka.control.subscriptions import LocalSubscriptions
 from sardonyx.routing.kafka.settings import SiteSettings
 
-__all__ = ["AT_ONCE", "POLL_S", "Follower", "follower", "registrations", "taken"]
+__all__ = ["AT_ONCE", "POLL_S", "Follower", "follower", "former_transformations", "registrations", "taken"]
 
 POLL_S = 0.02
 """How long to wait for records."""
@@ -94,3 +95,18 @@ def registrations(
         elif one.kind == "subscription":
             subscriptions[one.name] = one.registered
     return subscriptions
+
+
+def former_transformations(messages: Sequence[Message], held: LocalSubscriptions) -> Iterator[Subscription]:
+    """The transformations that records of `registrations` replace: those in `held`, and those of earlier records."""
+    last = {one.key() or b"": one.value() for one in messages}
+    for key, value in last.items() if held.transformations else ():
+        name = key.decode(errors="replace").partition("/")[2]
+        if name in held.transformations and Registration.of(key, value).registered not in (None, held.broker[name]):
+            yield held.broker[name]
+    for message in messages if len(last) < len(messages) else ():
+        key, value = message.key() or b"", message.value()
+        if last[key] not in (None, value):
+            former = Registration.of(key, value).registered
+            if isinstance(former, Subscription) and former.language == "xquery":
+                yield former

@@ -22,7 +22,14 @@ from sardonyx.routing import entries
 from sardonyx.routing.interests import EVERYTHING, Interests
 from sardonyx.routing.kafka.catalog import Catalog, TopicWatch
 from sardonyx.routing.kafka.control.announcer import Announcer
-from sardonyx.routing.kafka.control.following import AT_ONCE, POLL_S, follower, registrations, taken
+from sardonyx.routing.kafka.control.following import (
+    AT_ONCE,
+    POLL_S,
+    follower,
+    former_transformations,
+    registrations,
+    taken,
+)
 from sardonyx.routing.kafka.control.former_links import require_new_topics, unrerouted
 from sardonyx.routing.kafka.control.liveness import Liveness
 from sardonyx.routing.kafka.control.subscriptions import LocalSubscriptions
@@ -31,6 +38,7 @@ from sardonyx.routing.kafka.progress import Progress
 from sardonyx.routing.kafka.settings import SiteSettings
 from sardonyx.routing.kafka.topics import topic_problems
 from sardonyx.routing.router import Router
+from sardonyx.routing.versions import Versions
 
 __all__ = ["Control"]
 
@@ -198,7 +206,10 @@ class Control:
                 self._offsets[topic] = offset + 1
                 records[self._topics[topic]].append(message)
         if subscriptions := registrations(records["registrations"], self.sources):
+            former = list(former_transformations(records["registrations"], self.subscriptions))
             self.subscriptions.apply(subscriptions)
+            if former:
+                Versions.of(self.subscriptions.broker).note(former)
         self.subscriptions.version = max(0, self._offsets[self._settings.topic("registrations")])
         self._news |= taken(self._known.take, records["interests"]) | taken(self._copies.take, records["routes"])
         if len(self._ends) == len(self._topics):
