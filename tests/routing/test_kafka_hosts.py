@@ -89,6 +89,13 @@ def test_near_and_by_content(sites: Sites) -> None:
     assert "registered at c" in subscribe(sites, "c", {"rare": "/rare"}, "--near", TROMSO)
     assert "rare" in at(sites, "c")
 
+    subscribe(sites, "c", {"acme/far": "/alert"}, "--near", PARIS)
+    subscribe(sites, "c", {"acme/here": "/a", "not acme/": "/a"})
+    assert "acme/far" in at(sites, "a") | at(sites, "b")
+    assert [unsubscribe("--prefix", prefix) for prefix in ("", "acme/", "acme/")] == [2, 0, 3]
+    assert [name for site in "abc" for name in at(sites, site) if "acme" in name] == ["not acme/"]
+    assert unsubscribe() == 2
+
 
 def test_anywhere_is_where_the_documents_are(sites: Sites) -> None:
     said = subscribe(sites, "a", {"found": "/alert"}, "--anywhere", "--dry-run")

@@ -186,6 +186,8 @@ def test_the_service_says_where_its_subscriptions_are_in_force(tmp_path, cluster
         with sites.running("b"):
             client.put("/v1/subscriptions/first", json={"query": "/first"}).raise_for_status()
             found = client.get("/v1/site?wait_seconds=60").json()
+            (key,) = (each.key() for each in sites.records("a", "registrations"))
+            assert key.decode().rpartition(":")[0] + ":" == f"subscription/{found.pop('prefix')}"
             assert found == {"site": a, "in_force": True, "not_in_force_at": [], "problem": None}
             assert "in force at all sites" in client.get("/").text
             sites.publish("b", [Document("1", b"<first/>")])

@@ -164,9 +164,10 @@ def _said(host: Host) -> str:
 
 @click.command()
 @FILE
-@click.argument("subscription_ids", nargs=-1, required=True, metavar="ID...")
+@click.argument("subscription_ids", nargs=-1, metavar="[ID]...")
+@click.option("--prefix", metavar="TEXT", help="Also remove all subscriptions whose ids begin with this text.")
 @click.pass_context
-def unsubscribe(context: click.Context, file: Path, subscription_ids: tuple[str, ...]) -> None:
+def unsubscribe(context: click.Context, file: Path, subscription_ids: tuple[str, ...], prefix: str | None) -> None:
     """Remove subscriptions, whichever site hosts them.
 
     SITE is the one that was given when they were registered.
@@ -174,13 +175,23 @@ def unsubscribe(context: click.Context, file: Path, subscription_ids: tuple[str,
     \b
     Examples:
       sardonyx route unsubscribe london.yaml big-orders books
+      sardonyx route unsubscribe london.yaml --prefix acme/
     """
+    if prefix == "":
+        raise click.UsageError("--prefix is empty, which would remove every subscription")
+    if not subscription_ids and prefix is None:
+        raise click.UsageError("give the ids of subscriptions, or --prefix")
     with opened(file) as settings:
         from sardonyx.routing.kafka.admin import hosts
 
-        unknown = hosts.unsubscribe(settings, subscription_ids)
+        prefixed = [name for name in hosts.known_hosts(settings) if name.startswith(prefix)] if prefix else []
+        unknown = hosts.unsubscribe(settings, dict.fromkeys([*subscription_ids, *prefixed]))
+    if prefixed:
+        click.echo(f"{common.counted(len(prefixed), 'subscription')} with the prefix {prefix!r} removed")
+    elif prefix:
+        common.warn(f"no subscription with the prefix {prefix!r} was registered with the file of {settings.site}")
     for name in unknown:
         common.warn(
             f"no subscription {name!r} was registered with the file of {settings.site}: use the file that registered it"
         )
-    context.exit(codes.REFUSED if unknown else codes.FOUND)
+    context.exit(codes.REFUSED if unknown or (prefix and not prefixed) else codes.FOUND)

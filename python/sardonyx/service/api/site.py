@@ -24,6 +24,7 @@ class SiteState(BaseModel):
     """Where the subscriptions that were made before the request are in force."""
 
     site: str = Field(description="The name of the service's site.")
+    prefix: str = Field(description="What the ids of the service's filters at that site begin with.")
     in_force: bool = Field(description="Whether all sites route by them.")
     not_in_force_at: list[str] = Field(description="The sites that have not acknowledged them.")
     problem: str | None = Field(description="Why nothing is known of any site.")
@@ -41,6 +42,7 @@ def router(service: Service) -> APIRouter:
         if service.stages.site is None:
             raise Problem(404, "no_site", "this service has not joined a site; see the setting site")
         settings, asked_at = service.stages.site.settings, time.monotonic()
+        prefix = service.stages.site.prefix(service.stages.identity)
         while True:
             last = service.stages.in_force
             found = last if last is not None and last.checked_at >= asked_at else InForce()
@@ -48,7 +50,11 @@ def router(service: Service) -> APIRouter:
             patience = wait_seconds if found is last else max(wait_seconds, _CHECK_SECONDS)
             if not waiting or time.monotonic() >= asked_at + patience:
                 return SiteState(
-                    site=settings.site, in_force=not waiting, not_in_force_at=waiting, problem=found.problem
+                    site=settings.site,
+                    prefix=prefix,
+                    in_force=not waiting,
+                    not_in_force_at=waiting,
+                    problem=found.problem,
                 )
             await asyncio.sleep(_POLL_SECONDS)
 

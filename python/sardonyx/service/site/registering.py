@@ -11,7 +11,6 @@ from sardonyx.kafka import clients
 from sardonyx.kafka.connection import CHECK_SECONDS
 from sardonyx.routing.kafka.admin.propagation import End, HeartbeatReader, Propagation, registrations_end
 from sardonyx.routing.kafka.control.registrations import register, unregister
-from sardonyx.routing.router import SERVICE_PREFIX
 from sardonyx.service.connectors.kafka.cluster import InForce, Site
 from sardonyx.service.connectors.kafka.source import KafkaLink
 from sardonyx.service.contracts.sources import Batch
@@ -37,7 +36,7 @@ class Registrar(KafkaLink):
         super().__init__(site.cluster)
         self._settings, self._group = site.settings, group
         self._store, self._has_offsets = stages.store, has_offsets
-        self._topic, self._prefix = site.settings.topic("registrations"), f"{SERVICE_PREFIX}{stages.identity}:"
+        self._topic, self._prefix = site.settings.topic("registrations"), site.prefix(stages.identity)
         self._wanted = Wanted(stages, self._prefix)
         self._consumer: clients.Consumer | None = None
         self._topic_id, self._offset = "", clients.OFFSET_BEGINNING

@@ -25,6 +25,13 @@ class Site(NamedTuple):
     settings: SiteSettings
     cluster: Cluster
 
+    @staticmethod
+    def prefix(identity: str) -> str:
+        """What the ids of a service's filters begin with."""
+        from sardonyx.routing.router import SERVICE_PREFIX  # slow to import, and rarely needed
+
+        return f"{SERVICE_PREFIX}{identity}:"
+
 
 class InForce(NamedTuple):
     """Where the subscriptions that the service had at some moment are in force."""
