@@ -41,11 +41,13 @@ def mail(**attachments):
     return message
 
 
-def pdf(**attachments):
+def pdf(password=None, **attachments):
     writer, file = PdfWriter(), io.BytesIO()
     writer.add_blank_page(100, 100)
     for name, content in attachments.items():
         writer.add_attachment(name.replace("_", "."), content)
+    if password is not None:
+        writer.encrypt(password, "owner")
     writer.write(file)
     return file.getvalue()
 
@@ -145,6 +147,7 @@ def test_a_signed_file_in_chunks_of_indefinite_length():
         (lambda: mail().as_bytes(), "the mail or MIME message has neither an attachment nor an XML part"),
         (lambda: mail(i_xml=INVOICE).as_bytes()[:-60], "the MIME data is truncated"),
         (pdf, "the PDF file has no attachment"),
+        (lambda: pdf("secret", i_xml=INVOICE), "the PDF file needs a password"),
         (lambda: pdf(i_xml=INVOICE)[:-200], "the PDF data is truncated or corrupt"),
         (lambda: signed(INVOICE, Encoding.DER, pkcs7.PKCS7Options.DetachedSignature), "the PKCS #7 file is a detached"),
         (lambda: signed(INVOICE)[:-200], "the PKCS #7 data is truncated or corrupt"),
@@ -154,6 +157,10 @@ def test_a_wrapper_without_readable_xml_is_a_dead_letter(file, message):
     (letter,) = read_documents(file())
     assert isinstance(letter, DeadLetter)
     assert letter.message.startswith(message)
+
+
+def test_a_pdf_file_that_opens_without_a_password_is_read():
+    assert [each.payload for each in read_documents(pdf("", i_xml=INVOICE))] == [INVOICE]
 
 
 def test_a_missing_extra_is_named_and_spoils_no_archive(monkeypatch):

@@ -171,15 +171,16 @@ def test_a_delayed_subscription_keeps_the_area_and_query_that_it_had_when_the_al
 @pytest.mark.parametrize(
     ("area", "remark"),
     [
-        ("<polygon>north of the river</polygon>", "cannot be read as latitudes and longitudes"),
-        ("<areaDesc>The coast</areaDesc>", "neither coordinates nor a geocode"),
+        ("<area><polygon>north of the river</polygon></area>", "cannot be read as latitudes and longitudes"),
+        ("<area><areaDesc>The coast</areaDesc></area>", "neither coordinates nor a geocode"),
+        ("", "names no area"),
     ],
 )
 def test_the_log_names_an_alert_that_counts_as_everywhere(opened, caplog, area, remark):
     async def run():
         async with opened(streams=STREAMS) as service:
             service.register(Subscription("far", "//cap:info", stream="cap"), Delivery(area=district(100)))
-            payload = alert([], head=f"<info><area>{area}</area></info>")
+            payload = alert([], head=f"<info>{area}</info>")
             assert (await service.publish(Document("vague", payload, "cap"))).subscriptions == ("far",)
 
     with caplog.at_level(logging.WARNING, "sardonyx"):

@@ -130,3 +130,11 @@ def test_real_traffic_updates_notify_once_for_each_version(tmp_path, repository)
     assert sum(map(len, notified)) == sum(b'type="Accident"' in each for each in versions) > 5
     assert not any(notified[1::2])
     assert not letters
+
+
+@pytest.mark.parametrize("pack", [bytes, gzip.compress])
+@pytest.mark.parametrize(("kind", "record"), [("folder", None), ("queue", None), ("feed", "*")])
+def test_the_dtd_supplies_entities_whether_or_not_a_message_is_compressed(tmp_path, kind, record, pack):
+    payloads, broker = [pack(b"<town>K&uuml;ste</town>")], {"dtd": '<!ENTITY uuml "ü">'}
+    notified, letters = deliver(tmp_path, kind, payloads, "/town[. = 'Küste']", broker=broker, record=record)
+    assert ([len(each) for each in notified], letters) == ([1], [])

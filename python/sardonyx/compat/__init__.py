@@ -1,4 +1,4 @@
-"""Adapters that keep programs written for release 3cc8c1a running; docs/upgrading.md lists them.
+"""Adapters that keep programs written for earlier releases running; docs/upgrading.md lists them.
 
 They translate names, arguments and results, and leave the work to today's code. This module, `names`, `members` and
 `settings` are imported with the package; the others load when an old name is first used.

@@ -163,6 +163,10 @@ class FileReader:
                 else:
                     yield from self._records(member, self.record, name + member.suffix, warn)
 
+    def lacks_declarations(self, payload: bytes) -> bool:
+        """Whether a document uses entities of the DTD, so that `items` would change it."""
+        return self._declared(payload) != payload
+
     def failure(self, error: DocumentError) -> Item:
         """The only item of a file that cannot be opened."""
         return Item("", None if self.record is None else 0, error)

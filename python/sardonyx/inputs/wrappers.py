@@ -81,11 +81,14 @@ def pdf_entries(content: Stream, budget: Budget) -> Iterator[Entry]:
     """The attachments of a PDF file, such as a Factur-X invoice; raises `DocumentError`, `NoXmlError`."""
     data, count = _whole(PDF, content, budget), 0
     try:
-        from pypdf import PdfReader
+        from pypdf import PasswordType, PdfReader
     except ModuleNotFoundError:
         raise _missing("a PDF file, whose attachments are read with pypdf") from None
     with format_errors(PDF):
-        for attachment in PdfReader(io.BytesIO(data)).attachment_list:
+        reader = PdfReader(io.BytesIO(data))
+        if reader.is_encrypted and reader.decrypt("") == PasswordType.NOT_DECRYPTED:
+            raise unreadable("the PDF file needs a password: decrypt it first")
+        for attachment in reader.attachment_list:
             count += 1
             yield str(attachment.alternative_name or attachment.name), _member(attachment.content, budget)
     if not count:

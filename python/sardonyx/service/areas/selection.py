@@ -84,6 +84,8 @@ def document_area(profile: Profile, payload: bytes | str, geocodes: Geocodes | N
         spans = parts.setdefault(region.blocks, {})
         if region.span is not None:
             spans[position] = region.span
+            if not region.blocks:
+                remarks.append(f"a block of the document names no area, and {_EVERYWHERE}")
     found = []
     for blocks, spans in parts.items():
         shapes = [shape for block in blocks for shape in _shapes(block, geocodes, remarks)]

@@ -20,7 +20,7 @@ from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.alerts import Alert, Target, alert_of
 from sardonyx.service.accounts.backtesting import alone, cautions
 from sardonyx.service.accounts.plain_words import is_always_true, words_of
-from sardonyx.service.accounts.searches import LONGEST_WORDS, Formats, read_words, surprises
+from sardonyx.service.accounts.searches import Formats, read_words, surprises
 from sardonyx.service.areas.geometry import as_geojson, as_written
 from sardonyx.service.console.hints import ignored_area, why_none
 from sardonyx.service.console.previews import Preview, previews
@@ -199,7 +199,6 @@ class Form:
             endpoints=endpoints,
             has_articles=Formats.of(account.profile(fields.stream)).article_key is not None,
             zones=(account.settings.time_zone, time_zones()),
-            longest=LONGEST_WORDS,
             answer=self._answer(fields),
             error=None if error is None else error.message if isinstance(error, SubscriptionError) else str(error),
         )

@@ -34,7 +34,7 @@ class Decoder:
     _warned_at: float = float("-inf")
 
     def is_needed(self, messages: Sequence[Message | Document]) -> bool:
-        """Whether any of the messages is not a document as it is. Does not block."""
+        """Whether any of the messages is not a document as it is. Reads no file."""
         return any(map(self._is_packed, messages))
 
     def portions(self, messages: Sequence[Message | Document]) -> Iterator[list[Message | Document]]:
@@ -69,7 +69,9 @@ class Decoder:
         if not isinstance(message, Message) or message.fault is not None or not message.payload:
             return False
         head = as_bytes(message.payload[:HEAD_BYTES])
-        return self.reader.record is not None or container_format(head) is not None
+        if self.reader.record is not None or container_format(head) is not None:
+            return True
+        return self.reader.entities is not None and self.reader.lacks_declarations(as_bytes(message.payload))
 
     def _parts(self, message: Message | Document) -> Iterator[Message | Document]:
         if isinstance(message, Document) or not self._is_packed(message):
