@@ -202,8 +202,9 @@ bench: $(VENV)/.measuring ## the benchmarks at a size that takes minutes
 bench-full: $(VENV)/.measuring ## the benchmarks at full size (hours)
 	$(BIN)/python -m benchmarks --full
 
-figures: $(VENV)/.measuring ## measure what README says of speed and memory (some minutes)
-	$(BIN)/python -m benchmarks --only mixed --only corpora --only events --only beside --only rules
+figures: $(VENV)/.measuring ## measure what README says of speed and memory (about half an hour)
+	$(BIN)/python -m benchmarks --only mixed --only spark_fields --only queues --only events --only beside --only rules --only sites
+	$(BIN)/python -m benchmarks --full --only esper --only service --output benchmarks/results/full
 
 docs: install ## write the generated pages of docs/ again
 	$(BIN)/python docs/generate.py

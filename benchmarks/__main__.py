@@ -24,7 +24,8 @@ BENCHMARKS = {
     "beside": "a million subscriptions; filters, transformations and joins beside lxml, mokaccino, Saxon and SQLite",
     "yfilter": "paths and predicates over NITF articles (Diao et al. 2003), beside lxml, Saxon and parsers",
     "stock": "a million subscriptions to quotes (Tian et al. 2004), beside mokaccino",
-    "relational": "matching in SQL (Tian et al. 2004) beside the index in memory and the paper's plans",
+    "relational": "matching in SQL on DuckDB, SQLite and PostgreSQL, beside the index in memory",
+    "relational_plans": "our plan for matching in SQL beside those of Tian et al. 2004",
     "registration": "registering, memory by subscription, opening a saved index",
     "xpush": "bushy queries over protein entries (Gupta and Suciu 2003): states, hits and options of the XPush machine",
     "transformations": "FLWR expressions (Diao and Franklin 2003): what sharing brings; beside Saxon",
@@ -59,7 +60,19 @@ BENCHMARKS = {
     "spark_buckets": "CPU time of stream joins on the driver and on the executors, and with ten times the state",
     "spark_joins": "joins in micro-batches on Spark, beside its own stream-stream join over the same rows",
 }
-_COMPARING = ("mixed", "spark_column", "spark_files", "corpora", "events", "publishing", "endpoints", "propagation")
+_COMPARING = (
+    "mixed",
+    "corpora",
+    "events",
+    "keywords",
+    "beside",
+    "sites",
+    "propagation",
+    "publishing",
+    "endpoints",
+    "spark_column",
+    "spark_files",
+)
 _SIZED = ("esper", "stateful", "propagation")
 
 

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pyarrow as pa
 
-from benchmarks.contenders import sardonyx
+from benchmarks.contenders import interleaved_us, require_same_answers, sardonyx
 from benchmarks.joining import Engine, Peer, draw, register, time_pairs
 from benchmarks.measure import Figure
 from benchmarks.peers.join_loop import JoinLoop
@@ -62,7 +62,7 @@ def _peak(title: str, queries: Iterable[str], documents: Sequence[bytes], method
         return Figure(title, "Sardonyx, peak RSS", process.peak_megabytes(), "MB")
 
 
-def _million() -> Iterator[Figure]:
+def _million(against: str | None) -> Iterator[Figure]:
     """Quotes against a million subscriptions, ten of which want each quote."""
     workload = load("stock", documents=10_000, subscriptions=1_000_000, notifications=100_000)
     broker = Broker()
@@ -75,7 +75,13 @@ def _million() -> Iterator[Figure]:
         saved = Path(folder) / "index.sdx"
         broker.save(saved)
         yield Figure(title, "opening the saved index", _processor_ms(lambda: Broker.load(saved), 5, 1), "ms")
-    yield _peak(title, workload.subscriptions, list(workload.documents), "match_batch")
+    queries, documents = list(workload.subscriptions), list(workload.documents)
+    yield _peak(title, queries, documents, "match_batch")
+    if against:
+        with sardonyx(sys.executable, queries, documents) as ours, sardonyx(against, queries, documents) as other:
+            require_same_answers(contenders := {"Sardonyx": ours, "other": other})
+            times = interleaved_us(contenders, 20)
+        yield Figure(title, "CPU time against the other", times["Sardonyx"] / times["other"], "times")
 
 
 def _lxml_ms(workload: Workload, broker: Broker, documents: list[bytes]) -> float:
@@ -144,9 +150,9 @@ def _joins() -> Iterator[Figure]:
     yield _peak("1,000 joins of two documents", drawn.queries, 2 * drawn.documents, "publish", language="xscl")
 
 
-def run(full: bool) -> Iterator[Figure]:
-    """All of it; the sizes are always the same."""
-    yield from _million()
+def run(full: bool, against: str | None = None) -> Iterator[Figure]:
+    """All of it; the sizes are always the same. `against` is another installation's interpreter, for the million."""
+    yield from _million(against)
     yield from _filters("feeds", "conditions", "10,000 filters, items of feeds")
     yield from _filters("psd", "bushy-10.45", "10,000 filters with ten conditions, protein records")
     yield from _quotes()

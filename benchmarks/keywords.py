@@ -97,8 +97,12 @@ def queries(form: str, field: str, words: list[str], count: int) -> list[str]:
     return [f"/item[{FORMS[form][1](field, *drawing.sample(words, 2), chance)}]" for _ in range(count)]
 
 
-def run(full: bool) -> Iterator[Figure]:
-    """Time per item as a multiple of that of plain `contains` on the same field, and peak memory."""
+def run(full: bool, against: str | None = None) -> Iterator[Figure]:
+    """Time per item as a multiple of that of plain `contains` on the same field, and peak memory.
+
+    `against` is the interpreter of another installation. It gets only titles and no searches: 0.2.0 has no
+    `sx:search`, and exceeds its budget on long descriptions.
+    """
     every = items()
     documents, words = every if full else every[::5], vocabulary(every)
     yield Figure("keywords", f"mean size of {len(documents)} items", sum(map(len, documents)) / len(documents), "bytes")
@@ -109,10 +113,15 @@ def run(full: bool) -> Iterator[Figure]:
         title = f"keywords in the {field}"
         with ExitStack() as stack:
             contenders: dict[str, Local | Process] = {}
+            others: dict[str, Local | Process] = {}
             for form, (language, _) in FORMS.items():
                 some = queries(form, field, words, _COUNT)
                 process = stack.enter_context(sardonyx(sys.executable, some, documents, language=language))
                 contenders[form] = process
+                if against and field == "title" and form not in _AS_WHOLE_WORDS:
+                    others[f"other, {form}"] = stack.enter_context(
+                        sardonyx(against, some, documents, language=language)
+                    )
                 broker = Broker()
                 broker.register_many(
                     {"subscription_id": str(n), "query": q, "language": language} for n, q in enumerate(some)
@@ -120,10 +129,12 @@ def run(full: bool) -> Iterator[Figure]:
                 yield Figure(title, f"{form}, undecided", len(broker.match_batch(documents).errors), "pairs", 0)
                 yield Figure(title, f"{form}, matches", sum(map(len, process.answers)) / len(documents), "an item")
                 yield Figure(title, f"{form}, peak memory added", process.peak_megabytes() - base, "MB", 200)
-            times = interleaved_us(contenders, 15 if full else 5)
-        for form, time in times.items():
-            yield Figure(title, form, time, "µs")
+            times = interleaved_us(contenders | others, 15 if full else 5)
+        for form in FORMS:
+            yield Figure(title, form, times[form], "µs")
             if form != _PLAIN:
-                yield Figure(title, f"{form} / {_PLAIN}", time / times[_PLAIN], "times", 5)
+                yield Figure(title, f"{form} / {_PLAIN}", times[form] / times[_PLAIN], "times", 5)
+            if other := times.get(f"other, {form}"):
+                yield Figure(title, f"{form}, against the other", times[form] / other, "times")
         for search, whole in _AS_WHOLE_WORDS.items():
             yield Figure(title, f"{search} / {whole}", times[search] / times[whole], "times", 2)

@@ -1,4 +1,4 @@
-"""Matching in SQL beside the index in memory, on each database, and beside the plans of Tian et al. (SIGMOD 2004)."""
+"""Matching in SQL beside the index in memory, on each database."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import tempfile
 import threading
 import time
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, closing
+from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -20,15 +20,13 @@ import pyarrow as pa
 from tests.support.servers import postgresql
 
 from benchmarks.measure import Figure
-from benchmarks.peers.sql_plans import MODELLED, PLANS, SqlPlans
-from benchmarks.quotes import Quotes
 from sardonyx import Broker
 from sardonyx.relational import Matcher, install
 from sardonyx.relational.tables import TABLES
 from sardonyx.store import Store
 from sardonyx.workloads import load
 
-__all__ = ["plans", "run", "tables"]
+__all__ = ["processor_seconds", "run"]
 
 _ROUNDS = 3
 # Processor time of each database against that of the index in memory, by workload.
@@ -57,7 +55,7 @@ def _server_process(matcher: Matcher) -> int | None:
     return int(reader.execute("SELECT pg_backend_pid()")[0][0]) if reader.dialect == "postgres" else None
 
 
-def _processor_seconds(work: Callable[[], object], pid: int | None = None, rounds: int = _ROUNDS) -> float:
+def processor_seconds(work: Callable[[], object], pid: int | None = None, rounds: int = _ROUNDS) -> float:
     """The least processor time of some rounds, of this process and of a server's."""
     times = []
     for _ in range(rounds):
@@ -76,7 +74,7 @@ def _workload(name: str, subscriptions: int, shape: dict[str, float], stack: Exi
     broker.register_many(workload.batches())
     broker.compact()
     expected = broker.match_batch(documents, threads=1).matches.num_rows
-    memory = _processor_seconds(lambda: broker.match_batch(documents, threads=1))
+    memory = processor_seconds(lambda: broker.match_batch(documents, threads=1))
     title = f"{name}, {subscriptions:,} subscriptions, {len(documents):,} documents{', as in 5.2' if shape else ''}"
     yield Figure(title, "index in memory", memory, "s", details={"found": expected})
     url = stack.enter_context(postgresql.running())
@@ -93,7 +91,7 @@ def _workload(name: str, subscriptions: int, shape: dict[str, float], stack: Exi
             matcher.update()
             assert matcher.match_batch(documents, threads=1).matches.num_rows == expected
             pid = _server_process(matcher)
-            seconds = _processor_seconds(lambda matcher=matcher: matcher.match_batch(documents, threads=1), pid)  # type: ignore[misc]
+            seconds = processor_seconds(lambda matcher=matcher: matcher.match_batch(documents, threads=1), pid)  # type: ignore[misc]
             yield Figure(title, engine, seconds, "s")
             bar = None if shape else _BARS[name][engine]
             yield Figure(title, f"{engine} against the index in memory", seconds / memory, "times", bar)
@@ -184,51 +182,8 @@ def _in_little_memory(file: Path, title: str) -> Figure:
     return Figure(title, "sqlite, size of the store against memory", file.stat().st_size / grown, "times", 4.0, True)
 
 
-def plans(quotes: Quotes, title: str, at: int, axis: str) -> Iterator[Figure]:
-    """The paper's plans and ours on SQLite and DuckDB, all with the same number of notifications, and the cost metric.
-
-    The time of the paper's plans is that of one statement; ours includes reading XML and naming subscriptions.
-    """
-    payloads = pa.array(quotes.documents(), pa.binary())
-    with Store() as store:
-        store.register_many(quotes.subscriptions())
-        for engine in ("sqlite", "duckdb"):
-            matcher = Matcher(store, None if engine == "sqlite" else engine)
-            matcher.update()
-            expected = matcher.match_batch(payloads, threads=1).matches.num_rows
-            own = _processor_seconds(lambda matcher=matcher: matcher.match_batch(payloads, threads=1))  # type: ignore[misc]
-            matcher.close()
-            yield Figure(title, f"{engine}, ours", own, "s", details={"found": expected}, at=at, axis=axis)
-            with closing(SqlPlans(engine, quotes)) as theirs:
-                for plan in PLANS:
-                    began = time.process_time()
-                    found = theirs.match(plan)
-                    seconds = time.process_time() - began
-                    if found != expected:
-                        raise AssertionError(f"{engine}, {plan}: {found} notifications, not {expected}")
-                    yield Figure(title, f"{engine}, {plan}", seconds, "s", at=at, axis=axis)
-                if engine == "sqlite":
-                    costs = {str(plan): theirs.cost(plan) for plan in PLANS}
-                    costs |= {f"{plan} by the cost model": theirs.modelled(plan) for plan in MODELLED}
-    for name, cost in costs.items():
-        yield Figure(f"{title}, index lookups", name, cost.lookups / len(payloads), "a message", at=at, axis=axis)
-        yield Figure(f"{title}, rows retrieved", name, cost.rows / len(payloads), "a message", at=at, axis=axis)
-
-
-def tables(subscriptions: int, messages: int) -> Iterator[Figure]:
-    """Tables 5.1 and 5.2, with a thousand subscriptions for each symbol and the paper's notifications per message."""
-    symbols, title = max(1, subscriptions // 1000), "plans in SQL, table 5"
-    for notifications in (messages // 10, messages, 10 * messages, 100 * messages):
-        quotes = Quotes.draw(subscriptions, messages, notifications, symbols)
-        yield from plans(quotes, f"{title}.1, {subscriptions:,} subscriptions", notifications, "notifications")
-    for count in (subscriptions // 10, subscriptions // 5, subscriptions):
-        quotes = Quotes.draw(count, messages, 10 * messages * count / subscriptions, symbols)
-        yield from plans(quotes, f"{title}.2, {messages:,} messages", count, "subscriptions")
-
-
 def run(full: bool) -> Iterator[Figure]:
-    """The paper's plans; then quotes, which are flat, and bushy queries over astronomical records."""
-    yield from tables(1_000_000, 10_000) if full else tables(20_000, 300)
+    """Quotes, which are flat, and bushy queries over astronomical records."""
     for name, subscriptions, shape in (
         ("stock", 1_000_000 if full else 100_000, {}),
         ("nasa", _IN_DATABASE, {}),

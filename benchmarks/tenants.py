@@ -19,7 +19,13 @@ from benchmarks.service import serving
 __all__ = ["run"]
 
 _LINES = {"Content-Type": "application/x-ndjson"}
-_ROOMY = {"subscriptions": 10**6, "joins": 10**6, "cpu_seconds_per_minute": 1000, "join_state_bytes": 2**30}
+_ROOMY = {
+    "subscriptions": 10**6,
+    "subscription_bytes": 2**31,
+    "joins": 10**6,
+    "cpu_seconds_per_minute": 1000,
+    "join_state_bytes": 2**30,
+}
 _JOIN = "/order{0}->o[id->a] FOLLOWED BY{{a = b, 1 h}} /ship{0}->s[id->b]"
 _COSTLY = "//*[count(following::*[count(preceding::*[count(following::*[. = ../*]) > position()]) > position()]) < 0]"
 _MIDDLING = "/order/item[count(preceding-sibling::item[substring-after(sku, 'x{}') = '']) = 999]"

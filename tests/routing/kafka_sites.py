@@ -179,14 +179,17 @@ class Sites:
         program: str | None = None,
         fresh: bool = False,
         constants: Mapping[str, object] | None = None,
+        python: str | None = None,
     ) -> subprocess.Popen[bytes]:
         """A worker as a process of its own; `program` runs instead of the command line.
 
-        Only a `fresh` process, or one with Spark, imports Sardonyx itself.
+        Only a `fresh` process, one with Spark, or one of a given `python` imports Sardonyx itself.
         """
         command = [sys.executable, "-c", program] if program else forking.command("route", "run", constants=constants)
+        if python:
+            command = [python, "-m", "sardonyx", "route", "run"]
         with open(self.folder / "errors", "ab") as errors:
-            process = (subprocess if fresh or "--spark" in options else forking).Popen(
+            process = (subprocess if fresh or python or "--spark" in options else forking).Popen(
                 [*command, str(self.files[site]), *options],
                 stdout=errors, stderr=errors, env={**FAST_JAVA, **os.environ}, start_new_session=True,
             )  # fmt: skip

@@ -11,7 +11,7 @@ from types import SimpleNamespace
 
 import pyarrow as pa
 import pytest
-from benchmarks import contenders, corpora, endpoints, events, joins, mixed, relational, transformations
+from benchmarks import contenders, corpora, endpoints, events, joins, mixed, relational_plans, transformations
 from benchmarks.__main__ import BENCHMARKS
 from benchmarks.measure import Figure, median_ms, write
 from benchmarks.peers.lxml_loop import LxmlLoop
@@ -94,7 +94,7 @@ def test_endpoints_in_tiny_sizes(tmp_path: Path) -> None:
 
 def test_plans_in_sql_agree() -> None:
     """The benchmark itself compares how many notifications each plan finds."""
-    figures = list(relational.plans(Quotes.draw(1_000, 60, 1_200, symbols=2), "plans", 1, "axis"))
+    figures = list(relational_plans.plans(Quotes.draw(1_000, 60, 1_200, symbols=2), "plans", 1, "axis"))
     names = {figure.name for figure in figures}
     assert {f"{engine}, {plan}" for engine in ("sqlite", "duckdb") for plan in ("ours", *PLANS)} < names
     assert figures[0].details["found"] > 500
