@@ -132,20 +132,28 @@ class Settings(BaseModel, frozen=True, extra="forbid", defer_build=True, json_sc
     __init__.__pydantic_base_init__ = True  # type: ignore[attr-defined]
 
     @classmethod
+    def _fields_at(cls, *path: str | int) -> Mapping[Any, Any]:
+        """The fields of the nested settings at a path; none if there are no such settings."""
+        known: Mapping[Any, Any] = cls.model_fields
+        for part in path:
+            known = getattr(getattr(known.get(part), "annotation", None), "model_fields", {})
+        return known
+
+    @classmethod
     def _complaint(cls, error: ValidationError, *, may_quote: bool = True) -> str:
         faults = error.errors(include_url=False)
         # A setting that is missing may be there under a name that is none.
         fault = next((fault for fault in faults if fault["type"] == "extra_forbidden"), faults[0])
         if not fault["loc"]:
             return str(fault["msg"])
-        *above, _name = fault["loc"]
+        *above, last = fault["loc"]
         path = ".".join(map(str, fault["loc"]))
         if fault["type"] == "extra_forbidden":
-            known: Mapping[Any, Any] = cls.model_fields
-            for part in above:
-                known = getattr(getattr(known.get(part), "annotation", None), "model_fields", {})
+            known = cls._fields_at(*above)
             names = ", ".join(field.alias or name for name, field in known.items())
-            return f"{path} is not a setting" + (f"; there are {names}" if known else "")
+            meant = [f"{group}.{path}" for group in cls.model_fields if last in cls._fields_at(group, *above)]
+            advice = f"; did you mean {' or '.join(meant)}?" if meant else f"; there are {names}" if known else ""
+            return f"{path} is not a setting{advice}"
         if fault["type"] == "missing":
             return f"{path} is missing"
         needed = fault["msg"].replace("Input should", "it must")

@@ -138,3 +138,21 @@ def test_the_dtd_supplies_entities_whether_or_not_a_message_is_compressed(tmp_pa
     payloads, broker = [pack(b"<town>K&uuml;ste</town>")], {"dtd": '<!ENTITY uuml "ü">'}
     notified, letters = deliver(tmp_path, kind, payloads, "/town[. = 'Küste']", broker=broker, record=record)
     assert ([len(each) for each in notified], letters) == ([1], [])
+
+
+@pytest.mark.parametrize(
+    ("payload", "cause"),
+    [(b"<a><b></a>", "'</a>'"), (gzip.compress(b"<a/>", mtime=0)[:-6], "truncated")],
+    ids=["xml", "gzip"],
+)
+def test_the_log_tells_of_a_sources_dead_letters_at_growing_intervals(tmp_path, caplog, payload, cause):
+    _, letters = deliver(tmp_path, "queue", 5 * [payload])
+    logged = [each for each in caplog.messages if "see the dead letters" in each]
+    assert len(letters) == 5
+    assert [each.partition(" ")[0] for each in logged] == ["'m0'", "'m1'", "'m3'"]
+    assert all(cause in each for each in logged)
+
+
+def test_a_setting_of_the_broker_outside_the_broker_says_where_it_belongs():
+    with pytest.raises(SettingsError, match=r"did you mean broker\.limits\.json_documents\?"):
+        ServiceSettings(limits={"json_documents": True})

@@ -288,7 +288,11 @@ class LetterState(Model):
     refused_at: datetime = Field(description="When it happened.")
     has_payload: bool = Field(description="Whether the document can be published again from here.")
     document: Number | None = Field(default=None, description="The number of the document, if it is stored.")
-    can_retry: bool = Field(default=False, description="Whether its subscription can be matched with it again.")
+    can_retry: bool = Field(
+        default=False,
+        description="Whether its subscription can be matched with the stored document again. A dead letter can be "
+        "retried if this or `has_payload` is true.",
+    )
 
 
 class StoryState(Model):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from functools import cached_property
 
@@ -168,12 +168,20 @@ class Intake:
                 if before is not None:
                     await asyncio.to_thread(before, new)
                 published = await self._publishing.accept(new)
+                self._log_refusals((each.document_id, each.stream, each.refused) for each in published if each.refused)
                 if results is not None:
                     results += published
                 duplicates -= len(new)
         if refused:
             await asyncio.to_thread(sources.quarantine_all, self._store, refused)
+            self._log_refusals((document.document_id, document.stream, letter) for document, letter in refused)
         return duplicates
+
+    def _log_refusals(self, letters: Iterable[tuple[str, str | None, DeadLetter]]) -> None:
+        """Unlike an HTTP publisher, a source's publisher gets no response that would tell of a dead letter."""
+        for document_id, stream, letter in letters:
+            document = Document(document_id, None, stream)
+            self.references.streams.warn(document, "refused", letter.message, "see the dead letters")
 
     def _new(self, brought: Sequence[tuple[Document, int]], policy: Policy) -> list[Document]:
         new = new_documents(self.repeats.without_known_keys(brought), policy, self.profile, Lookup(self._store))
