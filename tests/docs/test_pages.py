@@ -22,6 +22,7 @@ ELSEWHERE = {
     "routing-projection.md": "the same",
     "routing-restructuring.md": "the same",
     "routing-aggregation.md": "the same",
+    "routing-capping.md": "the same",
     "service-webhooks.md": "tests/service/test_page.py",
     "spark-exactly-once.md": "tests/routing/test_spark_pages_on_kafka.py",
     "connectors.md": "tests/service/test_connector_example.py",

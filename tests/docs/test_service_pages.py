@@ -56,6 +56,12 @@ def test_the_first_settings_of_a_page_are_valid(name: str, repository: Path) -> 
     assert ServiceSettings(**given).model_fields_set >= set(given)
 
 
+def test_the_settings_for_joins_at_a_site_are_valid(repository):
+    given = yaml.safe_load(block(repository / "docs" / "guides" / "service-site.md", "yaml", "## If you use joins"))
+    broker = ServiceSettings(**given).broker
+    assert (broker.joins.lateness.total_seconds(), broker.notification_ids) == (300, "with_stream")
+
+
 def test_a_tenant_may_take_the_steps_that_resume_a_subscription(repository: Path, tmp_path: Path) -> None:
     text = "".join((repository / "docs" / "guides" / f"tenants{name}.md").read_text() for name in ("", "-suspended"))
     commands = "".join(re.findall(r"```sh\n(.*?)```", text, re.DOTALL))

@@ -10,7 +10,7 @@ GUIDES = Path(__file__).parents[2] / "docs" / "guides"
 
 
 @pytest.mark.parametrize(
-    ("name", "count"), [("in-process", 2), ("projection", 1), ("restructuring", 2), ("aggregation", 3)]
+    ("name", "count"), [("in-process", 2), ("projection", 1), ("restructuring", 2), ("aggregation", 1), ("capping", 2)]
 )
 def test_examples(name: str, count: int) -> None:
     page = GUIDES / f"routing-{name}.md"
