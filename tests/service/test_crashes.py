@@ -139,7 +139,7 @@ async def _repeat_and_kill(start: Callable[[], Process], kills: int) -> int:
     async with AsyncExitStack() as stack, aiohttp.ClientSession(headers=service.headers) as client:
         stack.callback(lambda: service.end(signal.SIGKILL))
         fields = {"query": "/a", "once_per": "/a/@key"}
-        await client.put(f"{service.url}/v1/subscriptions/once", json=fields, raise_for_status=True)
+        await (await client.put(f"{service.url}/v1/subscriptions/once", json=fields, raise_for_status=True)).read()
 
         async def publish() -> None:
             while not is_over.is_set():

@@ -26,7 +26,7 @@ def test_head_has_the_headers_of_get(tmp_path: Path) -> None:
     async def run() -> None:
         service = make(tmp_path)
         async with listening(service) as client:
-            await client.put("/v1/subscriptions/a", json={"query": "/a"})
+            await (await client.put("/v1/subscriptions/a", json={"query": "/a"})).read()
             paths = ["/healthz", "/subscriptions", "/static/console.css", "/v1/feed.atom?subscription_id=a", "/v1/x"]
             for path in [*paths, "/v1/events", "/v1/notifications?follow=true", "/live/events?after=0"]:
                 async with client.head(path) as head, client.get(path) as get:

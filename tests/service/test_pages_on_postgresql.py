@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -10,6 +11,7 @@ from fastapi.testclient import TestClient
 from sardonyx.profiles import Profile
 from sardonyx.service import create_app
 from sardonyx.service.sources.memory import Memory
+from sardonyx.store import Store, sources
 from tests.service.conftest import make
 from tests.support.feeds import folder_poller
 
@@ -44,3 +46,9 @@ def test_every_page_and_a_folder(database: str, tmp_path: Path) -> None:
         assert Memory(service.store, service.clock, str(folder), "alerts").items.keys() == set(CAP.samples())
         for path in PATHS:
             assert client.get(path).status_code == 200, path
+
+
+def test_threads_that_open_a_new_source_at_once_share_its_row(database):
+    with Store(database) as store, ThreadPoolExecutor(4) as pool:
+        names = [str(number) for number in range(30) for _ in range(4)]
+        assert [row.source_id for row, _ in pool.map(lambda name: sources.load(store, name, "s"), names)] == names

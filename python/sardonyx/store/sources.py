@@ -7,6 +7,7 @@ from datetime import datetime
 from typing import Any
 
 import sqlalchemy as sa
+from sqlalchemy.dialects import postgresql, sqlite
 
 from sardonyx.model import DeadLetter, Document
 from sardonyx.store.documents import quarantine
@@ -17,7 +18,10 @@ from sardonyx.store.tables import document, source, source_item, subscription
 _KEY: dict[str, Any] = {"source_id": sa.bindparam("name"), "stream": sa.bindparam("in_stream")}
 _SELECT = sa.select(source).filter_by(**_KEY)
 _SELECT_TIMES = sa.select(source.c.source_id, source.c.stream, source.c.due_at, source.c.checked_at)
-_INSERT = sa.insert(source).values(_KEY).returning(source)
+_INSERT = {
+    "sqlite": sqlite.insert(source).values(_KEY).on_conflict_do_nothing(),
+    "postgresql": postgresql.insert(source).values(_KEY).on_conflict_do_nothing(),
+}
 _UPDATE = sa.update(source).filter_by(**_KEY)
 _SELECT_ITEMS = sa.select(source_item).filter_by(**_KEY)
 _INSERT_ITEM = sa.insert(source_item).values(_KEY)
@@ -28,7 +32,9 @@ def load(store: Store, source_id: str, stream: str) -> tuple[Any, dict[str, str]
     """A source's row, which is created if it is missing, and the mark of each of its items."""
     key = {"name": source_id, "in_stream": stream}
     with store.writing() as connection:
-        row = connection.execute(_SELECT, key).one_or_none() or connection.execute(_INSERT, key).one()
+        if (row := connection.execute(_SELECT, key).one_or_none()) is None:
+            connection.execute(_INSERT[connection.dialect.name], key)  # another thread may be creating it too
+            row = connection.execute(_SELECT, key).one()
         return row, {each.item: each.mark for each in connection.execute(_SELECT_ITEMS, key)}
 
 

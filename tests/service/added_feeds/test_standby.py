@@ -22,8 +22,8 @@ def test_a_standby_takes_over_added_feeds(database, tmp_path, web):
         feed = {"url": f"{web.url}/feed", "every_seconds": 1, "notify_backlog": False}
         headers = {"Authorization": f"Bearer {active.key}"}
         async with aiohttp.ClientSession(active.url, headers=headers, raise_for_status=True) as client:
-            await client.put("/v1/subscriptions/all", json={"query": "/*"})
-            await client.post("/v1/sources", json=feed)
+            await (await client.put("/v1/subscriptions/all", json={"query": "/*"})).read()
+            await (await client.post("/v1/sources", json=feed)).read()
         await soon(lambda: sql(database, "SELECT 1 FROM source WHERE succeeded_at IS NOT NULL"))
         await active.ends(signal.SIGKILL)
         web.put("/feed", news(1, 2))
