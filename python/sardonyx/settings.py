@@ -149,11 +149,11 @@ class Settings(BaseModel, frozen=True, extra="forbid", defer_build=True, json_sc
         *above, last = fault["loc"]
         path = ".".join(map(str, fault["loc"]))
         if fault["type"] == "extra_forbidden":
+            if meant := [f"{group}.{path}" for group in cls.model_fields if last in cls._fields_at(group, *above)]:
+                return f"{path} is not a setting; did you mean {' or '.join(meant)}?"
             known = cls._fields_at(*above)
             names = ", ".join(field.alias or name for name, field in known.items())
-            meant = [f"{group}.{path}" for group in cls.model_fields if last in cls._fields_at(group, *above)]
-            advice = f"; did you mean {' or '.join(meant)}?" if meant else f"; there are {names}" if known else ""
-            return f"{path} is not a setting{advice}"
+            return f"{path} is not a setting" + (f"; there are {names}" if known else "")
         if fault["type"] == "missing":
             return f"{path} is missing"
         needed = fault["msg"].replace("Input should", "it must")

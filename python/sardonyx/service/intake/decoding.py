@@ -34,8 +34,10 @@ class Decoder:
     _warned_at: float = float("-inf")
 
     def is_needed(self, messages: Sequence[Message | Document]) -> bool:
-        """Whether any of the messages is not a document as it is. Reads no file."""
-        return any(map(self._is_packed, messages))
+        """Whether any of the messages may not be a document as it is. Does not block."""
+        # Finding the entities that a message uses reads all of it, so that is left to `portions`.
+        entities = self.reader.entities
+        return bool(entities and entities.texts) or any(map(self._is_packed, messages))
 
     def portions(self, messages: Sequence[Message | Document]) -> Iterator[list[Message | Document]]:
         """The messages in their order, each replaced by its members and records; a bounded size at a time."""
@@ -69,12 +71,13 @@ class Decoder:
         if not isinstance(message, Message) or message.fault is not None or not message.payload:
             return False
         head = as_bytes(message.payload[:HEAD_BYTES])
-        if self.reader.record is not None or container_format(head) is not None:
-            return True
-        return self.reader.entities is not None and self.reader.lacks_declarations(as_bytes(message.payload))
+        return self.reader.record is not None or container_format(head) is not None
+
+    def _lacks_declarations(self, message: Message) -> bool:
+        return message.fault is None and self.reader.lacks_declarations(as_bytes(message.payload or b""))
 
     def _parts(self, message: Message | Document) -> Iterator[Message | Document]:
-        if isinstance(message, Document) or not self._is_packed(message):
+        if isinstance(message, Document) or not (self._is_packed(message) or self._lacks_declarations(message)):
             yield message
             return
         named = message._replace(name=message.name or content_id(message.payload or b""))
