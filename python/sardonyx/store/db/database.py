@@ -100,12 +100,9 @@ class Database:
 
     def close(self) -> None:
         """Close all connections, and remove a temporary store."""
-        # Another thread may still have a connection, which would return to a pool that nobody closes.
-        if not sa.event.contains(self.engine, "checkin", _discard):
-            sa.event.listen(self.engine, "checkin", _discard)
         if self._kept_writer is not None:
             self._kept_writer.close()
-        self.engine.dispose()
+        engines.close(self.engine)
         if self._folder is not None:
             self._folder.cleanup()
 
@@ -176,10 +173,6 @@ class Database:
         """The number of the last change of the subscriptions."""
         with self.reading() as connection:
             return version_of(connection)
-
-
-def _discard(_connection: object, record: sa.pool.ConnectionPoolEntry) -> None:
-    record.close()
 
 
 def version_of(connection: sa.Connection) -> int:

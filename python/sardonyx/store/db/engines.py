@@ -6,7 +6,7 @@ import errno
 import os
 from collections.abc import Mapping
 from contextlib import closing
-from typing import Any
+from typing import Any, cast
 
 import sqlalchemy as sa
 
@@ -15,9 +15,10 @@ from sardonyx.store.db import timeouts, wal
 from sardonyx.store.db.catalog import executor
 from sardonyx.store.db.fence import fence_of
 from sardonyx.store.db.namespace import Namespace, literal
+from sardonyx.store.db.pool import ClosingPool
 from sardonyx.system.locations import redacted
 
-__all__ = ["confine", "create", "enable_wal", "execute", "is_pooled", "private_connection"]
+__all__ = ["close", "confine", "create", "enable_wal", "execute", "is_pooled", "private_connection"]
 
 _CONNECTIONS = 50
 """Nobody who writes should wait for a connection because others read for long."""
@@ -43,11 +44,18 @@ def create(url: str, defaults: Mapping[str, str] | None = None) -> sa.Engine:
     return _sqlite(parsed)
 
 
+def close(engine: sa.Engine) -> None:
+    """Close the idle connections of an engine from `create` now, and every other connection when it is returned."""
+    cast("ClosingPool", engine.pool).engine_closed.set()
+    engine.dispose()
+
+
 def _postgresql(parsed: sa.URL, defaults: Mapping[str, str]) -> sa.Engine:
     # COPY sends UTF-8, whatever the encoding of the database is.
     engine = sa.create_engine(
         parsed.set(drivername="postgresql+psycopg"),
         connect_args={**timeouts.client_parameters(parsed, defaults), "client_encoding": "UTF8"},
+        poolclass=ClosingPool,
         max_overflow=_CONNECTIONS,
         hide_parameters=True,
     )
@@ -66,7 +74,11 @@ def _postgresql(parsed: sa.URL, defaults: Mapping[str, str]) -> sa.Engine:
 
 def _sqlite(parsed: sa.URL) -> sa.Engine:
     engine = sa.create_engine(
-        parsed, connect_args={"timeout": _BUSY_SECONDS}, max_overflow=_CONNECTIONS, hide_parameters=True
+        parsed,
+        connect_args={"timeout": _BUSY_SECONDS},
+        poolclass=ClosingPool,
+        max_overflow=_CONNECTIONS,
+        hide_parameters=True,
     )
     path, opened = str(parsed.database), list[tuple[int, int]]()
 

@@ -83,6 +83,4 @@ class KeptWriter:
 
     def _close_idle(self) -> None:
         with suppress(IndexError):
-            connection = self._idle.pop()
-            connection.invalidate()  # its pool may be one that nobody closes any more
-            connection.close()
+            self._idle.pop().close()

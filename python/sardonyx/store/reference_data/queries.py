@@ -69,7 +69,7 @@ class LookupQuery:
 
     def close(self) -> None:
         """Close its connections."""
-        self._engine.dispose()
+        engines.close(self._engine)
 
     def run(self, keys: Collection[str]) -> Values:
         """The values of keys. Raises `LookupFailedError` with the database's message.
