@@ -19,6 +19,7 @@ from sardonyx.store import Delivery
 from tests.service.clock import SimulatedClock
 from tests.service.conftest import Open, listening, soon
 from tests.service.receiver import Behave, Receiver, answers, receiving
+from tests.support.servers.closing import stream_server
 
 
 async def subscribed(service: Service, name: str, receiver: Receiver, query: str = "/a") -> None:
@@ -415,8 +416,8 @@ def test_an_answer_that_is_no_text(opened: Open) -> None:
         writer.close()
 
     async def run() -> None:
-        async with await asyncio.start_server(answer, "127.0.0.1", 0) as server, opened() as service:
-            await endpoints.put(service, "odd", f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}/")
+        async with stream_server(await asyncio.start_server(answer, "127.0.0.1", 0)) as port, opened() as service:
+            await endpoints.put(service, "odd", f"http://127.0.0.1:{port}/")
             await asyncio.to_thread(service.register, Subscription("odd", "/a"), Delivery(endpoint="odd"))
             await publish(service, 0, 1)
             await soon(lambda: service.attempts("odd"), 20)

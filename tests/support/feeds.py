@@ -7,16 +7,17 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import aclosing, asynccontextmanager
 from datetime import timedelta
 from pathlib import Path
+from ssl import SSLContext
 from typing import Any
 
 from aiohttp import web
-from aiohttp.test_utils import RawTestServer
 
 from sardonyx.service import Service, ServiceSettings
 from sardonyx.service.settings import SourceSettings
 from sardonyx.service.sources.memory import Memory
 from sardonyx.store.records import StoredDocument
 from tests.service.clock import SimulatedClock
+from tests.support.servers.closing import http_server
 
 
 class Site:
@@ -44,12 +45,10 @@ class Site:
 
 
 @asynccontextmanager
-async def serving(**options: Any) -> AsyncIterator[Site]:
+async def serving(ssl: SSLContext | None = None) -> AsyncIterator[Site]:
     site = Site()
-    server = RawTestServer(lambda request: site.answer(request))
-    await server.start_server(**options)
-    async with server:
-        site.url = str(server.make_url(""))
+    server = web.Server(lambda request: site.answer(request), handler_cancellation=True)
+    async with http_server(web.ServerRunner(server), ssl) as site.url:
         yield site
 
 

@@ -11,6 +11,7 @@ from sardonyx.service.connectors.messaging import link
 from sardonyx.service.connectors.messaging.gaps import Gaps
 from tests.service.conftest import soon
 from tests.service.messaging.conftest import documents, following
+from tests.support.servers.closing import stream_server
 
 BACKLOG = range(1, 121)
 
@@ -56,8 +57,8 @@ class Script:
 
     @asynccontextmanager
     async def source(self):
-        async with await asyncio.start_server(self.serve, "127.0.0.1", 0) as server:
-            yield {"mqtt": f"mqtt://127.0.0.1:{server.sockets[0].getsockname()[1]}", "topic": "t"}
+        async with stream_server(await asyncio.start_server(self.serve, "127.0.0.1", 0)) as port:
+            yield {"mqtt": f"mqtt://127.0.0.1:{port}", "topic": "t"}
 
 
 def read(folder, script, runs=1):

@@ -14,6 +14,7 @@ from sardonyx.service.connectors.messaging.redeliveries import Redeliveries
 from sardonyx.service.connectors.messaging.stomp import FrameReader
 from tests.service.conftest import make
 from tests.service.messaging.conftest import failure, following
+from tests.support.servers.closing import stream_server
 
 MQTT = {"mqtt": "mqtt://127.0.0.1:1", "topic": "t"}
 SOURCES = {
@@ -92,8 +93,8 @@ def test_a_server_of_another_protocol_is_reported(library, tmp_path):
         writer.close()
 
     async def run():
-        async with await asyncio.start_server(answer, "127.0.0.1", 0) as server:
-            address = f"127.0.0.1:{server.sockets[0].getsockname()[1]}"
+        async with stream_server(await asyncio.start_server(answer, "127.0.0.1", 0)) as port:
+            address = f"127.0.0.1:{port}"
             source = {key: value.replace("127.0.0.1:1", address) for key, value in SOURCES[library].items()}
             async with following(tmp_path, source, connects=False) as service:
                 assert (await failure(service)).startswith(f"{address}: ")

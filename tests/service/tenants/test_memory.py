@@ -13,11 +13,11 @@ from urllib.parse import urlsplit
 import aiohttp
 import pytest
 from aiohttp import web
-from aiohttp.test_utils import TestServer
 
 from sardonyx.service.quotas import Quotas
 from tests.service.process import serving
 from tests.service.test_limits import CAP, kill_at_the_cap, peak_bytes
+from tests.support.servers.closing import http_server
 
 pytestmark = [
     pytest.mark.soak,
@@ -136,7 +136,7 @@ async def run(process, sockets):
     app = web.Application(client_max_size=CAP)
     app.router.add_post("/{kind}", hook)
     async with AsyncExitStack() as stack:
-        hooks = str((await stack.enter_async_context(TestServer(app))).make_url(""))
+        hooks = await stack.enter_async_context(http_server(web.AppRunner(app, handler_cancellation=True)))
         session = await stack.enter_async_context(aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=900)))
         operator = Client(session, process.url, process.headers["Authorization"].split()[1])
         greedy, modest = await operator.tenant("greedy"), await operator.tenant("modest")

@@ -13,6 +13,8 @@ from contextlib import contextmanager
 
 from aiosmtpd.smtp import SMTP, AuthResult
 
+from tests.support.servers.closing import stream_server
+
 
 class Mailbox:
     """What the server accepted, and what it refuses."""
@@ -67,13 +69,13 @@ def mail_server() -> Iterator[Mailbox]:
     def session() -> SMTP:
         return SMTP(mailbox, hostname="localhost", authenticator=mailbox.authenticate, auth_require_tls=False)
 
-    async def serve(listening: socket.socket) -> None:
-        async with await asyncio.get_running_loop().create_server(session, sock=listening):
+    async def serve(listener: socket.socket) -> None:
+        async with stream_server(await asyncio.get_running_loop().create_server(session, sock=listener)):
             await asyncio.to_thread(stop.wait)
 
-    with socket.create_server(("127.0.0.1", 0)) as listening:
-        mailbox.port = listening.getsockname()[1]
-        thread = threading.Thread(target=asyncio.run, args=(serve(listening),))
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        mailbox.port = listener.getsockname()[1]
+        thread = threading.Thread(target=asyncio.run, args=(serve(listener),))
         thread.start()
         try:
             yield mailbox
