@@ -29,6 +29,12 @@ impl<'a> Zones<'a> {
         let start = slot as usize * 2 * blocks;
         Zones { lows: &all[start..start + blocks], highs: &all[start + blocks..start + 2 * blocks] }
     }
+
+    /// The nearest borders at or below, and at or above, a value.
+    #[inline]
+    pub fn around(value: f64) -> (f32, f32) {
+        (below(value), above(value))
+    }
 }
 
 /// Appends the zones of one column: least, then greatest [coordinates](Comparand::as_coordinate).

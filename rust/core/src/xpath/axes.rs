@@ -78,13 +78,7 @@ pub fn walk<E: From<Spent>>(
         Axis::SelfAxis => {
             look!(node);
         }
-        Axis::Child => {
-            let mut id = node + 1;
-            while id <= from.last {
-                look_at_all!([id]);
-                id = nodes[id as usize].last + 1;
-            }
-        }
+        Axis::Child => return walk_children(document, node, visits, visit),
         Axis::Attribute => {
             for id in document.attributes(node) {
                 look!(id);
@@ -145,6 +139,29 @@ pub fn walk<E: From<Spent>>(
             }
         }
         _ => {}
+    }
+    Ok(false)
+}
+
+/// [`walk`] on the child axis.
+///
+/// # Errors
+/// Those of [`walk`].
+#[inline(always)]
+pub fn walk_children<E: From<Spent>>(
+    document: &Document,
+    node: NodeId,
+    visits: &Visits,
+    mut visit: impl FnMut(NodeId) -> Result<bool, E>,
+) -> Result<bool, E> {
+    let nodes = document.nodes();
+    let (mut id, last) = (node + 1, nodes[node as usize].last);
+    while id <= last {
+        visits.take()?;
+        if nodes[id as usize].kind != NodeKind::Attribute && visit(id)? {
+            return Ok(true);
+        }
+        id = nodes[id as usize].last + 1;
     }
     Ok(false)
 }

@@ -1,13 +1,13 @@
 //! Arithmetic on one block: a double, or an interval of doubles, in each lane.
 //!
-//! The loops have a fixed length and no branches on the data, so that the compiler vectorises them.
+//! The loops have at most a block's length and no branches on the data, so that the compiler vectorises them.
 //!
 //! Rounding to the nearest double is monotonic. So an operation on the bounds of intervals, rounded as usual, gives
 //! bounds for the rounded results of all values within them, and no outward rounding is needed.
 
 use super::formula::{Fold, Unary, calculate};
-use crate::index::ZONE_ROWS;
 use crate::index::table::{EXACT_INTEGERS, EXACT_KEYS};
+use crate::index::{Comparand, Comparands, Half, Value, ZONE_ROWS, Zones};
 use crate::library::number::round_double;
 use crate::xpath::ast::{ArithmeticOp, CompareOp};
 
@@ -106,6 +106,76 @@ pub(super) fn compare(op: CompareOp, a: &Lanes, b: impl Fn(usize) -> f64) -> Mas
         CompareOp::LessEqual => mask(|lane| a[lane] <= b(lane)),
         CompareOp::Greater => mask(|lane| a[lane] > b(lane)),
         CompareOp::GreaterEqual => mask(|lane| a[lane] >= b(lane)),
+    }
+}
+
+/// The lanes of the block that `values` begin with, for which something holds.
+#[inline(always)]
+fn mask_of<T: Copy>(values: &[T], holds: impl Fn(T) -> bool) -> Mask {
+    // SSE2 cannot shift each lane by a count of its own.
+    const BITS: [Mask; ZONE_ROWS] = {
+        let (mut table, mut lane) = ([0; ZONE_ROWS], 0);
+        while lane < ZONE_ROWS {
+            table[lane] = 1 << lane;
+            lane += 1;
+        }
+        table
+    };
+    values.iter().zip(&BITS).fold(0, |mask, (value, bit)| mask | bit & Mask::from(holds(*value)).wrapping_neg())
+}
+
+/// The lanes in which `number(value) op b`, given the nearest numbers of that type at or below, and at or above, `b`.
+/// No number lies between those two, so the result is exact, and singles need not be widened.
+#[inline(always)]
+fn compare_stored<T: Copy, N: Copy + PartialOrd>(
+    op: CompareOp,
+    values: &[T],
+    number: impl Fn(T) -> N,
+    (below, above): (N, N),
+) -> Mask {
+    let equal = || mask_of(values, |value| (number(value) >= above) & (number(value) <= below));
+    match op {
+        CompareOp::Equal => equal(),
+        CompareOp::NotEqual => !equal(),
+        CompareOp::Less => mask_of(values, |value| number(value) < above),
+        CompareOp::LessEqual => mask_of(values, |value| number(value) <= below),
+        CompareOp::Greater => mask_of(values, |value| number(value) > below),
+        CompareOp::GreaterEqual => mask_of(values, |value| number(value) >= above),
+    }
+}
+
+/// The lanes in which `row op b`, for the block of a column that starts at row `first`.
+#[inline]
+pub(super) fn compare_rows(op: CompareOp, column: Comparands<'_>, first: usize, b: f64) -> Mask {
+    // The kind of constants is asked of the column's first row, which is in the processor's caches.
+    match column {
+        Comparands::Whole(rows) if rows[0].as_string().is_some() => {
+            compare_stored(op, &rows[first..], Value::as_coordinate, (b, b))
+        }
+        Comparands::Whole(rows) => compare_stored(op, &rows[first..], Value::as_number, (b, b)),
+        Comparands::Halves(rows) if rows[0].as_string().is_some() => {
+            let number = |row: Half| row.as_string().unwrap_or(0) as f32;
+            compare_stored(op, &rows[first..], number, Zones::around(b))
+        }
+        Comparands::Halves(rows) => compare_stored(op, &rows[first..], bytemuck::cast::<_, f32>, Zones::around(b)),
+    }
+}
+
+/// Where `row op b` holds, for the block of a column's zones that starts at zone `first`.
+#[inline]
+pub(super) fn compare_zones(op: CompareOp, zones: Zones<'_>, first: usize, b: f64) -> Truth {
+    let (lows, highs, around) = (&zones.lows[first..], &zones.highs[first..], Zones::around(b));
+    let holds = |borders: &[f32], op| compare_stored(op, borders, |border| border, around);
+    match op {
+        CompareOp::Less | CompareOp::LessEqual => Truth { sure: holds(highs, op), possible: holds(lows, op) },
+        CompareOp::Greater | CompareOp::GreaterEqual => Truth { sure: holds(lows, op), possible: holds(highs, op) },
+        CompareOp::Equal | CompareOp::NotEqual => {
+            let equal = Truth {
+                sure: holds(lows, CompareOp::GreaterEqual) & holds(highs, CompareOp::LessEqual),
+                possible: holds(lows, CompareOp::LessEqual) & holds(highs, CompareOp::GreaterEqual),
+            };
+            if op == CompareOp::Equal { equal } else { equal.negated() }
+        }
     }
 }
 
@@ -303,5 +373,55 @@ impl Intervals {
         }
         blend(within.sure, &mut self.lows, &with.lows);
         blend(within.sure, &mut self.highs, &with.highs);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::xpath::evaluate::compare_numbers;
+    use CompareOp::{Equal, Greater, GreaterEqual, Less, LessEqual, NotEqual};
+
+    /// They ascend.
+    const SINGLES: [f32; 10] =
+        [f32::NEG_INFINITY, f32::MIN, -0.1, 0.0, 1e-45, 0.1, 3.0, 16_777_216.0, f32::MAX, f32::INFINITY];
+
+    /// Each operator with each single, the doubles next to it, and doubles that are far from any single.
+    fn comparisons() -> impl Iterator<Item = (CompareOp, f64)> {
+        let near = SINGLES.map(f64::from).into_iter().flat_map(|b| [b.next_down(), b, b.next_up()]);
+        let all = near.chain([-0.0, 0.1, 16_777_217.0, -1e300, 1e300]);
+        all.flat_map(|b| [Equal, NotEqual, Less, LessEqual, Greater, GreaterEqual].map(|op| (op, b)))
+    }
+
+    #[test]
+    fn rows_compare_as_doubles_do() {
+        let halves: Vec<Half> = SINGLES.repeat(5).into_iter().map(bytemuck::cast).collect();
+        let whole: Vec<Value> = halves.iter().map(|half| Value::number(half.as_number())).collect();
+        let short: Vec<Half> = (0..50).filter_map(Half::string).collect();
+        let long: Vec<Value> = (0..50).map(|number| Value::string(number << 23 | 1)).collect();
+        let numbers = [Comparands::Halves(&halves), Comparands::Whole(&whole)];
+        for column in numbers.into_iter().chain([Comparands::Halves(&short), Comparands::Whole(&long)]) {
+            for (op, b) in comparisons() {
+                for row in 0..50 {
+                    let mask = compare_rows(op, column, row - row % ZONE_ROWS, b);
+                    let a = column.get(row).as_coordinate();
+                    assert_eq!(mask >> (row % ZONE_ROWS) & 1 == 1, compare_numbers(op, a, b), "{a} {op:?} {b}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn zones_compare_as_intervals_do() {
+        for (at, low) in SINGLES.into_iter().enumerate() {
+            for &high in &SINGLES[at..] {
+                let intervals = Intervals { lows: [low.into(); ZONE_ROWS], highs: [high.into(); ZONE_ROWS] };
+                let zones = Zones { lows: &[low; ZONE_ROWS], highs: &[high; ZONE_ROWS] };
+                for (op, b) in comparisons() {
+                    let (own, other) = (compare_zones(op, zones, 0, b), intervals.compare(op, |_| (b, b)));
+                    assert_eq!((own.sure, own.possible), (other.sure, other.possible), "{low}..{high} {op:?} {b}");
+                }
+            }
+        }
     }
 }

@@ -17,8 +17,8 @@ use std::ops::Range;
 const STEPS_OF_A_UNIT: u64 = 8;
 /// The steps of one operation on all lanes of a block.
 const BLOCK_STEPS: u64 = 8;
-/// Zones are not worth evaluating for fewer lanes.
-const MIN_ZONED_LANES: u32 = 2;
+/// Zones are not worth evaluating for fewer lanes: with their two borders, they cost as much as two blocks of rows.
+const MIN_ZONED_LANES: u32 = 3;
 /// The columns of fewer rows stay in the processor's caches.
 const MIN_TOUCHED_ROWS: usize = 16_384;
 /// The columns of so many tests of a formula are read ahead.
@@ -120,8 +120,8 @@ impl<'a> Scan<'_, 'a> {
         let (before, levels) = (self.steps_left, self.constants.levels());
         let Scratch { findings, loaded, .. } = &mut *self.scratch;
         findings.resize(findings.len().max((levels + 1) * self.formula.tests.len()), Finding::default());
-        let nothing = Loaded { visit: 0, lanes: Intervals::points([0.0; ZONE_ROWS]) };
-        loaded.resize(loaded.len().max(2 * self.table.columns.len()), nothing);
+        let nothing = || Loaded { visit: 0, lanes: Intervals::points([0.0; ZONE_ROWS]) };
+        loaded.resize_with(loaded.len().max(2 * self.table.columns.len()), nothing);
         self.descend(root, (self.constants.rows - 1).max(1).ilog(ZONE_ROWS) as usize, 0, candidates, None);
         (before - self.steps_left) / STEPS_OF_A_UNIT
     }
@@ -153,7 +153,7 @@ impl<'a> Scan<'_, 'a> {
         let is_spent = self.steps_left == 0;
         let truth = if is_spent { unknown } else { truth };
         if is_touched && !is_spent {
-            self.touch_rows(first_lane, wanted & truth.open());
+            self.touch_rows(&visit, wanted & truth.open());
         }
         let (mut left, mut candidates) = (wanted & truth.possible, candidates);
         while left != 0 {
@@ -177,32 +177,30 @@ impl<'a> Scan<'_, 'a> {
         }
     }
 
-    /// The columns of numbers that the formula compares directly, up to a few.
-    fn compared(&self) -> impl Iterator<Item = &'a Series> {
-        let series = |test: &Test| match test {
-            Test::Compare(_, Term::Column(source), _) => match &self.table.columns[source.column as usize] {
-                Column::Numbers(series, _) => Some(series),
-                Column::Texts(_) => None,
-            },
+    /// The series that the formula compares directly, up to a few, each with the number of its test.
+    fn compared(&self) -> impl Iterator<Item = (usize, &'a Series)> {
+        let series = |(number, test): (usize, &Test)| match test {
+            Test::Compare(_, Term::Column(source), _) => Some((number, self.series(*source))),
             _ => None,
         };
-        self.formula.tests.iter().take(MAX_TOUCHED_TESTS).filter_map(series)
+        self.formula.tests.iter().take(MAX_TOUCHED_TESTS).enumerate().filter_map(series)
     }
 
     /// Reads a little of each cache line of a block's zones, so that the processor waits for all of them at once.
     fn touch_zones(&self, first_lane: usize) {
         let mut sum = 0;
-        for zones in self.compared().map(|series| series.zones(self.constants, 1)) {
+        for zones in self.compared().map(|(_, series)| series.zones(self.constants, 1)) {
             sum ^= lines(&zones.lows[first_lane..], f32::to_bits) ^ lines(&zones.highs[first_lane..], f32::to_bits);
         }
         black_box(sum);
     }
 
-    /// The same for the rows below some lanes of a block of level 1.
-    fn touch_rows(&self, first_lane: usize, lanes: Mask) {
-        let mut sum = 0;
-        for values in self.compared().map(|series| series.values(self.constants)) {
-            for first in numbers(lanes.into()).map(|lane| (first_lane + lane as usize) * ZONE_ROWS) {
+    /// The same for the rows below some lanes of a block of level 1, where the visit has left their test open.
+    fn touch_rows(&self, visit: &Visit, lanes: Mask) {
+        let (findings, mut sum) = (&self.scratch.findings[self.formula.tests.len()..], 0);
+        for (test, series) in self.compared().filter(|(test, _)| findings[*test].visit == visit.number) {
+            let (values, open) = (series.values(self.constants), lanes & findings[test].truth.open());
+            for first in numbers(open.into()).map(|lane| (visit.first_lane + lane as usize) * ZONE_ROWS) {
                 sum ^= match values {
                     Comparands::Whole(values) => lines(&values[first..], |one| bytemuck::cast::<_, u64>(one) as u32),
                     Comparands::Halves(values) => lines(&values[first..], bytemuck::cast),
@@ -257,28 +255,32 @@ impl<'a> Scan<'_, 'a> {
                 }
                 as_all(all)
             }
+            Test::Compare(op, Term::Column(source), Term::Known(b)) => self.compare_column(*op, *source, *b, visit),
             Test::Compare(op, a, b) => self.compare(*op, *a, *b, visit),
             Test::Rows(rows) => self.among(&formula.rows[rows.start as usize..rows.end as usize], visit),
+        }
+    }
+
+    /// The commonest comparison reads its column in place, since loading the lanes would cost more than comparing them.
+    #[inline(never)]
+    fn compare_column(&mut self, op: CompareOp, source: Source, b: f64, visit: &Visit) -> Truth {
+        self.spend(BLOCK_STEPS);
+        let series = self.series(source);
+        match visit.level {
+            0 => Truth::exactly(lanes::compare_rows(op, series.values(self.constants), visit.first_lane, b)),
+            level => lanes::compare_zones(op, series.zones(self.constants, level), visit.first_lane, b),
         }
     }
 
     #[inline(never)]
     fn compare(&mut self, op: CompareOp, a: Term, b: Term, visit: &Visit) -> Truth {
         self.spend(BLOCK_STEPS);
-        let is_exact = visit.level == 0 && self.formula.is_exact(a) && self.formula.is_exact(b);
-        match (a, b, is_exact) {
-            (Term::Column(source), Term::Known(b), true) => {
-                Truth::exactly(lanes::compare(op, &self.load(source, visit).lows, |_| b))
-            }
-            (Term::Column(source), Term::Known(b), false) => self.load(source, visit).compare(op, |_| (b, b)),
-            (_, _, true) => {
-                let (a, b) = (self.values(a, visit), self.values(b, visit));
-                Truth::exactly(lanes::compare(op, &a, |lane| b[lane]))
-            }
-            (_, _, false) => {
-                let (a, b) = (self.intervals(a, visit), self.intervals(b, visit));
-                a.compare(op, |lane| (b.lows[lane], b.highs[lane]))
-            }
+        if visit.level == 0 && self.formula.is_exact(a) && self.formula.is_exact(b) {
+            let (a, b) = (self.values(a, visit), self.values(b, visit));
+            Truth::exactly(lanes::compare(op, &a, |lane| b[lane]))
+        } else {
+            let (a, b) = (self.intervals(a, visit), self.intervals(b, visit));
+            a.compare(op, |lane| (b.lows[lane], b.highs[lane]))
         }
     }
 
@@ -298,6 +300,7 @@ impl<'a> Scan<'_, 'a> {
         truth
     }
 
+    #[inline]
     fn series(&self, source: Source) -> &'a Series {
         match &self.table.columns[source.column as usize] {
             Column::Numbers(series, _) => series,

@@ -2,11 +2,13 @@
 
 use super::super::formula::{Condition, Conditions, NEVER, Source, Term};
 use super::numbers::Number;
+use super::paths::Nodes;
 use super::values::{Operand, Values};
 use super::{Context, Specialised, Specialiser, Stop, lenient};
+use crate::document::NodeId;
 use crate::index::ZONE_ROWS;
 use crate::index::table::{Column, Dictionary, Measure, Mode, Part, Texts};
-use crate::library::{self, Atomic, AtomicType, Item, compare};
+use crate::library::{self, Atomic, AtomicType, compare};
 use crate::xpath::ast::{CompareOp, Function, Type};
 use crate::xpath::evaluate::number::to_number;
 use memchr::memmem::Finder;
@@ -74,19 +76,23 @@ impl<'d> Specialiser<'_, 'd> {
             Column::Texts(_) if is_equality(op) => true,
             _ => return Ok(None),
         };
-        let Some(nodes) = self.nodes_of_steps(path, context)? else { return Ok(None) };
-        let mut conditions = Conditions::new();
-        for node in &nodes {
-            let value = self.atom(&Item::Node(*node))?;
-            let text = value.as_text().ok_or(Stop::Opaque)?;
+        let mut buffer = Nodes::new();
+        let Some(nodes) = self.nodes_of_steps(path, context, &mut buffer)? else { return Ok(None) };
+        let mut compare = |node: NodeId| -> Specialised<Condition> {
+            let text = self.document.string_value(node);
+            self.charge_text(text.len())?;
             let held = if is_text {
                 self.compare_text(op, column, text)?
             } else {
                 let numbers = Term::Column(Source { column, is_coded: false });
-                self.formula.compare(op, Term::Known(to_number(text)), numbers)
+                self.formula.compare(op.mirrored(), numbers, Term::Known(to_number(text)))
             };
-            conditions.push(self.formula.is(wanted, held));
+            Ok(self.formula.is(wanted, held))
+        };
+        if let [node] = nodes {
+            return compare(*node).map(Some);
         }
+        let conditions: Conditions = nodes.iter().map(|node| compare(*node)).collect::<Result<_, _>>()?;
         Ok(Some(self.formula.junction(wanted, conditions)))
     }
 

@@ -134,8 +134,11 @@ impl<'s, 'd> Specialiser<'s, 'd> {
             });
             variants.push(self.formula.and(is_variant, holds));
         }
-        let holds = self.formula.junction(true, variants);
+        let holds = self.formula.junction(true, variants.iter().copied());
         self.charge(table.exceptions.len() as u64)?;
+        if table.exceptions.is_empty() {
+            return Ok(holds);
+        }
         let is_exception = self.formula.one_of_rows(table.exceptions.iter().copied());
         let (usual, unusual) = (self.formula.unless(holds, is_exception), self.formula.and(is_exception, OPAQUE));
         Ok(self.formula.or(usual, unusual))
@@ -212,7 +215,7 @@ impl<'s, 'd> Specialiser<'s, 'd> {
                     }
                     conditions.push(condition);
                 }
-                return Ok(self.formula.junction(is_any, conditions));
+                return Ok(self.formula.junction(is_any, conditions.iter().copied()));
             }
             (Expr::Call(Function::Not, _) | Expr::Apply(Function::Not, _), [operand]) => {
                 return self.condition(operand, context, !wanted);

@@ -6,15 +6,15 @@ use super::{Context, Specialised, Specialiser, Stop};
 use crate::document::NodeId;
 use crate::index::table::{Measure, Part};
 use crate::library::Item;
-use crate::xpath::ast::{Axis, CompareOp, Expr, PathStart, Step, StepId, Type};
-use crate::xpath::axes::{Spent, Visits, passes, walk};
+use crate::xpath::ast::{Axis, CompareOp, Expr, NodeTest, PathStart, Step, StepId, Type};
+use crate::xpath::axes::{Spent, Visits, passes, walk, walk_children};
 use crate::xpath::evaluate::NodeRef;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 /// So many nodes are looked at for a unit of the budget.
 const VISITS_OF_A_UNIT: u64 = 4;
 
-type Nodes = SmallVec<[NodeId; 4]>;
+pub(super) type Nodes = SmallVec<[NodeId; 8]>;
 
 fn node_of(operand: &Operand<'_>) -> Specialised<NodeId> {
     if let Operand::Known(Item::Node(node)) = operand { Ok(*node) } else { Err(Stop::Opaque) }
@@ -49,20 +49,27 @@ impl<'d> Specialiser<'_, 'd> {
     }
 
     /// The nodes of a part whose mode is `Steps`, in document order; none if the context item is no node.
-    pub(super) fn nodes_of_steps(&mut self, part: &Part, context: &Context<'d>) -> Specialised<Option<Nodes>> {
-        let (mut nodes, first): (Nodes, _) = match (self.query.expr(part.expr), &context.item) {
-            (Expr::Path(PathStart::Root, first), _) => (smallvec![0], first),
-            (Expr::Path(PathStart::Context, first), Item::Node(node)) => (smallvec![*node], first),
+    /// The nodes of all steps are appended to the caller's buffer, as moving small vectors costs more than filling them.
+    #[inline]
+    pub(super) fn nodes_of_steps<'n>(
+        &mut self,
+        part: &Part,
+        context: &Context<'d>,
+        nodes: &'n mut Nodes,
+    ) -> Specialised<Option<&'n [NodeId]>> {
+        let (start, first) = match (self.query.expr(part.expr), &context.item) {
+            (Expr::Path(PathStart::Root, first), _) => (0, first),
+            (Expr::Path(PathStart::Context, first), Item::Node(node)) => (*node, first),
             _ => return Ok(None),
         };
+        let mut last = nodes.len();
+        nodes.push(start);
         for step in self.query.steps(first) {
-            let mut found = Nodes::new();
-            for node in &nodes {
-                self.follow(*node, step, |id| found.push(id))?;
+            for at in std::mem::replace(&mut last, nodes.len())..nodes.len() {
+                self.follow(nodes[at], step, |id| nodes.push(id))?;
             }
-            nodes = found;
         }
-        Ok(Some(nodes))
+        Ok(Some(&nodes[last..]))
     }
 
     fn step(&mut self, from: &Items<'d>, step: Step, predicates: &[Part]) -> Specialised<Items<'d>> {
@@ -99,13 +106,22 @@ impl<'d> Specialiser<'_, 'd> {
         let (document, symbols, mut kept) = (self.document, self.evaluator.symbols(), 0);
         let most = self.cost_left().saturating_mul(VISITS_OF_A_UNIT);
         let visits = Visits::new(most);
-        let outcome = walk::<Spent>(document, node, step.axis, &visits, |id| {
-            if passes(symbols, document.node(id), step.axis, step.test) {
+        let mut keep_if = |id, passes| {
+            if passes {
                 keep(id);
                 kept += 1;
             }
-            Ok(false)
-        });
+            Ok::<_, Spent>(false)
+        };
+        let outcome = match (step.axis, step.test) {
+            // The commonest step gets a loop of its own, which does not ask for axis and test at each node.
+            (Axis::Child, test @ NodeTest::Name(_)) => walk_children(document, node, &visits, |id| {
+                keep_if(id, passes(symbols, document.node(id), Axis::Child, test))
+            }),
+            (axis, test) => {
+                walk(document, node, axis, &visits, |id| keep_if(id, passes(symbols, document.node(id), axis, test)))
+            }
+        };
         // What is kept is paid for, so that the cost limit bounds memory.
         self.charge(1 + (most - visits.left()) / VISITS_OF_A_UNIT + 4 * kept)?;
         outcome.map(drop).map_err(|_| Stop::Abandoned)
