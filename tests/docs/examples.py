@@ -1,6 +1,7 @@
 """Runs the examples of a page in their order, in an empty folder, and compares what they print with what the page says.
 
 - A block after a line that ends in a file's name, such as "Save this as `alerts.yaml`:", is written to that file.
+  The name has a suffix, which is `.py` for Python.
 - `python` blocks run in one namespace. A `text` block after them is what they print; without one, the comments behind
   `print(...)` are. In both, `...` stands for any text. If the page shows no output, none is compared.
 - `pycon` blocks are doctests.
@@ -44,7 +45,7 @@ def run(page: str, given: dict[str, object] | None = None) -> int:
     for number, (file, language, text) in enumerate(blocks):
         if text.startswith(NOT_RUN):
             continue
-        if file is not None:
+        if _names_a_file(file, language):
             Path(file).parent.mkdir(parents=True, exist_ok=True)
             Path(file).write_text(text, encoding="utf-8")
         elif language == "python":
@@ -62,6 +63,13 @@ def run(page: str, given: dict[str, object] | None = None) -> int:
             continue
         ran += 1
     return ran
+
+
+def _names_a_file(name: str | None, language: str) -> bool:
+    """Other lines before a block end in a function, a route, or a file that the example writes."""
+    if name is None or Path(name).is_absolute() or language in ("console", "pycon"):
+        return False
+    return name.endswith(".py") if language == "python" else bool(Path(name).suffix)
 
 
 def _compare(example: str, said: str, printed: str) -> None:

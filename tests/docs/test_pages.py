@@ -53,3 +53,10 @@ def test_examples(page: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) ->
 
 def test_there_are_pages() -> None:
     assert {"docs/guides/cookbook.md", "docs/guides/feeds-python.md", "docs/guides/why-not.md"} <= set(pages())
+
+
+@pytest.mark.parametrize("name", ["write", "orders.parquet", "/json"])
+def test_an_example_runs_whatever_its_introduction_ends_in(name, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    assert run(f"It calls `{name}`:\n\n```python\nprint(1)  # 1\n```\n") == 1
+    assert run(f"It calls `{name}`:\n\n```console\n$ sardonyx --version\nsardonyx...\n```\n") == 1
