@@ -114,6 +114,21 @@ def test_a_subscription_that_gets_a_delay_is_not_told_twice(store: Store, tmp_pa
     assert told(store) == {("1", "a"): 1}
 
 
+def test_an_area_is_not_ignored(store: Store) -> None:
+    """Outside the service, a match of a current or former subscription with an area is a dead letter."""
+    square = '{"type": "Polygon", "coordinates": [[[0, 0], [1, 0], [1, 1], [0, 1], [0, 0]]]}'
+    store.register_many([("here", "/a"), ("gone", "/a"), ("other", "/b")], delivery=Delivery(area=square), delay=SOON)
+    store.register_many([("anywhere", "/a")], delay=SOON)
+    store.publish([Document("1", "<a/>")], store.broker())
+    store.unregister(["gone"])
+    report = match_waiting(store)
+    assert told(store) == {("1", "anywhere"): 1}
+    letters = sorted((each.kind, each.document_id, each.subscription_id) for each in report.dead_letters)
+    assert letters == [("unsupported", "1", "gone"), ("unsupported", "1", "here")]
+    with store.reading() as connection:
+        assert sorted(connection.scalars(sa.select(tables.dead_letter.c.subscription_id))) == ["gone", "here"]
+
+
 def make(store: Store) -> int:
     """Let PostgreSQL make the notifications that wait; returns how many."""
     with store.writing() as connection:

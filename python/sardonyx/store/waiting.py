@@ -42,6 +42,7 @@ _SUBSCRIPTIONS = 200
 _KEPT = timedelta(days=1)
 """So long former subscriptions stay: somebody may be matching a document right now that will wait for them."""
 _NEVER = 2**62
+_NEEDS_SERVICE = "only the service can compare areas; publish the document there"
 _TERMS = {"version": pa.int64(), "until_version": pa.int64(), "endpoint": pa.string(), "delay_seconds": pa.float64()}
 _DELAYED = pa.schema([*SCHEMA, *_TERMS.items(), ("area", pa.string())])
 
@@ -57,7 +58,7 @@ class _Delayed(NamedTuple):
     endpoint: str | None
     delay_seconds: float
     area: str | None
-    """Only of a former subscription."""
+    """None for a current subscription if the pass has a `select`, since that knows the current areas."""
 
 
 class Former(NamedTuple):
@@ -106,12 +107,13 @@ def match_waiting(
     Does nothing while none is due, so it may be called often, by several threads and processes. The notifications are
     those that the subscriptions would have had without a delay: one that was changed or removed meanwhile still applies
     to earlier documents. After an interruption, the next call resumes. `select` is called for each document in turn,
-    and names the delayed subscriptions to notify. `settings` are those of the broker that matches, and
-    `result_copies_bytes` is the service's setting. `before_commit` is called in each transaction that has matched
-    documents, with its connection and the highest of their numbers. `matcher_of` replaces the matching: it gets the
-    broker of one pass, a function from that broker's ids to those of the store, and one that says whether such a
-    subscription was in force for a document. An `allowance` decides what is written for each owner; the report then
-    has only the number of documents. `keys_of` reads the keys of `once_per`, which has no effect otherwise.
+    and names the delayed subscriptions to notify. Without `select`, a match of a subscription that has an area is a
+    dead letter of kind `unsupported`. `settings` are those of the broker that matches, and `result_copies_bytes` is
+    the service's setting. `before_commit` is called in each transaction that has matched documents, with its
+    connection and the highest of their numbers. `matcher_of` replaces the matching: it gets the broker of one pass,
+    a function from that broker's ids to those of the store, and one that says whether such a subscription was in
+    force for a document. An `allowance` decides what is written for each owner; the report then has only the number
+    of documents. `keys_of` reads the keys of `once_per`, which has no effect otherwise.
 
     >>> from sardonyx.store import Store
     >>> with Store() as store:
@@ -194,13 +196,13 @@ def _is_due(connection: sa.Connection, due_at: sa.ColumnElement[datetime]) -> sa
 
 
 def _subscriptions(
-    connection: sa.Connection, since: int, settings: BrokerSettings | None, only_overtaken: bool
+    connection: sa.Connection, since: int, settings: BrokerSettings | None, only_overtaken: bool, with_areas: bool
 ) -> tuple[Broker, list[_Delayed]]:
     """All subscriptions with a delay that were in force since a version; in the broker they have their place as id."""
     known, former = tables.subscription.c, tables.former_subscription.c
     never = sa.literal(_NEVER, sa.BigInteger)
     names, no_area = _DELAYED.names[:-1], sa.cast(sa.null(), sa.Text)
-    current = sa.select(*(known.get(name, never) for name in names), no_area)
+    current = sa.select(*(known.get(name, never) for name in names), known.area if with_areas else no_area)
     current = current.where(known.delay_seconds.is_not(None), is_in_force(connection))
     earlier = sa.select(*(former[name] for name in names), former.area if has_former_areas(connection) else no_area)
     earlier = earlier.where(former.until_version > since)
@@ -241,7 +243,9 @@ class _Round:
             waiting = connection.execute(sizes.order_by(_waiting.document)).all()
             since = connection.scalar(sa.select(sa.func.min(_waiting.first_version)))
             self._broker, self._delayed = (
-                _subscriptions(connection, since or 0, settings, only_overtaken) if waiting else (Broker(settings), [])
+                _subscriptions(connection, since or 0, settings, only_overtaken, with_areas=select is None)
+                if waiting
+                else (Broker(settings), [])
             )
         self._parts = list(_parts(waiting, self._at_a_time()))
         self._matcher = matcher_of and matcher_of(self._broker, self._stored_id, self._applies)
@@ -305,12 +309,14 @@ class _Round:
             pairs = sa.select(logged.document, logged.subscription_id).where(logged.document.in_(own))
             known = {(number, name) for number, name in connection.execute(pairs)}
             selected = []
+            refused: list[tuple[int, DeadLetter]] = []
             for at, row in enumerate(documents):
                 if row.number in own:
                     document, recipients = self._recipients(row, matches.ids[str(at)], matches.results[str(at)])
                     new = {name: each for name, each in recipients.items() if (row.number, name) not in known}
+                    if self._select is None and not self._only_overtaken:
+                        refused += _refuse_areas(row, new)
                     selected.append((row, document, new))
-            refused: list[tuple[int, DeadLetter]] = []
             found = self._all_rows(connection, selected, refused)
             can_hold = not self._only_overtaken and _can_hold(connection)
             # Those of an endpoint wait for `release_due`, so that no crash leaves a part of its digest in the log.
@@ -326,7 +332,8 @@ class _Round:
             letters = [each for each in self._letters(matches.letters, documents, reported) if each[0] in own]
             if self._allowance is not None:
                 admit = self._allowance.admit_letters
-                letters = [each for each in letters if admit(connection, [each[1]])] + refused
+                letters = [each for each in letters if admit(connection, [each[1]])]
+            letters += refused
             write_letters(connection, letters)
             if own and self._before_commit is not None:
                 self._before_commit(connection, max(own))
@@ -416,6 +423,14 @@ class _Round:
             return
         rows = release(connection, names, rows)
         self.notifications += as_notifications(connection, self._ids, [SimpleNamespace(**row) for row in rows])
+
+
+def _refuse_areas(document: Any, recipients: dict[str, _Recipient]) -> list[tuple[int, DeadLetter]]:
+    """Remove the recipients that have an area; returns their dead letters."""
+    names = [name for name, (each, _) in recipients.items() if each.area is not None]
+    for name in names:
+        del recipients[name]
+    return [(document.number, DeadLetter("unsupported", _NEEDS_SERVICE, document.document_id, name)) for name in names]
 
 
 def _parts(sizes: Iterable[Sequence[Any]], most: int) -> Iterator[list[int]]:
