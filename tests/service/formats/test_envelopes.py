@@ -102,7 +102,18 @@ def test_uploads_that_stay_whole(tmp_path: Path, unwrap: bool | None) -> None:
         assert client.put("/v1/streams/camt/documents/own", content=HEADER + statement()).status_code == 200
 
 
-@pytest.mark.parametrize("query", ["//*[. = 'harbour']", "/*[contains(., 'harbour')]", "//text()[. = 'harbour']"])
+@pytest.mark.parametrize(
+    "query",
+    [
+        "//*[. = 'harbour']",
+        "/*[contains(., 'harbour')]",
+        "//text()[. = 'harbour']",
+        "/*[contains(., 'harbour') or contains(., '0088:123')]",
+        "/*[*/* = 'harbour'][ubl:Invoice]",
+        "//ubl:Invoice[../*/* = 'harbour']",
+        "//ubl:Invoice[preceding-sibling::*/* = 'harbour']",
+    ],
+)
 def test_wildcards_reach_the_header(driver: Driver, query: str) -> None:
     driver.subscribe("s", query, stream="ubl")
     driver.post(sbdh(invoice("1")), sbdh(invoice("2"), "farm"), stream="ubl")

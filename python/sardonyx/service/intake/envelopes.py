@@ -15,7 +15,15 @@ from sardonyx.store.reading.queries import Queries
 
 __all__ = ["EnvelopeMatcher"]
 
-_WITHOUT_NAMESPACE = re.compile(r"name\(|\*:|(?:^|\bin\s)\s*/\*/|(?:^|[.(\[\s])//(?:[*@]|text\(|node\()|^[^:]*$")
+_WITHOUT_NAMESPACE = re.compile(
+    r"""name\( | \*:                                        # a name in any namespace
+    | (?:^|\bin\s) \s* /\* (?: / | \s*\[\s*(?:\./)?\* )     # a child of any root
+    | (?:^|[.(\[\s]) // (?:[*@]|text\(|node\()              # any descendant
+    | \.\./+\* | (?:ancestor|parent|preceding|following)[\w-]*::\*  # any element above or beside
+    | ^ (?:[^:'"]|'[^']*'|"[^"]*")* $                       # no prefix outside string literals
+    """,
+    re.VERBOSE,
+)
 """Ways for a query to reach into an envelope without naming it."""
 
 
