@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+from contextlib import aclosing
 from datetime import timedelta
 
 import pytest
@@ -11,12 +12,13 @@ from sardonyx import Document, Subscription
 from sardonyx.profiles import Profile
 from sardonyx.relational import install
 from sardonyx.service.accounts import endpoints
+from sardonyx.service.settings import SourceSettings
 from sardonyx.store import Delivery
 from sardonyx.store.maintenance import retention
 from tests.service.clock import SimulatedClock
 from tests.service.conftest import client_of, listening, make, soon
 from tests.service.receiver import receiving
-from tests.support.feeds import item, rss, run, serving, stored
+from tests.support.feeds import Poller, item, rss, run, serving, stored
 
 PAID = "shop//order->o[k->a] FOLLOWED BY{a = b, 1 h} shop//pay->p[k->b] PUBLISH paid"
 
@@ -125,6 +127,27 @@ def test_an_alert_that_leaves_the_feed_before_it_was_fetched_is_a_dead_letter(tm
         assert len(stored(service)) == 1
 
     run(tmp_path, test, "cap")
+
+
+def test_an_alert_that_leaves_the_feed_during_a_restart_is_a_dead_letter(tmp_path, caplog):
+    async def go():
+        async with serving() as site:
+            for items, lost in (([item("a", link="/lost.xml?token=secret")], 0), ([item("b", link="/b.xml")], 1)):
+                site.put("/feed", rss(*items))
+                site.put("/b.xml", Profile.load("cap").sample("storm.xml"))
+                source = SourceSettings(feed=f"{site.url}/feed")
+                service = make(tmp_path, streams={"s": {"profile": "cap", "sources": [source]}})
+                async with aclosing(service.stages.supervisor.shared):
+                    reader = Poller(service, "s", source)
+                    await reader.look()
+                    await reader.look()
+                assert [each.kind for each in service.dead_letters()] == ["missing_payload"] * lost
+                assert len(reader.memory.items) == 1
+                assert "secret" not in str(reader.memory.items)
+                await service.close()
+            assert "between two polls" not in caplog.text
+
+    asyncio.run(go())
 
 
 def test_a_browser_that_reconnects_is_told_to_try_again(service, monkeypatch):

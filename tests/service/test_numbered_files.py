@@ -70,6 +70,27 @@ def test_a_file_that_is_partly_uploaded_is_waited_for_and_a_gap_is_reported(tmp_
     asyncio.run(test())
 
 
+def test_files_that_are_missing_together_share_the_wait_and_a_later_file_gets_its_own(tmp_path):
+    async def test():
+        clock = SimulatedClock()
+        async with serving() as site:
+            options = {"first": 7, "state": f"{site.url}/state"}
+            async with following(tmp_path, site.url + "/{n}", clock, **options) as (poll, service):
+                site.put("/state", "9")
+                await poll()
+                clock.move(timedelta(seconds=601))
+                await poll()
+                site.put("/state", "10")
+                site.put("/10", file(10))
+                _, error = await poll()
+                assert "/9 is fetched again for ten minutes" in error
+                site.put("/9", file(9))
+                assert await poll() == ([9, 10], None)
+                assert sorted(each.document_id for each in service.dead_letters()) == [f"{site.url}/7", f"{site.url}/8"]
+
+    asyncio.run(test())
+
+
 @pytest.mark.parametrize("missing", [9, 14], ids=["between records", "inside a record"])
 def test_an_uncompressed_file_that_is_partly_uploaded_is_fetched_again(tmp_path, missing):
     async def test():

@@ -1,7 +1,8 @@
-"""`Losses`: notices entries that left a feed before they could be published."""
+"""Notices entries that left a feed before they could be published."""
 
 from __future__ import annotations
 
+import json
 import logging
 from collections.abc import Collection, Mapping
 from datetime import datetime, timedelta
@@ -10,15 +11,18 @@ from sardonyx.inputs.feeds.links import split_credentials
 from sardonyx.model import DeadLetter
 from sardonyx.service.clock import Clock
 from sardonyx.service.contracts.messages import Message
+from sardonyx.service.publishing.identity import fingerprint
 from sardonyx.service.sources.health import printable
 
-__all__ = ["Losses"]
+__all__ = ["Losses", "abandoned", "failing_marks"]
 
 _logger = logging.getLogger("sardonyx")
 _INTERVAL = timedelta(hours=1)
 _CHARACTERS = 400
 _FEW_ENTRIES = 5
 """A shorter feed often replaces all its entries without any others in between, so it gets fewer warnings."""
+_LINK = "link "
+"""Begins the key of the mark of a link whose document is not published yet."""
 
 
 class Losses:
@@ -30,8 +34,6 @@ class Losses:
         self._logged_at: datetime | None = None
         self._was_replaced = False
         """Whether the last poll found all entries changed."""
-        self._failing: dict[str, str] = {}
-        """The last error of each link whose document is not published yet."""
 
     def check_overlap(self, before: Collection[str], now: Collection[str]) -> bool:
         """Warn if a feed of fixed length has none of the last poll's entries: others may have passed through unseen.
@@ -39,6 +41,7 @@ class Losses:
         A short feed gets the warning the first time, and later if that happens at two polls in a row.
         Returns whether a loss is likely.
         """
+        before = {key for key in before if not key.startswith(_LINK)}
         is_replaced = len(now) >= len(before) > 0 and not any(key in before for key in now)
         is_likely = self._was_replaced or len(before) >= _FEW_ENTRIES
         self._was_replaced, moment = is_replaced, self._clock.now()
@@ -56,19 +59,22 @@ class Losses:
         """The server says that the feed is as at the last poll."""
         self._was_replaced = False
 
-    def abandoned(self, links: Collection[str]) -> list[Message]:
-        """Dead letters for the failing links that are not among those of the present poll."""
-        said = "its entry left the feed before the document could be fetched"
-        return [
-            Message(
-                None,
-                printable(split_credentials(link)[0], _CHARACTERS),
-                fault=DeadLetter("missing_payload", f"{said}: {printable(error, _CHARACTERS)}"),
-            )
-            for link, error in self._failing.items()
-            if link not in links
-        ]
 
-    def note_failing(self, errors: Mapping[str, str]) -> None:
-        """Take the links that fail at present, once the `abandoned` ones are stored."""
-        self._failing = dict(errors)
+def abandoned(marks: Mapping[str, str], links: Collection[str]) -> list[Message]:
+    """Dead letters for the failing links among a source's marks that the present poll's `links` do not include."""
+    present, said = set(map(_key, links)), "its entry left the feed before the document could be fetched"
+    failing = (json.loads(mark) for key, mark in marks.items() if key.startswith(_LINK) and key not in present)
+    return [Message(None, name, fault=DeadLetter("missing_payload", f"{said}: {error}")) for name, error in failing]
+
+
+def failing_marks(marks: Mapping[str, str], errors: Mapping[str, str]) -> dict[str, str | None]:
+    """The changes to a source's marks after which they name only the links that fail at present, with their errors."""
+    changes: dict[str, str | None] = {key: None for key in marks if key.startswith(_LINK)}
+    for link, error in errors.items():
+        texts = (split_credentials(link)[0], error)
+        changes[_key(link)] = json.dumps([printable(text, _CHARACTERS) for text in texts])
+    return changes
+
+
+def _key(link: str) -> str:
+    return _LINK + fingerprint(link)

@@ -92,7 +92,8 @@ class NumberedSource(Source):
     def __init__(self, settings: NumberedSettings, context: Context) -> None:
         self._settings, self._context, self._clock = settings, context, context.shared.clock
         self._fetcher = settings.fetcher(context.shared.pool(FeedPool), settings.url_of(0))
-        self._failing_since: datetime | None = None
+        self._failing: tuple[datetime, int] | None = None
+        """Since when files are missing or broken, and the last number that was overdue by then."""
 
     async def batches(self) -> AsyncGenerator[Batch, None]:
         """One batch for each file that is new."""
@@ -121,14 +122,15 @@ class NumberedSource(Source):
         name, payload = public_url(self._settings.url_of(number)), await self._file(number)
         fault = "the server does not have it" if payload is None else await self._context.work(self._damage, payload)
         if fault is None:
-            self._failing_since = None
+            self._failing = None
             return Message(payload, name)
         if not (number < newest if newest is not None else await self._file(number + 1) is not None):
             if payload is None:
                 return None
             raise SourceError(f"{name} is fetched again: {fault}")  # it may still be uploaded
-        self._failing_since = self._failing_since or self._clock.now()
-        if self._clock.now() < self._failing_since + _PATIENCE:
+        if self._failing is None or number > self._failing[1]:
+            self._failing = self._clock.now(), number if newest is None else newest - 1
+        if self._clock.now() < self._failing[0] + _PATIENCE:
             raise SourceError(f"{name} is fetched again for ten minutes, although a later file exists: {fault}")
         # Of a broken file, the records before the damage are published.
         return Message(payload, name, fault=DeadLetter("source", fault) if payload is None else None)

@@ -20,7 +20,7 @@ from sardonyx.inputs.feeds.links import first_link, public_url, split_credential
 from sardonyx.model import Document
 from sardonyx.profiles import Profile
 from sardonyx.service.connectors.feed.contents import Contents, ContentsReader
-from sardonyx.service.connectors.feed.losses import Losses
+from sardonyx.service.connectors.feed.losses import Losses, abandoned, failing_marks
 from sardonyx.service.connectors.feed.rebuilds import ENTRY, article_mark, rebuilt
 from sardonyx.service.connectors.feed.settings import PolledSettings
 from sardonyx.service.connectors.feed.upgrade import published_before, warn_of_old_prefixes
@@ -257,19 +257,19 @@ class FeedSource(Source):
         # Feeds begin with the newest entry.
         new = [each for key, each in reversed(contents.entries.items()) if key not in known]
         failed: dict[str, str] = {}
+        marks: dict[str, str | None] = dict.fromkeys(contents.documents, _PUBLISHED)
         if self._contents.linked_format is None:
             count = max(len(new), 1) if self._intake.orders_polls else _ENTRIES_AT_A_TIME
             for start in range(0, len(new), count):
                 documents = await self._work(self._as_documents, new[start : start + count])
                 yield Batch(documents, policy=ENTRIES)
         else:
-            async with aclosing(self._follow_links(await self._work(_by_date, new), url, failed)) as steps:
+            async with aclosing(self._follow_links(await self._work(_by_date, new), url, failed, marks)) as steps:
                 async for batch in steps:
                     yield batch
         contents.errors += failed.values()
         are_new = published.isdisjoint(contents.entries)  # otherwise the last poll had them under other fingerprints
         has_lost = are_new and self._losses.check_overlap(self._memory.present, contents.entries)
-        marks = dict.fromkeys(contents.documents, _PUBLISHED)
         marks |= {key: mark for key, mark in entry_marks.items() if key not in failed}
         yield Batch(marks=marks, follows_loss=has_lost)
         self._memory.retain(marks)
@@ -297,8 +297,13 @@ class FeedSource(Source):
     def _as_documents(self, entries: _Entries) -> list[Document]:
         return [self._intake.read_entry(entry, profile, self._name, self._stream) for entry, profile in entries]
 
-    async def _follow_links(self, entries: _Entries, url: str, failed: dict[str, str]) -> AsyncGenerator[Batch, None]:
-        """The documents that entries carry or link to. The error of each entry that fails is added to `failed`."""
+    async def _follow_links(
+        self, entries: _Entries, url: str, failed: dict[str, str], marks: dict[str, str | None]
+    ) -> AsyncGenerator[Batch, None]:
+        """The documents that entries carry or link to.
+
+        The error of each entry that fails is added to `failed`, and the changes to the marks of links to `marks`.
+        """
         now = self._clock.now()
         self._not_before = {link: moment for link, moment in self._not_before.items() if moment > now}
         links: dict[str, str] = {}
@@ -317,8 +322,8 @@ class FeedSource(Source):
                     documents += _oldest_first(outcome)
             yield Batch(documents, policy=FILES)
         self._retries = {key: retry for key, retry in self._retries.items() if key in failed}
-        yield Batch(self._losses.abandoned(set(links.values())), policy=FILES)
-        self._losses.note_failing({links[key]: error for key, error in failed.items() if key in links})
+        marks.update(failing_marks(self._memory.items, {links[key]: failed[key] for key in failed if key in links}))
+        yield Batch(abandoned(self._memory.items, links.values()), policy=FILES)
 
     async def _linked(self, entry: Entry, target: _Target) -> list[Document] | str:
         """The documents that an entry carries or links to, or why there are none."""
