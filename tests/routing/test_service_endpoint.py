@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import uuid
+from datetime import timedelta
 from pathlib import Path
 from typing import Any
 
@@ -78,7 +79,11 @@ def test_notifications_reach_only_the_configured_topics_in_order(
         until(lambda: admin.read(f"{name}.acme")[-1].headers() == [("type", b"test")], "the test")
 
 
-def test_notifications_wait_while_their_topic_is_compacted(tmp_path: Path, cluster: tuple[str, Line]) -> None:
+def test_notifications_wait_while_their_topic_is_compacted(
+    tmp_path: Path, cluster: tuple[str, Line], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """However long that takes, the endpoint is not paused: only the operator can correct the channel."""
+    monkeypatch.setattr(worker, "_PAUSED_AFTER", timedelta())
     admin, topic = Administrator(cluster[0]), uuid.uuid4().hex
     user = admin.new_user()
     admin.grant(service_acls(user["sasl.username"], "a channel", TOPIC=topic))
@@ -89,6 +94,7 @@ def test_notifications_wait_while_their_topic_is_compacted(tmp_path: Path, clust
         client.put("/v1/streams/shop/documents/d", content="<a/>").raise_for_status()
         until(lambda: f"{topic} is compacted" in client.get("/v1/endpoints/out/attempts").text, "the refusal")
         assert admin.read(topic) == []
+        assert client.get("/v1/endpoints/out").json()["paused_at"] is None
         admin.configure(topic, {"cleanup.policy": "delete"})
         client.post("/v1/endpoints/out/resume", json={}).raise_for_status()
         until(lambda: client.get("/v1/endpoints/out").json()["waiting"] == 0, "the notification")

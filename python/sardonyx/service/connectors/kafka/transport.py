@@ -78,7 +78,7 @@ class KafkaTransport(Transport):
         except Exception as error:  # noqa: BLE001  it is in the outcome
             cause = self._cluster.explain(error)
             text = cause if endpoint.tenant is None else "Kafka did not accept it; the operator's log has the cause"
-            return Outcome("retry", text, cause=cause)
+            return Outcome("retry", text, cause=cause, is_channel_fault=True)
         return Outcome("accepted", f"committed to {topic}")
 
     async def close(self) -> None:
