@@ -250,3 +250,13 @@ def test_several_topics_with_compressed_batches(tmp_path: Path, cluster: tuple[s
         until(lambda: len(stored(service)) == 3 and error_of(service), "the records and the error")
         assert {name for _, name in stored(service)} == {f"{topics[0]}-0-0#0", f"{topics[0]}-0-0#1", "b#0"}
         assert [each.source_id for each in service.sources() if each.error] == ["kafka:main/missing"]
+
+
+@pytest.mark.parametrize(
+    ("names", "is_kept"), [((), False), (("timestamp",), True), (("timestamp", "arrival-time"), False)]
+)
+def test_a_header_that_equals_the_time_of_the_record_still_wins_over_the_xpath(names, is_kept):
+    sent = datetime(2026, 5, 4, tzinfo=UTC)
+    headers = [(name, sent.isoformat().encode()) for name in names]
+    record = Received(None, b"<a/>", headers, 0, 0, int(sent.timestamp()) * 10**6)
+    assert message_of(record, "orders", "shop", {"shop"}).timestamp == (sent if is_kept else None)
