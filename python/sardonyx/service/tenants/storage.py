@@ -38,7 +38,8 @@ def row_bytes(row: Row) -> int:
 
 def no_room(size: int, quotas: Quotas) -> QuotaError:
     """The error for a notification that is not stored."""
-    what = f"the subscription matches, but its notification of {size:,} bytes is not stored; retry it later"
+    what = f"the subscription matches, but its notification of {size:,} bytes is not stored"
+    what += "; retry it later, unless the subscription is a join"
     return exceeded(_QUOTA, quotas.notification_bytes_per_day, what)
 
 
