@@ -20,7 +20,7 @@ from sardonyx.spark import PipelineSettings, match_each_batch, read_results, run
 from sardonyx.spark.pipeline.advice import lossy_options
 from sardonyx.spark.pipeline.location import source_files
 from sardonyx.spark.pipeline.settings import SourceSettings
-from sardonyx.spark.streams import skipped
+from sardonyx.spark.streams import own_readers, skipped
 
 DAY_S = 86_400
 
@@ -241,3 +241,11 @@ def test_options_that_lose_documents_are_named(spark):
     with configured(spark, {"spark.sql.files.ignoreCorruptFiles": "true"}):
         assert "spark.sql.files.ignoreCorruptFiles is true" in said(format="parquet")
         assert said(format="parquet", options={"ignoreCorruptFiles": False}) == ""
+
+
+def test_spark_connect_says_once_that_it_cannot_tell(monkeypatch, caplog):
+    monkeypatch.setattr(own_readers, "is_connect", lambda _: True)
+    readers = own_readers.OwnReaders(None)
+    for _ in range(2):
+        readers.check(None, has_ticks=False)
+    assert ["files that Spark skips are not reported" in each for each in caplog.messages] == [True]

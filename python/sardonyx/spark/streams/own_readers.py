@@ -47,7 +47,7 @@ class OwnReaders:
         self._watched: list[SkippedFiles] | None = None
 
     def check(self, spark: SparkSession, *, has_ticks: bool) -> None:
-        """Log what Spark skips. It does nothing outside a stream, and where the query's plan is not accessible."""
+        """Log what Spark skips, or that the query's plan is not accessible. It does nothing outside a stream."""
         if self._watched is None:
             self._watched = list(self._watchers(spark, has_ticks))
             for each in self._watched:
@@ -56,7 +56,13 @@ class OwnReaders:
             each.check_if_due()
 
     def _watchers(self, spark: SparkSession, has_ticks: bool) -> Iterator[SkippedFiles]:
-        if is_connect(spark) or (query_id := spark.sparkContext.getLocalProperty("sql.streaming.queryId")) is None:
+        if is_connect(spark):
+            _LOG.warning(
+                "on Spark Connect, files that Spark skips are not reported. If the stream reads files, give the reader "
+                'the option maxFileAge="36500d", and avoid names that begin with "_" or "."'
+            )
+            return
+        if (query_id := spark.sparkContext.getLocalProperty("sql.streaming.queryId")) is None:
             return
         try:
             key = getattr(spark._jvm, "java.util.UUID").fromString(query_id)
