@@ -99,6 +99,7 @@ def test_an_offset_of_a_deleted_topic_is_ignored(sites: Sites, caplog) -> None:
         until(lambda: "3" in sites.matched("b"), "the last document")
     assert sites.matched("b") == ["1", "2", "3"]
     assert "is read from its beginning" in caplog.text
+    assert "may get the ids of earlier documents" in caplog.text
 
 
 @BY_SITE

@@ -471,7 +471,10 @@ def resume(
                 "this site's longest downtime", topic, partition, f"{deleted:,}",
             )  # fmt: skip
         elif position is not None and position > end:
-            LOG.error("%s, partition %s: it was re-created, and is read from the earliest offset", topic, partition)
+            LOG.error(
+                "%s, partition %s: it was re-created, and is read from the earliest offset; documents without a key "
+                "or id may get the ids of earlier documents", topic, partition,
+            )  # fmt: skip
         within = position is not None and oldest <= position <= end
         places.append(TopicPartition(topic, partition, position if within and position is not None else oldest))
     return places

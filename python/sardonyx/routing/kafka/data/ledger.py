@@ -139,7 +139,8 @@ def document_offsets(places: Mapping[int, TopicPartition], topic_id: str) -> dic
     for number, place in places.items():
         if place.metadata and place.metadata != topic_id:
             clients.LOG.warning(
-                "%s, partition %s is read from its beginning: its committed offset is for the topic id %r, not %r",
+                "%s, partition %s is read from its beginning: its committed offset is for the topic id %r, not %r; "
+                "documents without a key or id may get the ids of earlier documents",
                 place.topic, number, place.metadata, topic_id,
             )  # fmt: skip
         elif place.offset >= 0:
