@@ -88,8 +88,9 @@ def test_fields_follow_notifications_and_errors_are_dead_letters(orders):
     assert rows.columns == ["id", "subscription_id", "notification_id", "result", "customer", "total"]
     found = sorted(rows.drop("notification_id", "result").collect())
     assert found == [("big", "all", *ann), ("big", "over", *ann), ("comma", "all", *bob)]
-    letters = dead_letter_rows(matched).collect()
-    assert [(row.id, row.field, row.value) for row in letters if row.kind == "cast"] == [("comma", "total", "1,5")]
+    letters = dead_letter_rows(matched.withColumn("value", matched.id)).collect()  # as in rows from Kafka
+    of_fields = [(row.id, row.value, row.field, row.field_value) for row in letters if row.kind == "cast"]
+    assert of_fields == [("comma", "comma", "total", "1,5")]
     assert [row.id for row in letters if row.field is None] == ["broken", None, "damaged"]
     assert matched.agg(*match_counts(fields=True)).first() == (6, 2, 3, 3, 0, 1)
 

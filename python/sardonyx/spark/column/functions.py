@@ -197,15 +197,18 @@ def dead_letter_rows(documents: DataFrame, matches: str = "matches") -> DataFram
     """A row for each error: the columns of its document, `subscription_id`, `kind`, `message`, `line` and `column`.
 
     `subscription_id` is the subscription that failed on the document, and null if the document itself could not be
-    processed. If the column has fields, their errors have rows too, and the columns `field` and `value` are added.
+    processed. If the column has fields, their errors have rows too, with the columns `field` and `field_value`.
     """
     added = {"subscription_id": "string", **{each.name: each.dataType.simpleString() for each in REASON}}
     has_fields = bool(_field_names(documents, matches))
     if has_fields:
-        added |= {"field": "string", "value": "string"}
+        added |= {"field": "string", "field_value": "string"}  # Kafka and text sources have a column `value`
 
     def letter(source: Column, *known: str) -> Column:
-        values = {name: source[name] if name in known else sf.lit(None).cast(kind) for name, kind in added.items()}
+        values = {
+            name: source[name.removeprefix("field_")] if name in known else sf.lit(None).cast(kind)
+            for name, kind in added.items()
+        }
         return sf.struct(*(value.alias(name) for name, value in values.items()))
 
     error, letters = sf.col(f"{quoted(matches)}.error"), sf.col(f"{quoted(matches)}.undecided")
@@ -213,7 +216,7 @@ def dead_letter_rows(documents: DataFrame, matches: str = "matches") -> DataFram
         of_fields = sf.col(f"{quoted(matches)}.field_errors")
         letters = sf.concat(
             sf.transform(letters, lambda each: letter(each, "subscription_id", *REASON.names)),
-            sf.transform(of_fields, lambda each: letter(each, "field", "value", "kind", "message")),
+            sf.transform(of_fields, lambda each: letter(each, "field", "field_value", "kind", "message")),
         )
     whole = sf.array(letter(error, *REASON.names))
     return _each(documents, matches, sf.when(error.isNull(), letters).otherwise(whole), list(added))
