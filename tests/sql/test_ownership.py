@@ -147,12 +147,15 @@ def test_views_settings_and_cache_of_a_spark_session(session: Any) -> None:
     settings = own.conf.getAll
     cache = own._jsparkSession.sharedState().cacheManager()
     own.catalog.clearCache()
+    active, java_active = session.active(), session._jsparkSession.getActiveSession()
     with Store() as store, closing(Matcher(store, own)) as matcher:
         store.register_many([("a", "/a")])
         assert matcher.match_batch(["<a/>"]).ids() == [["a"]]
         assert not cache.isEmpty()
     assert [own.table(name).columns for name in names] == [["id"]] * len(names)
     assert own.conf.getAll == settings
+    assert session.active() is active
+    assert session._jsparkSession.getActiveSession().equals(java_active)
     assert cache.isEmpty()
 
 

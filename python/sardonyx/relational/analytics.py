@@ -146,12 +146,24 @@ class SparkConnection(Reader):
             for name in _COLUMNS:
                 rows = self._kept.rows(name)
                 self._spark.catalog.dropTempView(name)
-                self._spark.createDataFrame(rows).cache().createOrReplaceTempView(name)
+                self._frame(rows).cache().createOrReplaceTempView(name)
             self._version = version
         yield
 
     def put(self, name: str, rows: pa.Table) -> None:
-        self._spark.createDataFrame(rows).createOrReplaceTempView(name)
+        self._frame(rows).createOrReplaceTempView(name)
+
+    def _frame(self, rows: pa.Table) -> Any:
+        """A classic session's `createDataFrame` makes it the active session, so the user's is made active again."""
+        sessions, java = type(self._spark), vars(self._spark).get("_jsparkSession")
+        if java is None:
+            return self._spark.createDataFrame(rows)
+        active, java_active = sessions._activeSession, java.getActiveSession()
+        try:
+            return self._spark.createDataFrame(rows)
+        finally:
+            sessions._activeSession = active
+            java.setActiveSession(java_active.get() if java_active.isDefined() else None)
 
     def fill(self, name: str, select: str) -> None:
         # Each step is run once, and not again by every step that reads it.
