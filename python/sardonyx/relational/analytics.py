@@ -20,6 +20,7 @@ from sardonyx.relational.steps import translated
 from sardonyx.relational.tables import TABLES
 from sardonyx.store.db.catalog import Catalog, Component
 from sardonyx.store.db.namespace import Namespace, identifier
+from sardonyx.system.spark_sessions import keeping_active_session
 
 try:
     import duckdb
@@ -154,16 +155,8 @@ class SparkConnection(Reader):
         self._frame(rows).createOrReplaceTempView(name)
 
     def _frame(self, rows: pa.Table) -> Any:
-        """A classic session's `createDataFrame` makes it the active session, so the user's is made active again."""
-        sessions, java = type(self._spark), vars(self._spark).get("_jsparkSession")
-        if java is None:
+        with keeping_active_session(self._spark):
             return self._spark.createDataFrame(rows)
-        active, java_active = sessions._activeSession, java.getActiveSession()
-        try:
-            return self._spark.createDataFrame(rows)
-        finally:
-            sessions._activeSession = active
-            java.setActiveSession(java_active.get() if java_active.isDefined() else None)
 
     def fill(self, name: str, select: str) -> None:
         # Each step is run once, and not again by every step that reads it.

@@ -14,6 +14,7 @@ from pyspark.sql.pandas.types import to_arrow_schema
 from pyspark.sql.types import StructType, TimestampType
 
 from sardonyx.errors import MissingExtraError, SettingsError
+from sardonyx.system.spark_sessions import keeping_active_session
 
 try:
     from py4j.protocol import Py4JError
@@ -111,12 +112,8 @@ def from_arrow(spark: SparkSession, table: pa.Table, schema: StructType) -> Data
             batches, ArrowStreamSerializer(), sql.readArrowStreamFromFile, jvm.ArrowIteratorServer
         )
         return DataFrame(sql.toDataFrame(sent, schema.json(), spark._jsparkSession), spark)
-    # `createDataFrame` makes its session the active one of the process, even a micro-batch's private session.
-    active = SparkSession._activeSession
-    try:
+    with keeping_active_session(spark):  # `spark` may be a micro-batch's private session
         return spark.createDataFrame(pa.Table.from_batches(batches) if batches else [], schema)
-    finally:
-        SparkSession._activeSession = active
 
 
 def try_timestamp(column: Column) -> Column:
