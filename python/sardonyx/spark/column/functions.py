@@ -205,15 +205,13 @@ def dead_letter_rows(documents: DataFrame, matches: str = "matches") -> DataFram
         added |= {"field": "string", "field_value": "string"}  # Kafka and text sources have a column `value`
 
     def letter(source: Column, *known: str) -> Column:
-        values = {
-            name: source[name.removeprefix("field_")] if name in known else sf.lit(None).cast(kind)
-            for name, kind in added.items()
-        }
+        values = {name: source[name] if name in known else sf.lit(None).cast(kind) for name, kind in added.items()}
         return sf.struct(*(value.alias(name) for name, value in values.items()))
 
     error, letters = sf.col(f"{quoted(matches)}.error"), sf.col(f"{quoted(matches)}.undecided")
     if has_fields:
         of_fields = sf.col(f"{quoted(matches)}.field_errors")
+        of_fields = sf.transform(of_fields, lambda each: each.withField("field_value", each["value"]))
         letters = sf.concat(
             sf.transform(letters, lambda each: letter(each, "subscription_id", *REASON.names)),
             sf.transform(of_fields, lambda each: letter(each, "field", "field_value", "kind", "message")),
