@@ -14,6 +14,7 @@ from pika.spec import Basic, BasicProperties
 from pika.spec import Connection as ConnectionMethods
 
 from sardonyx.service.connectors.messaging.address import Address
+from sardonyx.service.connectors.messaging.headers import headers_of
 from sardonyx.service.connectors.messaging.link import (
     HEARTBEAT_SECONDS,
     PREFETCH,
@@ -169,7 +170,8 @@ class Amqp091Link(Link):
 
     def _on_message(self, _channel: Channel, method: Any, properties: Any, body: bytes) -> None:
         ids = as_text(properties.message_id), as_text((properties.headers or {}).get("document-id"))
-        self._deliver(Delivery(body, method.delivery_tag, method.redelivered, *ids))
+        headers = headers_of(properties.headers or {}, properties.content_type, properties.content_encoding)
+        self._deliver(Delivery(body, method.delivery_tag, method.redelivered, *ids, headers=headers))
 
     def _on_return(self, _channel: Channel, method: Any, properties: Any, _body: bytes) -> None:
         reason = f"no queue is bound to the routing key {method.routing_key} ({method.reply_text})"

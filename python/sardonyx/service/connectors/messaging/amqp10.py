@@ -10,6 +10,7 @@ from typing import Any
 import proton
 
 from sardonyx.service.connectors.messaging.address import Address
+from sardonyx.service.connectors.messaging.headers import headers_of
 from sardonyx.service.connectors.messaging.link import (
     HEARTBEAT_SECONDS,
     PREFETCH,
@@ -27,6 +28,8 @@ __all__ = ["Amqp10Link", "read_message"]
 _HEADER, _PROPERTIES, _APPLICATION_PROPERTIES, _DATA, _VALUE = 0x70, 0x73, 0x74, 0x75, 0x77
 _FIRST_ACQUIRER, _DELIVERY_COUNT = 3, 4
 """Positions in the header."""
+_CONTENT_TYPE_AND_ENCODING = slice(6, 8)
+"""Positions in the properties."""
 _SYMBOLIC_DESCRIPTORS = {
     "amqp:header:list": _HEADER,
     "amqp:properties:list": _PROPERTIES,
@@ -43,7 +46,7 @@ def read_message(encoded: bytes, tag: int | None, *, states_first_acquirer: bool
     `states_first_acquirer` says that the broker sets that flag in every first delivery.
     """
     sections: dict[int, Any] = {}
-    chunks, rest = [], encoded
+    chunks, content, given, rest = [], [], {}, encoded
     try:
         while rest:
             data = proton.Data()
@@ -57,8 +60,10 @@ def read_message(encoded: bytes, tag: int | None, *, states_first_acquirer: bool
                 chunks.append(bytes(section.value))
             elif code == _PROPERTIES:
                 sections[code] = as_text(section.value[0]) if section.value else None
+                content = [as_text(each) for each in (section.value or [])[_CONTENT_TYPE_AND_ENCODING]]
             elif code == _APPLICATION_PROPERTIES:
                 sections[code] = as_text((section.value or {}).get("document-id"))
+                given = headers_of(section.value or {})
             else:
                 sections[code] = section.value
         header = dict(enumerate(sections.get(_HEADER, ())))
@@ -67,8 +72,10 @@ def read_message(encoded: bytes, tag: int | None, *, states_first_acquirer: bool
     is_redelivered = not header.get(_FIRST_ACQUIRER) if states_first_acquirer else None
     if header.get(_DELIVERY_COUNT):
         is_redelivered = True
-    delivery = Delivery(encoded, tag, is_redelivered, sections.get(_PROPERTIES), sections.get(_APPLICATION_PROPERTIES))
-    if chunks or isinstance(sections.get(_VALUE), str):
+    ids = sections.get(_PROPERTIES), sections.get(_APPLICATION_PROPERTIES)
+    is_text = not chunks and isinstance(sections.get(_VALUE), str)
+    delivery = Delivery(encoded, tag, is_redelivered, *ids, headers=headers_of(given, *content, is_utf8=is_text))
+    if chunks or is_text:
         return delivery._replace(payload=b"".join(chunks) if chunks else str(sections[_VALUE]))
     return delivery._replace(fault="the message has no body of text or bytes; this is the whole message")
 

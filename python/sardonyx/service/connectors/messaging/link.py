@@ -10,8 +10,9 @@ import asyncio
 import os
 import ssl
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Hashable, Sequence
+from collections.abc import Callable, Hashable, Mapping, Sequence
 from contextlib import suppress
+from types import MappingProxyType
 from typing import Any, NamedTuple, cast
 
 from sardonyx.service.connectors.messaging.address import Address
@@ -65,6 +66,8 @@ class Delivery(NamedTuple):
     """The publisher's header `document-id`."""
     fault: str | None = None
     """Why the message has no usable body."""
+    headers: Mapping[str, str] = MappingProxyType({})
+    """The publisher's headers, with `content-type` and `content-encoding` from the protocol's own properties."""
 
 
 class Record(NamedTuple):

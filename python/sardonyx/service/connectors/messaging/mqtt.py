@@ -15,6 +15,7 @@ from paho.mqtt.reasoncodes import ReasonCode
 from paho.mqtt.subscribeoptions import SubscribeOptions
 
 from sardonyx.service.connectors.messaging.address import Address
+from sardonyx.service.connectors.messaging.headers import headers_of
 from sardonyx.service.connectors.messaging.link import (
     HEARTBEAT_SECONDS,
     Delivery,
@@ -236,13 +237,18 @@ class MqttLink(Link):
             self._skipped.append([])
         if self._settings.client_id is not None and self.warning is None:
             self._check_topic(message.topic)
-        headers = dict(getattr(message.properties, "UserProperty", ()))
+        headers = headers_of(
+            dict(getattr(message.properties, "UserProperty", ())),
+            getattr(message.properties, "ContentType", None),
+            is_utf8=bool(getattr(message.properties, "PayloadFormatIndicator", 0)),
+        )
         message_id = headers.get("message-id")
         if message.retain and not message_id:
             # A retained message is a copy, which every new session gets.
             message_id = f"retained-{content_id(message.topic.encode() + bytes(1) + message.payload)}"
         tag, is_redelivered = message.mid if message.qos else None, True if message.dup else None  # Artemis omits DUP
-        self._deliver(Delivery(bytes(message.payload), tag, is_redelivered, message_id, headers.get("document-id")))
+        ids = message_id, headers.get("document-id")
+        self._deliver(Delivery(bytes(message.payload), tag, is_redelivered, *ids, headers=headers))
 
     def _check_topic(self, topic: str) -> None:
         """A session keeps its earlier subscriptions. Their messages are not dropped: brokers may rename topics."""

@@ -10,6 +10,7 @@ from itertools import count
 from typing import Any
 
 from sardonyx.service.connectors.messaging.address import Address
+from sardonyx.service.connectors.messaging.headers import headers_of
 from sardonyx.service.connectors.messaging.link import (
     HEARTBEAT_SECONDS,
     PREFETCH,
@@ -35,6 +36,8 @@ _END_OF_HEADERS = re.compile(rb"\r?\n\r?\n")
 _HEADER_BYTES = 16 * 2**20
 _WINDOWS = {"prefetch-count": PREFETCH, "activemq.prefetchSize": PREFETCH, "consumer-window-size": 8 * 2**20}
 """For RabbitMQ, ActiveMQ Classic and Artemis; the last is in bytes."""
+_OWN_HEADERS = frozenset({"ack", "content-length", "destination", "message-id", "subscription", "timestamp"})
+"""The broker's headers, which do not mean what a publisher's headers of these names would."""
 _LARGE_BYTES = 4_000_000
 """By default, RabbitMQ disconnects at a frame of 4 MiB, without saying why."""
 
@@ -96,7 +99,7 @@ class StompLink(Link):
         self._reader = FrameReader()
         self._receipts = map(str, count())
         self._large_reply: Reply | None = None
-        self._is_rabbitmq = False
+        self._is_rabbitmq = self._is_activemq = False
         self._silence_seconds = float("inf")
         self._heard_at = self._beat_at = time.monotonic()
 
@@ -121,7 +124,10 @@ class StompLink(Link):
             if frame.cmd == "MESSAGE":
                 is_redelivered = headers.get("redelivered") == "true" or (False if self._is_rabbitmq else None)
                 ids = _lasting_id(headers), headers.get("document-id")
-                self._deliver(Delivery(frame.body, headers["ack"], is_redelivered, *ids))
+                given = {name: value for name, value in headers.items() if name not in _OWN_HEADERS}
+                # ActiveMQ gives a text message no length.
+                given = headers_of(given, is_utf8=self._is_activemq and "content-length" not in headers)
+                self._deliver(Delivery(frame.body, headers["ack"], is_redelivered, *ids, headers=given))
             elif frame.cmd == "RECEIPT":
                 self._answer(headers["receipt-id"])
             elif frame.cmd == "CONNECTED":
@@ -132,6 +138,7 @@ class StompLink(Link):
 
     def _on_connected(self, headers: dict[str, str]) -> None:
         self._is_rabbitmq = headers.get("server", "").startswith("RabbitMQ")
+        self._is_activemq = any(name in headers.get("server", "") for name in ("ActiveMQ", "Artemis"))
         if milliseconds := int(headers.get("heart-beat", "0,0").partition(",")[0]):
             self._silence_seconds = 2 * max(milliseconds / 1000, HEARTBEAT_SECONDS)
         self._answer("login")
