@@ -23,7 +23,7 @@ from sardonyx.cli import main
 MODULES = [
     "", ".config", ".errors", ".generations", ".profiles", ".relational", ".routing", ".routing.kafka", ".service",
     ".settings", ".spark", ".store", ".store.tables", ".workloads", ".joins.reference", ".relational.joins.reference",
-    ".inputs.feeds",
+    ".inputs.feeds", ".service.contracts",
 ]  # fmt: skip
 SINGLE_NAMES = [
     ".explanation:PlanExplanation", ".model:notification_id", ".reports:RegisterReport", ".spark.session:SETTINGS",
