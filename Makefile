@@ -1,6 +1,6 @@
 # `make` alone lists what can be made; every target says it in its "##" comment.
 .DEFAULT_GOAL := help
-.PHONY: help python java browser pgbouncer images install lock demo wheel collect test python-test spark-test durations quick soak newest lint rust-lint types rust-test bench bench-full figures docs docs-check site clean
+.PHONY: help python java browser pgbouncer images install lock demo wheel collect test python-test spark-test durations quick soak list-soak endurance newest lint rust-lint types rust-test bench bench-full figures docs docs-check site clean
 SHELL := bash
 
 VENV := .venv
@@ -158,10 +158,34 @@ durations: ## record the times of the last `make test` in tests/durations.json, 
 quick: install ## the Python tests without Spark and without the long ones (3 to 4 minutes)
 	$(PYTEST) -m 'not soak and not spark and not alone and not slow' --hypothesis-profile quick --numprocesses auto $(GROUPED)
 
-soak: install wheel ## the long runs: drivers that are killed, random comparisons at full size, millions of documents against the oracle, hostile documents (hours)
-	$(PYTEST) -m soak
+# tests/support/soak.py says which tests each of these parts has.
+SOAK_MARKED := $(addprefix soak-,core properties joins sql spark spark-kills spark-3.5 spark-4.0 spark-newest wheel \
+	service service-kills service-memory brokers broker-kills routing sites sites-spark sites-releases prefilter)
+SOAK_PARTS := $(SOAK_MARKED) soak-volume soak-parser
+.PHONY: $(SOAK_PARTS)
+
+soak: ## the long runs: killed processes, large random comparisons, other Spark versions (hours); soak-NAME runs one part
+	$(MAKE) --keep-going --no-print-directory $(SOAK_PARTS)
+
+list-soak: ## list the parts of `make soak`, each of at most 30 minutes on two idle cores
+	@printf '%s\n' $(SOAK_PARTS)
+
+$(SOAK_MARKED): soak-%: install
+	JDK_JAVA_OPTIONS='$(SHORT_JVM)' $(PYTEST) -m soak --soak-part $* -o faulthandler_timeout=0 $(RECORDED)
+
+soak-wheel: wheel
+soak-service-kills: pgbouncer
+soak-service-memory: export SARDONYX_SOAK_SECONDS ?= 1500
+
+soak-volume: install
+	$(PYTEST) tests/property --hypothesis-profile soak --timeout 1800 -o faulthandler_timeout=0 $(RECORDED)
+
+soak-parser:
+	SDX_TEST_MUTATIONS=10000000 $(CARGO) test --package sardonyx-core --locked --profile quick --lib mutated_documents_agree
+
+endurance: install ## soak-service-memory for an hour, and soak-volume at 30 to 70 times its size (many hours)
+	$(PYTEST) -m soak --soak-part service-memory
 	$(PYTEST) tests/property tests/hostile --hypothesis-profile long --timeout 0
-	SDX_TEST_MUTATIONS=10000000 cargo test --package sardonyx-core --locked --profile quick --lib mutated_documents_agree
 
 newest: ## `make test` with the newest versions that pyproject.toml allows, and the newest PySpark, in .venv-newest
 	rm -rf .venv-newest

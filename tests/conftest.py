@@ -1,6 +1,6 @@
 """What all tests share: the profiles of Hypothesis, the place of the repository, and PostgreSQL.
 
-Profiles: `quick` (in `make quick`), `ci` (the default, in `make test`) and `long` (by hand, for a night).
+Profiles: `quick` (`make quick`), `ci` (the default, `make test`), `soak` (`make soak`) and `long` (`make endurance`).
 """
 
 import os
@@ -21,6 +21,7 @@ _COMMON = {"deadline": None, "suppress_health_check": [HealthCheck.too_slow]}  #
 
 settings.register_profile("quick", max_examples=20, derandomize=True, **_COMMON)
 settings.register_profile("ci", max_examples=100, derandomize=True, print_blob=True, **_COMMON)
+settings.register_profile("soak", max_examples=500, print_blob=True, **_COMMON)
 settings.register_profile("long", max_examples=20_000, print_blob=True, **_COMMON)
 settings.load_profile("ci")
 

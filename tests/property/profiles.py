@@ -1,4 +1,4 @@
-"""How much the volume tests do, by the profile of Hypothesis that is loaded (quick, ci or long).
+"""How much the volume tests do, by the profile of Hypothesis that is loaded (quick, ci, soak or long).
 
 `SARDONYX_TEST_PAIRS` sets the number of (document, expression) pairs, `SARDONYX_TEST_SEED` the first seed.
 """
@@ -22,6 +22,7 @@ class Profile:
 PROFILES = {
     "quick": Profile(pairs=20_000, populations=15, seconds=5),
     "ci": Profile(pairs=30_000, populations=30, seconds=5),
+    "soak": Profile(pairs=150_000, populations=150, seconds=60),
     "long": Profile(pairs=10_000_000, populations=5_000, seconds=60),
 }
 PROFILE = PROFILES.get(settings.get_current_profile_name(), PROFILES["quick"])

@@ -1,0 +1,61 @@
+"""A pytest plugin that divides the tests marked `soak` into parts: `pytest -m soak --soak-part NAME`."""
+
+from pathlib import Path
+
+import pytest
+
+_VERSIONS = "tests/spark/test_spark_versions.py::test_other_versions"
+
+PARTS = {
+    "core": [""],
+    "properties": ["tests/property/"],
+    "joins": ["tests/property/test_join"],
+    "sql": ["tests/sql/"],
+    "spark": ["tests/spark/", "tests/releases/test_page_commands.py::test_command_on_spark"],
+    "spark-kills": ["tests/spark/test_spark_exactly_once.py"],
+    "spark-3.5": [f"{_VERSIONS}[3.5]"],
+    "spark-4.0": [f"{_VERSIONS}[4.0]"],
+    "spark-newest": [f"{_VERSIONS}[newest]"],
+    "wheel": ["tests/spark/test_spark_submit.py"],
+    "service": ["tests/service/"],
+    "service-kills": ["tests/service/test_crashes.py", "tests/service/standby/", "tests/service/deadlines/test_kills"],
+    "service-memory": ["tests/service/test_soak.py"],
+    "brokers": ["tests/service/messaging/"],
+    "broker-kills": ["tests/service/messaging/test_kills.py"],
+    "routing": ["tests/routing/"],
+    "sites": ["tests/routing/test_kafka_"],
+    "sites-spark": [
+        "tests/routing/test_kafka_spark.py",
+        "tests/routing/test_kafka_hub.py",
+        "tests/routing/test_spark_",
+    ],
+    "sites-releases": ["tests/routing/test_kafka_beside_release", "tests/routing/test_restructuring_beside_release"],
+    "prefilter": ["tests/routing/test_prefilter"],
+}
+"""Prefixes of test ids. The longest matching prefix decides, so `core` has the tests that no other part names."""
+
+
+def part_of(test_id: str) -> str:
+    """The name of the part that runs this test."""
+    matching = {prefix: part for part, prefixes in PARTS.items() for prefix in prefixes if test_id.startswith(prefix)}
+    return matching[max(matching, key=len)]
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--soak-part", choices=list(PARTS), help="with `-m soak`, run only this part")
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    """Do not import the files of other parts."""
+    part = config.getoption("soak_part")
+    if not part or collection_path.is_dir():
+        return None
+    file = f"{collection_path.relative_to(config.rootpath)}::"
+    return None if part_of(file) == part or any(prefix.startswith(file) for prefix in PARTS[part]) else True
+
+
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Deselect the tests of other parts, where parts share a file."""
+    if part := config.getoption("soak_part"):
+        config.hook.pytest_deselected(items=[item for item in items if part_of(item.nodeid) != part])
+        items[:] = [item for item in items if part_of(item.nodeid) == part]
