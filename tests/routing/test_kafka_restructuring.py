@@ -4,22 +4,17 @@ from __future__ import annotations
 
 import json
 from collections import Counter
-from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
 
-import pytest
 from click.testing import CliRunner
 
 from sardonyx import Broker, Subscription
 from sardonyx.cli import main
-from sardonyx.routing.answers import answers
-from sardonyx.routing.kafka.data.shard_index import ShardIndex
 from sardonyx.routing.kafka.worker import Worker
-from tests.routing.hops import told_by, travel
+from tests.routing.hops import told_by
 from tests.routing.kafka_sites import Sites, until
 from tests.routing.test_restructuring import of, orders
-from tests.routing.test_versions import _network, _transformation
 from tests.support.servers import kafka
 
 
@@ -57,39 +52,3 @@ def test_steps_run_at_two_hops(cluster: tuple[str, kafka.Line], tmp_path: Path) 
         headers = [json.loads(dict(message.headers() or ())["parts"] or "") for message in carried]
         assert [len(header.get("steps", ())) for header in headers] == steps
         assert [b"<line>" in (message.value() or b"") for message in carried] == [False, True, False]
-
-
-def _answer_a_projection(broker):
-    journey = travel(_network(), "paris", orders())
-    answers(broker, [replace(orders(), payload=journey.links["oslo"].value)], [journey.part("oslo")])
-
-
-@pytest.mark.parametrize("has_shards", [False, True])
-def test_a_restarted_worker_reports_a_projection_for_a_former_version(cluster, tmp_path, caplog, has_shards):
-    sites = Sites(tmp_path, cluster[0], [("a", "a")])
-    for result in ("$o/name", "$o/note"):
-        sites.register("a", _transformation(of(1, result)))
-    until(lambda: len(sites.records("a", "registrations")) == 2, "both versions")
-    if has_shards:
-        with closing(ShardIndex(sites.settings["a"], 0, None)) as index:
-            _answer_a_projection(index.broker)
-    else:
-        with sites.running() as workers:
-            _register_and_wait(sites, workers["a"], Subscription("later", "/later"))
-            _answer_a_projection(workers["a"].router.broker)
-    assert "may have missed" in caplog.text
-
-
-def test_a_running_worker_reports_a_projection_for_a_version_that_never_answered(cluster, tmp_path, caplog):
-    sites = Sites(tmp_path, cluster[0], [("a", "a")])
-    with sites.running() as workers:
-        for one in (_transformation(of(1, "$o/name")), _transformation(of(1, "$o/note")), Subscription("later", "/a")):
-            _register_and_wait(sites, workers["a"], one)
-        _answer_a_projection(workers["a"].router.broker)
-    assert "may have missed" in caplog.text
-
-
-def _register_and_wait(sites, worker, subscription):
-    sites.register("a", subscription)
-    broker, name = worker.router.broker, subscription.subscription_id
-    until(lambda: name in broker and broker[name] == subscription, "the worker has it")

@@ -4,15 +4,14 @@ They run on a part as on any document. The answers of those that it was not made
 the document, or were not known where the part was made. One whose steps have been run on the way answers on the part
 whenever it would on the document, though not the same: its remainder query then gives the result.
 
-A subscription that a part was not made for gets a dead letter if the part proves its interest in the document. If only
-a former version has an answer (see `versions`), the loss is likely but not certain, and the log has a warning.
+A transformation that was edited after the part was made answers in the version that `history` chooses. A new
+subscription gets a dead letter if the part proves its interest in the document.
 """
 
 from __future__ import annotations
 
 import json
-import logging
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from functools import lru_cache
 from typing import Any, NamedTuple
@@ -23,18 +22,15 @@ from sardonyx import _core
 from sardonyx.broker import Broker
 from sardonyx.errors import EvaluationError
 from sardonyx.model import DeadLetter, Document, Notification, Subscription
+from sardonyx.routing.history import Candidates, History, newest_fitting
 from sardonyx.routing.parts import Part, lines_of, read_needs
 from sardonyx.routing.restructuring import TEMPLATE, Template
-from sardonyx.routing.versions import Versions
+from sardonyx.routing.table_versions import Position
+from sardonyx.routing.versions import Versions, held_version
 from sardonyx.settings import BrokerSettings, Limits
 from sardonyx.subscriptions import tabular
 
 __all__ = ["answers"]
-
-_LOG = logging.getLogger("sardonyx")
-
-_MOST_NAMED = 10
-"""So many ids of each kind stand in a warning."""
 
 _MOST_TRIES = 10
 """So often documents are matched again while subscriptions change all the time."""
@@ -45,6 +41,15 @@ _QUERY_LIMITS = Limits().model_dump(include={"query_bytes", "query_depth", "quer
 _TOO_LATE = (
     "the subscription was registered or changed after another site had left out parts of this document that it needs; "
     "publish the document again for a result"
+)
+_RENAMED = (
+    "the subscription wanted this document, but was removed while a projection of the document was on its way, and a "
+    "subscription that was registered meanwhile may need parts that the projection lacks; if that is its replacement, "
+    "publish the document again. An edit that keeps the id loses no result"
+)
+_FORGOTTEN = (
+    "subscriptions were changed after another site had left out parts of this document, and their former versions are "
+    "no longer kept, so edited transformations may have missed it; publish the document again"
 )
 
 _Said = dict[str | None, str | DeadLetter | None]
@@ -84,15 +89,71 @@ class _Needs(NamedTuple):
 
 
 def answers(
-    broker: Broker, documents: Sequence[Document], parts: Sequence[Part]
+    site: str, broker: Broker, versions: Versions, documents: Sequence[Document], parts: Sequence[Part]
 ) -> tuple[list[Notification], list[DeadLetter]]:
     """The notifications and dead letters of parts, as those of the whole documents would be."""
-    versions = Versions.of(broker)
+    found, too_late, answering = _evaluate(broker, documents, parts)
+    for row, name in too_late:
+        found[row][name] = _letter(_TOO_LATE, documents[row], name)
+    versions.watch(broker, answering)
+    history = versions.history()  # after matching, so that it has every edit that the broker had
+    positions = [part.table.position(site, one.arrival) for one, part in zip(documents, parts, strict=True)]
+    if rows := [row for row, position in enumerate(positions) if history.has_edits_since(position)]:
+        candidates = history.candidates([positions[row] for row in rows], broker.settings)
+        by_version, _, _ = _evaluate(candidates.broker, [documents[row] for row in rows], [parts[row] for row in rows])
+        for row, said in zip(rows, by_version, strict=True):
+            overtaken = _Overtaken(history, candidates, documents[row], parts[row], positions[row])
+            kept = {name: answer for name, answer in found[row].items() if not overtaken.is_decided(name)}
+            found[row] = overtaken.chosen(said) | kept
+    for document, position, said in zip(documents, positions, found, strict=True):
+        if history.has_gap_since(position):
+            said.setdefault(None, _letter(_FORGOTTEN, document))
+    return _reported(broker, documents, found)
+
+
+class _Overtaken(NamedTuple):
+    """A part that was made before some edits."""
+
+    history: History
+    candidates: Candidates
+    document: Document
+    part: Part
+    position: Position
+
+    def fits(self, subscription: Subscription) -> bool:
+        return _needs_of(subscription).are_met_by(self.part)
+
+    def is_decided(self, name: str | None) -> bool:
+        """Whether a subscription's answer comes from `chosen`, in this shard or in another."""
+        edits = [] if name is None else self.candidates.edits(name, self.position)
+        return any(edit.was_elsewhere for edit in edits) or newest_fitting(edits, self.fits) is not None
+
+    def chosen(self, by_version: _Said) -> _Said:
+        """The answers of the edited subscriptions, given those of all candidates."""
+        said: _Said = {}
+        for key, answer in by_version.items():
+            if key is None:
+                said[None] = answer
+                continue
+            version = self.candidates.versions[key]
+            edits = self.candidates.edits(name := version.subscription_id, self.position)
+            if version != newest_fitting(edits, self.fits):
+                continue
+            if edits[0].after is not None:
+                said[name] = replace(answer, subscription_id=name) if isinstance(answer, DeadLetter) else answer
+            elif self.history.may_have_successor(self.position, self.fits):
+                said[name] = _letter(_RENAMED, self.document, name)
+        return said
+
+
+def _evaluate(
+    broker: Broker, documents: Sequence[Document], parts: Sequence[Part]
+) -> tuple[list[_Said], list[tuple[int, str]], list[Subscription]]:
+    """The exact answers; the rows and ids where a part only proves an interest; and the subscriptions that answered."""
     for _ in range(_MOST_TRIES):
         generation = broker.generation
         found = _said(broker, documents)
-        asked = {name: _registered(broker, name) for name in set().union(*found) if name is not None}
-        missed = list(_missed(broker, versions, documents, parts))
+        asked = {name: held_version(broker, name) for name in set().union(*found) if name is not None}
         if broker.generation == generation:
             break  # else a subscription may have been replaced between its answer and the look at what it needs
     known = {name: one for name, one in asked.items() if one is not None}
@@ -111,33 +172,11 @@ def answers(
         finished = _said(_remainders(broker.settings, remainders), [documents[row] for row in rows])
         for (row, names), said in zip(rows.items(), finished, strict=True):
             found[row] |= {name: said[name] for name in names if name in said}
-    versions.note((known[name] for name in set().union(*found) if name is not None), generation)
-    for row, name in too_late:
-        error = EvaluationError(_TOO_LATE, document_id=documents[row].document_id, subscription_id=name)
-        found[row][name] = DeadLetter.of(error)
-    if missed := [(row, name) for row, name in missed if name not in found[row]]:
-        _LOG.warning(
-            "the subscriptions %s have changed, and may have missed the documents %s, which arrived with only what "
-            "their former versions need; publish the documents again for their results",
-            _named({name for _, name in missed}), _named({documents[row].document_id for row, _ in missed}),
-        )  # fmt: skip
-    return _reported(broker, documents, found)
+    return found, too_late, [known[name] for name in set().union(*found) if name is not None]
 
 
-def _missed(
-    broker: Broker, versions: Versions, documents: Sequence[Document], parts: Sequence[Part]
-) -> Iterator[tuple[int, str]]:
-    """Rows and ids where a part was made for a former version of a subscription, and is too little for today's."""
-    for row, former in versions.answering(broker, documents):
-        today, part = _registered(broker, former.subscription_id), parts[row]
-        reads_stream = today is not None and today.stream in (None, documents[row].stream)
-        if reads_stream and _needs_of(former).are_met_by(part) and not _needs_of(today).are_met_by(part):
-            yield row, former.subscription_id
-
-
-def _named(ids: set[str]) -> str:
-    more = f" and {len(ids) - _MOST_NAMED:,} more" if len(ids) > _MOST_NAMED else ""
-    return ", ".join(map(repr, sorted(ids)[:_MOST_NAMED])) + more
+def _letter(reason: str, document: Document, subscription_id: str | None = None) -> DeadLetter:
+    return DeadLetter.of(EvaluationError(reason, document_id=document.document_id, subscription_id=subscription_id))
 
 
 def _is_undecided(answer: str | DeadLetter | None) -> bool:
@@ -164,13 +203,6 @@ def _reported(
         news += [Notification(name, who, ids.make(name, who, stream), result) for who, result in told]
         letters += [letter for letter in said.values() if isinstance(letter, DeadLetter)]
     return news, letters
-
-
-def _registered(broker: Broker, subscription_id: str) -> Subscription | None:
-    try:
-        return broker[subscription_id]
-    except KeyError:
-        return None
 
 
 def _needs_of(subscription: Subscription | None) -> _Needs:

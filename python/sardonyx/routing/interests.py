@@ -15,7 +15,7 @@ from sardonyx import _core
 from sardonyx.routing.generalisation import Generaliser, Query
 from sardonyx.subscriptions import tabular
 
-__all__ = ["EVERYTHING", "QUERIES", "CappedQueries", "Change", "Interests", "conditions", "filters_of"]
+__all__ = ["EVERYTHING", "QUERIES", "CappedQueries", "Change", "Interests", "conditions", "filters_of", "unprojected"]
 
 EVERYTHING = "/*"
 """The routing query that every document satisfies."""
@@ -69,6 +69,14 @@ def conditions(subscriptions: pa.Table) -> pa.Table:
         **{name: found[name] for name in _MORE},
     }
     return pa.concat_tables([filters, pa.table(mapped, schema=QUERIES)])
+
+
+def unprojected(queries: pa.Table) -> pa.Table:
+    """The same routing queries, asking for whole documents."""
+    nothing = pa.nulls(queries.num_rows, pa.string())
+    for name in ("needs", "steps"):
+        queries = queries.set_column(QUERIES.get_field_index(name), name, nothing)
+    return queries
 
 
 def filters_of(queries: pa.Table) -> list[pa.Table]:

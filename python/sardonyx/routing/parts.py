@@ -12,7 +12,7 @@ import hashlib
 import json
 from base64 import b64encode
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import lru_cache, partial
 from typing import Any, Literal, NamedTuple
 
@@ -20,9 +20,21 @@ import pyarrow as pa
 
 from sardonyx import _core
 from sardonyx.routing.restructuring import TEMPLATE, Step, Template, shared_steps, template_line, without_variants
+from sardonyx.routing.table_versions import TableVersion
 from sardonyx.settings import Limits
 
-__all__ = ["IN_PARTS", "LINK", "Cargo", "Part", "lines_of", "needed", "needs_of", "part_of", "read_needs"]
+__all__ = [
+    "IN_PARTS",
+    "LINK",
+    "Cargo",
+    "Part",
+    "lines_of",
+    "needed",
+    "needs_of",
+    "part_of",
+    "read_needs",
+    "with_version",
+]
 
 IN_PARTS = "\t"
 """Ends the name of a target whose queries need only parts of documents."""
@@ -107,6 +119,8 @@ class Part:
     """What it was made for: a token for each line."""
     steps: frozenset[str] = frozenset()
     """The names of the steps that have been run on it."""
+    table: TableVersion = field(default=TableVersion(), compare=False)
+    """The subscriptions that it was made for."""
 
     @classmethod
     def read(cls, text: str) -> Part:
@@ -117,17 +131,25 @@ class Part:
         match said:
             case {"sites": list(sites), "needs": str(needs), "steps": list(steps)}:
                 if all(isinstance(name, str) for name in (*sites, *steps)) and "".join(steps).isascii():
-                    return cls(frozenset(sites), _tokens(needs), frozenset(steps))
+                    table = TableVersion.from_json(said.get("table"))
+                    return cls(frozenset(sites), _tokens(needs), frozenset(steps), table)
         raise ValueError("it must be a JSON object with sites and needs")
 
     def header(self) -> str:
         """The inverse of `read`."""
         steps = {"steps": sorted(self.steps)} if self.steps else {}
-        return json.dumps({"sites": sorted(self.sites), "needs": _joined(self.needs), **steps})
+        fields = {"sites": sorted(self.sites), "needs": _joined(self.needs), **steps}
+        return with_version(json.dumps(fields), self.table)
 
     def has(self, line: str) -> bool:
         """Whether it has all that a line asks for."""
         return _token(line) in self.needs or (_CONDITION in line and _token(_ALL_ITEMS) in self.needs)
+
+
+@lru_cache(maxsize=100)
+def with_version(header: str, table: TableVersion) -> str:
+    """A header that has no `Part.table` yet, with this one."""
+    return f'{header[:-1]}, "table": {json.dumps(table.to_json())}}}' if table.offsets else header
 
 
 class Cargo(NamedTuple):
@@ -138,7 +160,7 @@ class Cargo(NamedTuple):
     form: Literal["whole", "projected", "restructured"]
     """The whole document, a projection, or a projection with the precomputed values of steps."""
     size_bytes: int
-    """With the header `parts`, before compression."""
+    """With the header `parts` but without the table version in it, before compression."""
     steps: tuple[str, ...] = ()
     """The steps that have been run, as queries."""
 

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from datetime import datetime
+from functools import cache, partial
 from itertools import groupby
 from pathlib import Path
 
@@ -15,11 +17,14 @@ from sardonyx.inputs.encoding import as_bytes
 from sardonyx.kafka.records import Headers, Record
 from sardonyx.model import DeadLetter, Document
 from sardonyx.routing.answers import answers
+from sardonyx.routing.heartbeats import Watermark
 from sardonyx.routing.interests import EVERYTHING, Change, Interests
-from sardonyx.routing.parts import LINK, Cargo, Part, part_of
+from sardonyx.routing.parts import LINK, Cargo, Part, part_of, with_version
 from sardonyx.routing.records import Arrival, RerootedArrival, dead_letter, notification, refusal
 from sardonyx.routing.sites import Sites
 from sardonyx.routing.table import Hop, RoutingTable, by_target
+from sardonyx.routing.table_versions import TableVersion
+from sardonyx.routing.versions import Versions, WatchedVersions
 from sardonyx.settings import BrokerSettings
 from sardonyx.system.durable import read_json, write_json
 
@@ -32,6 +37,9 @@ _STATE = "router.json"
 
 _LOCAL = ("limit", "doctype_forbidden")
 """Why a site refuses documents that others may take: their `Limits` differ."""
+
+_LinkVersions = Callable[[frozenset[str]], TableVersion]
+"""The version of the table for the sites behind a link."""
 
 
 class Router:
@@ -66,6 +74,10 @@ class Router:
         self.table.generations = generations
         self.stale: frozenset[str] = frozenset()
         """Sites whose newest subscriptions the table may lack: the links to them take every document, whole."""
+        self.watermarks: Mapping[str, Watermark] = {}
+        """The subscriptions of other sites that the table is known to include; projections name them."""
+        self.versions: Versions = WatchedVersions()
+        """The recent edits of the transformations in `broker`."""
 
     @property
     def generations(self) -> dict[str, int]:
@@ -105,7 +117,7 @@ class Router:
             files[name] = Path(publish_generation(broker, root / name).path).name
         links = sorted(map(list, self.sites.links))
         needs = {site: sorted(lines) for site, lines in self.needs.items()}
-        known = {"generations": self.generations, "needs": needs}
+        known = {"generations": self.generations, "needs": needs, "withdrawn_at": self.table.withdrawn_at}
         write_json(root / _STATE, {"site": self.site, "links": links, **known, **files})
         for name in files:
             clean(root / name)
@@ -133,6 +145,7 @@ class Router:
         sites = Sites([(one, other) for one, other in state["links"]])
         router._set(state["site"], sites, broker, wanted, state["generations"])
         router.needs = {site: frozenset(lines) for site, lines in state.get("needs", {}).items()}
+        router.table.withdrawn_at = state.get("withdrawn_at", {})
         return router
 
     def learn(self, news: Interests | Change) -> bool:
@@ -180,15 +193,16 @@ class Router:
         [('link.london', b'1')]
         """
         records: list[Record] = []
+        version_for = cache(partial(TableVersion.of, self.watermarks))
         for in_part, run in groupby(arrivals, lambda arrival: bool(arrival.parts)):
-            records += (self._pass_on if in_part else self._route_whole)(list(run))
+            records += (self._pass_on if in_part else self._route_whole)(list(run), version_for)
         return records
 
     def _stale_ids(self) -> list[str]:
         """A stale site counts like a site that has announced nothing."""
         return [f"{site}\n" for site in sorted(self.stale)]
 
-    def _route_whole(self, arrivals: Sequence[Arrival]) -> list[Record]:
+    def _route_whole(self, arrivals: Sequence[Arrival], version_for: _LinkVersions) -> list[Record]:
         # One pass over each document decides who wants it, here and elsewhere.
         routes = Routes(self.table.wanted.index)
         report = self.broker.publish_many([arrival.document for arrival in arrivals], routes=routes)
@@ -229,7 +243,8 @@ class Router:
                 if part is None:
                     records.append(Record(topic, key, payload, headers))
                 else:
-                    records.append(Record(topic, key, part[0], [*headers, ("parts", part[1].encode())]))
+                    header = with_version(part[1], version_for(self.sites.behind(self.site, root)[hop.neighbour]))
+                    records.append(Record(topic, key, part[0], [*headers, ("parts", header.encode())]))
         records += map(notification, report)
         records += map(refusal, letters)
         return records
@@ -241,7 +256,7 @@ class Router:
             return False
         return True
 
-    def _pass_on(self, arrivals: Sequence[Arrival]) -> list[Record]:
+    def _pass_on(self, arrivals: Sequence[Arrival], version_for: _LinkVersions) -> list[Record]:
         """The records of documents that came in part: each link takes what is needed behind it.
 
         Joins do not see them. For who has one that is satisfied, the document would have come whole.
@@ -258,35 +273,51 @@ class Router:
             else:
                 readable.append(arrival)
         documents = [arrival.document for arrival in readable]
-        news, letters = answers(self.broker, documents, parts)
+        news, letters = answers(self.site, self.broker, self.versions, documents, parts)
         unread, limits = _unread(letters), self.broker.settings.limits
         for arrival, part, wanted_by in zip(readable, parts, self.table.match(documents), strict=True):
             name, payload, root = arrival.document.document_id, arrival.document.payload, arrival.root or self.site
             if root not in self.sites.neighbours:
                 letters.append(DeadLetter.of(_unknown_root(name, root)))
                 continue
-            for hop in self._onward(root, part, [*wanted_by, *self._stale_ids()], name in unread):
+            behind = self.sites.behind(self.site, root)
+            undecided = {
+                neighbour
+                for neighbour, sites in behind.items()
+                if name in unread or self._is_for_other_table(part, arrival.document.arrival, sites, version_for(sites))
+            }
+            for hop in self._onward(root, part, [*wanted_by, *self._stale_ids()], undecided):
                 assert isinstance(payload, bytes), "it has been matched"
-                came = replace(part, sites=hop.takers)
+                came = replace(part, sites=hop.takers, table=TableVersion())
                 smaller = None if hop.needs is None else part_of(payload, hop.takers, hop.needs, limits, came)
                 value, header = smaller or (payload, came.header())
-                headers = [*self._headers(arrival), ("parts", header.encode())]
+                table = part.table.shared_with(version_for(behind[hop.neighbour])) if smaller else part.table
+                headers = [*self._headers(arrival), ("parts", with_version(header, table).encode())]
                 records.append(Record(f"link.{hop.neighbour}", name.encode(), value, headers))
         return [*records, *map(notification, news), *map(refusal, letters)]
 
-    def _onward(self, root: str, part: Part, wanted_by: Sequence[str], is_unread: bool) -> Iterator[Hop]:
+    def _is_for_other_table(
+        self, part: Part, arrival: datetime | None, sites: frozenset[str], own: TableVersion
+    ) -> bool:
+        """Whether a part may have been made for a query of these sites that this table no longer has, or not yet."""
+        made_at, withdrawn_at = part.table.time_for(arrival), self.table.withdrawn_at
+        return any(made_at < withdrawn_at.get(site, made_at) for site in sites) or part.table.is_ahead_of(own)
+
+    def _onward(self, root: str, part: Part, wanted_by: Sequence[str], undecided: set[str]) -> Iterator[Hop]:
         """The links that take a part: those to the sites that it names, and, if it is for this link, who wants it.
 
-        A routing query holds on a part if its transformation has something for the document.
+        A routing query holds on a part if its transformation has something for the document. The table cannot
+        judge the part for the `undecided` neighbours, so these get it unchanged.
         """
         hops = {hop.neighbour: hop for hop in self.table.hops(root, wanted_by)}
         is_open = LINK + self.site in part.sites
         for neighbour, behind in self.sites.behind(self.site, root).items():
-            named = frozenset(behind if is_open and is_unread else behind & part.sites)
+            named = frozenset(behind if is_open and neighbour in undecided else behind & part.sites)
             hop = hops.get(neighbour, Hop(neighbour, frozenset(), None))
             if takers := named | hop.takers if is_open else named:
                 # What a site needs whose queries do not hold here is not known.
-                yield Hop(neighbour, takers, hop.needs if named <= hop.takers else None)
+                is_known = named <= hop.takers and neighbour not in undecided
+                yield Hop(neighbour, takers, hop.needs if is_known else None)
 
     def _headers(self, arrival: Arrival) -> Headers:
         document, root = arrival.document, arrival.root or self.site

@@ -23,6 +23,7 @@ from sardonyx.kafka.records import Headers, Received, Record
 from sardonyx.routing.partitions import Partitions
 from sardonyx.routing.records import Arrival, arrivals
 from sardonyx.routing.router import Router
+from sardonyx.routing.versions import Versions
 from sardonyx.settings import Limits
 
 __all__ = [
@@ -134,7 +135,7 @@ class Handover:
 def forwarder(router: Router) -> Router:
     """A router that shares the routing table of another, and has no subscriptions."""
     made = copy.copy(router)
-    made.broker = Broker(router.broker.settings)
+    made.broker, made.versions = Broker(router.broker.settings), Versions()
     return made
 
 

@@ -6,6 +6,7 @@ Each routing query leads to a *target*: a site, by its name, or a link, as `LINK
 from __future__ import annotations
 
 import os
+import time
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
@@ -24,6 +25,7 @@ from sardonyx.routing.sites import Sites
 
 __all__ = ["Hop", "RoutingTable", "by_target"]
 
+_FOR_PARTS = f"{IN_PARTS}\n"
 _ROOTS = ":"
 """In the target of a link, begins a hexadecimal bit set of `Sites.bit`: only documents of these roots count."""
 
@@ -46,12 +48,15 @@ class RoutingTable:
         self.generations: dict[str, int] = {}
         self.needs: dict[str, frozenset[str]] = {}
         """By target, what its transformations need."""
+        self.withdrawn_at: dict[str, float] = {}
+        """By site or neighbour, when a query for projections last left the table, in seconds since 1970."""
         self._starts: dict[str, dict[str, str]] = {}
         """By neighbour and key, the start of an entry's id, unless it is just the link's target."""
 
     def start_over(self, by_link: bool) -> None:
         """Forget all queries: each link, or else each site, gets everything until its queries are learned."""
         former = set(self.wanted)
+        self._note_withdrawals(self.sites.neighbours, former)
         if by_link:
             ids = [f"{LINK}{other}\n{entries.SILENT_KEY}" for other in self.sites.neighbours[self.site]]
         else:
@@ -88,7 +93,13 @@ class RoutingTable:
         for target, numbers in in_parts.items():
             lines = needs_of(queries.take(numbers))
             self.needs[target] = needed([self.needs[target], lines]) if target in self.needs else lines
+        self._note_withdrawals([neighbour], former)
         self._replace(former, queries)
+
+    def _note_withdrawals(self, sites: Iterable[str], ids: Iterable[str]) -> None:
+        """Call it before the queries with these ids are removed or replaced."""
+        if any(_FOR_PARTS in name and name in self.wanted for name in ids):
+            self.withdrawn_at = self.withdrawn_at | dict.fromkeys(sites, time.time())
 
     def _replace(self, former: list[str], queries: pa.Table) -> None:
         # New ones first: while both are there, a link carries too much, and never too little.
@@ -134,6 +145,7 @@ class RoutingTable:
             changed = {target + name for target in targets for name in queries["subscription_id"].to_pylist()}
             former += [target + name for target in targets for name in news.withdrawn]
             former += sorted(changed - set(ids.to_pylist()))
+        self._note_withdrawals([news.site], [*former, *pc.filter(ids, pc.is_valid(needs)).to_pylist()])
         self._replace(former, queries.set_column(0, "subscription_id", ids))
         if isinstance(news, Interests):
             self.needs[news.site] = lines

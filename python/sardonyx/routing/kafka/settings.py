@@ -84,6 +84,12 @@ class SiteSettings(Settings, frozen=True):
         description="Announce to each neighbour only what is not covered. If any site turns it off, lacks the topic "
         "`routes` or runs version 0.1, every site holds the ids and queries of all sites.",
     )
+    projection: bool | None = Field(
+        default=None,
+        description="Whether other sites may cut documents down to what this site's transformations read. False: its "
+        "subscriptions get whole documents. None: true if the topic `registrations` keeps the former versions of "
+        "edited transformations, with a `min.compaction.lag.ms` of at least an hour.",
+    )
     stale_after_seconds: float | None = Field(
         default=5,
         ge=2,
@@ -100,6 +106,11 @@ class SiteSettings(Settings, frozen=True):
         "own, `route run --shard N`, which load only its subscriptions. None: every worker loads all.",
     )
     limits: Limits = Field(default_factory=Limits, description="Limits on documents and queries.")
+    key_is_id: bool = Field(
+        default=True,
+        description="Whether the key is the id of a record without the header `document-id`. Turn it off if keys name "
+        "customers or sensors: the id is then made of site, partition and offset.",
+    )
     notification_ids: IdRule | None = Field(
         default=None, description="Whether a `notification_id` depends on the stream, as in `BrokerSettings`."
     )

@@ -16,9 +16,11 @@ from sardonyx.routing.kafka.settings import SiteSettings
 
 __all__ = [
     "PART_BYTES",
+    "accepts_projections",
     "compaction_lag_s",
     "create_topics",
     "keeps_records",
+    "registrations_lag_s",
     "require_registrations",
     "require_topics",
     "requirements",
@@ -34,7 +36,7 @@ _HEADER_BYTES = 16_384
 _UNLIMITED = 3 * 10**12
 """A retention of 95 years or 3 TB, or more, is another way to say -1."""
 _LAG_MS = 7 * 24 * 3_600_000
-"""For shards with a backlog, `registrations` keeps former versions as long as Kafka keeps documents by default."""
+"""For shards and projections, `registrations` keeps former versions as long as Kafka keeps documents by default."""
 _SHORT_LAG_S = 3_600
 _SEGMENT_MS = 3_600_000
 _COMPACT = {"cleanup.policy": "compact"}
@@ -52,7 +54,7 @@ def requirements(settings: SiteSettings) -> dict[str, str]:
     """The settings that topics need, by topic name, for people who create them."""
     needs = dict.fromkeys(_TABLES, "cleanup.policy=compact, 1 partition")
     needs["interests"] += f", segment.ms={_SEGMENT_MS}"
-    if settings.shards:
+    if settings.shards or (settings.neighbours and settings.projection is not False):
         needs["registrations"] += f", min.compaction.lag.ms={_LAG_MS}"
     needs["links"] = "cleanup.policy=compact, as many partitions as documents"
     needs |= dict.fromkeys(_links(settings), "cleanup.policy=delete")
@@ -163,6 +165,17 @@ def compaction_lag_s(config: Mapping[str, str] | None) -> float:
     return int((config or {}).get("min.compaction.lag.ms", 0)) / 1000
 
 
+def registrations_lag_s(settings: SiteSettings) -> float:
+    """The `compaction_lag_s` of a site's topic `registrations`. Raises `KafkaException`."""
+    topic = settings.topic("registrations")
+    return compaction_lag_s(clients.topic_configs(settings.cluster(), [topic]).get(topic))
+
+
+def accepts_projections(settings: SiteSettings, lag_s: float) -> bool:
+    """Whether a site with this `registrations_lag_s` asks for projections."""
+    return lag_s >= _SHORT_LAG_S if settings.projection is None else settings.projection
+
+
 def _risks(settings: SiteSettings, there: Mapping[str, int], configs: Mapping[str, Mapping[str, str]]) -> Iterator[str]:
     if "routes" not in there and settings.neighbours and settings.aggregate:
         yield (
@@ -173,6 +186,13 @@ def _risks(settings: SiteSettings, there: Mapping[str, int], configs: Mapping[st
         yield (
             f"shards that restart or repartition may notify twice: {settings.topic('registrations')} needs "
             f"min.compaction.lag.ms={_LAG_MS} and the ACL DescribeConfigs"
+        )
+    may_project = settings.neighbours and settings.projection is None and "registrations" in there
+    if may_project and not accepts_projections(settings, compaction_lag_s(configs.get("registrations"))):
+        yield (
+            "this site's transformations get whole documents, because compaction could drop the version that a "
+            f"projection was made for: give {settings.topic('registrations')} min.compaction.lag.ms={_LAG_MS} and the "
+            "ACL DescribeConfigs and restart the workers, or set `projection: false`"
         )
     interests = configs.get("interests", _COMPACT)
     if "compact" not in interests["cleanup.policy"] or int(interests.get("segment.ms", 0)) > 24 * _SEGMENT_MS:

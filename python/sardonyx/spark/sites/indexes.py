@@ -1,14 +1,23 @@
-"""`LatestIndex`: a changing broker, as the saved index that Spark's tasks load."""
+"""A changing broker as Spark's tasks get it: a saved index, and a broadcast of its recent edits."""
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
+from pyspark.sql import SparkSession
+
 from sardonyx.broker import Broker
 from sardonyx.generations import clean, publish_generation
+from sardonyx.routing.history import History
+from sardonyx.routing.versions import Versions
 from sardonyx.settings import Limits
 from sardonyx.spark.column.shipping import ShippedIndex
 from sardonyx.system.storage import Location
 
-__all__ = ["LatestIndex"]
+if TYPE_CHECKING:
+    from pyspark import Broadcast
+
+__all__ = ["LatestHistory", "LatestIndex"]
 
 
 class LatestIndex:
@@ -26,3 +35,24 @@ class LatestIndex:
             self._latest = (generation, ShippedIndex(published, self._limits, transient=True))
             clean(self._folder)
         return self._latest[1]
+
+
+class LatestHistory:
+    """Broadcasts the edits of a site's transformations. For one thread, between its jobs."""
+
+    def __init__(self, spark: SparkSession, versions: Versions) -> None:
+        self._spark, self._versions = spark, versions
+        self._history: History | None = None
+        self._broadcast: Broadcast[History] | None = None
+
+    def shipped(self) -> Broadcast[History] | None:
+        """None if the history is empty. Call it after `LatestIndex.shipped`, so that it has the index's edits."""
+        history = self._versions.history()
+        if history is not self._history:
+            if self._broadcast is not None:
+                self._broadcast.destroy()
+                self._broadcast = None
+            if history.edits or history.complete_from:
+                self._broadcast = self._spark.sparkContext.broadcast(history)
+            self._history = history
+        return self._broadcast

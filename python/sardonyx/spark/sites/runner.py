@@ -50,7 +50,7 @@ from sardonyx.spark.kafka import checkpoint_id
 from sardonyx.spark.portability import SCALA, Py4JError, require_classic, to_arrow
 from sardonyx.spark.session import local_session
 from sardonyx.spark.sites.checkpoint import SiteCheckpoint
-from sardonyx.spark.sites.indexes import LatestIndex
+from sardonyx.spark.sites.indexes import LatestHistory, LatestIndex
 from sardonyx.spark.sites.offsets import GroupOffsets
 from sardonyx.spark.sites.second_stage import SecondStage
 from sardonyx.spark.sites.sources import Input, find_inputs, read_stream
@@ -119,7 +119,8 @@ class SparkRunner:
         self._control = Control(
             settings, self._router, subscriptions=subscriptions, progress=partial(committed_progress, settings)
         )
-        second = SecondStage(self._spark, settings, self._router.broker)
+        second = SecondStage(self._spark, settings, self._router.broker, subscriptions.versions)
+        self._history = LatestHistory(self._spark, subscriptions.versions)
         self._dispatcher = Dispatcher(settings, subscriptions, lambda: True, second.match)
         brokers = {"here": self._router.broker, "wanted": self._router.wanted, "population": self._population}
         self._indexes = {name: LatestIndex(one, self._home / name, settings.limits) for name, one in brokers.items()}
@@ -347,6 +348,7 @@ class SparkRunner:
     def _task(self) -> RouteTask:
         handover = self._dispatcher.handover()
         stale = self._control.liveness.stale()  # first: the index must have what the heartbeats vouch for
+        watermarks = self._control.liveness.watermarks()
         return RouteTask(
             site=self.settings.site,
             links=self.settings.links,
@@ -359,7 +361,12 @@ class SparkRunner:
             needs=dict(self._router.needs),
             positions={site: dict(offsets) for site, offsets in self._offsets.items()},
             handover=handover,
+            key_is_id=self.settings.key_is_id,
             stale=stale,
+            watermarks=watermarks,
+            # Last: these must have every change that the indexes have.
+            withdrawn_at=self._router.table.withdrawn_at,
+            history=self._history.shipped() if handover is None else None,
         )
 
     def _joined(self, batch: DataFrame, batch_id: int, task: RouteTask, advance_us: int | None) -> list[Record]:

@@ -13,7 +13,8 @@ from sardonyx.broker import Broker
 from sardonyx.kafka.records import Received, Record
 from sardonyx.routing.kafka import SiteSettings
 from sardonyx.routing.shards import Match
-from sardonyx.spark.sites.indexes import LatestIndex
+from sardonyx.routing.versions import Versions
+from sardonyx.spark.sites.indexes import LatestHistory, LatestIndex
 from sardonyx.spark.sites.task import match_saved
 from sardonyx.spark.worker import spans
 from sardonyx.system.storage.copies import TemporaryPath
@@ -29,9 +30,10 @@ TASK_BYTES = 16 * 1024 * 1024
 class SecondStage:
     """For the thread that reads `shard.0`."""
 
-    def __init__(self, spark: SparkSession, settings: SiteSettings, broker: Broker) -> None:
+    def __init__(self, spark: SparkSession, settings: SiteSettings, broker: Broker, versions: Versions) -> None:
         self._spark, self._settings, self._rule = spark, settings, broker.notification_ids.rule
         self._index = LatestIndex(broker, TemporaryPath.named("here"), settings.limits)
+        self._history = LatestHistory(spark, versions)
 
     def match(self, handed: list[Received], on_driver: Match) -> list[Record]:
         """The records that documents lead to, in their order. Raises Spark's errors and `OSError`.
@@ -43,7 +45,8 @@ class SecondStage:
         if not slots:
             return on_driver(handed)
         index = self._index.shipped().reference(self._spark)
-        task = partial(match_saved, settings.site, settings.links, index, settings.limits, self._rule)
+        history = self._history.shipped()
+        task = partial(match_saved, settings.site, settings.links, index, settings.limits, self._rule, history=history)
         records: list[Record] = []
         for is_large, run in groupby(handed, lambda one: len(one.value or b"") > TASK_BYTES):
             documents = list(run)

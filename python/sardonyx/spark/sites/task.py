@@ -8,23 +8,28 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import lru_cache, partial
 from itertools import pairwise
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import pyarrow as pa
 
 from sardonyx.broker import Broker
-from sardonyx.inputs.containers import container_format
 from sardonyx.kafka.loop import next_size
 from sardonyx.kafka.records import Received, Record
 from sardonyx.notification_ids import IdRule
 from sardonyx.routing import Router, Sites
+from sardonyx.routing.heartbeats import Watermark
+from sardonyx.routing.history import History
 from sardonyx.routing.kafka.data.outbox import route, routed
 from sardonyx.routing.records import arrivals
 from sardonyx.routing.shards import Handover, match_handed
 from sardonyx.routing.source_routes import SourceRoutes
+from sardonyx.routing.versions import Versions
 from sardonyx.settings import BrokerSettings, Limits
 from sardonyx.spark.task_overhead import reduce_task_overhead
 from sardonyx.spark.worker import IndexReference
+
+if TYPE_CHECKING:
+    from pyspark import Broadcast
 
 __all__ = ["DOCUMENT_COLUMNS", "ROUTED", "RouteTask", "match_saved"]
 
@@ -65,6 +70,13 @@ class RouteTask:
     """If a second stage matches."""
     stale: frozenset[str] = frozenset()
     """See `Router.stale`."""
+    watermarks: Mapping[str, Watermark] = field(default_factory=dict)
+    """See `Router.watermarks`."""
+    withdrawn_at: Mapping[str, float] = field(default_factory=dict)
+    """See `RoutingTable.withdrawn_at`."""
+    history: Broadcast[History] | None = None
+    """The recent edits of `here`."""
+    key_is_id: bool = True
 
     def records(self, batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
         """What documents lead to, some documents a row, and a null if there are more than fit.
@@ -80,7 +92,7 @@ class RouteTask:
             while documents and not is_full:
                 part = _first(documents, most, room)
                 documents = documents[len(part) :]
-                records = route(self._router(), part, self.sources, self.handover)
+                records = route(self._router(), part, self.sources, self.handover, self.key_is_id)
                 most = next_size(len(part), len(records))
                 reached: dict[tuple[str, int], tuple[int, int]] = {}
                 for one in part:
@@ -101,10 +113,9 @@ class RouteTask:
         routes = SourceRoutes(self.site, Sites([*self.links, (self.site, self.site)]))
         for batch in batches:
             # A document that comes in part satisfies no join.
-            arrived = arrivals(filter(routes.is_for_here, _received(batch)), self.site, self.sources)[0]
+            received = filter(routes.is_for_here, _received(batch))
+            arrived, _ = arrivals(received, self.site, self.sources, self.limits, self.key_is_id)
             given = [arrival.document for arrival in arrived if not arrival.parts]
-            # Routing makes a dead letter of a compressed payload, which the column of joins would unpack.
-            given = [one for one in given if not (isinstance(one.payload, bytes) and container_format(one.payload))]
             columns = [[getattr(one, name) for one in given] for name in _DOCUMENTS.names]
             yield pa.record_batch(columns, schema=_DOCUMENTS)
 
@@ -118,6 +129,8 @@ class RouteTask:
             self.notification_ids,
         )
         router.needs, router.stale = dict(self.needs), self.stale
+        router.watermarks, router.table.withdrawn_at = self.watermarks, dict(self.withdrawn_at)
+        router.versions = Versions(None if self.history is None else self.history.value)
         return router
 
 
@@ -128,10 +141,12 @@ def match_saved(
     limits: Limits,
     rule: IdRule | None,
     handed: list[Received],
+    history: Broadcast[History] | None = None,
 ) -> list[Record]:
     """What the saved subscriptions of a site make of documents that were handed over to its second stage."""
     reduce_task_overhead()
     router = _router(site, links, here, None, limits.model_dump_json(), rule)
+    router.versions = Versions(None if history is None else history.value)
     return match_handed(partial(routed, router), site, handed)
 
 

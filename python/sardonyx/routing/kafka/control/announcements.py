@@ -191,9 +191,10 @@ class OwnInterests:
 
     def change(self, subscriptions: pa.Table, gone: Iterable[str] = ()) -> None:
         """Subscriptions that are new or changed (`tabular.SCHEMA`), and the ids of those that are gone."""
-        self._announce(Interests.of(self.site, 0, subscriptions).queries, gone)
+        self.announce(Interests.of(self.site, 0, subscriptions).queries, gone)
 
-    def _announce(self, queries: pa.Table, gone: Iterable[str]) -> None:
+    def announce(self, queries: pa.Table, gone: Iterable[str]) -> None:
+        """As `change`, for routing queries."""
         touched = set()
         for name in gone:
             number = crc32(name.encode()) % PARTS
@@ -223,7 +224,7 @@ class OwnInterests:
         """All routing queries anew, for whole documents; parts that stay the same are not announced again."""
         there = set(queries["subscription_id"].to_pylist())
         gone = [name for rows in self._rows.values() for name in rows if name not in there]
-        self._announce(queries.drop_columns(["needs", "steps"]), gone)
+        self.announce(queries.drop_columns(["needs", "steps"]), gone)
 
     def records(self, announced: Announcement, other: Announcement | None = None) -> list[tuple[bytes, bytes | None]]:
         """The records that announce these queries to somebody who knows another announcement."""

@@ -13,6 +13,7 @@ from dataclasses import replace
 
 from sardonyx.kafka import clients
 from sardonyx.kafka.clients import LOG, KafkaException
+from sardonyx.routing.changes import SubscriptionChanges
 from sardonyx.routing.heartbeats import Heartbeat, Watermark
 from sardonyx.routing.kafka.catalog import Catalog, TopicWatch
 from sardonyx.routing.kafka.control.announcements import Announcement
@@ -52,6 +53,8 @@ class Announcer:
         self._demand: Demand | None = None
         self.leads = False
         self.on_spark = False
+        self.projection = True
+        """Whether the site accepts projections; set it before `run`."""
 
     def run(self, aggregates: bool) -> None:
         """Announce whenever this process leads, until it is stopped. With `aggregates` the site has `routes`."""
@@ -78,23 +81,38 @@ class Announcer:
             term.adopt_links(self._progress)
             by_link, demand = term.by_link(), self._demand
             if demand is None or by_link != (demand.aggregator is not None):
-                demand = self._demand = Demand(settings, self._sites, by_link)
+                demand = self._demand = Demand(settings, self._sites, by_link, self.projection)
             topic_id = self._catalog.describe(topics[0])[0]
             if topic_id != demand.topic_id:
                 demand.topic_id, demand.offset = topic_id, clients.OFFSET_BEGINNING
             reader = stack.enter_context(closing(Follower(settings, None, "registrations", demand.offset)))
-            caught_up_at = 0.0
+            polled_at = caught_up_at = 0.0
+            pending: SubscriptionChanges | None = None
+            announced: Watermark | None = None
             while self.leads and not self._stop.is_set() and not watch.recreated():
-                polled_at = round(time.time(), 3)
-                if changed := registrations(reader.poll(POLL_S), demand.sources, quiet=True):
-                    demand.register(changed)
-                demand.offset = reader.offset
+                if pending is None:
+                    polled_at = round(time.time(), 3)
+                    if changed := registrations(reader.poll(POLL_S), demand.sources, quiet=True):
+                        pending = SubscriptionChanges.of(changed)
+                # A worker could not answer a projection for a version that it has not read yet.
+                if pending is not None and pending.ids("xquery") and not self._is_loaded(reader.offset):
+                    self._stop.wait(POLL_S)
+                else:
+                    if pending is not None:
+                        demand.register(pending)
+                    pending, demand.offset = None, reader.offset
+                    if reader.is_current:
+                        caught_up_at = caught_up_at if reader.has_backlog else polled_at
+                        announced = Watermark(caught_up_at, reader.reached)
                 if term.relay() and term.by_link() != by_link:
                     return
-                if reader.is_current:
+                if announced is not None:
                     term.announce(demand)
-                    caught_up_at = caught_up_at if reader.has_backlog else polled_at
-                    term.beat(Watermark(caught_up_at, reader.reached), self._workers, topic_id, self.on_spark)
+                    term.beat(announced, self._workers, topic_id, self.on_spark)
+
+    def _is_loaded(self, offset: int) -> bool:
+        """Whether all live workers have applied `registrations` before an offset."""
+        return all(worker.offsets.get(self._settings.site, offset) >= offset for worker in self._workers())
 
 
 class _Term:

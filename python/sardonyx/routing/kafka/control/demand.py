@@ -12,7 +12,7 @@ from sardonyx import _core
 from sardonyx.kafka import clients
 from sardonyx.routing.capping import aggregator_of
 from sardonyx.routing.changes import Changed, SubscriptionChanges
-from sardonyx.routing.interests import EVERYTHING, CappedQueries, conditions
+from sardonyx.routing.interests import EVERYTHING, CappedQueries, conditions, unprojected
 from sardonyx.routing.kafka.control.announcements import OwnInterests
 from sardonyx.routing.kafka.settings import SiteSettings
 from sardonyx.routing.sites import Sites
@@ -25,8 +25,8 @@ __all__ = ["Demand"]
 class Demand:
     """Outlives a term as leader, so that a rebalance does not read all subscriptions again. Not thread-safe."""
 
-    def __init__(self, settings: SiteSettings, sites: Sites, by_link: bool) -> None:
-        self._settings = settings
+    def __init__(self, settings: SiteSettings, sites: Sites, by_link: bool, projection: bool = True) -> None:
+        self._settings, self._projection = settings, projection
         most_queries = settings.most_queries
         self.aggregator = aggregator_of(settings.site, sites, settings.limits, most_queries) if by_link else None
         """The aggregated table; None while all sites hear the queries of all."""
@@ -47,11 +47,12 @@ class Demand:
             return
         changes = SubscriptionChanges.of(changed)
         changes = changes.removing(_refused(changes.table, settings.limits))
-        table, gone = changes.table, changes.gone
+        queries, gone = conditions(changes.table), changes.gone
+        if not self._projection:
+            queries = unprojected(queries)
         if settings.most_queries is None and self.aggregator is None:
-            self.own.change(table, gone)
+            self.own.announce(queries, gone)
             return
-        queries = conditions(table)
         if self._capped is not None:
             queries = self._capped.change(queries, gone)
         if self.aggregator is None:

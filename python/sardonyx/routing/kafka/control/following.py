@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import time
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Any
@@ -11,11 +13,24 @@ from sardonyx.kafka.catch_up import CatchUp
 from sardonyx.kafka.clients import LOG, Consumer, Message, TopicPartition
 from sardonyx.model import Subscription
 from sardonyx.routing.changes import Changed
+from sardonyx.routing.heartbeats import Watermark
+from sardonyx.routing.history import RECENT
 from sardonyx.routing.kafka.control.registrations import Registration, Source, subscription_changes
 from sardonyx.routing.kafka.control.subscriptions import LocalSubscriptions
 from sardonyx.routing.kafka.settings import SiteSettings
+from sardonyx.routing.versions import Registered, held_version
 
-__all__ = ["AT_ONCE", "POLL_S", "Follower", "follower", "former_transformations", "registrations", "taken"]
+__all__ = [
+    "AT_ONCE",
+    "POLL_S",
+    "Follower",
+    "follower",
+    "mark_of",
+    "may_displace",
+    "note_edits",
+    "registrations",
+    "taken",
+]
 
 POLL_S = 0.02
 """How long to wait for records."""
@@ -97,16 +112,28 @@ def registrations(
     return subscriptions
 
 
-def former_transformations(messages: Sequence[Message], held: LocalSubscriptions) -> Iterator[Subscription]:
-    """The transformations that records of `registrations` replace: those in `held`, and those of earlier records."""
-    last = {one.key() or b"": one.value() for one in messages}
-    for key, value in last.items() if held.transformations else ():
-        name = key.decode(errors="replace").partition("/")[2]
-        if name in held.transformations and Registration.of(key, value).registered not in (None, held.broker[name]):
-            yield held.broker[name]
-    for message in messages if len(last) < len(messages) else ():
-        key, value = message.key() or b"", message.value()
-        if last[key] not in (None, value):
-            former = Registration.of(key, value).registered
-            if isinstance(former, Subscription) and former.language == "xquery":
-                yield former
+def mark_of(message: Message) -> Watermark:
+    """The time and offset of a record; the present time for a record that has none."""
+    written_ms = message.timestamp()[1]
+    return Watermark(written_ms / 1000 if written_ms > 0 else time.time(), clients.place_of(message)[2])
+
+
+def may_displace(message: Message, lag_s: float) -> bool:
+    """Whether compaction with this lag may have dropped the earlier records of a record's key."""
+    # Without a lag, the clock of whoever registered must not count.
+    return not lag_s or message.timestamp()[1] <= (time.time() - lag_s) * 1000
+
+
+def note_edits(messages: Sequence[Message], held: LocalSubscriptions) -> None:
+    """Tell `held.versions` of records of `registrations`, before they are applied. Most records need no parsing."""
+    names = [(message.key() or b"").decode(errors="replace").partition("/")[2] for message in messages]
+    counts = Counter(names)
+    recent = set([row for row, message in enumerate(messages) if message.value() is not None][-RECENT:])
+    latest: dict[str, Subscription | None] = {}
+    for row, (name, message) in enumerate(zip(names, messages, strict=True)):
+        if row in recent or counts[name] > 1 or name in held.transformations or name in held.versions:
+            record = Registration.of(message.key() or b"", message.value())
+            if record.kind == "subscription" and not isinstance(record.registered, Source):
+                before = latest[name] if name in latest else held_version(held.broker, name)
+                held.versions.note(Registered(mark_of(message), name, record.registered), before)
+                latest[name] = record.registered

@@ -23,6 +23,8 @@ SOONEST_S = 0.1
 """The least time between two heartbeats."""
 WORKER_TIMEOUT_S = 15.0
 """After so long without a heartbeat, nobody waits for a worker's acknowledgement."""
+CLOCK_SKEW_S = 5.0
+"""By so much the clock of another site may be ahead."""
 _WORKER = "worker"
 
 
@@ -69,6 +71,12 @@ class Liveness:
     def stale(self) -> frozenset[str]:
         """The sites that get every document now, because this worker's tables may lack their newest subscriptions."""
         return self._applied.stale(self._settings.site, self._sites, time.time(), self._settings.stale_after_seconds)
+
+    def watermarks(self) -> dict[str, Watermark]:
+        """For `Router.watermarks`, with times that are not too late on the clock of any site."""
+        applied = self._applied
+        marks = applied.watermarks if applied.links == self._sites.fingerprint else {}
+        return {site: Watermark(round(mark.time - CLOCK_SKEW_S, 3), mark.offset) for site, mark in marks.items()}
 
     def workers(self) -> list[Heartbeat]:
         """The heartbeats of this worker, and of the others that are alive."""

@@ -5,7 +5,9 @@ All processes of a site follow its topics `registrations`, `interests` and `rout
 
 from __future__ import annotations
 
+import math
 import threading
+import time
 from collections.abc import Callable, Mapping
 from contextlib import closing
 from functools import partial
@@ -26,7 +28,8 @@ from sardonyx.routing.kafka.control.following import (
     AT_ONCE,
     POLL_S,
     follower,
-    former_transformations,
+    may_displace,
+    note_edits,
     registrations,
     taken,
 )
@@ -36,9 +39,8 @@ from sardonyx.routing.kafka.control.subscriptions import LocalSubscriptions
 from sardonyx.routing.kafka.control.tables import Acknowledgements, RoutesTopic
 from sardonyx.routing.kafka.progress import Progress
 from sardonyx.routing.kafka.settings import SiteSettings
-from sardonyx.routing.kafka.topics import topic_problems
+from sardonyx.routing.kafka.topics import accepts_projections, registrations_lag_s, topic_problems
 from sardonyx.routing.router import Router
-from sardonyx.routing.versions import Versions
 
 __all__ = ["Control"]
 
@@ -66,6 +68,9 @@ class Control:
         self._router = router
         self._routes = routes
         self.subscriptions = subscriptions or LocalSubscriptions(settings.site, router.broker, population)
+        router.versions = self.subscriptions.versions
+        self._lag_s = math.inf
+        """For how long `registrations` keeps replaced records."""
         self._topics = {settings.topic(name): name for name in ("registrations", "interests")[: 1 + routes]}
         self._copies = RoutesTopic(())
         self._by_link = False
@@ -113,6 +118,7 @@ class Control:
         if aggregates := aggregates and not clients.missing_topics(self._settings.cluster(), [routes]):
             self._topics[routes], self._offsets[routes] = "routes", clients.OFFSET_BEGINNING
             self._copies = RoutesTopic(self._settings.neighbours)
+        self._lag_s = registrations_lag_s(self._settings)
         self._spawn("control", self._run)
         self._ready.wait()
         self.check()
@@ -120,6 +126,9 @@ class Control:
             require_new_topics(self._settings, self._known)
             for problem in unrerouted(self._settings, self._known):
                 LOG.warning("%s", problem)
+            if self._known.by_site:  # projections may wait for queries that were withdrawn before this start
+                self._router.table.withdrawn_at = dict.fromkeys(self._router.sites.neighbours, time.time())
+            self._announcer.projection = accepts_projections(self._settings, self._lag_s)
             self._spawn("announcer", partial(self._announcer.run, aggregates))
 
     def _spawn(self, name: str, work: Callable[[], None]) -> None:
@@ -178,6 +187,7 @@ class Control:
             self._offsets[topic] = clients.OFFSET_BEGINNING
             if self._topics[topic] == "registrations":
                 LOG.error("%s was re-created: register its subscriptions and sources again before a restart", topic)
+                self.subscriptions.versions.clear()
                 continue
             LOG.warning("%s was re-created; everything is announced again", topic)
             if self._topics[topic] == "interests":
@@ -206,10 +216,9 @@ class Control:
                 self._offsets[topic] = offset + 1
                 records[self._topics[topic]].append(message)
         if subscriptions := registrations(records["registrations"], self.sources):
-            former = list(former_transformations(records["registrations"], self.subscriptions))
+            if self._settings.neighbours and self._settings.shards is None:
+                self._note_edits(records["registrations"])
             self.subscriptions.apply(subscriptions)
-            if former:
-                Versions.of(self.subscriptions.broker).note(former)
         self.subscriptions.version = max(0, self._offsets[self._settings.topic("registrations")])
         self._news |= taken(self._known.take, records["interests"]) | taken(self._copies.take, records["routes"])
         if len(self._ends) == len(self._topics):
@@ -218,6 +227,13 @@ class Control:
             if messages:
                 self.liveness.follow(self._known, self._reached, self._router.generations if self._by_link else None)
             self._ready.set()
+
+    def _note_edits(self, messages: list[Message]) -> None:
+        note_edits(messages, self.subscriptions)
+        for message in () if self._ready.is_set() else reversed(messages):
+            if may_displace(message, self._lag_s):
+                self.subscriptions.versions.note_gap(clients.place_of(message)[2])
+                break
 
     def _learn(self) -> None:
         """Tell the router the news, in the form that all sites can give."""

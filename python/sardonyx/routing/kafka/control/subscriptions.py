@@ -9,6 +9,7 @@ from sardonyx.kafka.clients import LOG
 from sardonyx.routing.changes import Changed, SubscriptionChanges
 from sardonyx.routing.kafka.settings import SiteSettings
 from sardonyx.routing.planner import Planner
+from sardonyx.routing.versions import Versions
 
 __all__ = ["LocalSubscriptions", "SampledSubscriptions", "held_by_router"]
 
@@ -23,6 +24,8 @@ class LocalSubscriptions:
         """Joins that are registered here, which `broker` lacks."""
         self.transformations: set[str] = set()
         """The transformations in `broker`."""
+        self.versions = Versions()
+        """Their recent edits; whoever calls `apply` notes them first."""
         self.version = 0
         """The offset in `registrations` before which all is applied; whoever calls `apply` sets it."""
 

@@ -191,7 +191,9 @@ class RoutingStage(TransactionalLoop):
             return here + [ledger.stage(number, step, outbox.snapshot) for number, step in steps.items()]
 
         self._router.stale = self._control.liveness.stale()
-        records = route(self._router, received, self._control.sources, handover) if received else []
+        self._router.watermarks = self._control.liveness.watermarks()
+        sources, key_is_id = self._control.sources, self._settings.key_is_id
+        records = route(self._router, received, sources, handover, key_is_id) if received else []
         outbox.commit(records, self.consumer, places)
         ledger.accept()
         self.progress = self.progress.moved({}, counted.counts)

@@ -20,13 +20,13 @@ from sardonyx.kafka import clients
 from sardonyx.kafka.clients import LOG, KafkaError, KafkaException, TopicPartition
 from sardonyx.model import Subscription
 from sardonyx.routing.kafka.catalog import Catalog, TopicWatch
-from sardonyx.routing.kafka.control.following import AT_ONCE, POLL_S, follower
+from sardonyx.routing.kafka.control.following import AT_ONCE, POLL_S, follower, mark_of, may_displace
 from sardonyx.routing.kafka.control.registrations import Registration
 from sardonyx.routing.kafka.control.subscriptions import LocalSubscriptions
 from sardonyx.routing.kafka.settings import SiteSettings
-from sardonyx.routing.kafka.topics import compaction_lag_s
+from sardonyx.routing.kafka.topics import registrations_lag_s
 from sardonyx.routing.partitions import Partitions
-from sardonyx.routing.versions import Versions
+from sardonyx.routing.versions import Registered
 from sardonyx.subscriptions import tabular
 
 __all__ = ["ShardIndex"]
@@ -44,6 +44,8 @@ class _Change(NamedTuple):
     """None if it is removed, or belongs to another shard."""
     may_displace: bool
     """Whether compaction may have dropped earlier versions before they were read."""
+    record: Registered
+    """The change as the whole site sees it."""
 
 
 class _Done(NamedTuple):
@@ -59,8 +61,10 @@ class ShardIndex:
         """Load the present subscriptions; all of them without `partitions`."""
         self._settings, self._shard, self._partitions = settings, shard, partitions
         self._topic = settings.topic("registrations")
+        self._has_neighbours = bool(settings.neighbours)
         self.broker = Broker(settings.for_broker())
         self._subscriptions = LocalSubscriptions(settings.site, self.broker)
+        self.versions = self._subscriptions.versions
         self._ahead: deque[_Change] = deque()
         self._done: deque[_Done] = deque()
         self._is_loaded = False
@@ -91,6 +95,7 @@ class ShardIndex:
         if undone:
             self._subscriptions.apply(undone)
         self._advance(version)
+        self.versions.seek(version)
 
     def catch_up(self) -> None:
         """Apply what has arrived, without waiting."""
@@ -108,7 +113,8 @@ class ShardIndex:
         """Start over, at a version. After an error, the next call does it again."""
         self._is_loaded, self._undone_s = False, undone_s
         self._loaded_to = self._end()
-        self._lag_s = compaction_lag_s(clients.topic_configs(self._settings.cluster(), [self._topic]).get(self._topic))
+        self._lag_s = registrations_lag_s(self._settings)
+        self.versions.clear()
         self._subscriptions.apply(dict.fromkeys(self.broker))
         self._ahead.clear()
         self._done.clear()
@@ -159,18 +165,18 @@ class ShardIndex:
     def _read(self, wait_s: float) -> list[_Change]:
         changes: list[_Change] = []
         messages = self._reader.consume(AT_ONCE, wait_s)
-        protected_ms = (time.time() - self._lag_s) * 1000
         for message in messages:
             if (error := message.error()) is None:
                 offset = clients.place_of(message)[2]
                 self._read_to = offset + 1
                 one = Registration.of(message.key() or b"", message.value())
                 if one.kind == "subscription":  # routing workers report what cannot be read, and joins
-                    known = one.registered
-                    runs = known if isinstance(known, Subscription) and known.language != "xscl" else None
-                    # Without a lag, the clock of whoever registered must not count.
-                    is_old = not self._lag_s or message.timestamp()[1] <= protected_ms
-                    changes.append(_Change(offset, one.name, runs, is_old and offset < self._loaded_to))
+                    known = one.registered if isinstance(one.registered, Subscription) else None
+                    runs = None if known is None or known.language == "xscl" else known
+                    is_old = offset < self._loaded_to and may_displace(message, self._lag_s)
+                    changes.append(
+                        _Change(offset, one.name, runs, is_old, Registered(mark_of(message), one.name, known))
+                    )
             elif error.code() == KafkaError._PARTITION_EOF:
                 self._read_to = clients.place_of(message)[2]
             elif error.code() in (*clients.DENIED, KafkaError.UNKNOWN_TOPIC_OR_PART) and not changes:
@@ -200,8 +206,10 @@ class ShardIndex:
             before = changed.get(name)
             if name not in changed and name in self.broker:
                 before = self.broker[name]
-            if before is not None and before.language == "xquery" and change.subscription not in (None, before):
-                Versions.of(self.broker).note([before])
+            if self._has_neighbours:
+                self.versions.note(change.record, before, is_own=change.subscription is not None)
+                if change.may_displace:
+                    self.versions.note_gap(change.offset)
             if before is not None or change.subscription is not None:
                 changed[name] = change.subscription
                 done.append(_Done(change, before, now))

@@ -178,12 +178,8 @@ class _Matcher(Stage):
             if not version.isdigit():
                 LOG.error("%s has a record that no routing worker wrote; it is skipped", self.queue)
                 continue
-            broker = self._broker(plan.decode(errors="replace"), int(version))
-            route = (
-                self._refuse
-                if broker is None
-                else partial(routed, Router(self.settings.site, self._sites, broker, self._nothing))
-            )
+            held = self._held(plan.decode(errors="replace"), int(version))
+            route = self._refuse if held is None else partial(routed, self._router(held))
             match = partial(match_handed, route, self.settings.site)
             handed = list(run)
             records += match(handed) if plan or self._offload is None else self._offload(handed, match)
@@ -201,17 +197,22 @@ class _Matcher(Stage):
         for index in self.indexes.values():
             index.catch_up()
 
-    def _broker(self, plan: str, version: int) -> Broker | None:
+    def _router(self, held: LocalSubscriptions | ShardIndex) -> Router:
+        router = Router(self.settings.site, self._sites, held.broker, self._nothing)
+        router.versions = held.versions
+        return router
+
+    def _held(self, plan: str, version: int) -> LocalSubscriptions | ShardIndex | None:
         if not plan and self._whole is not None:
             # Another worker may have handed it over, for a subscription that this one is about to read.
             if version != self._unreached and not self._whole.wait_for(version, clients.SOON_S):
                 self._unreached = version
-            return self._whole.broker
+            return self._whole
         if (index := self._index(plan)) is None:
             return None
         index.seek(version)
         self._used_at[plan] = time.monotonic()
-        return index.broker
+        return index
 
     def _index(self, plan: str) -> ShardIndex | None:
         if plan not in self.indexes:
