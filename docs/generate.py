@@ -1,6 +1,5 @@
-"""Writes the pages of docs/ that are made from the code: cli.md, settings.md with its JSON schema, api.md and
-each *-api.md, service-settings.md, the table of fields in subscriptions.md,
-the list of decisions, and the plot of the benchmarks.
+"""Writes the pages of docs/ that are made from the code: cli.md, settings.md with its JSON schema, api.md,
+http-api.md, service-settings.md, the table of fields in subscriptions.md, and the plot of the benchmarks.
 
 python docs/generate.py            write them
 python docs/generate.py --check    say which are out of date, and fail if any is
@@ -17,7 +16,6 @@ import sys
 import tempfile
 from collections.abc import Iterator, Mapping
 from datetime import timedelta
-from functools import partial
 from importlib import import_module
 from pathlib import Path
 from types import ModuleType
@@ -32,6 +30,7 @@ from sardonyx.settings import BrokerSettings, JoinSettings, Limits, Settings, XP
 
 HERE = Path(__file__).parent
 NOTE = "<!-- Made by docs/generate.py; change the code, then run `make docs`. -->\n"
+SETTINGS_HEADER = "| setting | default | meaning |\n|---|---|---|"
 
 
 def commands(
@@ -129,8 +128,18 @@ def pipeline_settings() -> Iterator[str]:
 
 SERVICE_SETTINGS = """\
 The keys of the YAML file for `sardonyx serve --config FILE`, and the fields of `sardonyx.service.ServiceSettings`.
-[Deploy the service](../guides/service-deployment.md) has an example.
-`broker` takes the [settings of matching](settings.md).
+[Deploy the service](../guides/service-operations.md#deploy-the-service) has an example.
+Most services need only these keys:
+
+| to | set |
+|---|---|
+| keep the data elsewhere | [`data`, or `store` and `schema`](#top-level) |
+| accept other machines | [`host`, `port` and `public_url`](#top-level) |
+| reach feeds and webhooks on your own network | [`allowed_networks`](#top-level) |
+| give a stream its format and retention | [`profile` and `keep_days`](#streamsname) |
+| fetch documents | [`sources`](#streamsnamesources) |
+| send to mail, chat, a topic or a queue | [`channels`](#channelsname) |
+| change the limits of documents and joins | `broker`, which takes the [settings of matching](settings.md) |
 """
 
 
@@ -143,7 +152,7 @@ def service_settings_page() -> str:
     sections: list[tuple[type[Settings], str]] = [(settings.ServiceSettings, "")]
     for cls, prefix in sections:
         parts.append(f"## `{prefix[:-1]}`\n" if prefix else "## Top level\n")
-        parts += connector_tables(cls, prefix) if issubclass(cls, ConnectorSettings) else tables((cls, prefix))
+        parts += connector_tables(cls) if issubclass(cls, ConnectorSettings) else tables((cls, prefix))
         for name, item in cls.model_fields.items():
             step = {tuple: "[]", Mapping: ".NAME"}.get(get_origin(item.annotation), "")
             sections.extend(
@@ -162,23 +171,37 @@ def settings_in(annotation: Any) -> Iterator[type[Settings]]:
         yield from settings_in(inner)
 
 
-def connector_tables(base: Any, prefix: str) -> Iterator[str]:
-    """A table for each built-in connector of sources or of channels."""
+def connector_tables(base: Any) -> Iterator[str]:
+    """The settings of the built-in connectors of sources or of channels; a shared setting is printed once."""
     from sardonyx.service.contracts import registry
 
-    yield "One key selects the connector. Other packages can [add connectors](../guides/connectors.md).\n"
-    for name in registry.names(base.entry_point_group):
-        cls = registry.load(base.entry_point_group, name)
-        if cls.__module__.startswith("sardonyx."):
-            yield f"With `{name}`:\n"
-            yield from tables((cls, prefix))
+    loaded = {name: registry.load(base.entry_point_group, name) for name in registry.names(base.entry_point_group)}
+    connectors = {name: cls for name, cls in loaded.items() if cls.__module__.startswith("sardonyx.")}
+    users: dict[str, list[str]] = {}
+    for name, cls in connectors.items():
+        for row in setting_rows(cls):
+            users.setdefault(row, []).append(name)
+    groups: dict[tuple[str, ...], list[str]] = {}
+    for row, names in users.items():
+        groups.setdefault(tuple(names), []).append(row)
+    yield f"One key selects the connector: {alternatives(*connectors)}."
+    yield "Other packages can [add connectors](../guides/connectors.md).\n"
+    for group in sorted(groups, key=len, reverse=True):
+        yield f"With {'any connector' if len(group) == len(connectors) else alternatives(*group)}:\n"
+        yield from (SETTINGS_HEADER, *groups[group], "")
+
+
+def alternatives(*names: str) -> str:
+    """Names as code, such as "`a`, `b` or `c`"."""
+    *others, last = (f"`{name}`" for name in names)
+    return f"{', '.join(others)} or {last}" if others else last
 
 
 HTTP_API = """\
-Send an [API key](../guides/service-keys.md) with the route's scope as `Authorization: Bearer KEY`. Every `GET`
-route also takes `HEAD`, and request bodies may have the `Content-Encoding` `gzip` or `deflate`. Errors are
-[ProblemDetails](#problemdetails) (RFC 9457); see also the [limits](service-limits.md). `GET /v1/openapi.json`
-returns this reference as OpenAPI.
+Send an [API key](../guides/tenants.md#create-api-keys) with the route's scope as `Authorization: Bearer KEY`.
+Every `GET` route also takes `HEAD`, and request bodies may have the `Content-Encoding` `gzip` or `deflate`. Errors are
+[ProblemDetails](#problemdetails) (RFC 9457); see also the [limits](limits.md#limits-of-the-service).
+`GET /v1/openapi.json` returns this reference as OpenAPI.
 """
 
 
@@ -243,14 +266,17 @@ def field_table(title: str, fields: dict[str, Any], required: list[str]) -> list
 def tables(*classes: tuple[type[Settings], str]) -> Iterator[str]:
     """A table for each class of settings, whose names get a prefix."""
     for cls, prefix in classes:
-        yield "| setting | default | meaning |\n|---|---|---|"
-        for name, item in cls.model_fields.items():
-            value = None if item.is_required() else item.get_default(call_default_factory=True)
-            default = "required" if item.is_required() else f"`{type(value).__name__}()`"
-            if not item.is_required() and not isinstance(value, Settings):
-                default = "" if value in (None, {}, ()) else str(value)
-            yield f"| `{prefix}{item.alias or name}` | {default} | {item.description} |"
-        yield ""
+        yield from (SETTINGS_HEADER, *setting_rows(cls, prefix), "")
+
+
+def setting_rows(cls: type[Settings], prefix: str = "") -> Iterator[str]:
+    """A table row for each setting of a class."""
+    for name, item in cls.model_fields.items():
+        value = None if item.is_required() else item.get_default(call_default_factory=True)
+        default = "required" if item.is_required() else f"`{type(value).__name__}()`"
+        if not item.is_required() and not isinstance(value, Settings):
+            default = "" if value in (None, {}, ()) else str(value)
+        yield f"| `{prefix}{item.alias or name}` | {default} | {item.description} |"
 
 
 def field_descriptions(cls: type[Any]) -> dict[str, str]:
@@ -281,8 +307,8 @@ def subscriptions_page() -> str:
 
 
 API = """\
-`from sardonyx import ...` offers what this page describes. [Spark](spark-api.md), [store](store-api.md),
-[relational](relational-api.md) and [routing](routing-api.md) have their own pages. Undocumented names may change.
+The public names of [`sardonyx`](#sardonyx), and of its packages [`spark`](#sardonyxspark), [`store`](#sardonyxstore),
+[`relational`](#sardonyxrelational) and [`routing`](#sardonyxrouting). Undocumented names may change.
 
 ## Reports, warnings and logs
 
@@ -296,16 +322,13 @@ API = """\
 
 def api_page() -> str:
     """docs/reference/api.md."""
-    parts = [f"# Python API\n\n{NOTE}\n{API}", *members(sardonyx)]
-    parts.append(f"## errors\n\n{fenced(errors.__doc__ or '')}\n")
+    parts = [f"# Python API\n\n{NOTE}\n{API}", "## sardonyx\n", *members(sardonyx)]
+    parts.append(f"### errors\n\n{fenced(errors.__doc__ or '')}\n")
+    guides = {"spark": "spark", "store": "relational", "relational": "relational", "routing": "routing"}
+    for package, guide in guides.items():
+        parts.append(f"## sardonyx.{package}\n\n[The guide](../guides/{guide}.md) shows how to use this package.\n")
+        parts += members(import_module(f"sardonyx.{package}"))
     return "\n".join(parts)
-
-
-def package_page(package: str, guide: str) -> str:
-    """docs/reference/PACKAGE-api.md."""
-    name = f"sardonyx.{package}"
-    about = f"What `from {name} import ...` offers; [the guide](../guides/{guide}.md) shows how to use it."
-    return "\n".join([f"# {package.capitalize()} API\n\n{NOTE}\n{about}\n", *members(import_module(name))])
 
 
 def members(module: ModuleType) -> Iterator[str]:
@@ -314,7 +337,7 @@ def members(module: ModuleType) -> Iterator[str]:
         value = getattr(module, name)
         if not callable(value):
             continue
-        yield f"## {name}\n\n{signature(name, value)}{docstring(value)}\n"
+        yield f"### {name}\n\n{signature(name, value)}{docstring(value)}\n"
         if not inspect.isclass(value) or issubclass(value, Exception):
             continue
         descriptions = field_descriptions(value) if dataclasses.is_dataclass(value) or issubclass(value, tuple) else {}
@@ -325,7 +348,7 @@ def members(module: ModuleType) -> Iterator[str]:
             if not inspect.isfunction(target) or (member.startswith("_") and member != "__call__"):
                 continue
             called = "" if isinstance(function, property) else signature(f"{name}.{member}", target)
-            yield f"### {name}.{member}\n\n{called}{docstring(target)}\n"
+            yield f"#### {name}.{member}\n\n{called}{docstring(target)}\n"
 
 
 def attributes(cls: type[Any]) -> dict[str, Any]:
@@ -386,21 +409,6 @@ def fenced(text: str) -> str:
     return "\n".join(lines)
 
 
-DECISIONS = """\
-Design decisions, with their reasons and the rejected alternatives.
-"""
-
-
-def decisions_page() -> str:
-    """docs/decisions/index.md."""
-    parts = [f"# Decisions\n\n{NOTE}\n{DECISIONS}"]
-    for path in sorted((HERE / "decisions").glob("0*.md")):
-        title = path.read_text(encoding="utf-8").split("\n", 1)[0]
-        number, text = re.fullmatch(r"# (\d+):? (.+)", title).groups()  # type: ignore[union-attr]
-        parts.append(f"- [{number}: {text[0].upper()}{text[1:]}]({path.name})")
-    return "\n".join(parts) + "\n"
-
-
 def benchmark_plot() -> str:
     """docs/images/benchmarks.svg: the last column of docs/benchmarks.md as bars, on a logarithmic scale."""
     text = (HERE / "benchmarks.md").read_text(encoding="utf-8")
@@ -437,11 +445,6 @@ PAGES = {
     "reference/http-api.md": http_api_page,
     "reference/subscriptions.md": subscriptions_page,
     "reference/api.md": api_page,
-    "reference/spark-api.md": partial(package_page, "spark", guide="spark"),
-    "reference/store-api.md": partial(package_page, "store", guide="relational"),
-    "reference/relational-api.md": partial(package_page, "relational", guide="relational"),
-    "reference/routing-api.md": partial(package_page, "routing", guide="routing"),
-    "decisions/index.md": decisions_page,
     "images/benchmarks.svg": benchmark_plot,
 }
 

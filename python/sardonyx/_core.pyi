@@ -428,7 +428,7 @@ class Index:
         are compiled again. Query limits apply to later registrations only.
         """
     def stats(self) -> dict[str, int]:
-        """Counters and sizes, summed over segments; docs/internals/index-at-scale.md describes each.
+        """Counters and sizes, summed over segments; docs/internals/how-it-works.md describes each.
 
         What is held: `generation`, `subscriptions`, `rows`, `signatures`, `paths`, `postings`, `always_candidates`,
         `segments`, `tombstones`. Bytes: `index_bytes` = `mapped_bytes` (files) + `heap_bytes`, which is also the sum of
@@ -436,7 +436,7 @@ class Index:
         `tombstone_bytes`, `cache_bytes`. Matching so far: `documents`, `path_states`, `path_cache_clears`,
         `candidate_rows`, `guarded_runs`, `decided_rows`, `columnar_rows`, `verified_rows`.
         Of transformations: `transformations`, `plans`, `plan_streams`, `plan_conditions`, `plan_paths`.
-        Of the matcher `xpush`: `xpush_states`, `xpush_lookups`, `xpush_hits`, ...; see docs/internals/xpush.md.
+        Of the matcher `xpush`: `xpush_states`, `xpush_lookups`, `xpush_hits`, ...; see docs/internals/how-it-works.md.
         """
     def groups(self, limit: int) -> list[Group]:
         """The `limit` signatures with the most rows, largest first; one of several segments comes once for each."""

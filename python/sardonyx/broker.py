@@ -633,12 +633,12 @@ class Broker(OldBroker):
         return dropped if self._batches.has_joined else ([], [])
 
     def stats(self) -> dict[str, int]:
-        """Counters and sizes of the index; docs/internals/index-at-scale.md describes each of them.
+        """Counters and sizes of the index; docs/internals/how-it-works.md describes each of them.
 
         Names that end in `_bytes` are sizes. `index_bytes` is the whole index: `mapped_bytes` in files and `heap_bytes`
         in the memory of this process, or the sum of all `part_..._bytes`. `tombstone_bytes` and `cache_bytes` come on
         top. The others are counters, such as `subscriptions`, `rows` and `segments`, and those of the matcher `xpush`
-        (docs/internals/xpush.md) and of joins (docs/internals/joins.md).
+        (docs/internals/how-it-works.md) and of joins (docs/internals/joins.md).
 
         >>> broker = Broker()
         >>> broker.register("1", "/a[@b = 'c']")

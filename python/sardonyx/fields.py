@@ -53,7 +53,7 @@ class Fields:
     """Typed columns to read from documents: a name, an XPath expression and a type for each. Immutable and thread-safe.
 
     `fields` maps each name to a path (a string column), to `(path, type)`, or to `{"path": ..., "type": ...}`. Types
-    have Spark's names; docs/reference/fields.md lists them. `namespaces`, `ignore_namespaces` and `language` (`xpath`
+    have Spark's names; see docs/guides/typed-columns.md. `namespaces`, `ignore_namespaces` and `language` (`xpath`
     or `xpath3`) are those of a `Subscription`, and apply to all paths. Where none of these is needed, every parameter
     `fields` also takes the plain mapping. Raises `SettingsError`, which names the field, for a wrong path or type.
 

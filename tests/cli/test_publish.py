@@ -18,6 +18,7 @@ from click.testing import CliRunner
 from sardonyx.cli import codes, main
 from sardonyx.cli.service_client import Line, ServiceClient
 from tests.service.process import serving
+from tests.support import manual
 from tests.support.kafka_admin import until
 
 
@@ -149,11 +150,11 @@ def test_a_bridge_sends_each_line_at_once_and_outlasts_a_crash_of_the_service(tm
         assert "Traceback" not in bridge.stderr.read()
 
 
-def test_the_examples_of_the_guide(service, tmp_path, repository):
+def test_the_examples_of_the_guide(service, tmp_path):
     (tmp_path / "inbox").mkdir()
     for total in (5, 500):
         (tmp_path / "inbox" / f"{total}.xml").write_text(f"<order total='{total}'/>")
-    page = (repository / "docs" / "guides" / "service-publish-command.md").read_text()
+    page = manual.read("guides/service.md", "Publish from the command line")
     examples = re.findall(r"```sh\n(.*?)```\n\n```text\n(.*?)```", page, re.DOTALL)
     path = {"PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"}
     assert len(examples) == 2

@@ -17,6 +17,7 @@ from sardonyx.service.settings import ChannelSettings
 from tests.console.server import CAP
 from tests.service.channels.conftest import mailbox  # noqa: F401
 from tests.service.conftest import client_of, listening, make, soon
+from tests.support import manual
 from tests.support.feeds import rss, serving
 
 
@@ -93,10 +94,10 @@ def test_from_a_cap_feed_to_a_mail(phone, mailbox, tmp_path):  # noqa: F811
     assert phone.errors() == []
 
 
-def test_the_channels_of_the_guide_are_valid(repository, monkeypatch):
+def test_the_channels_of_the_guide_are_valid(monkeypatch):
     monkeypatch.setenv("SMTP_PASSWORD", "secret")
     monkeypatch.setenv("SLACK_URL", "slack://T1/B1/token")
-    page = (repository / "docs" / "guides" / "channels.md").read_text()
+    page = manual.read("guides/delivery.md", "Mail, chat and push")
     channels = yaml.safe_load(re.search(r"```yaml\n(.*?)```", page, re.DOTALL)[1])["channels"]
     made = {name: Channel(name, ChannelSettings(**each)).takes_recipient for name, each in channels.items()}
     assert made == {"mail": True, "relay": True, "push": True, "desk": False}

@@ -8,51 +8,55 @@ from pathlib import Path
 import pytest
 
 from tests.docs.examples import run
+from tests.support import manual
 
-ROOT = Path(__file__).parents[2]
 ELSEWHERE = {
-    "api.md": "made from docstrings, which run as doctests",
-    "spark-api.md": "the same",
-    "store-api.md": "the same",
-    "relational-api.md": "the same",
-    "routing-api.md": "the same",
-    "relational-listening.md": "tests/sql/test_page.py",
-    "routing-publishing.md": "tests/routing/test_kafka_sites.py",
-    "routing-in-process.md": "tests/routing/test_page.py",
-    "routing-projection.md": "the same",
-    "routing-restructuring.md": "the same",
-    "routing-aggregation.md": "the same",
-    "routing-capping.md": "the same",
-    "service-webhooks.md": "tests/service/test_page.py",
-    "spark-exactly-once.md": "tests/routing/test_spark_pages_on_kafka.py",
-    "connectors.md": "tests/service/test_connector_example.py",
-    "connectors-channel.md": "the same",
-    "over-time-changes.md": "tests/docs/test_time_pages.py",
-    "over-time-silence.md": "the same",
-    "over-time-totals.md": "the same",
-    "public-alerts.md": "tests/docs/test_service_pages.py",
+    ("reference/api.md",): "made from docstrings, which run as doctests",
+    ("guides/relational.md", "Follow notifications"): "tests/sql/test_page.py",
+    ("guides/routing.md", "Publish and subscribe at a site"): "tests/routing/test_kafka_sites.py",
+    ("guides/delivery.md", "Receive notifications by webhook"): "tests/service/test_page.py",
+    ("guides/connectors.md",): "tests/service/test_connector_example.py",
+    ("guides/joins.md", "Get notified when a value changes"): "tests/docs/test_time_pages.py",
+    ("guides/joins.md", "Get notified when a sender falls silent"): "tests/docs/test_time_pages.py",
+    ("guides/joins.md", "Get notified when a count or sum is too high"): "tests/docs/test_time_pages.py",
+    ("guides/public-alerts.md",): "tests/console/test_forms.py",
 }
+"""Pages and sections whose examples other tests run. tests/spark/test_spark_pages.py runs the pages that use Spark."""
+
+
+def text_of(page: str) -> str:
+    """A page without the sections that run elsewhere."""
+    text = manual.read(page)
+    for place in ELSEWHERE:
+        if place[0] == page:
+            text = text.replace(manual.read(*place), "")
+    return "" if "\nfrom pyspark.sql import" in text else text
 
 
 def pages() -> list[str]:
     """All pages with examples that run here."""
-    found = []
-    for page in [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]:
-        text = page.read_text(encoding="utf-8")
-        has_examples = re.search(r"^```(python|pycon|console)", text, re.MULTILINE) is not None
-        if has_examples and page.name not in ELSEWHERE and "pyspark" not in text:
-            found.append(str(page.relative_to(ROOT)))
-    return found
+    names = ["../README.md", *sorted(str(page.relative_to(manual.DOCS)) for page in manual.DOCS.rglob("*.md"))]
+    return [name for name in names if re.search(r"^```(python|pycon|console)", text_of(name), re.MULTILINE)]
 
 
 @pytest.mark.parametrize("page", pages())
 def test_examples(page: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
-    assert run((ROOT / page).read_text(encoding="utf-8")) > 0
+    assert run(text_of(page)) > 0
 
 
 def test_there_are_pages() -> None:
-    assert {"docs/guides/cookbook.md", "docs/guides/feeds-python.md", "docs/guides/why-not.md"} <= set(pages())
+    names = ("cookbook", "feeds", "why-not", "joins", "relational", "routing", "routing-traffic")
+    assert {f"guides/{name}.md" for name in names} <= set(pages())
+
+
+def test_a_section_ends_at_the_next_heading_of_its_level() -> None:
+    parts = {"Title": "# Title\nintro\n", "A": "## A\n```sh\n# B\n```\n### Inner\na\n", "B": "## B\n### Inner\nb\n"}
+    page = "".join(parts.values())
+    assert {heading: manual.section(page, heading) for heading in parts} == parts
+    for heading in ("Inner", "Missing"):
+        with pytest.raises(LookupError):
+            manual.section(page, heading)
 
 
 @pytest.mark.parametrize("name", ["write", "orders.parquet", "/json"])

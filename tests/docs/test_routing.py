@@ -8,11 +8,11 @@ from click.testing import CliRunner
 
 from sardonyx.cli import main
 from sardonyx.routing.kafka import SiteSettings
+from tests.support import manual
 
-GUIDES = Path(__file__).parents[2] / "docs" / "guides"
-FIRST_PAGE = (GUIDES / "routing.md").read_text()
-OPERATIONS = (GUIDES / "routing-operations.md").read_text()
-ALL_PAGES = "".join(page.read_text() for page in GUIDES.glob("routing*.md"))
+FIRST_PAGE = manual.read("guides/routing.md")
+OPERATIONS = manual.read("guides/routing-operations.md", "Monitor and scale a site")
+ALL_PAGES = "".join(page.read_text() for page in manual.DOCS.glob("guides/routing*.md"))
 
 
 def test_the_file_of_a_site(monkeypatch) -> None:
@@ -38,7 +38,7 @@ def test_the_table_of_topics_has_every_topic(monkeypatch) -> None:
     monkeypatch.setenv("PARIS_PASSWORD", "secret")
     settings = SiteSettings(**yaml.safe_load(FIRST_PAGE.split("```yaml\n")[1].split("```")[0]), shards=2)
     kinds = {re.sub(r"^link\..+", "link.SITE", re.sub(r"\d+$", "N", kind)) for kind in settings.topic_kinds()}
-    table = (GUIDES / "routing-kafka.md").read_text().split("\n## ")[1]
+    table = manual.read("guides/routing.md", "Topics")
     first_cells = "".join(re.findall(r"^\|[^|]+", table, re.MULTILINE))
     assert set(re.findall("`(.+?)`", first_cells)) == kinds
 

@@ -13,57 +13,59 @@ from sardonyx import Broker, Document
 from sardonyx.profiles import Profile
 from sardonyx.service import Service, ServiceSettings
 from tests.service.conftest import listening, soon
-from tests.service.test_page import follow as follow_commands
+from tests.support import manual
+from tests.support.drivers.curl_examples import follow as follow_commands
 from tests.support.feeds import atom, item, rss, serving
 from tests.support.servers.smtp import mail_server
 
 
-def block(page: Path, language: str, heading: str = "") -> str:
-    found = re.search(rf"{heading}.*?```{language}\n(.*?)```", page.read_text(), re.DOTALL)
-    assert found is not None
-    return found[1]
-
-
-def test_the_settings_of_sources_can_be_read(repository: Path, tmp_path: Path) -> None:
+def test_the_settings_of_sources_can_be_read(tmp_path: Path) -> None:
     file = tmp_path / "service.yaml"
-    file.write_text(block(repository / "docs" / "guides" / "sources.md", "yaml"))
+    file.write_text(manual.code(manual.read("guides/sources.md", "Sources: feeds and folders"), "yaml")[0])
     streams = ServiceSettings.read(file).streams
     assert [source.seconds for stream in streams.values() for source in stream.sources] == [60, 300, 1]
 
 
 @pytest.mark.parametrize(
-    ("name", "streams"),
+    ("page", "heading", "streams"),
     [
-        ("sources-feeds", ["news"]),
-        ("service-once", ["news"]),
-        ("sources-records", ["traffic"]),
-        ("sources-json", ["trains", "weather"]),
-        ("sources-numbered", ["map", "papers"]),
-        ("sources-folders", ["invoices", "papers"]),
-        ("profiles-envelopes", ["invoices"]),
+        ("guides/sources.md", "Poll a feed", ["news"]),
+        ("guides/delivery.md", "Be told once", ["news"]),
+        ("guides/snapshots.md", "Follow a polled snapshot", ["traffic"]),
+        ("guides/sources.md", "Take documents out of JSON messages", ["trains", "weather"]),
+        ("guides/sources.md", "Follow numbered files", ["map", "papers"]),
+        ("guides/sources.md", "Watch a folder", ["invoices", "papers"]),
+        ("guides/profiles.md", "Unwrap envelopes", ["invoices"]),
     ],
 )
-def test_the_settings_of_each_task_can_be_read(name: str, streams: list[str], repository: Path) -> None:
-    texts = re.findall(r"```yaml\n(.*?)```", (repository / "docs" / "guides" / f"{name}.md").read_text(), re.DOTALL)
+def test_the_settings_of_each_task_can_be_read(page: str, heading: str, streams: list[str]) -> None:
+    texts = manual.code(manual.read(page, heading), "yaml")
     assert [stream for text in texts for stream in ServiceSettings(**yaml.safe_load(text)).streams] == streams
 
 
 @pytest.mark.parametrize(
-    "name", ["channels-consent", "service-deadlines", "service-kafka", "service-kafka-writing", "service-outages"]
+    ("page", "heading"),
+    [
+        ("guides/delivery.md", "Let recipients confirm and unsubscribe"),
+        ("guides/joins.md", "Absences and totals in the service"),
+        ("guides/brokers.md", "Read from Kafka"),
+        ("guides/brokers.md", "Write to Kafka"),
+        ("guides/joins.md", "Avoid false alarms when replies are delayed"),
+    ],
 )
-def test_the_first_settings_of_a_page_are_valid(name: str, repository: Path) -> None:
-    given = yaml.safe_load(block(repository / "docs" / "guides" / f"{name}.md", "yaml"))
+def test_the_first_settings_of_a_section_are_valid(page: str, heading: str) -> None:
+    given = yaml.safe_load(manual.code(manual.read(page, heading), "yaml")[0])
     assert ServiceSettings(**given).model_fields_set >= set(given)
 
 
-def test_the_settings_for_joins_at_a_site_are_valid(repository):
-    given = yaml.safe_load(block(repository / "docs" / "guides" / "service-site.md", "yaml", "## If you use joins"))
+def test_the_settings_for_joins_at_a_site_are_valid():
+    given = yaml.safe_load(manual.code(manual.read("guides/brokers.md", "If you use joins"), "yaml")[0])
     broker = ServiceSettings(**given).broker
     assert (broker.joins.lateness.total_seconds(), broker.notification_ids) == (300, "with_stream")
 
 
-def test_a_tenant_may_take_the_steps_that_resume_a_subscription(repository: Path, tmp_path: Path) -> None:
-    text = "".join((repository / "docs" / "guides" / f"tenants{name}.md").read_text() for name in ("", "-suspended"))
+def test_a_tenant_may_take_the_steps_that_resume_a_subscription(tmp_path: Path) -> None:
+    text = manual.read("guides/tenants.md", "Share the service among tenants", "Resume a suspended subscription")
     commands = "".join(re.findall(r"```sh\n(.*?)```", text, re.DOTALL))
 
     async def run() -> None:
@@ -73,11 +75,11 @@ def test_a_tenant_may_take_the_steps_that_resume_a_subscription(repository: Path
     asyncio.run(run())
 
 
-def test_the_profile_that_the_page_makes_works(repository: Path, tmp_path: Path) -> None:
-    page = repository / "docs" / "guides" / "profiles-writing.md"
+def test_the_profile_that_the_page_makes_works(tmp_path: Path) -> None:
+    page = manual.read("guides/profiles.md", "Write a profile")
     (tmp_path / "samples").mkdir()
-    (tmp_path / "profile.yaml").write_text(block(page, "yaml"))
-    (tmp_path / "samples" / "pallet.xml").write_text(block(page, "xml"))
+    (tmp_path / "profile.yaml").write_text(manual.code(page, "yaml")[0])
+    (tmp_path / "samples" / "pallet.xml").write_text(manual.code(page, "xml")[0])
     profile = Profile.load(tmp_path)
     facts = profile.facts(profile.sample("pallet.xml"))
     assert (facts.document_id, facts.title) == ("7001", "Chairs for All")
@@ -86,14 +88,14 @@ def test_the_profile_that_the_page_makes_works(repository: Path, tmp_path: Path)
     assert broker.match(profile.sample("pallet.xml")) == ["example"]
 
 
-def test_every_profile_is_in_the_table(repository: Path) -> None:
-    text = (repository / "docs" / "guides" / "profiles.md").read_text()
+def test_every_profile_is_in_the_table() -> None:
+    text = manual.read("guides/profiles.md")
     assert all(f"`{name}`" in text for name in Profile.names())
 
 
-def test_queries_of_the_alerts_page_match_the_samples(repository: Path) -> None:
+def test_queries_of_the_alerts_page_match_the_samples() -> None:
     cap = Profile.load("cap")
-    queries = re.findall(r"`(/cap:alert\[.*?\])`", (repository / "docs" / "guides" / "public-alerts.md").read_text())
+    queries = re.findall(r"`(/cap:alert\[.*?\])`", manual.read("guides/public-alerts.md"))
     assert len(queries) == 2
     for query in queries:
         broker = Broker()
@@ -101,8 +103,8 @@ def test_queries_of_the_alerts_page_match_the_samples(repository: Path) -> None:
         assert any(broker.match(cap.sample(name)) for name in cap.samples())
 
 
-def test_the_condition_of_the_alerts_page_leaves_out_only_expired_alerts(repository: Path) -> None:
-    (query,) = re.findall(r"`(//cap:info\[not.*?)`", (repository / "docs" / "guides" / "public-alerts.md").read_text())
+def test_the_condition_of_the_alerts_page_leaves_out_only_expired_alerts() -> None:
+    (query,) = re.findall(r"`(//cap:info\[not.*?)`", manual.read("guides/public-alerts.md"))
     broker = Broker()
     broker.register("valid", query, language="xpath3", namespaces=Profile.load("cap").namespaces)
 
@@ -116,8 +118,8 @@ def test_the_condition_of_the_alerts_page_leaves_out_only_expired_alerts(reposit
 
 
 @pytest.mark.slow
-def test_the_steps_of_the_snapshot_page_notify_once_of_each_accident(repository, tmp_path):
-    page = repository / "docs" / "guides" / "sources-records.md"
+def test_the_steps_of_the_snapshot_page_notify_once_of_each_accident(tmp_path):
+    page = manual.read("guides/snapshots.md")
     record = "<situation id='{}'><situationRecord xsi:type='{}'/></situation>"
 
     def snapshot(*kinds):
@@ -127,10 +129,10 @@ def test_the_steps_of_the_snapshot_page_notify_once_of_each_accident(repository,
     async def follow():
         async with serving() as site:
             site.put("/situations.xml.gz", snapshot())
-            settings = yaml.safe_load(block(page, "yaml").replace("https://example.org", site.url))
+            settings = yaml.safe_load(manual.code(page, "yaml")[0].replace("https://example.org", site.url))
             settings["streams"]["traffic"]["sources"][0]["every_seconds"] = 1
             async with listening(service := Service(ServiceSettings(data=tmp_path / "sardonyx-data", **settings))):
-                steps = block(page, "sh").replace("http://127.0.0.1:8484", service.channels.base_url)
+                steps = manual.code(page, "sh")[0].replace("http://127.0.0.1:8484", service.channels.base_url)
                 await asyncio.to_thread(subprocess.check_output, ["bash", "-ec", steps], cwd=tmp_path)
                 site.put("/situations.xml.gz", snapshot("Accident", "Roadworks", "sit:Accident"))
                 await soon(lambda: len(service.documents()) == 3)
@@ -140,8 +142,8 @@ def test_the_steps_of_the_snapshot_page_notify_once_of_each_accident(repository,
 
 
 @pytest.mark.slow
-def test_the_steps_of_the_feeds_page_mail_the_items_with_a_keyword(repository, tmp_path, monkeypatch):
-    page = repository / "docs" / "guides" / "feeds.md"
+def test_the_steps_of_the_feeds_page_mail_the_items_with_a_keyword(tmp_path, monkeypatch):
+    page = manual.read("guides/feeds.md", "Set it up from a file")
     monkeypatch.setenv("SMTP_USER", "me@example.org")
     monkeypatch.setenv("SMTP_PASSWORD", "p@ss/word&")
     monkeypatch.setattr("socket.getfqdn", lambda name="": "client.example.org")  # for EHLO, smtplib would ask DNS
@@ -149,12 +151,12 @@ def test_the_steps_of_the_feeds_page_mail_the_items_with_a_keyword(repository, t
     async def follow(mailbox):
         async with serving() as site:
             site.put("/news.xml", rss())
-            text = block(page, "yaml").replace("https://example.org", site.url).replace("mailtos:", "mailto:")
+            text = manual.code(page, "yaml")[0].replace("https://example.org", site.url).replace("mailtos:", "mailto:")
             settings = yaml.safe_load(text.replace("smtp.example.org:587", f"127.0.0.1:{mailbox.port}"))
             settings["streams"]["news"]["sources"][0]["every_seconds"] = 1
             service = Service(ServiceSettings(data=tmp_path / "sardonyx-data", **settings))
             async with listening(service):
-                steps = block(page, "sh").replace("http://127.0.0.1:8484", service.channels.base_url)
+                steps = manual.code(page, "sh")[0].replace("http://127.0.0.1:8484", service.channels.base_url)
                 said = await asyncio.to_thread(subprocess.check_output, ["bash", "-ec", steps], cwd=tmp_path, text=True)
                 assert '"status":250' in said
                 site.put("/news.xml", rss(item("1", "PYTHON is out"), item("2", "Pythons sleep")))

@@ -49,6 +49,21 @@ def test_links_lead_somewhere(page: Path) -> None:
         assert not anchor or anchor in anchors(there), target
 
 
+def test_the_pages_that_the_source_names_exist() -> None:
+    """Messages, help, docstrings and comments name a page as docs/PAGE.md, or a section as docs/PAGE.md#ANCHOR."""
+    patterns = ("python/**/*.py", "python/**/*.pyi", "python/**/*.html", "rust/*/src/**/*.rs", "benchmarks/**/*.py")
+    named = [
+        (file, page, anchor)
+        for pattern in (*patterns, "examples/**/*.py", "examples/**/*.yaml", "rust/**/ARCHITECTURE.md")
+        for file in ROOT.glob(pattern)
+        for page, anchor in re.findall(r"\b(docs/[\w/-]+\.md)(?:#([\w-]+))?", file.read_text(encoding="utf-8"))
+    ]
+    assert len(named) > 40
+    for file, page, anchor in named:
+        assert (ROOT / page).exists(), f"{file} names {page}"
+        assert not anchor or anchor in anchors(ROOT / page), f"{file} names {page}#{anchor}"
+
+
 def entries(nav: Any) -> Iterator[str]:
     """All pages of the navigation."""
     if isinstance(nav, str):
@@ -59,12 +74,9 @@ def entries(nav: Any) -> Iterator[str]:
 
 
 def test_the_navigation_has_every_page_once() -> None:
-    """Single decisions are reached through their list."""
     config = tomllib.loads((ROOT / "zensical.toml").read_text(encoding="utf-8"))
     there = [str(page.relative_to(ROOT / "docs")) for page in ROOT.glob("docs/**/*.md")]
-    assert sorted(entries(config["project"]["nav"])) == sorted(
-        page for page in there if not re.match(r"decisions/\d", page)
-    )
+    assert sorted(entries(config["project"]["nav"])) == sorted(there)
 
 
 def test_every_page_is_on_the_first_one() -> None:

@@ -137,6 +137,6 @@ def test_every_statistic_is_described(repository: Path) -> None:
     broker = sardonyx.Broker()
     broker.register("1", "/a")
     folder = repository / "docs" / "internals"
-    pages = [(folder / name).read_text() for name in ("index-at-scale.md", "xpush.md", "joins.md")]
+    pages = [(folder / name).read_text() for name in ("how-it-works.md", "joins.md")]
     described = set(re.findall(r"`(\w+)`", "".join(pages)))
     assert set(broker.stats()) - described == set()

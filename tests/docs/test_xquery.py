@@ -9,12 +9,13 @@ import pytest
 from sardonyx import Broker, _core
 from sardonyx.errors import DynamicError, SubscriptionError
 from tests.releases.pages import frozen, versions
+from tests.support import manual
 
 DOCS = Path(__file__).parents[2] / "docs" / "reference"
 
 
 def section(heading: str, page: Path = DOCS / "xquery.md") -> str:
-    return page.read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
+    return manual.section(page.read_text(), heading)
 
 
 def rows(text: str, *columns: str) -> Iterator[list[str]]:

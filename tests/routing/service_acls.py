@@ -4,17 +4,17 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from pathlib import Path
 
 from confluent_kafka.admin import AclBinding
 
-PAGE = Path(__file__).parents[2] / "docs" / "guides" / "service-kafka.md"
+from tests.support import manual
+
 _ROW = re.compile(r"^\| (.*?) \| (topic|group|transactional id) `(.*?)` \| (.*?) \|$", re.MULTILINE)
 
 
 def service_acls(user: str, purpose: str, **names: str) -> Iterator[AclBinding]:
     """The rows of one purpose; `names` replace parts of the resources' names."""
-    for own, kind, name, operations in _ROW.findall(PAGE.read_text()):
+    for own, kind, name, operations in _ROW.findall(manual.read("guides/brokers.md", "Read from Kafka")):
         filled = re.sub("|".join(names), lambda found: names[found[0]], name)
         resource = (kind.replace(" ", "_"), filled.removesuffix("*"), "PREFIXED" if "*" in filled else "LITERAL")
         for operation in operations.split(", ") if own == purpose else ():

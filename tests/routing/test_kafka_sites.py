@@ -200,13 +200,13 @@ def test_operations(sites: Sites, workers: dict[str, Worker]) -> None:
     assert "missing" not in command("topics", sites.files["a"])
 
 
-PAGES = [*sorted(FIXTURES.glob("*/pages/routing.md")), today("routing-publishing.md")]
+PAGES = [*sorted(FIXTURES.glob("*/pages/routing.md")), today("routing.md")]
 PROGRAMS = {blocks(page, "python")[0]: label(page) for page in PAGES}
 
 
 @pytest.mark.parametrize("program", PROGRAMS, ids=PROGRAMS.get)
 def test_the_example_of_the_page(program: str, sites: Sites, workers: dict[str, Worker], capsys) -> None:
-    """Publishing and reading with a client of Kafka, as docs/guides/routing-publishing.md shows it."""
+    """Publishing and reading with a client of Kafka, as docs/guides/routing.md shows it."""
     for topic in ("documents", "notifications", "matched"):
         assert program.count(f'"{topic}"') == 1
         program = program.replace(f'"{topic}"', repr(sites.settings["a"].topic(topic)))

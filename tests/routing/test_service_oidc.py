@@ -11,6 +11,7 @@ import yaml
 
 from tests.routing.service_acls import service_acls
 from tests.service.conftest import listening, make, soon
+from tests.support import manual
 from tests.support.feeds import serving
 from tests.support.kafka_admin import Administrator
 
@@ -21,7 +22,7 @@ def unsigned_token(user):
     return "".join(base64.urlsafe_b64encode(json.dumps(each).encode()).decode().rstrip("=") + "." for each in parts)
 
 
-def test_a_source_signs_in_with_a_token_for_its_client_credentials(repository, tmp_path, cluster, monkeypatch):
+def test_a_source_signs_in_with_a_token_for_its_client_credentials(tmp_path, cluster, monkeypatch):
     (servers, line), topic = cluster, uuid.uuid4().hex
     admin = Administrator(servers)
     user = admin.new_user()["sasl.username"]
@@ -30,7 +31,7 @@ def test_a_source_signs_in_with_a_token_for_its_client_credentials(repository, t
     admin.send(topic, [("a", json.dumps({"bytes": "<a/>"}))])
     monkeypatch.setenv("CLIENT_ID", "me")
     monkeypatch.setenv("CLIENT_SECRET", "s3cret")
-    page = (repository / "docs" / "guides" / "service-kafka.md").read_text()
+    page = manual.read("guides/brokers.md", "Read from Kafka")
     text = re.search(r"## Sign in with OIDC.*?```yaml\n(.*?)```", page, re.DOTALL)[1].replace("_SSL", "_PLAINTEXT")
 
     async def run():

@@ -17,14 +17,13 @@ import yaml
 from sardonyx import Subscription
 from sardonyx.store import Store
 from tests.routing.kafka_sites import FAST_JAVA, STARTED
+from tests.support import manual
 from tests.support.formats import alert
 from tests.support.kafka_admin import Administrator
 from tests.support.servers import kafka, postgresql
 
 pytest.importorskip("pyspark")
 pytestmark = [pytest.mark.spark, pytest.mark.soak, pytest.mark.timeout(900)]
-
-GUIDES = Path(__file__).parents[2] / "docs" / "guides"
 
 
 @pytest.fixture(scope="module")
@@ -34,9 +33,8 @@ def servers(tmp_path_factory):
         yield found
 
 
-def blocks(page, language, servers):
-    text = (GUIDES / page).read_text(encoding="utf-8").replace("localhost:9092", servers)
-    return re.findall(rf"^```{language}\n(.*?)^```$", text, re.DOTALL | re.MULTILINE)
+def blocks(text, language, servers):
+    return manual.code(text.replace("localhost:9092", servers), language)
 
 
 def start(folder, *arguments):
@@ -63,10 +61,14 @@ def run_until(folder, step):
 def test_the_kafka_writer_replaces_write(servers, tmp_path):
     admin = Administrator(servers)
     admin.create("notifications")
-    (followed,) = blocks("spark-following.md", "python", servers)
-    (to_kafka,) = blocks("spark-exactly-once.md", "python", servers)
+    first, followed = blocks(
+        manual.read("guides/spark-streams.md", "Match a stream on Spark", "Follow subscriptions that change"),
+        "python",
+        servers,
+    )
+    (to_kafka,) = blocks(manual.read("guides/spark-streams.md", "Write results exactly once"), "python", servers)
     # The last line of the example reads the files of its own `write`.
-    stream = followed[: followed.rindex("print(")].replace("\neach = ", f"\n{to_kafka}\neach = ")
+    stream = first + followed[: followed.rindex("print(")].replace("\neach = ", f"\n{to_kafka}\neach = ")
     assert start(tmp_path, "-c", stream).wait() == 0, (tmp_path / "errors").read_text()[-3000:]
     (record,) = admin.read("notifications")
     row = json.loads(record.value())
@@ -77,7 +79,8 @@ def test_the_kafka_writer_replaces_write(servers, tmp_path):
 def test_the_kafka_source_replaces_the_folder(servers, tmp_path):
     admin = Administrator(servers)
     admin.create("alerts")
-    whole, source = map(yaml.safe_load, blocks("spark-pipelines.md", "yaml", servers))
+    text = manual.read("guides/spark-pipelines.md", "Run a pipeline without code", "Choose the source")
+    whole, source = map(yaml.safe_load, blocks(text, "yaml", servers))
     (tmp_path / "pipeline.yaml").write_text(yaml.safe_dump(whole | source))
     (tmp_path / "subscriptions.yaml").write_text("- {id: big, query: '/order[@total > 100]'}\n")
 
@@ -94,7 +97,9 @@ def test_the_kafka_source_replaces_the_folder(servers, tmp_path):
 def test_the_prefilter(servers, tmp_path):
     admin = Administrator(servers)
     admin.create("all-alerts", "wanted")
-    (pipeline,) = blocks("spark-prefilter.md", "yaml", servers)
+    (pipeline,) = blocks(
+        manual.read("guides/spark-pipelines.md", "Filter a large stream for the service"), "yaml", servers
+    )
 
     def step():
         each = (alert(f"{kind}-{uuid.uuid4().hex}", "", severity=kind) for kind in ("Minor", "Severe"))

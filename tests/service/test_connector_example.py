@@ -3,7 +3,6 @@
 import ast
 import json
 import os
-import re
 import shutil
 import sqlite3
 import subprocess
@@ -19,6 +18,7 @@ import yaml
 
 from sardonyx.service import contracts
 from tests.service.process import Process, serving
+from tests.support import manual
 
 QUEUE = "CREATE TABLE queue (id INTEGER PRIMARY KEY AUTOINCREMENT, body)"
 
@@ -104,10 +104,9 @@ def test_the_example_imports_only_public_names_of_the_contracts(example):
     assert {each.name for each in imported.names} <= set(contracts.__all__)
 
 
-def test_the_guide_shows_the_code_of_the_example(example, repository):
+def test_the_guide_shows_the_code_of_the_example(example):
     files = {"toml": "pyproject.toml", "yaml": "service.yaml", "python": "sardonyx_sqlite_queue.py"}
-    pages = "".join((repository / "docs" / "guides" / f"connectors{name}.md").read_text() for name in ("", "-channel"))
-    blocks = re.findall(r"```(\w+)\n(.*?)```", pages, re.DOTALL)
+    blocks = manual.blocks(manual.read("guides/connectors.md"))
     assert [language for language, _ in blocks] == ["toml", "yaml", "python", "python"]
     for language, text in blocks:
         assert text in (example / files[language]).read_text()

@@ -25,6 +25,7 @@ from sardonyx.store.maintenance import counting, retention
 from sardonyx.store.reading import search
 from tests.service.conftest import Open, make, soon
 from tests.service.receiver import receiving
+from tests.support import manual
 from tests.support.databases import empty_database, sql
 from tests.support.servers.pgbouncer import pooled
 
@@ -248,8 +249,8 @@ def test_the_pooled_claim_outlives_transaction_timeout(database: str, tmp_path: 
     assert timeout == [("0",)]
 
 
-def test_the_guides_statement_makes_numbers_jump_after_a_restore(opened: Open, database: str, repository: Path) -> None:
-    page = (repository / "docs" / "guides" / "service-backup.md").read_text()
+def test_the_guides_statement_makes_numbers_jump_after_a_restore(opened: Open, database: str) -> None:
+    page = manual.read("guides/service-operations.md", "Back up and restore the service")
     (statement,) = re.findall(r"`(SELECT setval.*?)`", page)
 
     async def publish(name: str, after: int) -> int:

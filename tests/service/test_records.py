@@ -18,6 +18,7 @@ from sardonyx.service.contracts.messages import Message
 from sardonyx.service.contracts.sources import Batch, Source, SourceSettings
 from sardonyx.service.intake import decoding
 from tests.service.conftest import make
+from tests.support import manual
 from tests.support.containers import zipped
 from tests.support.feeds import Poller, serving, stored
 from tests.support.shared_data import DATA, needs_data
@@ -119,11 +120,11 @@ def test_messages_are_unpacked_without_a_record(tmp_path):
 
 
 @needs_data
-def test_real_traffic_updates_notify_once_for_each_version(tmp_path, repository):
+def test_real_traffic_updates_notify_once_for_each_version(tmp_path):
     files = [each.read_bytes() for each in sorted((DATA / "streams" / "datex2").iterdir())]
     again = [re.sub(rb"publicationTime>20", b"publicationTime>21", each) for each in files]
     versions = {each for file in files for each in re.findall(rb"<(?:\w+:)?situation .*?situation>", file, re.DOTALL)}
-    page = (repository / "docs" / "guides" / "sources-records.md").read_text()
+    page = manual.read("guides/snapshots.md")
     query = json.loads(re.search(r"--json '(.*?)'", page, re.DOTALL)[1])["query"]
     payloads = [each for pair in zip(files, again, strict=True) for each in pair]
     notified, letters = deliver(tmp_path, "feed", payloads, query, record="situation")

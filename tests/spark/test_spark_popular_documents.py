@@ -7,6 +7,7 @@ import subprocess
 import sys
 
 import pytest
+from tests.support import manual
 
 pytest.importorskip("pyspark")
 
@@ -35,9 +36,9 @@ print(spark.read.parquet("matched").count(), spark.read.parquet("out").where("er
 """
 
 
-@pytest.mark.parametrize("page", ["spark.md", "spark-following.md"])
-def test_the_manual_advises_the_options_of_pipelines(repository, page):
-    (advised,) = re.findall("^PARQUET = (.*)$", (repository / "docs" / "guides" / page).read_text(), re.MULTILINE)
+@pytest.mark.parametrize("page", ["spark.md", "spark-streams.md"])
+def test_the_manual_advises_the_options_of_pipelines(page):
+    (advised,) = re.findall("^PARQUET = (.*)$", manual.read(f"guides/{page}"), re.MULTILINE)
     assert advised == repr(_PARQUET_OPTIONS).replace("'", '"')
 
 

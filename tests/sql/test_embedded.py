@@ -274,7 +274,7 @@ def test_a_listener_misses_nothing(postgresql_store: Store) -> None:
 
 
 def plain(text: str) -> str:
-    """A document without that to which libxml2 gives other answers, as docs/reference/relational-limits.md lists it."""
+    """A document without that to which libxml2 gives other answers, as docs/reference/limits.md lists it."""
     text = DECLARATION.sub("", text)
     # Comparing an element with a text, it takes what a comment says for text if only one character is before it.
     text = re.sub(r"<!--.*?-->", "<!---->", text, flags=re.DOTALL)

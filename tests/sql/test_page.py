@@ -1,4 +1,4 @@
-"""The examples of docs/guides/relational.md, and of the pages that continue it, work as they are printed there."""
+"""The examples of docs/guides/relational.md, and of the page that continues it, work as they are printed there."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ from click.testing import CliRunner
 
 from sardonyx.cli import main
 from sardonyx.store import Store
+from tests.support import manual
 from tests.support.databases import sql
 
-PAGES = ("", "-inserting", "-listening", "-joining", "-subscriptions", "-delays", "-sharing")
 
-
-def test_examples(repository: Path, database: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_examples(database: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """Every block runs in a database in use, in the order of the pages, and gives what they show."""
-    page = "".join((repository / "docs" / "guides" / f"relational{name}.md").read_text() for name in PAGES)
+    page = manual.read("guides/relational.md") + manual.read("guides/relational-operations.md")
+    page = page.replace(manual.section(page, "Match in SQL from Python"), "")  # it runs in tests/docs/test_pages.py
     blocks = re.findall(r"```(\w+)\n(.*?)```|^    sardonyx (relational [^\n]*)$", page, re.DOTALL | re.MULTILINE)
     printed = ""
     files = iter(("rules.csv", "summaries.csv"))

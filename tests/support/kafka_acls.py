@@ -1,16 +1,15 @@
-"""The ACLs of a site, read from docs/guides/routing-kafka.md, so that tests run with exactly what its table grants."""
+"""The ACLs of a site, read from docs/guides/routing.md, so that tests run with exactly what its table grants."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator
-from pathlib import Path
 
 from confluent_kafka.admin import AclBinding
 
 from sardonyx.routing.kafka import SiteSettings
+from tests.support import manual
 
-PAGE = Path(__file__).parents[2] / "docs" / "guides" / "routing-kafka.md"
 USUAL = ("routing", "checking settings", "--create", "route status")
 """Words of the table's last column."""
 
@@ -26,7 +25,9 @@ def documented_acls(settings: SiteSettings, home: str, guest: str, purposes: Ite
         "a neighbour": settings.neighbours,
         "a host": settings.clusters.keys() - {settings.site},
     }
-    for where, kind, listed, operations, purpose in _ROW.findall(PAGE.read_text()):
+    for where, kind, listed, operations, purpose in _ROW.findall(
+        manual.read("guides/routing.md", "Prepare Kafka: topics and ACLs")
+    ):
         if not any(word in purpose for word in purposes):
             continue
         user = f"User:{home if where == 'this site' else guest}"

@@ -54,7 +54,7 @@ def _table_path(_context: click.Context, parameter: click.Parameter, path: Path 
 FIELD = click.option(
     "-f", "--field", "field_specs", multiple=True, callback=_specs, metavar="NAME[:TYPE]=PATH",
     help="Read a typed value from each document, such as 'total:decimal(12,2)=/order/total'. The default type is "
-    "string; docs/reference/fields.md lists the others. May be repeated.",
+    "string; docs/guides/typed-columns.md lists the others. May be repeated.",
 )  # fmt: skip
 FIELD_LANGUAGE = click.option(
     "--field-language", type=click.Choice(["xpath", "xpath3"]), default="xpath", show_default=True,

@@ -1,7 +1,7 @@
 """Splitting JSON into records, in flat memory: the members of an array, or the values of JSON Lines.
 
-A pattern names the elements that queries see (docs/reference/json.md), so it means the same as for XML. Inside a record
-only strings and brackets are recognised; the parser checks the rest when the record is matched.
+A pattern names the elements that queries see (docs/reference/documents.md), so it means the same as for XML.
+Inside a record only strings and brackets are recognised; the parser checks the rest when the record is matched.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""docs/guides/add-feed.md is true."""
+"""docs/guides/sources.md is true."""
 
 import json
 import re
@@ -6,12 +6,13 @@ import subprocess
 
 from tests.service.added_feeds.conftest import news
 from tests.service.process import serving
+from tests.support import manual
 
 
-def test_the_examples_run(repository, tmp_path, web):
+def test_the_examples_run(tmp_path, web):
     web.put("/", "<html><link rel=alternate type=application/rss+xml href=/feed>")
     web.put("/feed", news(1))
-    page = (repository / "docs" / "guides" / "add-feed.md").read_text()
+    page = manual.read("guides/sources.md", "Add a feed while the service runs")
     commands = "".join(re.findall(r"```sh\n(.*?)```", page, re.DOTALL)).replace("curl -s", "curl -s -w '\\n'")
     with serving(tmp_path) as process:
         commands = commands.replace("sardonyx-data/", "data/").replace("http://127.0.0.1:8484", process.url)

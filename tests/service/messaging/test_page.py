@@ -11,13 +11,14 @@ from sardonyx.service import Service, ServiceSettings
 from tests.service.conftest import listening, soon
 from tests.service.messaging.conftest import connected, put
 from tests.service.receiver import receiving
+from tests.support import manual
 from tests.support.queues import Queue
 from tests.support.servers.message_brokers import PASSWORD, USER
 
 
 @pytest.fixture
-def blocks(repository):
-    page = "".join((repository / "docs" / "guides" / name).read_text() for name in ("queues.md", "service-queues.md"))
+def blocks():
+    page = manual.read("guides/queues.md") + manual.read("guides/brokers.md", "MQTT, AMQP and STOMP")
     return lambda language: re.findall(rf"```{language}\n(.*?)```", page, re.DOTALL)
 
 

@@ -6,11 +6,11 @@ from random import Random
 import pytest
 import yaml
 
-from tests.docs.test_service_pages import block
 from tests.service.tenants.conftest import COSTLY, JOIN, on_both
 from tests.service.tenants.conftest import order as large_order
 from tests.service.tenants.visitor import Visitor, text_of
 from tests.store.lookups.conftest import OVER, asked, order  # noqa: F401
+from tests.support import manual
 from tests.support.databases import sql
 from tests.support.oracles.lookups import LOOKUPS, NAMESPACES, TABLES, Oracle, random_filter, random_order
 
@@ -137,10 +137,14 @@ def test_explain_and_the_console_show_the_value(site, shop):
     assert "the look-ups are 'credit'" in text_of(visitor.post("/try", query="sx:lookup('tier', a)", do="try"))
 
 
-def test_the_settings_of_the_page_work(site, repository, tmp_path, monkeypatch):
+def test_the_settings_of_the_page_work(site, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     sql(tmp_path / "shop.db", "CREATE TABLE customer AS SELECT 'c1' AS id, 500 AS credit_limit")
-    operator = site.start(**yaml.safe_load(block(repository / "docs" / "guides" / "lookups.md", "yaml")))
+    operator = site.start(
+        **yaml.safe_load(
+            manual.code(manual.read("guides/tenants.md", "Compare documents with your own tables"), "yaml")[0]
+        )
+    )
     acme = site.tenant("acme")
     acme.subscribe("over", OVER.replace("credit", "credit_limit"))
     operator.publish("shop", "o1", order("").payload)

@@ -3,7 +3,6 @@
 import json
 import re
 from datetime import UTC, datetime, timedelta
-from pathlib import Path
 
 import pytest
 import sqlalchemy as sa
@@ -12,6 +11,7 @@ from sardonyx import Document, Subscription, _core
 from sardonyx.store import Delivery, Store, once, tables
 from sardonyx.store.maintenance.counting import count_matches, silent
 from tests.service.tenants.conftest import COSTLY, JOIN, on_both, order
+from tests.support import manual
 from tests.support.formats import FAR, HERE, NEAR, THERE, alert, cancel, refer
 
 CAP = {"streams": {"cap": {"profile": "cap"}}}
@@ -152,7 +152,7 @@ def test_an_exercise_does_not_suppress_the_real_alert(site):
 
 
 def test_the_guides_key_covers_every_part_of_an_alert(site):
-    guide = (Path(__file__).parents[3] / "docs/guides/service-once.md").read_text(encoding="utf-8")
+    guide = manual.read("guides/delivery.md", "Be told once")
     user = site.start(**CAP)
     user.subscribe("s", "//cap:info", stream="cap", once_per=re.search("`([^`]*//cap:severity.*?)`", guide)[1])
     for name, severity in (("1", "Minor"), ("2", "Minor"), ("3", "Extreme")):

@@ -6,10 +6,11 @@ import subprocess
 
 from sardonyx.service.quotas import Quotas
 from tests.service.process import serving
+from tests.support import manual
 
 
-def test_the_example_runs(repository, tmp_path):
-    page = (repository / "docs" / "guides" / "tenants.md").read_text()
+def test_the_example_runs(tmp_path):
+    page = manual.read("guides/tenants.md", "Share the service among tenants")
     (commands,) = re.findall(r"```sh\n(.*?)```", page, re.DOTALL)
     with serving(tmp_path) as process:
         commands = commands.replace("sardonyx-data/", "data/").replace("http://127.0.0.1:8484", process.url)

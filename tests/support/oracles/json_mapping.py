@@ -1,4 +1,4 @@
-"""The mapping of docs/reference/json.md, written with Python's `json` and lxml."""
+"""The mapping of docs/reference/documents.md, written with Python's `json` and lxml."""
 
 import json
 import re

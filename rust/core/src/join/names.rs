@@ -1,7 +1,7 @@
 //! Names of parts that are the same in every population, whatever numbers the parts have there.
 //!
 //! Saved states hold these names, so everything that is hashed here is part of their format, the canonical text of paths
-//! included. See `docs/decisions/0050-stored-formats.md`.
+//! included. See decision 0050 in `docs/internals/decisions.md`.
 
 use super::compile::NO_PATH;
 use super::conditions::{Condition, Searched};

@@ -1,1 +1,1 @@
-"""Joins on the executors, by hash buckets; see docs/decisions/0033-joins-on-spark.md."""
+"""Joins on the executors, by hash buckets; see decision 0033 in docs/internals/decisions.md."""

@@ -1,4 +1,4 @@
-//! JSON (RFC 8259) as a tree of elements. `docs/reference/json.md` states the mapping.
+//! JSON (RFC 8259) as a tree of elements. `docs/reference/documents.md` states the mapping.
 
 mod keys;
 mod reader;

@@ -1,4 +1,4 @@
-//! Joins partitioned into hash buckets, which run independently. See `docs/decisions/0033-joins-on-spark.md`.
+//! Joins partitioned into hash buckets, which run independently. See decision 0033 in `docs/internals/decisions.md`.
 //!
 //! A [`Plan`] gives each query a partition key. [`route`] sends each tuple to the buckets of its key values, and a
 //! [`Bucket`] joins one batch of them with the ordinary [`State`](super::State). Earlier batches are in immutable

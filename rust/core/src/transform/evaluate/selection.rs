@@ -1,5 +1,5 @@
 //! What a query asks a document for, and on which conditions: it decides who is told of the result, and which errors
-//! matter (docs/internals/transformations.md).
+//! matter (docs/guides/transformations.md).
 
 use crate::library::Returns;
 use crate::xquery::ast::{Expr, Function, Literal, Part, Step, TypeOp};
