@@ -9,6 +9,7 @@ import socket
 import subprocess
 import sys
 import threading
+from http.client import HTTPResponse
 from pathlib import Path
 from urllib.request import Request, urlopen
 
@@ -40,7 +41,8 @@ def variables(service):
 
 @pytest.fixture(scope="module")
 def service(tmp_path_factory):
-    with serving(tmp_path_factory.mktemp("service"), limits={"request_documents": 8}) as process:
+    settings = {"limits": {"request_documents": 8}, "streams": {"beats": {"events": True}}}
+    with serving(tmp_path_factory.mktemp("service"), **settings) as process:
         ask(process, "subscriptions/big", {"query": "/order[@total > 100]"})
         yield process
 
@@ -174,3 +176,17 @@ def test_a_refusal_is_read_although_the_connection_is_reset_while_the_body_is_se
         client = ServiceClient([f"http://127.0.0.1:{server.getsockname()[1]}"], "key", 0, print)
         (result,) = client.publish([Line("s", "large.xml", bytes(2**25))])
     assert result["status"] == 413
+
+
+def test_a_request_whose_response_is_lost_repeats_no_event(service, publish, monkeypatch):
+    read, losses = HTTPResponse.read, [TimeoutError()]
+
+    def lossy(response, *arguments):
+        if losses:
+            raise losses.pop()
+        return read(response, *arguments)
+
+    monkeypatch.setattr(HTTPResponse, "read", lossy)
+    for count in (3, 6):
+        assert publish("--stream", "beats", "--lines", input="<beat/>\n" * 3).exit_code == 0
+        assert (len(stored(service, "beats")), losses) == (count, [])

@@ -17,11 +17,13 @@ from unittest.mock import Mock
 import pytest
 
 from sardonyx import Broker
+from sardonyx.inputs.messages import MessageReader
 from sardonyx.kafka import clients
 from sardonyx.kafka.clients import KafkaError, TopicPartition
 from sardonyx.kafka.cluster import Cluster
 from sardonyx.kafka.connection import Connection
 from sardonyx.kafka.reader import Reader
+from sardonyx.kafka.records import read_record
 from sardonyx.routing import Router, Sites
 from sardonyx.routing.kafka import SiteSettings
 from sardonyx.routing.kafka.admin import status
@@ -29,7 +31,6 @@ from sardonyx.routing.kafka.control.following import Follower
 from sardonyx.routing.kafka.control.plane import Control
 from sardonyx.routing.kafka.data import links
 from sardonyx.routing.kafka.data.outbox import route
-from sardonyx.service.connectors.kafka.records import message_of
 from tests.service.conftest import make
 from tests.support.kafka_admin import Administrator, until
 from tests.support.servers.kafka import Line
@@ -77,7 +78,7 @@ def test_a_header_name_that_is_not_utf8_stops_nothing(admin: Administrator, topi
     forwarded, letter = route(router, received, {})
     assert (forwarded.topic, forwarded.key, letter.topic, letter.key) == ("link.b", b"fine", "dead-letters", b"odd")
     assert "not UTF-8" in json.loads(letter.value)["error"]["message"]
-    service, messages = make(tmp_path), [message_of(each, topic, "shop", ()) for each in received]
+    service, messages = make(tmp_path), [read_record(MessageReader("shop"), each, topic).message for each in received]
     with asyncio.Runner() as runner:
         runner.run(service.intake.publish(messages, "shop"))
         (document,), (refusal,) = service.documents(), service.dead_letters()

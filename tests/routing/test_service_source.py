@@ -19,11 +19,11 @@ from fastapi.testclient import TestClient
 
 from sardonyx import Document, Subscription
 from sardonyx.errors import MissingExtraError, SettingsError
+from sardonyx.inputs.messages import MessageReader
 from sardonyx.kafka import clients, connection, reader
-from sardonyx.kafka.records import Received
+from sardonyx.kafka.records import Received, read_record
 from sardonyx.profiles import Profile
 from sardonyx.service import Service, ServiceSettings
-from sardonyx.service.connectors.kafka.records import message_of
 from sardonyx.service.publishing.identity import fingerprint
 from tests.routing.service_acls import service_acls
 from tests.service.conftest import client_of, make
@@ -77,14 +77,14 @@ def test_records_become_documents_or_dead_letters(tmp_path: Path, cluster: tuple
         until(lambda: admin.offsets(topic).get((topic, 0), (0,))[0] == end, "the offsets")
         changed = "o1#" + fingerprint("<order total='300'/>")
         assert stored(service) == [
-            ("shop", "o1"), ("shop", f"{topic}-0-2"), ("shop", changed), ("other", "o2"),
+            ("shop", "o1"), ("shop", f"{topic}-0-2"), ("shop", changed), ("shop", "a\\x00b"), ("other", "o2"),
             ("alerts", cap.facts(alert).document_id), ("shop", "last"),
         ]  # fmt: skip
         assert [each.document_id for each in service.notifications()] == ["o1", changed, "o2"]
         assert service.documents(stream="other")[0].timestamp == datetime(2026, 5, 1, 10, tzinfo=UTC)
         assert {(each.document_id, each.kind) for each in service.dead_letters()} == {
             ("torn", "not_well_formed"), ("empty", "missing_payload"), ("undated", "timestamp"),
-            (f"{topic}-0-6", "invalid_field"), (f"{topic}-0-9", "invalid_field"),
+            (f"{topic}-0-9", "invalid_field"),
         }  # fmt: skip
         until(lambda: service.sources() and service.sources()[0].succeeded_at, "the state")
         assert f'timestamp_seconds{{source="kafka:main/{topic}"}} 1' in client.get("/metrics").text
@@ -226,7 +226,9 @@ def test_a_long_id_stays_so_that_a_site_returns_no_duplicate(tmp_path: Path) -> 
         service = make(tmp_path)
         await service.publish(Document(name, "<a/>", "shop"))
         records = [Received(name.encode(), value, None, 0, 0) for value in (b"<a/>", b"<b/>")]
-        await service.intake.publish([message_of(each, "matched", "shop", ()) for each in records], "shop")
+        await service.intake.publish(
+            [read_record(MessageReader("shop"), each, "matched").message for each in records], "shop"
+        )
         found = [each for _, each in stored(service)]
         await service.close()
         return found
@@ -259,4 +261,6 @@ def test_a_header_that_equals_the_time_of_the_record_still_wins_over_the_xpath(n
     sent = datetime(2026, 5, 4, tzinfo=UTC)
     headers = [(name, sent.isoformat().encode()) for name in names]
     record = Received(None, b"<a/>", headers, 0, 0, int(sent.timestamp()) * 10**6)
-    assert message_of(record, "orders", "shop", {"shop"}).timestamp == (sent if is_kept else None)
+    assert read_record(MessageReader("shop", {"shop"}), record, "orders").message.timestamp == (
+        sent if is_kept else None
+    )

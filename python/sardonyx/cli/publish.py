@@ -58,7 +58,8 @@ _LOOPBACK = re.compile(r"https?://(127\.0\.0\.1|localhost|\[::1\])(:\d+)?(/|$)")
 @click.option(
     "--ids", type=click.Choice(["content", "names", "unique"]), default="content", show_default=True,
     help="The id of a document that has none. content: the id that the stream's profile finds, or else a hash, so "
-    "equal documents are duplicates. names: the name of its file, member and record. unique: a new id each time.",
+    "equal documents are duplicates, unless the stream has the setting `events`. names: the name of its file, member "
+    "and record. unique: a new id each time.",
 )  # fmt: skip
 @click.option("--batch-size", type=click.IntRange(1), default=500, show_default=True, help="Documents in a request.")
 @click.option(

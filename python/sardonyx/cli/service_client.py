@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import http.client
 import json
+import secrets
 import ssl
 import time
 from collections import deque
@@ -77,6 +78,7 @@ class ServiceClient:
 
     def _insist(self, lines: Sequence[Line]) -> tuple[int, Any]:
         failures, began, said = 0, time.monotonic(), set()
+        self._headers["Idempotency-Key"] = secrets.token_hex(16)  # tells a retry from equal events
         while True:
             node = self._nodes[0]
             try:

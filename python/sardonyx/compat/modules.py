@@ -101,7 +101,7 @@ MOVED = {
     "service.sources.feeds": "service.connectors.feed.source",
     "service.sources.folders": "service.connectors.folder",
     "service.sources.publishing": "service.intake.deduplication",
-    "service.sources.records": "service.connectors.kafka.records",
+    "service.sources.records": "kafka.records",
     "service.sources.topics": "service.connectors.kafka.source",
     "service.sources.upgrade": "service.connectors.feed.upgrade",
     "service.subscriptions": "service.publishing.subscriptions",

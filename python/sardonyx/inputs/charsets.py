@@ -1,4 +1,4 @@
-"""The character encoding of XML that arrives over HTTP (RFC 7303): byte order mark, then header, then declaration."""
+"""The character encoding of XML with a content type (RFC 7303): byte order mark, then header, then declaration."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from email.message import Message
 from functools import lru_cache
 
 from sardonyx._core import is_json
+from sardonyx.inputs.encoding import declared_encoding
 
 __all__ = ["apply_charset", "codec_of", "header_codec", "own_codec", "to_utf8"]
 
@@ -33,7 +34,6 @@ _SUPERSETS = {
 }
 """Publishers name the standard and write its vendor extension."""
 _NOT_CHARSETS = {"charmap", "idna", "punycode", "raw-unicode-escape", "unicode-escape", "utf-7"}
-_DECLARATION = re.compile(r"""(<\?xml\s[^<>]{0,100}?)\s?encoding\s*=\s*["']([^"'<>]*)["']""")
 _HEAD_BYTES = 4096
 
 
@@ -73,15 +73,17 @@ def own_codec(payload: bytes) -> str | None:
     if is_json(payload):  # a declaration in one of its strings says nothing about it
         return "utf-8"
     head = payload[:_HEAD_BYTES].decode("latin-1")
-    declared = _DECLARATION.match(head, len(re.split(r"<[!?]", head, maxsplit=1)[0]))
-    return codec_of(declared[2]) if declared else "utf-8"
+    declared = declared_encoding(head, len(re.split(r"<[!?]", head, maxsplit=1)[0]))
+    return codec_of(declared.label) if declared else "utf-8"
 
 
 def to_utf8(text: str) -> bytes:
     """Encode a decoded document, without the encoding that it declared."""
     text = text.removeprefix("\ufeff")
-    if declared := _DECLARATION.match(text):
-        text = declared[1] + text[declared.end() :]
+    if declared := declared_encoding(text):
+        # Ids are hashes of the result, which keeps all but the last of the spaces before the attribute.
+        attribute = text[declared.start : declared.end]
+        text = text[: declared.start] + attribute.removesuffix(attribute.lstrip())[:-1] + text[declared.end :]
     return text.encode("utf-8", "surrogatepass")
 
 

@@ -14,6 +14,7 @@ import pyarrow as pa
 
 from sardonyx import _core
 from sardonyx.errors import DocumentError, LimitError, NotWellFormedError, from_core
+from sardonyx.inputs.encoding import declared_encoding
 from sardonyx.inputs.parsed import PARSED
 from sardonyx.inputs.payloads import single
 from sardonyx.model import Namespaces
@@ -129,7 +130,8 @@ def _without_encoding(text: bytes) -> bytes:
 
 def _blank(declaration: re.Match[bytes]) -> bytes:
     """A declaration of the same length that names no encoding."""
-    return re.sub(rb"""encoding\s*=\s*(["'])[\w.-]+\1""", lambda found: b" " * len(found[0]), declaration[0])
+    text, declared = declaration[0], declared_encoding(declaration[0])
+    return text if declared is None else text[: declared.start].ljust(declared.end) + text[declared.end :]
 
 
 def _records(text: bytes, selection: str | Sequence[int], limits: Limits) -> Iterator[dict[str, Any]]:

@@ -3,22 +3,22 @@
 from __future__ import annotations
 
 import json
-import time
 from collections.abc import Iterable, Mapping
-from datetime import UTC, datetime, timedelta
-from functools import lru_cache
+from dataclasses import replace
 from json.encoder import encode_basestring_ascii as _quoted
 from typing import Any, NamedTuple
 
-from sardonyx.kafka.records import UNREADABLE, UNREADABLE_REASON, Received, Record
-from sardonyx.model import DeadLetter, Document, Notification, parse_time
+from sardonyx.inputs.bodies import contents, is_plain
+from sardonyx.inputs.documents import FileReader
+from sardonyx.inputs.messages import SERVICE, Message, MessageReader, header_texts
+from sardonyx.kafka.records import Received, Record, read_record
+from sardonyx.model import DeadLetter, Document, Notification
+from sardonyx.settings import Limits
 
 __all__ = ["SERVICE", "Arrival", "arrivals", "dead_letter", "notification", "refusal"]
 
-SERVICE = "sardonyx-service"
-"""The header by which a service marks what it publishes; it travels on as the source `sardonyx-service:MARK`."""
-
-_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+_BY_KEY = MessageReader(escapes_ids=False, refuses_unreadable_time=False, empty_fault=None)
+_BY_OFFSET = replace(_BY_KEY, key_is_id=False)
 
 
 class Arrival(NamedTuple):
@@ -42,15 +42,17 @@ class RerootedArrival(Arrival):
 
 
 def arrivals(
-    records: Iterable[Received], site: str, sources: Mapping[str, Mapping[str, Any]]
+    records: Iterable[Received],
+    site: str,
+    sources: Mapping[str, Mapping[str, Any]],
+    limits: Limits | None = None,
+    key_is_id: bool = True,
 ) -> tuple[list[Arrival], list[Record]]:
     """The documents that records hold, and dead letters for what is wrong with some.
 
-    The headers `document-id`, `stream`, `timestamp` (ISO 8601) and `source` say what they are called; `root-site`,
-    `origin-site` and `parts` count on links only. Without headers the key is the id; without a key it is `site`,
-    partition and offset. What was published here by nobody who is among the `sources` of this site, although it names
-    one, is refused. A timestamp that cannot be read is told of, and the record's own time counts. That time
-    is also a document's arrival, unless the header `arrival-time` gives one, as sites do on links.
+    Besides the headers of `MessageReader`, a site reads `source`, which must be among its `sources`, and on links
+    `root-site`, `origin-site` and `parts`. The header `SERVICE` travels on as the source `sardonyx-service:MARK`.
+    Only the site where a record is published decodes its value. `limits` and `key_is_id` are that site's settings.
 
     >>> (one, other), refused = arrivals(
     ...     [Received(b"m1", b"<a/>", [("stream", b"alerts")], 0, 6), Received(None, b"<a/>", None, 0, 7)], "london", {}
@@ -61,15 +63,15 @@ def arrivals(
     b'm1'
     """
     accepted, refused = [], []
-    for key, value, headers, partition, offset, sent_us, neighbour in records:
-        said = {name: text.decode("utf-8", "backslashreplace") for name, text in headers or () if text}
-        name = said.get("document-id")
-        if name is None:
-            name = key.decode("utf-8", "backslashreplace") if key else f"{site}-{partition}-{offset}"
-        if headers is UNREADABLE:
-            refused.append(dead_letter(name, "invalid_field", UNREADABLE_REASON))
+    for record in records:
+        said, neighbour = header_texts(record.headers), record.neighbour
+        reader = _BY_KEY if key_is_id or neighbour is not None else _BY_OFFSET
+        message, arrived_at, ignored = read_record(reader, record, site, said)
+        name = message.document_id or message.name
+        if message.fault is not None:
+            refused.append(refusal(replace(message.fault, document_id=name)))
             continue
-        stream, source, root, parts, origin = said.get("stream"), said.get("source"), None, None, None
+        stream, source, root, parts, origin = message.stream, said.get("source"), None, None, None
         if neighbour is not None:
             root, parts, origin = said.get("root-site", neighbour), said.get("parts"), said.get("origin-site")
         elif source is not None:
@@ -80,25 +82,33 @@ def arrivals(
             stream = stream or sources[source].get("stream")
         elif SERVICE in said:
             source = f"{SERVICE}:{said[SERVICE]}"
-        if sent_us is not None and sent_us < 0:
-            sent_us = time.time_ns() // 1000
-        times = []
-        for header in ("timestamp", "arrival-time"):
-            text = said.get(header)
-            try:
-                moment = None if text is None else _moment(text)
-            except ValueError as error:
-                moment = None
-                refused.append(
-                    dead_letter(name, "timestamp", f"its header {header} is {text!r}, which {error.__cause__}")
-                )
-            times.append(moment or _since_1970(sent_us))
-        arrival = Arrival(Document(name, value, stream, times[0], arrival=times[1]), root, source, parts)
-        if origin is not None:
-            arrival = RerootedArrival(*arrival)
-            arrival.origin = origin
-        accepted.append(arrival)
+        if ignored:
+            refused += (refusal(replace(letter, document_id=name)) for letter in ignored)
+        is_decoded = neighbour is not None or is_plain(message)
+        for suffix, payload in [("", record.value)] if is_decoded else _unpacked(message, limits or Limits()):
+            if isinstance(payload, DeadLetter):
+                refused.append(refusal(replace(payload, document_id=name + suffix)))
+                continue
+            document = Document(name + suffix, payload, stream, message.timestamp, arrival=arrived_at)
+            arrival = Arrival(document, root, source, parts)
+            if origin is not None:
+                arrival = RerootedArrival(*arrival)
+                arrival.origin = origin
+            accepted.append(arrival)
     return accepted, refused
+
+
+def _unpacked(message: Message, limits: Limits) -> list[tuple[str, bytes | DeadLetter | None]]:
+    """The suffix and the payload of each document. One transaction holds them all, so their sum has a limit."""
+    found: list[tuple[str, bytes | DeadLetter | None]] = []
+    room = limits.document_bytes
+    for item in contents(message, FileReader(limits=limits)):
+        payload = item.payload if isinstance(item.payload, bytes) else DeadLetter.of(item.payload)
+        if isinstance(payload, bytes) and (room := room - len(payload)) < 0:
+            reason = f"the record unpacks to more than {limits.document_bytes} bytes: raise limits.document_bytes"
+            return [("", DeadLetter("limit", reason))]
+        found.append((item.suffix, payload))
+    return found
 
 
 def _refusal(source: str, stream: str | None, sources: Mapping[str, Mapping[str, Any]]) -> str | None:
@@ -109,20 +119,6 @@ def _refusal(source: str, stream: str | None, sources: Mapping[str, Mapping[str,
     if its_own is not None and stream not in (None, its_own):
         return f"source {source!r} publishes on the stream {its_own!r}, not on {stream!r}"
     return None
-
-
-@lru_cache(maxsize=16)
-def _moment(text: str) -> datetime:
-    return parse_time(text, small_numbers=False)
-
-
-@lru_cache(maxsize=16)  # under load, many records share a millisecond
-def _since_1970(microseconds: int | None) -> datetime | None:
-    """None also for a time of no year, which producers can give to records."""
-    try:
-        return None if microseconds is None else _EPOCH + timedelta(microseconds=microseconds)
-    except OverflowError:
-        return None
 
 
 def notification(news: Notification) -> Record:

@@ -49,6 +49,11 @@ class StreamSettings(Settings, frozen=True):
     profile: str | None = Field(default=None, description="The format of its documents, such as `cap`.")
     sources: tuple[_Source, ...] = Field(default=(), description="Where documents come from, besides the API.")
     keep_days: float | None = Field(default=30, gt=0, description="Retention of documents, in days. `null`: unlimited.")
+    events: bool | None = Field(
+        default=None,
+        description="Whether equal messages are separate events. A retry then needs an id or an idempotency key. "
+        "`null`: no, and a dead letter says when a join may have lost an event.",
+    )
     unwrap: bool | None = Field(
         default=None,
         description="Whether the profile's envelopes are unwrapped. `null`: yes, except that HTTP "
@@ -260,6 +265,11 @@ class ServiceSettings(Settings, frozen=True, serialize_by_alias=True, validate_b
     def keep_days(self) -> dict[str, float | None]:
         """The retention of each stream that has settings."""
         return {name: stream.keep_days for name, stream in self.streams.items()}
+
+    @property
+    def event_streams(self) -> frozenset[str]:
+        """The streams in which equal messages are separate events."""
+        return frozenset(name for name, stream in self.streams.items() if stream.events)
 
     def stream(self, name: str | None) -> StreamSettings:
         """The settings of a stream; the default ones for a stream that has none."""

@@ -10,12 +10,10 @@ from functools import lru_cache
 import sqlalchemy as sa
 
 from sardonyx.inputs.encoding import as_bytes as as_bytes
+from sardonyx.inputs.messages import LONGEST_NAME as LONGEST_NAME
 from sardonyx.model import DeadLetter, Document, in_utc
 from sardonyx.store import tables
 from sardonyx.store.db import engines
-
-LONGEST_NAME = 1000
-"""Bytes of ids and streams: what an index entry of PostgreSQL has room for."""
 
 LONGEST_MESSAGE = 2000
 """Characters of a dead letter's message, which may quote a document; a longer one ends with an ellipsis."""

@@ -9,18 +9,16 @@ import re
 from collections.abc import Callable, Mapping
 from datetime import UTC, datetime
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
 
-import pyarrow as pa
 import pytest
 from fastapi.testclient import TestClient
 
-from sardonyx import Broker
-from sardonyx.profiles import Profile
+from sardonyx.inputs.messages import NAME, MessageReader
 from sardonyx.service import Service, create_app
-from sardonyx.settings import Limits
-from tests.service.conftest import client_of
+from sardonyx.service.contracts.messages import MESSAGES
+from sardonyx.service.publishing.identity import has_stated_id
+from tests.service.conftest import client_of, make
 from tests.service.ids.cases import (
     CASES,
     RETURNING,
@@ -190,18 +188,16 @@ def test_a_source_that_returns_to_earlier_content(tmp_path: Path, origin: str) -
     asyncio.run(check_sources(tmp_path, {origin: RETURNING}))
 
 
-def test_the_prefilter_leaves_stated_ids_to_the_service() -> None:
-    """A record without a key is named by the service. The others keep the id of Spark's source."""
-    task = pytest.importorskip("sardonyx.spark.pipeline.prefilter.task")
-    broker = Broker()
-    broker.register_many([(f"{task.WANTED}all", "/*")])
-    reference = SimpleNamespace(index=lambda: broker.index, limits=Limits().model_dump(), unpacking={})
+def test_the_prefilter_leaves_stated_ids_to_the_service(tmp_path: Path) -> None:
+    """The first id that a forwarded message states. The other messages keep the id of Spark's source."""
+    last = {stream_of("prefilter", case): own[-1] for case, own in CASES.items()}
+    service = make(tmp_path, streams={name: {"profile": step.settings.get("profile")} for name, step in last.items()})
 
-    def stated_id(step: Step) -> str:
-        naming = Profile.load(step.settings["profile"]).model_dump() if step.settings else None
-        columns = pa.array([step.payload]), pa.array(["file.xml"]), pa.array(["stream"])
-        (rows,) = task.WantedTask(reference, [], Limits(), naming)([columns])
-        return abridged(rows[0]["stated_id"].as_py() or "")
+    def stated_id(stream: str) -> str:
+        message = MessageReader().read(last[stream].payload, {NAME: "file.xml"}, "wanted-0-0").message
+        documents = service.intake.documents(message, stream, MESSAGES)
+        assert all(has_stated_id(each) or each.document_id.startswith("file.xml") for each in documents)
+        return abridged(next((each.facts.document_id for each in documents if has_stated_id(each)), ""))
 
-    found = {stream_of("prefilter", case): stated_id(own[-1]) for case, own in CASES.items()}
-    assert_issued(found, {"prefilter": CASES})
+    assert_issued({stream: stated_id(stream) for stream in last}, {"prefilter": CASES})
+    service.store.close()

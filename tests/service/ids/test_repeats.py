@@ -8,9 +8,9 @@ from datetime import UTC, datetime
 
 import pytest
 
-from sardonyx.kafka.records import Received
+from sardonyx.inputs.messages import MessageReader
+from sardonyx.kafka.records import Received, read_record
 from sardonyx.service.connectors.folder import FolderSettings
-from sardonyx.service.connectors.kafka.records import message_of
 from sardonyx.service.contracts.messages import Message
 from sardonyx.service.contracts.sources import SourceSettings
 from tests.service.conftest import make
@@ -38,7 +38,7 @@ def published(folder, settings, *batches):
 
 def record(offset, payload, key=None):
     headers = [("idempotency-key", key.encode())] if key else None
-    return message_of(Received(None, payload.encode(), headers, 0, offset), "wanted", "s", ())
+    return read_record(MessageReader("s"), Received(None, payload.encode(), headers, 0, offset), "wanted").message
 
 
 def test_a_redelivered_message_is_a_duplicate_although_the_settings_changed(tmp_path, caplog):

@@ -75,6 +75,7 @@ class Gate:
         memory = Reservation(self._budget)
         state = scope.setdefault("state", {})
         state["memory"], state["content_type"] = memory, headers.get("content-type")
+        state["idempotency_key"] = headers.get("idempotency-key")
         routed, turn = scope, None
         if (root := scope.get("root_path")) and scope["path"].startswith(f"{root}/"):
             routed = {**scope, "path": scope["path"].removeprefix(root)}  # as the routes of a mounted app see it

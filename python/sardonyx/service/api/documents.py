@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
+from dataclasses import replace
+from functools import partial
 from typing import Annotated, Any
 
 from fastapi import APIRouter, Path, Query, Request, Response
@@ -15,6 +18,7 @@ from sardonyx.service.accounts.account import Account
 from sardonyx.service.api.models import DocumentState, LetterState, Number, PublishedState, StoryState, Time
 from sardonyx.service.api.pages import story_response
 from sardonyx.service.api.uploads import Upload
+from sardonyx.service.intake.events import LOST_EVENT
 from sardonyx.service.problems import Problem, documented, of_letter
 from sardonyx.service.publishing.identity import causal_order
 from sardonyx.service.service import Service
@@ -71,6 +75,11 @@ async def publish_upload(account: Account, upload: Upload) -> Response:
         order = causal_order(documents) if len(documents) > 1 and not upload.is_lines else range(len(documents))
         published = await account.publish_many([documents[at] for at in order]) if documents else []
     by_position = dict(zip(order, published, strict=True))
+    if unnamed := set(map(id, upload.unnamed)):
+        dropped = [at for at, each in enumerate(documents) if by_position[at].is_duplicate and id(each) in unnamed]
+        check = partial(account.stages.intake.events.check_upload, [documents[at] for at in dropped])
+        if dropped and (first := await asyncio.to_thread(check, account.scope.prefix)) is not None:
+            by_position[dropped[first]] = replace(by_position[dropped[first]], warning=LOST_EVENT)
     results = (_result(by_position[at]) for at in range(len(documents)))
     responses = [_summary([next(results) for _ in item]) for item in upload.items]
     for response, member in zip(responses, upload.members, strict=False):
@@ -140,6 +149,9 @@ def router(service: Service) -> APIRouter:
         Or publish many: a zip or tar archive, or `application/x-ndjson` lines with `payload` and optionally
         `document_id` and `timestamp`, or a body that `record` splits. The response is then a list, with a result or a
         problem for each member, line or record.
+
+        In a stream with the setting `events`, a new id replaces the hash. Send the header `Idempotency-Key` there, and
+        repeat its value in a retry.
         """
         return await publish_upload(account, Upload(service, request, _name(stream), None, timestamp, record))
 

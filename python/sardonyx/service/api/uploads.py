@@ -12,14 +12,15 @@ from tempfile import SpooledTemporaryFile
 from starlette.requests import ClientDisconnect, Request
 
 from sardonyx.errors import DocumentError, LimitError
-from sardonyx.inputs.charsets import apply_charset
-from sardonyx.inputs.containers import HEAD_BYTES, container_format
+from sardonyx.inputs.bodies import contents, decoded, is_packed
 from sardonyx.inputs.documents import FileReader, check_record
+from sardonyx.inputs.encoding import as_bytes
 from sardonyx.model import Document
 from sardonyx.service.access.bodies import HUGE_BYTES, LARGE_BYTES
 from sardonyx.service.access.validation import media_type
 from sardonyx.service.api import lines
 from sardonyx.service.contracts.messages import UPLOADS, Message
+from sardonyx.service.intake.events import event_name
 from sardonyx.service.intake.intake import whole
 from sardonyx.service.problems import Problem
 from sardonyx.service.publishing.identity import was_wrapped
@@ -59,13 +60,15 @@ class Upload:
         """The documents of the body, or of each line, record or archive member. Only an envelope has several."""
         self.members: list[str] = []
         """The path of each item in its archive, and the number of a record."""
+        self.unnamed: list[Document] = []
+        """The documents that came without an id, if a join may lose their duplicates."""
 
     async def start(self) -> Document | None:
         """Begin to receive. Returns the document of a small PUT with nothing to unpack; otherwise `read` follows."""
         self._start = start = await self._receive()
         if _may_be_large(start) or not self._is_final(self._document_id, start):
             return None
-        return self._decoded(start)
+        return self._document(self._decoded(start))
 
     async def _receive(self) -> bytes:
         """The rest of the body, or just over `LARGE_BYTES` of it; cheaper than `Request.stream`'s generator."""
@@ -112,18 +115,18 @@ class Upload:
             await asyncio.to_thread(release_memory)
 
     def _split(self, body: bytes) -> None:
-        is_packed = container_format(body[:HEAD_BYTES]) is not None
         count, reserve = 0, self._request.state.memory.add
-        if self._record is not None and not is_packed:
-            body = apply_charset(body, self._request.scope["state"]["content_type"], trust_document=True)
-        for payload in self._unpacked(body) if is_packed or self._record else [body]:
-            for document in self._lines(payload) if self.is_lines else [self._decoded(payload)]:
+        is_watched = self._service.intake.events.is_watched(self.stream)
+        for payload in self._unpacked(body) if self._record or is_packed(body) else [self._decoded(body)]:
+            for document in self._lines(payload) if self.is_lines else [self._document(payload)]:
                 found = self._contents(document)
                 count += len(found)
                 self._check_count(count)
                 if count > 1:
                     reserve(len(found) * _DOCUMENT_OVERHEAD_BYTES)
                 self.items.append(found)
+                if is_watched and not document.document_id:
+                    self.unnamed += found
 
     def _check_count(self, count: int) -> None:
         limit = self._service.settings.limits.request_documents
@@ -155,7 +158,7 @@ class Upload:
 
     def _unpacked(self, body: bytes) -> Iterator[bytes]:
         count = 0
-        for count, item in enumerate(FileReader(self._record, limits=self._limits).items(body, "upload"), 1):
+        for count, item in enumerate(contents(self._message(body), FileReader(self._record, limits=self._limits)), 1):
             member = item.suffix.removeprefix("!/").encode("utf-8", "replace").decode()
             if isinstance(item.payload, DocumentError):
                 raise self._unreadable(item.payload, member or "the body")
@@ -175,10 +178,17 @@ class Upload:
             self._check_count(lines.count_lines(body, settings.limits.request_documents))
         return lines.read_lines(body, self.stream, settings.broker.limits.document_bytes)
 
-    def _decoded(self, payload: bytes) -> Document:
-        # Records are UTF-8, whatever the body was.
-        if self._record is None and len(payload) <= self._service.settings.broker.limits.document_bytes:
-            payload = apply_charset(payload, self._request.scope["state"]["content_type"], trust_document=True)
+    def _message(self, body: bytes) -> Message:
+        """The gate has decoded the `Content-Encoding`. JSON lines are UTF-8."""
+        content_type = None if self.is_lines else self._request.scope["state"]["content_type"]
+        return Message(body, "upload", content_type=content_type)
+
+    def _decoded(self, body: bytes) -> bytes:
+        """A body that is not packed. A body that is to be refused for its size is not copied."""
+        limits = self._service.settings.broker.limits
+        return body if len(body) > limits.document_bytes else as_bytes(decoded(self._message(body), limits).payload)
+
+    def _document(self, payload: bytes) -> Document:
         return Document(self._document_id or "", payload, self.stream, self._timestamp)
 
     def _contents(self, document: Document) -> list[Document]:
@@ -186,7 +196,8 @@ class Upload:
         intake, payload = self._service.intake, document.payload or b""
         if self._is_final(document.document_id, payload):
             return [document]
-        message = Message(payload, document_id=document.document_id, timestamp=document.timestamp)
+        name = event_name(payload, self._retry_key()) if self.stream in intake.events.streams else ""
+        message = Message(payload, name, document.document_id, document.timestamp)
         try:
             found = intake.read(message, self.stream, UPLOADS, self._limits)
         except DocumentError as error:
@@ -196,6 +207,13 @@ class Upload:
         if was_wrapped(found[0]):  # each part repeats the namespaces that it inherits
             self._keep(max(0, sum(len(each.payload or b"") for each in found) - len(payload)))
         return found
+
+    def _retry_key(self) -> str | None:
+        """What the next item has in common with the same item in a retry of the request, if that can be known."""
+        state = self._request.scope["state"]
+        if not (key := state["idempotency_key"]):
+            return None
+        return f"{state['account'].scope.prefix}\n{key}\n{len(self.items)}"
 
     def _is_final(self, document_id: str | None, payload: bytes | str) -> bool:
         """Whether intake has nothing to decide, because the publisher gave the id and there is no envelope."""
@@ -209,4 +227,4 @@ class Upload:
 
 
 def _may_be_large(start: bytes) -> bool:
-    return len(start) > LARGE_BYTES or container_format(start[:HEAD_BYTES]) is not None
+    return len(start) > LARGE_BYTES or is_packed(start)

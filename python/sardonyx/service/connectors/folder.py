@@ -115,7 +115,9 @@ class FolderSource(Source):
         self.backoff = Backoff(settings.poll_seconds)
         broker = context.shared.settings.broker
         self._intake, self._memory = context.shared.intake, context.memory
-        self._decoder = self._intake.decoder(self._memory.source_id, settings)
+        self._decoder = self._intake.decoder(self._memory.source_id, context.stream, settings)
+        # By default `_messages` keeps equal records apart, and skips only those of the file's earlier versions.
+        self._decoder.skips_repeated_records = settings.skip_repeated_records is not False
         self._has_messages = settings.extract is not None
         """Whether the files are JSON messages, whose documents the runner extracts and splits."""
         self._reader = FileReader(limits=with_json(broker.limits)) if self._has_messages else self._decoder.reader

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 
 from sardonyx._core import is_json
+from sardonyx.inputs.encoding import declared_encoding
 
 __all__ = ["Line", "Mark", "Run", "as_text", "attachment", "lines"]
 
@@ -14,7 +15,7 @@ _SHOWN = 300_000
 """Characters of a document that are shown."""
 _DENSE = 300
 """Characters of a line beyond which a break is shown before each element."""
-_DECLARED = re.compile(rb"""\A\s*<\?xml[^>]*?encoding\s*=\s*["']([A-Za-z0-9._-]+)["']""")
+
 # What does not end goes on to the end of the text: looking for its end again and again would take minutes.
 _TOKEN = re.compile(
     r"""(?P<note><!--.*?(?:-->|\Z)|<\?.*?(?:\?>|\Z)|<!DOCTYPE[^>\[]*(?:\[.*?(?:\]\s*>|\Z)|>|\Z))
@@ -80,8 +81,8 @@ def as_text(payload: bytes) -> str:
     >>> as_text("<?xml version='1.0' encoding='iso-8859-1'?><é/>".encode("latin-1"))[-4:]
     '<é/>'
     """
-    declared = _DECLARED.match(payload)
-    name = "utf-8-sig" if declared is None else declared[1].decode()
+    declared = declared_encoding(payload[:1000].lstrip())
+    name = "utf-8-sig" if declared is None else declared.label
     if payload[:2] in (b"\xff\xfe", b"\xfe\xff"):
         name = "utf-16"
     elif b"\0" in payload[:2] and is_json(payload):

@@ -2,39 +2,11 @@
 
 from __future__ import annotations
 
-from datetime import datetime
 from typing import Literal, NamedTuple
 
-from sardonyx.model import DeadLetter
+from sardonyx.inputs.messages import Message
 
 __all__ = ["ENTRIES", "FILES", "MESSAGES", "REPLAYS", "UPLOADS", "Message", "Policy"]
-
-
-class Message(NamedTuple):
-    """A payload, and what its source knows about it. Immutable.
-
-    The document gets the publisher's id, or else the id that the stream's profile finds in it, or else `name`.
-    """
-
-    payload: bytes | str | None
-    """The XML, which may be compressed, an archive, a dump of records, or an envelope of the stream's profile."""
-    name: str = ""
-    """Its place in the source, which is the same if it is delivered again. By default a hash of the payload."""
-    document_id: str | None = None
-    """The id that the publisher gave it."""
-    timestamp: datetime | None = None
-    """The event time, for joins."""
-    stream: str | None = None
-    """Its stream, if that is not the stream of the source."""
-    since: int = 0
-    """For a file or URL whose content has changed: the number of the newest document when it last had other content.
-    If it returns to content that was stored up to that number, it is published again."""
-    fault: DeadLetter | None = None
-    """Why the source could not read it. The message then becomes this dead letter."""
-    place: str = ""
-    """Where an operator finds it, such as a partition and offset. The text of a dead letter begins with this."""
-    idempotency_key: str | None = None
-    """For a sender that may repeat a message under another `name`: what the repeats have in common. It is no id."""
 
 
 class Policy(NamedTuple):

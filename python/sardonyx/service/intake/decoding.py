@@ -1,16 +1,17 @@
-"""`Decoder`: unpacks the messages of a source, and splits them into records, as every runner does with files."""
+"""`Decoder`: decodes the messages of a source, and splits them into records, as every runner does with files."""
 
 from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 
 from sardonyx.errors import DocumentError
-from sardonyx.inputs.containers import HEAD_BYTES, container_format
+from sardonyx.inputs.bodies import contents, is_plain
 from sardonyx.inputs.documents import FileReader, Item
 from sardonyx.inputs.encoding import as_bytes
+from sardonyx.inputs.messages import part_of
 from sardonyx.model import DeadLetter, Document
 from sardonyx.service.contracts.messages import Message
 from sardonyx.service.publishing.identity import content_id
@@ -30,7 +31,10 @@ class Decoder:
 
     source: str
     reader: FileReader
-    skips_repeated_records: bool
+    skips_repeated_records: bool | None
+    """None: except in `event_streams`."""
+    event_streams: Collection[str | None] = ()
+    """With None if the source's own stream is among them."""
     _warned_at: float = float("-inf")
 
     def is_needed(self, messages: Sequence[Message | Document]) -> bool:
@@ -54,24 +58,19 @@ class Decoder:
 
     def part(self, whole: Message, item: Item) -> Message:
         """A member or a record of a message or a file."""
-        part = whole
-        if item.suffix:
-            name = whole.document_id or whole.name
-            # The unchanged members and records of a changed file are duplicates.
-            part = whole._replace(payload=None, name=name + item.suffix, document_id=None, since=0)
+        part = part_of(whole, item.suffix)
         if isinstance(item.payload, DocumentError):
-            return part._replace(fault=DeadLetter.of(item.payload))
-        if item.record is not None and self.skips_repeated_records:
-            return part._replace(payload=item.payload, idempotency_key=f"a record of {self.source}")
-        if item.suffix and whole.idempotency_key:
-            return part._replace(payload=item.payload, idempotency_key=whole.idempotency_key + item.suffix)
+            return part._replace(payload=None if item.suffix else whole.payload, fault=DeadLetter.of(item.payload))
+        skips = self.skips_repeated_records
+        if item.record is not None and (whole.stream not in self.event_streams if skips is None else skips):
+            retry_key = f"a record of {self.source}"
+            return part._replace(payload=item.payload, idempotency_key=retry_key, is_known_by_content=skips is None)
         return part._replace(payload=item.payload)
 
     def _is_packed(self, message: Message | Document) -> bool:
         if not isinstance(message, Message) or message.fault is not None or not message.payload:
             return False
-        head = as_bytes(message.payload[:HEAD_BYTES])
-        return self.reader.record is not None or container_format(head) is not None
+        return self.reader.record is not None or not is_plain(message)
 
     def _lacks_declarations(self, message: Message) -> bool:
         return message.fault is None and self.reader.lacks_declarations(as_bytes(message.payload or b""))
@@ -81,7 +80,7 @@ class Decoder:
             yield message
             return
         named = message._replace(name=message.name or content_id(message.payload or b""))
-        for item in self.reader.items(as_bytes(message.payload), message.place or named.name, self.warn):
+        for item in contents(named, self.reader, self.warn):
             yield self.part(named, item)
 
     def warn(self, warning: str) -> None:

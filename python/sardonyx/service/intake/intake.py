@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from functools import cached_property
@@ -11,6 +12,7 @@ from sardonyx.errors import DocumentError, InvalidFieldError
 from sardonyx.inputs.documents import FileReader
 from sardonyx.inputs.encoding import as_bytes
 from sardonyx.inputs.feeds import Entry
+from sardonyx.inputs.messages import MessageReader
 from sardonyx.inputs.parsed import parsed
 from sardonyx.model import DeadLetter, Document
 from sardonyx.profiles import Profile
@@ -20,6 +22,7 @@ from sardonyx.service.contracts.sources import SourceSettings
 from sardonyx.service.intake.decoding import Decoder
 from sardonyx.service.intake.deduplication import new_documents, not_published_whole
 from sardonyx.service.intake.envelopes import EnvelopeMatcher
+from sardonyx.service.intake.events import Events
 from sardonyx.service.intake.repeats import Repeats
 from sardonyx.service.publishing.identity import Incoming, causal_order, content_id, fingerprint, shortened, was_wrapped
 from sardonyx.service.publishing.references import References
@@ -47,6 +50,7 @@ class Intake:
         self._queries, self._limits = Queries(store), settings.broker.limits
         self._envelopes = EnvelopeMatcher(self._queries, publishing)
         self.repeats = Repeats(store, publishing.population.streams)
+        self.events = Events(publishing)
         self.references = References(publishing.population.streams, Lookup(store))
         self.profile: Callable[[str | None], Profile | None] = publishing.population.profile
         """Gives the format of a stream, if it has one."""
@@ -72,9 +76,12 @@ class Intake:
         matches = self._envelopes.matches(stream, payload, contents) if contents[0].was_wrapped else {}
         may_be_stored = policy.finds_retries or (policy == MESSAGES and not given)
         former_id = name if may_be_stored and handling == "read" else None
-        documents: list[Document] = []
+        documents, counts = list[Document](), Counter[str]()
         for position, each in enumerate(contents):
             own, is_stated = _id(each, position, name, bool(given), policy)
+            if stream in self.events.streams and not is_stated:  # an envelope may hold equal events
+                counts[own] += 1
+                own += f"~{counts[own]}" if counts[own] > 1 else ""
             time = each.facts.timestamp if policy.uses_stated_time else message.timestamp
             documents.append(
                 Incoming(own, each.payload, stream, time, each.facts, is_stated, matches, each.was_wrapped, former_id)
@@ -111,9 +118,15 @@ class Intake:
             return documents
         return not_published_whole(self.references, stream, shortened(name), payload, documents)
 
-    def decoder(self, name: str, source: SourceSettings) -> Decoder:
+    def message_reader(self, options: MessageReader, stream: str | None) -> MessageReader:
+        """A reader with the `options` of a protocol, for a source of a stream. Does not block."""
+        dated = frozenset(self._settings.broker.joins.timestamps or ())
+        return replace(options, stream=stream, dated_streams=dated, event_streams=self.events.streams)
+
+    def decoder(self, name: str, stream: str, source: SourceSettings) -> Decoder:
         """The decoder of the source with a name."""
-        return Decoder(name, replace(self._reader, record=source.record), source.skip_repeated_records is not False)
+        events = {*self.events.streams, None} if stream in self.events.streams else self.events.streams
+        return Decoder(name, replace(self._reader, record=source.record), source.skip_repeated_records, events)
 
     @cached_property
     def _reader(self) -> FileReader:
@@ -158,11 +171,11 @@ class Intake:
                     portion, stream, policy, before=before, results=results, is_polled=is_polled, mark=mark
                 )
             return duplicates
-        documents, refused = await asyncio.to_thread(self._read_all, messages, stream, policy, is_polled)
+        documents, refused, by_content = await asyncio.to_thread(self._read_all, messages, stream, policy, is_polled)
         duplicates = len(documents)
         for start in range(0, len(documents), _AT_A_TIME):
             some = documents[start : start + _AT_A_TIME]
-            if new := await asyncio.to_thread(self._new, some, policy):
+            if new := await asyncio.to_thread(self._new, some, policy, by_content):
                 if mark is not None:
                     new = await asyncio.to_thread(mark, new)
                 if before is not None:
@@ -183,15 +196,21 @@ class Intake:
             document = Document(document_id, None, stream)
             self.references.streams.warn(document, "refused", letter.message, "see the dead letters")
 
-    def _new(self, brought: Sequence[tuple[Document, int]], policy: Policy) -> list[Document]:
+    def _new(self, brought: Sequence[tuple[Document, int]], policy: Policy, by_content: set[int]) -> list[Document]:
         new = new_documents(self.repeats.without_known_keys(brought), policy, self.profile, Lookup(self._store))
         self.repeats.check_whole(new)
+        if by_content and len(new) < len(brought):
+            self.events.check_source([each for each, _ in brought if id(each) in by_content], new)
         return new
 
     def _read_all(
         self, messages: Sequence[Message | Document], stream: str | None, policy: Policy, is_polled: bool
-    ) -> tuple[list[tuple[Document, int]], list[_Refused]]:
-        """The documents, each with its `since` and after those that it refers to; and the refused messages."""
+    ) -> tuple[list[tuple[Document, int]], list[_Refused], set[int]]:
+        """The documents, each with its `since` and after those that it refers to, and the refused messages.
+
+        The set has the `id()` of each document whose message `is_known_by_content`.
+        """
+        by_content: set[int] = set()
         found: list[tuple[Document, int]] = []
         refused: list[_Refused] = []
         for message in messages:
@@ -208,12 +227,19 @@ class Intake:
                     envelope = whole(message, message.stream or stream, policy)
                     documents = self.repeats.unless_redelivered(message, envelope, documents)
                 if message.idempotency_key and not message.document_id:
-                    documents = [self.repeats.with_key(each, message.idempotency_key) for each in documents]
+                    documents = self._with_keys(documents, message.idempotency_key)
+                if message.is_known_by_content:
+                    by_content.update(map(id, documents))
                 # An envelope changes while most of its contents stay, and these are not news.
                 found += [(each, 0 if was_wrapped(each) else message.since) for each in documents]
         if is_polled:
             found = [found[at] for at in self._publishing.time_order([each for each, _ in found])]
-        return [found[at] for at in causal_order([each for each, _ in found])], refused
+        return [found[at] for at in causal_order([each for each, _ in found])], refused, by_content
+
+    def _with_keys(self, documents: Sequence[Document], idempotency_key: str) -> list[Document]:
+        """The documents of one message with their `repeat_key`. Equal events in an envelope differ by position."""
+        suffixes = (f"#{at}" if at and each.stream in self.events.streams else "" for at, each in enumerate(documents))
+        return [self.repeats.with_key(each, idempotency_key + next(suffixes)) for each in documents]
 
     def _fault(self, message: Message) -> DeadLetter | None:
         try:

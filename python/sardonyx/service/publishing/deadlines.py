@@ -8,6 +8,7 @@ from typing import Any
 
 from sardonyx import _core
 from sardonyx.broker import Broker
+from sardonyx.inputs.encoding import as_bytes
 from sardonyx.joins.session import Joined, JoinSession
 from sardonyx.model import Document, to_microseconds
 from sardonyx.service.publishing.tenant_joins import TenantJoins
@@ -78,6 +79,21 @@ class Deadlines:
     def readable(self, owner: str) -> Collection[str] | None:
         """The streams of documents that an owner's joins may read; None for all."""
         return self._memory(owner).readable(owner)
+
+    def readers(self, documents: Sequence[Document]) -> dict[int, set[str]]:
+        """By position, the owners for whose joins a document has a witness. No state changes. Thread-safe."""
+        found: dict[int, set[str]] = {}
+        documents = [Document(it.document_id, as_bytes(it.payload), it.stream, it.timestamp) for it in documents]
+        for owner in (*self._joins.owners(), *self._tenant_joins.owners()):
+            broker, streams = self._memory(owner).broker(owner), self.readable(owner)
+            positions = [at for at, each in enumerate(documents) if streams is None or each.stream in streams]
+            if broker is not None and positions:
+                session = JoinSession(self._settings.joins, broker.settings.limits.cost_limit)
+                arrived = session.reception.receive([documents[at] for at in positions], datetime.now(UTC))
+                bindings = session.state.witness_tables(broker.index, *arrived.columns[:4])["bindings"]
+                for row in bindings["document"].unique().to_pylist():
+                    found.setdefault(positions[row], set()).add(owner)
+        return found
 
     def streams_of(self, subscription_id: str) -> Collection[str] | None:
         """The streams whose documents a join may depend on, also through derived streams; None for all."""

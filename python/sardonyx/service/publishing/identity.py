@@ -27,6 +27,7 @@ __all__ = [
     "disambiguate",
     "facts_of",
     "fingerprint",
+    "has_stated_id",
     "incoming",
     "shortened",
     "was_wrapped",
@@ -59,6 +60,11 @@ class Incoming(Document):
 def backlog_of(document: Document) -> SourceKey | None:
     """The `PublishPolicy.backlog_of` of the service."""
     return document.backlog_of if isinstance(document, Incoming) else None
+
+
+def has_stated_id(document: Document) -> bool:
+    """Whether a document has the id that its profile found in it."""
+    return isinstance(document, Incoming) and document.has_stated_id
 
 
 def was_wrapped(document: Document) -> bool:

@@ -214,7 +214,8 @@ class TenantJoins(JoinMemory):
         return None if engine is None else engine.broker
 
     def _streams(self, owners: Collection[str]) -> Collection[str]:
-        return {stream for prefix in owners for stream in self._engines[prefix].tenant.streams}
+        engines = map(self._engines.get, owners)  # another thread may have removed an owner's last join
+        return {stream for engine in engines if engine is not None for stream in engine.tenant.streams}
 
     def _registrations(self, owner: str) -> Sequence[Registration]:
         rows = Holdings(self._store).isolated(owner)

@@ -44,6 +44,7 @@ _RECOVERY_SECONDS = 3.0
 _OVERDUE_SECONDS = 30.0
 """A source has a backlog if it has not caught up for so long, beyond two polling intervals."""
 _CLOSE_SECONDS = 5.0
+_RECORDS_ADVICE = "set `events: true` for the stream; otherwise set the source's `skip_repeated_records: true`"
 _END = Batch()
 _T = TypeVar("_T")
 
@@ -265,14 +266,18 @@ class Runner:
     async def _publish(self, source: Source, batch: Batch) -> None:
         """While the service is busy or a link fails, the batch waits, and the source is asked for nothing more."""
         decoder, extractor, duplicates = self._decoder, self.extractor, 0
+        messages = [self._shared.intake.events.named(each, self.stream) for each in batch.messages]
         if extractor is None:
-            duplicates = await self._commit(batch.messages, batch)
-        elif batch.messages:
-            async for files in extractor.portions(batch.messages, self._note_retry):
+            duplicates = await self._commit(messages, batch)
+        elif messages:
+            async for files in extractor.portions(messages, self._note_retry):
                 duplicates += await self._commit(files, batch)
-        are_expected = decoder is not None and decoder.reader.record is not None and decoder.skips_repeated_records
+        # Polled records are mostly snapshots, but pushed records may as well be events.
+        skips = False if decoder is None or decoder.reader.record is None else decoder.skips_repeated_records
+        are_expected = self.poll_seconds is not None if skips is None else skips
+        advice = _RECORDS_ADVICE if skips is None and source.duplicates_advice else source.duplicates_advice
         are_expected |= extractor is not None and extractor.expects_duplicates
-        self.health.note_duplicates(duplicates, None if are_expected else source.duplicates_advice)
+        self.health.note_duplicates(duplicates, None if are_expected else advice)
 
     async def _commit(self, messages: Sequence[Message | Document], batch: Batch) -> int:
         """Publish messages of a batch; returns the number of duplicates."""

@@ -59,7 +59,7 @@ class Supervisor:
         A tenant's feed takes no worker from the operator's, and no deadline waits for it.
         """
         workers = None if source.poll_seconds is None else self._workers["" if tenancy else source.connector]
-        decoder, extractor = self.shared.intake.decoder(name, source), None
+        decoder, extractor = self.shared.intake.decoder(name, stream, source), None
         if source.extract is not None:
             extractor = Extractor(self.shared, source, decoder)
         own = None if source.is_decoded_by_connector and extractor is None else decoder

@@ -250,7 +250,7 @@ def _newest(settings: SiteSettings, sources: Mapping[str, Mapping[str, object]])
             start = max(oldest, end - max(1, RECENT // len(partitions)))
             for message in clients.read_on(reader, topic, number, start, end) if start < end else ():
                 _, sent = message.timestamp()
-                arrived, _ = arrivals([clients.received(message)], settings.site, sources)
+                arrived, _ = arrivals([clients.received(message)], settings.site, sources, settings.limits)
                 found += [(sent, settings.site, one.document) for one in arrived if one.document.payload is not None]
     finally:
         reader.close()

@@ -27,44 +27,46 @@ __all__ = ["Outbox", "route", "routed"]
 SHOWN = 1_000
 """Characters that are left of each text in a dead letter that would be too large."""
 
+_Read = Callable[[Iterable[Received]], tuple[list[Arrival], list[Record]]]
+
 
 def route(
     router: Router,
     received: Iterable[Received],
     sources: Mapping[str, Mapping[str, Any]],
     handover: Handover | None = None,
+    key_is_id: bool = True,
 ) -> list[Record]:
     """What records of `documents` and of links lead to; `sources` are this site's, which may change meanwhile.
 
     With a `handover` the router only forwards, and a second stage gets the documents. A record whose topic begins with
     `INELIGIBLE` is only a count for `Outbox.commit`.
     """
-    sources, routes = dict(sources), source_routes(router.site, router.sites)
+    routes, limits = source_routes(router.site, router.sites), router.broker.settings.limits
+    read = partial(arrivals, site=router.site, sources=dict(sources), limits=limits, key_is_id=key_is_id)
     records: list[Record] = []
     for detour, group in groupby(received, routes.detour):
         run = list(group)
         if detour:
             onward = routes.onward(detour)
             records += (record for one in run for record in routes.forwarded(one, onward))
-            local = _route(router, map(routes.adopted, filter(routes.is_for_here, run)), sources, handover)
+            local = _route(router, map(routes.adopted, filter(routes.is_for_here, run)), read, handover)
             records += (record for record in local if not record.topic.startswith("link."))
         else:
-            records += map(routes.with_route, _route(router, run, sources, handover))
+            records += map(routes.with_route, _route(router, run, read, handover))
         if detour or router.sites.has_cycles:
             counts = routes.ineligible(run, detour)
             records += (Record(INELIGIBLE + site, b"", b"%d" % count) for site, count in counts.items())
     return records
 
 
-def _route(
-    router: Router, received: Iterable[Received], sources: Mapping[str, Mapping[str, Any]], handover: Handover | None
-) -> list[Record]:
+def _route(router: Router, received: Iterable[Received], read: _Read, handover: Handover | None) -> list[Record]:
     if handover is None:
-        arrived, refused = arrivals(received, router.site, sources)
+        arrived, refused = read(received)
         return routed(router, arrived) + refused
     arrived, refused, partitions = [], [], []
     for partition, run in groupby(received, lambda one: one.partition):
-        accepted, letters = arrivals(run, router.site, sources)
+        accepted, letters = read(run)
         arrived += accepted
         refused += letters
         partitions += [partition] * len(accepted)

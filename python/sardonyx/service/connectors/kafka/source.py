@@ -6,11 +6,11 @@ import asyncio
 from collections.abc import AsyncGenerator, Sequence
 from dataclasses import replace
 
+from sardonyx.inputs.messages import MessageReader
 from sardonyx.kafka.cluster import Cluster
 from sardonyx.kafka.connection import Connection
 from sardonyx.kafka.reader import Reader
-from sardonyx.kafka.records import Received
-from sardonyx.service.connectors.kafka.records import message_of
+from sardonyx.kafka.records import Received, read_record
 from sardonyx.service.contracts.sources import Batch, Source
 from sardonyx.service.sources.context import Context
 from sardonyx.store import kafka_offsets, outbox
@@ -46,7 +46,7 @@ class KafkaLink(Source):
 class TopicSource(KafkaLink):
     """Reads one topic. Records that come again after a crash are duplicates, which the store drops."""
 
-    duplicates_advice: str | None = "give each record its own header document-id"
+    duplicates_advice: str | None = "give each record its own header document-id, or set the stream's `events`"
 
     def __init__(
         self, context: Context, cluster: Cluster, topic: str, group: str, skips_history_as: str | None
@@ -57,7 +57,7 @@ class TopicSource(KafkaLink):
         """
         super().__init__(cluster)
         self._store, self._stream = context.shared.store, context.stream or None
-        self._dated_streams = context.shared.settings.broker.joins.timestamps or {}
+        self._messages = context.shared.intake.message_reader(MessageReader(), self._stream)
         self._topic, self._group, self._skips_history_as = topic, group, skips_history_as
         self._saved: tuple[str, dict[int, int]] | None = None
         self._reader = Reader(self._connection, topic, group)
@@ -89,7 +89,7 @@ class TopicSource(KafkaLink):
             await asyncio.to_thread(outbox.note_joined, store, name)
 
     def _batch(self, records: Sequence[Received]) -> Batch:
-        messages = [message_of(each, self._topic, self._stream, self._dated_streams) for each in records]
+        messages = [read_record(self._messages, each, self._topic).message for each in records]
         named = {each.stream for each in messages if each.stream and is_storable(_FEEDS + each.stream)}
         others = dict.fromkeys((*self.other_streams, *sorted(named - {self._stream}))) if self._stream else {}
         self.other_streams = tuple(others)[:_MOST_STREAMS]

@@ -1,0 +1,218 @@
+"""`MessageReader`: what the key, headers and time of a message say about its document, for every way in.
+
+`sardonyx.inputs.bodies` decodes the body.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import dataclass
+from datetime import datetime
+from functools import lru_cache
+from typing import NamedTuple
+
+from sardonyx.model import DeadLetter, parse_time
+
+__all__ = [
+    "CONTENT_HEADERS",
+    "FAULT",
+    "HEADERS",
+    "LONGEST_NAME",
+    "NAME",
+    "PART",
+    "QUEUES",
+    "SERVICE",
+    "Message",
+    "MessageReader",
+    "Reading",
+    "header_texts",
+    "part_of",
+]
+
+LONGEST_NAME = 1000
+"""Bytes of ids and streams: what an index entry of PostgreSQL has room for."""
+
+SERVICE = "sardonyx-service"
+"""The header by which a service marks what it publishes at a site. The key of such a record is a document id."""
+NAME, PART, FAULT = "sardonyx-name", "sardonyx-part", "sardonyx-fault"
+"""The headers of a forwarded message: its `Message.name` at its first source, the suffix of a member or record that was
+taken out of it, and `KIND: TEXT` if its body could not be forwarded."""
+
+CONTENT_HEADERS = ("content-type", "content-encoding")
+HEADERS = (
+    *("document-id", "stream", "timestamp", "arrival-time", "idempotency-key"),
+    *(*CONTENT_HEADERS, SERVICE, NAME, PART, FAULT),
+)
+"""All headers that `MessageReader` reads."""
+_OF_HTTP = frozenset((*CONTENT_HEADERS, "idempotency-key"))
+"""Their names are case-insensitive."""
+
+
+class Message(NamedTuple):
+    """A payload, and what its source knows about it. Immutable.
+
+    The document gets the publisher's id, or else the id that the stream's profile finds in it, or else `name`.
+    """
+
+    payload: bytes | str | None
+    """The XML, which may be compressed, an archive, a dump of records, or an envelope of the stream's profile."""
+    name: str = ""
+    """Its place in the source, which is the same if it is delivered again. By default a hash of the payload."""
+    document_id: str | None = None
+    """The id that the publisher gave it."""
+    timestamp: datetime | None = None
+    """The event time, for joins."""
+    stream: str | None = None
+    """Its stream, if that is not the stream of the source."""
+    since: int = 0
+    """For a file or URL whose content has changed: the number of the newest document when it last had other content.
+    If it returns to content that was stored up to that number, it is published again."""
+    fault: DeadLetter | None = None
+    """Why the source could not read it. The message then becomes this dead letter."""
+    place: str = ""
+    """Where an operator finds it, such as a partition and offset. The text of a dead letter begins with this."""
+    idempotency_key: str | None = None
+    """For a sender that may repeat a message under another `name`: what the repeats have in common. It is no id."""
+    content_type: str | None = None
+    """The media type that the sender gave. Its `charset` is applied as it is over HTTP."""
+    content_encoding: str | None = None
+    """Such as `deflate`. gzip, bzip2, xz and zstd are recognised without it."""
+    is_known_by_content: bool = False
+    """Whether only content tells it from another event. The service sets this, to report a loss to a join."""
+
+
+class Reading(NamedTuple):
+    """The result of `MessageReader.read`."""
+
+    message: Message
+    arrival: datetime | None
+    """The header `arrival-time`, or else the time of the transport. At sites it is `current-dateTime()`."""
+    ignored: tuple[DeadLetter, ...]
+    """The headers that were not obeyed, which the caller must report. The message is still to be published."""
+
+
+@dataclass(frozen=True, slots=True)
+class MessageReader:
+    """The options are the differences between the ways in; the defaults are the service's for Kafka. Thread-safe.
+
+    >>> message = MessageReader().read(b"<a/>", {"stream": "alerts"}, "all-0-7", key=b"m1").message
+    >>> message.document_id, message.stream
+    ('m1', 'alerts')
+    """
+
+    stream: str | None = None
+    """The stream of a message that names none."""
+    dated_streams: Collection[str] = ()
+    """The streams whose documents state their own time, to which the time of the transport yields."""
+    event_streams: Collection[str] = ()
+    """The streams in which equal messages are separate events. There a key, which may name a sensor, is no id."""
+    key_is_id: bool = True
+    """Whether the key is the id of a message without the header `document-id`."""
+    escapes_ids: bool = True
+    """Whether an id that the store cannot hold is rewritten. Sites store nothing, and have issued such ids."""
+    obeys_stream: bool = True
+    """Whether the header `stream` counts. It lets whoever writes to the source publish to any stream."""
+    refuses_unreadable_time: bool = True
+    """Whether a header with an unreadable time is a fault. Otherwise the time of the transport counts."""
+    empty_fault: str | None = "the record has no value"
+    """The text of the fault of a message without a body. None leaves that message to the parser."""
+
+    def read(
+        self, body: bytes | str | None, headers: Mapping[str, str], name: str, *, key: bytes | None = None,
+        sent: datetime | None = None, place: str = "",
+    ) -> Reading:  # fmt: skip
+        """Read a message that the transport dates `sent`. `headers` are from `header_texts`. Raises nothing.
+
+        `name` and `place` are those of `Message`.
+        """
+        name, stream, ignored = headers.get(NAME, name), headers.get("stream"), list[DeadLetter]()
+        stated, arrival = _time(headers, "timestamp", ignored), _time(headers, "arrival-time", ignored)
+        fault = None
+        if FAULT in headers:
+            kind, _, text = headers[FAULT].partition(": ")
+            fault = DeadLetter(kind if kind.isidentifier() and len(kind) < 50 else "source", text or kind)
+        elif not body and self.empty_fault is not None:
+            fault = DeadLetter("missing_payload", self.empty_fault)
+        elif ignored and self.refuses_unreadable_time:
+            fault, ignored = ignored[0], []
+        if not self.obeys_stream and stream not in (None, self.stream):
+            text = f"the header stream is ignored, so the messages go to {self.stream!r}; set obey_stream_header"
+            ignored.append(DeadLetter("invalid_field", text))
+            stream = None
+
+        timestamp = stated or sent
+        # Sites and the prefilter repeat a time of the transport in `arrival-time`.
+        is_of_transport = stated is None if arrival is None else timestamp == arrival
+        if is_of_transport and (stream or self.stream) in self.dated_streams:
+            timestamp = None
+
+        document_id, is_by_key = headers.get("document-id"), False
+        if document_id is None and key:
+            is_by_key = self.key_is_id and (stream or self.stream) not in self.event_streams
+            if is_by_key or SERVICE in headers:
+                document_id = key.decode("utf-8", "backslashreplace")
+        if self.escapes_ids:
+            name, document_id = _escaped(name), document_id and _storable(document_id)
+
+        # A forwarded message has its name as its idempotency key, for services that do not know `NAME`.
+        retry_key = None if headers.get("idempotency-key") == headers.get(NAME) else headers.get("idempotency-key")
+        message = Message(
+            body, name, document_id, timestamp, stream, 0, fault, place,
+            retry_key, headers.get("content-type"), headers.get("content-encoding"), is_by_key,
+        )  # fmt: skip
+        return Reading(part_of(message, _escaped(headers.get(PART, ""))), arrival or sent, tuple(ignored))
+
+
+QUEUES = MessageReader(obeys_stream=False, refuses_unreadable_time=False, empty_fault="the message has no body")
+"""For MQTT, AMQP and STOMP, whose publishers may use the headers `stream` and `timestamp` for other purposes."""
+
+
+def header_texts(headers: Iterable[tuple[str, bytes | str | None]] | None) -> dict[str, str]:
+    """Headers by name. An empty header counts as absent, and of several with one name the last counts.
+
+    >>> header_texts([("stream", b"a"), ("stream", b"b"), ("stream", None), ("Content-Type", "text/xml")])
+    {'stream': 'b', 'content-type': 'text/xml'}
+    """
+    texts = {}
+    for name, value in headers or ():
+        if value:
+            text = value if isinstance(value, str) else value.decode("utf-8", "backslashreplace")
+            texts[lower if (lower := name.lower()) in _OF_HTTP else name] = text
+    return texts
+
+
+def part_of(whole: Message, suffix: str) -> Message:
+    """A message that is named as the member or record with an `Item.suffix`; its payload stays."""
+    if not suffix:
+        return whole
+    # With `since` 0, the unchanged members and records of a changed file are duplicates.
+    name, retry_key = (whole.document_id or whole.name) + suffix, whole.idempotency_key
+    return whole._replace(name=name, document_id=None, since=0, idempotency_key=retry_key and retry_key + suffix)
+
+
+def _time(headers: Mapping[str, str], name: str, unreadable: list[DeadLetter]) -> datetime | None:
+    if (text := headers.get(name)) is None:
+        return None
+    try:
+        return _parsed_time(text)
+    except ValueError as error:
+        unreadable.append(DeadLetter("timestamp", f"its header {name} is {text[:100]!r}, which {error.__cause__}"))
+        return None
+
+
+@lru_cache(maxsize=16)  # under load, many messages share a time
+def _parsed_time(text: str) -> datetime:
+    return parse_time(text, small_numbers=False)
+
+
+def _escaped(name: str) -> str:
+    return name.replace("\0", "\\x00")
+
+
+def _storable(document_id: str) -> str:
+    """An id without NUL, which binary keys have, and of a length that the store can hold."""
+    escaped = _escaped(document_id)
+    if len(encoded := escaped.encode("utf-8", "surrogatepass")) <= LONGEST_NAME:
+        return escaped
+    return f"{escaped[:100]}~{hashlib.blake2b(encoded, digest_size=16).hexdigest()}"

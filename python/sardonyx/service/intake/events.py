@@ -1,0 +1,96 @@
+"""`Events`: keeps equal messages apart in streams of events, and reports in other streams when a join loses one."""
+
+from __future__ import annotations
+
+import secrets
+from collections import Counter
+from collections.abc import Sequence
+from datetime import datetime, timedelta
+
+from sardonyx.model import DeadLetter, Document
+from sardonyx.service.contracts.messages import Message
+from sardonyx.service.publishing.identity import Incoming, content_id, fingerprint, has_stated_id
+from sardonyx.service.publishing.stage import Publishing
+from sardonyx.store import sources
+from sardonyx.store.lookup import Lookup
+from sardonyx.store.reading.queries import Queries
+
+__all__ = ["LOST_EVENT", "Events", "event_name"]
+
+LOST_EVENT = (
+    "the document equals an earlier document and was dropped as a duplicate, but a join reads it. If equal messages "
+    "are separate events, set `events: true` for the stream; if they are repeats, set `events: false`"
+)
+_REPORT_INTERVAL = timedelta(days=1)
+
+
+def event_name(payload: bytes | str = b"", retry_key: str | None = None) -> str:
+    """The id of an event that has none. Only a retry, which has the same key and payload, gets that id again."""
+    return secrets.token_hex(16) if retry_key is None else content_id(f"{retry_key}\n{content_id(payload)}")
+
+
+class Events:
+    """Thread-safe; the methods may block, unless they say otherwise."""
+
+    def __init__(self, publishing: Publishing) -> None:
+        self._publishing, self._store = publishing, publishing.store
+        self.streams = publishing.settings.event_streams
+        self._reported_at: dict[str | None, datetime] = {}
+
+    def named(self, message: Message | Document, stream: str | None) -> Message | Document:
+        """A source's message, with a name if it is an event. Call it once, before any retry. Does not block."""
+        if isinstance(message, Document) or message.name or message.document_id:
+            return message
+        if (message.stream or stream) in self.streams:
+            return message._replace(name=event_name(message.payload or b"", message.idempotency_key))
+        return message._replace(is_known_by_content=True)
+
+    def is_watched(self, stream: str | None) -> bool:
+        """Whether a join may lose events of a stream whose settings do not say what it carries. Does not block."""
+        return self._publishing.has_joins and self._publishing.settings.stream(stream).events is None
+
+    def check_source(self, by_content: Sequence[Document], new: Sequence[Document]) -> None:
+        """Report those documents that are known only `by_content`, and are not `new`. Call it before the commit."""
+        kept, dropped = Counter((each.stream, each.payload) for each in new), []
+        for document in (each for each in by_content if self._is_due(each.stream)):
+            kept[document.stream, document.payload] -= 1
+            if kept[document.stream, document.payload] < 0:
+                dropped.append(document)
+        for position in self._readers(dropped):
+            if self._is_due(dropped[position].stream) and not self._is_redelivered(dropped[position]):
+                self._report(dropped[position])
+
+    def check_upload(self, duplicates: Sequence[Document], prefix: str) -> int | None:
+        """Report duplicates that came without an id; returns the first that a join below the tenant's prefix reads."""
+        readers = self._readers(duplicates)
+        if readers and self._is_due((first := duplicates[min(readers)]).stream):
+            self._report(first)
+        return min((at for at, owners in readers.items() if not prefix or prefix in owners), default=None)
+
+    def _readers(self, documents: Sequence[Document]) -> dict[int, set[str]]:
+        """By position, the owners of the joins that read a document which states no id of its own."""
+        unnamed = [at for at, each in enumerate(documents) if not has_stated_id(each)]
+        found = self._publishing.deadlines.readers([documents[at] for at in unnamed]) if unnamed else {}
+        return {unnamed[at]: owners for at, owners in sorted(found.items())}
+
+    def _is_due(self, stream: str | None) -> bool:
+        last, now = self._reported_at.get(stream), self._publishing.clock.now()
+        return self.is_watched(stream) and (last is None or abs(now - last) >= _REPORT_INTERVAL)
+
+    def _is_redelivered(self, document: Document) -> bool:
+        """Whether the store has this very message: by its timestamp, or for a record by its place in the source."""
+        is_record = isinstance(document, Incoming) and document.repeat_key is not None
+        names = [document.document_id, f"{document.document_id}#{fingerprint(document.payload or b'')}"]
+        for number, _ in Lookup(self._store).by_ids(document.stream, names).values():
+            if document.timestamp is None:
+                return is_record
+            if (stored := Queries(self._store).document(number)) and stored.timestamp == document.timestamp:
+                return True
+        return False
+
+    def _report(self, document: Document) -> None:
+        now = self._publishing.clock.now()
+        text = f"{LOST_EVENT}. This is reported once a day ({now:%Y-%m-%d})"
+        sources.quarantine_all(self._store, [(document, DeadLetter("duplicate", text, document.document_id))])
+        self._reported_at[document.stream] = now
+        self._publishing.population.streams.warn(document, "duplicate", LOST_EVENT)
