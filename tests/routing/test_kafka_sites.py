@@ -200,8 +200,8 @@ def test_operations(sites: Sites, workers: dict[str, Worker]) -> None:
     assert "missing" not in command("topics", sites.files["a"])
 
 
-PAGES = [*sorted(FIXTURES.glob("*/pages/routing.md")), today("routing.md")]
-PROGRAMS = {blocks(page, "python")[0]: label(page) for page in PAGES}
+PAGES = [*sorted(FIXTURES.glob("*/pages/routing*.md")), today("routing.md")]
+PROGRAMS = {blocks(page, "python")[0]: label(page) for page in PAGES if blocks(page, "python")}
 
 
 @pytest.mark.parametrize("program", PROGRAMS, ids=PROGRAMS.get)
