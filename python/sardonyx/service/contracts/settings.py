@@ -5,14 +5,16 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
+from pathlib import PurePath
 from typing import Any, ClassVar, Self
 
-from pydantic import ValidationError, model_validator
+from pydantic import BaseModel, SecretStr, ValidationError, model_validator
 from pydantic_core import PydanticCustomError
 
 from sardonyx.errors import SardonyxError, SettingsError
 from sardonyx.service.contracts import registry
 from sardonyx.settings import UNQUOTED, Settings
+from sardonyx.system.variables import expand
 
 __all__ = ["ConnectorSettings"]
 
@@ -37,6 +39,15 @@ class ConnectorSettings(Settings, frozen=True):
 
     def check_in(self, name: str, service_settings: Any) -> None:
         """Raise `SettingsError` if these settings, of the stream or channel `name`, do not fit `ServiceSettings`."""
+
+    def with_variables(self) -> Self:
+        """A copy in which each `${NAME}` is replaced by that environment variable. Thread-safe.
+
+        That covers texts, paths and `SecretStr`, also in lists, mappings and nested models. The copy holds secrets, so
+        do not show it. Raises `SettingsError`, which names the setting, for a variable that is not set.
+        """
+        expanded: Self = _expanded(self.connector, self)
+        return expanded
 
     def _refusal(self, reason: str) -> Exception:
         """The error for keys that the connector does not have."""
@@ -106,6 +117,20 @@ class ConnectorSettings(Settings, frozen=True):
     @classmethod
     def _installed(cls) -> str:
         return ", ".join(registry.names(cls.entry_point_group))
+
+
+def _expanded(setting: str, value: Any) -> Any:
+    if isinstance(value, BaseModel):
+        return value.model_copy(update={name: _expanded(f"{setting}: {name}", each) for name, each in value})
+    if isinstance(value, Mapping):
+        return {key: _expanded(setting, each) for key, each in value.items()}
+    if type(value) in (list, tuple, set, frozenset):
+        return type(value)(_expanded(setting, each) for each in value)
+    if isinstance(value, SecretStr):
+        return SecretStr(expand(setting, value.get_secret_value()))
+    if isinstance(value, PurePath):
+        return type(value)(expand(setting, str(value)))
+    return expand(setting, value) if type(value) is str else value  # not the members of an enumeration
 
 
 def _shown(key: object) -> str:
