@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import time
 from collections.abc import Awaitable, Callable
 from functools import partial
 
@@ -19,6 +20,10 @@ from sardonyx.store.reading.history import last_document
 __all__ = ["Maintenance"]
 
 _LONGEST_PAUSE_SECONDS = 30.0
+_SHORT_BYTES = 200 * 2**20
+"""With less room, retention does not wait for its interval. Publishing stops at half of this."""
+_SHORT_SECONDS = 30.0
+"""The interval of retention while room is short."""
 _logger = logging.getLogger("sardonyx")
 
 
@@ -29,6 +34,8 @@ class Maintenance:
         self._stages, self._store, self._log, self._publishing = stages, stages.store, stages.log, stages.publishing
         self._counting = asyncio.Lock()
         self._was_stuck = False
+        self._deleting = asyncio.Lock()
+        self._has_started, self._not_before = False, 0.0
 
     async def run(self, keep_claim: Callable[[], Awaitable[None]]) -> None:
         """Repeat each job at its interval, until this is cancelled."""
@@ -43,6 +50,7 @@ class Maintenance:
             _every(1, "firing deadlines", self.fire_deadlines, longest_pause=5),
             _every(1, "checking the lock", keep_claim),
             _every(60, "counting matches", self.watch),
+            _every(1, "retention", self.make_room),
             _every(600, "retention and saving state", self.tidy),
             return_exceptions=True,  # so that a cancelled run ends only when all jobs have
         )
@@ -86,21 +94,43 @@ class Maintenance:
 
     async def tidy(self) -> None:
         """Delete what is too old, look for unusual silence, and save the index."""
+        await self._delete_old()
+        await self.watch(learnt=True)
+        await asyncio.to_thread(self._publishing.save)
+        self._stages.tenants.strikes.expire()
+
+    async def make_room(self) -> None:
+        """Run retention ahead of its interval: at the start, and while room is short."""
+        if self._stages.is_displaced:
+            return
+        if not self._has_started:
+            self._has_started = True
+            # What has expired while the service was down gets the time until the next run to be delivered.
+            await self._delete_old(keeps_undelivered=True)
+        if time.monotonic() >= self._not_before and await asyncio.to_thread(self._is_room_short):
+            await self._delete_old()
+            self._not_before = time.monotonic() + _SHORT_SECONDS
+
+    def _is_room_short(self) -> bool:
+        free = self._publishing.free_bytes()
+        return free < _SHORT_BYTES and free + self._store.reusable_bytes() < _SHORT_BYTES
+
+    async def _delete_old(self, *, keeps_undelivered: bool = False) -> None:
         stages = self._stages
         gaps: dict[str, int] = {}
         try:
-            up_to = await asyncio.to_thread(self._deletable)
-            keep_days = self._publishing.population.keep_days
-            await asyncio.to_thread(retention.delete_old, self._store, keep_days, stages.clock.now(), gaps, up_to)
+            async with self._deleting:
+                up_to, keep_days = await asyncio.to_thread(self._deletable), self._publishing.population.keep_days
+                await asyncio.to_thread(
+                    retention.delete_old, self._store, keep_days, stages.clock.now(), gaps, up_to,
+                    keeps_undelivered=keeps_undelivered, is_disk_full=self._publishing.free_bytes() < _SHORT_BYTES,
+                )  # fmt: skip
         finally:
             for name in gaps:
                 _logger.warning(
                     "retention deleted notifications that the endpoint %s had not received; it is sent a gap", name
                 )
                 await stages.delivery.change(name)
-        await self.watch(learnt=True)
-        await asyncio.to_thread(self._publishing.save)
-        stages.tenants.strikes.expire()
 
     def _deletable(self) -> int | None:
         """The number of the last document that retention may delete; None for all.
