@@ -16,6 +16,8 @@ from tests.service.clock import SimulatedClock
 from tests.service.conftest import make
 from tests.support.feeds import Poller, run, serving, stored
 
+NOTHING = "no file was found yet: the server lacks {}; check the URL and the number"
+
 
 def file(number):
     return gzip.compress(b"<change><node n='%d'/></change>" % number)
@@ -55,6 +57,8 @@ def test_a_file_that_is_partly_uploaded_is_waited_for_and_a_gap_is_reported(tmp_
     async def test():
         clock = SimulatedClock()
         async with serving() as site, following(tmp_path, site.url + "/{n:02}", clock, first=7) as (poll, service):
+            assert await poll() == ([], NOTHING.format(f"{site.url}/07"))
+            site.put("/06", file(6))
             assert await poll() == ([], None)
             site.put("/07", file(7)[:-5])
             assert await poll() == ([], f"{site.url}/07 is fetched again: the gzip data is truncated")
@@ -112,11 +116,57 @@ def test_a_web_page_in_the_place_of_a_file_does_not_move_the_cursor(tmp_path):
     async def test():
         async with serving() as site, following(tmp_path, site.url + "/{n}", first=7) as (poll, _):
             site.put("/7", "<!DOCTYPE html><html><body>Not found</body></html>", Content_Type="text/html")
-            assert await poll() == ([], None)
+            assert await poll() == ([], NOTHING.format(f"{site.url}/7"))
             site.put("/7", file(7))
             assert await poll() == ([7], None)
 
     asyncio.run(test())
+
+
+@pytest.mark.parametrize("has_state", [False, True])
+def test_403_is_a_missing_file_only_while_other_files_can_be_read(tmp_path, has_state):
+    async def test():
+        clock = SimulatedClock()
+        async with serving() as site:
+
+            def offer(*numbers, newest):
+                site.put("/state", str(newest))
+                for number in range(20):
+                    site.put(f"/{number}", file(number), 200 if number in numbers else 403)
+
+            state = f"{site.url}/state" if has_state else None
+            async with following(tmp_path, site.url + "/{n}", clock, first=7, state=state) as (poll, service):
+
+                async def later():
+                    await poll()
+                    clock.move(timedelta(seconds=601))
+                    return await poll()
+
+                offer(7, newest=7)
+                assert await poll() == await later() == ([7], None)
+                offer(7, 9, newest=9)
+                assert await later() == ([7, 9], None)
+                offer(newest=11)  # the credentials have expired
+                assert "/10 returned 403 Forbidden, and no other file can be read" in (await later())[1]
+                offer(10, 11, newest=11)
+                assert await poll() == ([7, 9, 10, 11], None)
+                site.put("/11", b"the range", 206)
+                assert await later() == ([7, 9, 10, 11], None)
+                assert [each.document_id for each in service.dead_letters()] == [f"{site.url}/8"]
+
+    asyncio.run(test())
+
+
+def test_the_records_of_a_map_change_keep_their_action(tmp_path):
+    async def test(service, _, site):
+        site.put("/1", "<osmChange><create><node id='1'/></create><delete><node id='2'/></delete></osmChange>")
+        service.register(Subscription("gone", "/delete/node"))
+        source = NumberedSettings(numbered=site.url + "/{n}", first=1, record="create|modify|delete")
+        await Poller(service, "s", source).look()
+        (told,) = service.notifications()
+        assert service.document(told.document).payload == b"<delete><node id='2'/></delete>"
+
+    run(tmp_path, test, None)
 
 
 def test_a_first_file_beyond_the_newest_is_waited_for(tmp_path):

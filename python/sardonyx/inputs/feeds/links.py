@@ -14,7 +14,7 @@ from sardonyx import _core
 from sardonyx.inputs.feeds.entries import ParsedFeed
 from sardonyx.inputs.feeds.formats import NAMESPACES, Prefixes, evaluate
 
-__all__ = ["feed_address", "first_link", "mask_tokens", "public_url", "split_credentials", "with_base"]
+__all__ = ["feed_address", "first_link", "mask_tokens", "public_url", "split_credentials", "tokens_of", "with_base"]
 
 # The first alternative is a password with an unescaped `/`, `?` or `#`, where a port would have to be.
 _USERINFO = re.compile(r"(\s*\w+://)([^/?#:@\[]*:(?!\d*[/?#])[^/?#@]*[/?#][^@]*|[^/?#]*)@")
@@ -73,6 +73,11 @@ def mask_tokens(text: str) -> str:
         return f"{found[1]}***{'' if found['password'] else digest}"
 
     return _TOKEN.sub(mask, text)
+
+
+def tokens_of(url: str) -> list[tuple[str, str]]:
+    """The name and value of each query parameter that `mask_tokens` masks."""
+    return [(found[1][1:-1], found["value"]) for found in _TOKEN.finditer(url)]
 
 
 def public_url(url: str) -> str:

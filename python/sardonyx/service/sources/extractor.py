@@ -8,6 +8,7 @@ from collections import OrderedDict
 from collections.abc import AsyncGenerator, Iterator, Sequence
 
 from sardonyx.errors import DocumentError
+from sardonyx.inputs.bodies import decoded
 from sardonyx.inputs.documents import Item
 from sardonyx.inputs.encoding import as_bytes
 from sardonyx.inputs.extraction import ANNOUNCEMENTS, Checksum, Link, extracted
@@ -20,6 +21,7 @@ from sardonyx.service.sources.context import Shared
 from sardonyx.service.sources.fetching import REQUESTS_PER_HOST, FetchError
 from sardonyx.service.sources.health import printable
 from sardonyx.service.sources.links import Downloader, OnRetry
+from sardonyx.service.sources.masking import Secrets
 
 __all__ = ["Extractor"]
 
@@ -41,6 +43,7 @@ class Extractor:
         assert source.extract is not None
         self._extract, self._decoder = source.extract, decoder
         self._limits, self._downloader = shared.settings.broker.limits, Downloader(shared, source)
+        self._secrets = own if isinstance(own := getattr(source, "secrets", None), Secrets) else Secrets()
         self.expects_duplicates = source.extract in ANNOUNCEMENTS
         """Several servers announce each file."""
         self._stored: OrderedDict[_File, None] = OrderedDict()
@@ -74,8 +77,12 @@ class Extractor:
             yield whole, None
             return
 
-        payload = as_bytes(whole.payload)
-        whole = whole._replace(name=whole.name or content_id(payload))
+        whole = decoded(whole._replace(name=whole.name or content_id(as_bytes(whole.payload))), self._limits)
+        if whole.fault is not None:
+            yield whole, None
+            return
+        # The content type is that of the JSON, and says nothing of the files.
+        whole, payload = whole._replace(content_type=None, content_encoding=None), as_bytes(whole.payload)
 
         def skip(suffix: str, reason: str) -> None:
             self._decoder.warn(f"{whole.name + suffix!r} is skipped: {reason}")
@@ -83,13 +90,13 @@ class Extractor:
         for each in extracted(io.BytesIO(payload), self._extract, self._limits, skip):
             message = self._decoder.part(whole, Item(each.suffix, None, each.message or payload))
             if each.name:
-                message = message._replace(name=each.name, since=0)
+                message = message._replace(name=self._secrets.mask(each.name), since=0)
             if isinstance(each.content, DocumentError):
                 yield self._failed(message, DeadLetter.of(each.content)), None
             elif isinstance(each.content, Link):
-                yield message, each.content
+                yield message, each.content._replace(url=self._secrets.unmask(each.content.url))
             else:
-                yield message._replace(payload=each.content), None
+                yield message._replace(payload=self._secrets.mask(each.content)), None
 
     async def _first(self, copies: Sequence[_Step], on_retry: OnRetry | None) -> list[Message | Document]:
         """The first copy of a file that arrives, or else the faults of all copies."""
@@ -112,15 +119,17 @@ class Extractor:
             return message
         try:
             if payload := await self._downloader.download(link, on_retry):
-                return message._replace(payload=payload)
+                return message._replace(payload=await asyncio.to_thread(self._secrets.mask, payload))
             reason = f"{link.url} is empty"
         except FetchError as error:
             reason = str(error)
-        return self._failed(message, DeadLetter("source", printable(reason)))
+        return self._failed(message, DeadLetter("source", self._secrets.mask(printable(reason))))
 
     def _failed(self, message: Message, letter: DeadLetter) -> Message:
         place = ": ".join(dict.fromkeys(filter(None, (self._decoder.source, message.place))))
-        return message._replace(fault=letter, place=place)
+        return message._replace(
+            payload=message.payload and self._secrets.mask(message.payload), fault=letter, place=place
+        )
 
 
 def _is_file(message: Message | Document) -> bool:

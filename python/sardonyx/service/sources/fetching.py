@@ -55,7 +55,7 @@ class FetchError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Response:
-    """A response with the status 200."""
+    """A response with the status 200, or the range that was asked for."""
 
     url: str
     """After redirects, without credentials."""
@@ -200,7 +200,7 @@ class Fetcher:
                 return response.headers["Location"]
             if response.status == 304:
                 return None
-            if response.status != 200:
+            if response.status != 200 and not (response.status == 206 and "Range" in headers):
                 reason = f"{url} returned {response.status} {response.reason or ''}".rstrip()
                 raise FetchError(reason, response.headers.get("Retry-After"), response.status)
             payload, limit = bytearray(), self._pool.settings.broker.limits.document_bytes

@@ -21,6 +21,7 @@ from sardonyx.service.intake.decoding import Decoder
 from sardonyx.service.publishing.identity import fingerprint, shortened, was_wrapped
 from sardonyx.service.sources.context import Context
 from sardonyx.service.sources.fetching import FetchError, Response
+from sardonyx.service.sources.masking import Secrets
 from sardonyx.settings import Limits
 
 __all__ = ["Contents", "ContentsReader", "is_served_as_page"]
@@ -45,11 +46,16 @@ class Contents:
 
 
 class ContentsReader:
-    """Reads the responses of one source. Its methods block."""
+    """Reads the responses of one source. Its methods block.
 
-    def __init__(self, context: Context, decoder: Decoder, *, repair: bool, ignore_counters: bool) -> None:
+    Documents have their secrets masked; entries keep them, for their links. Fingerprints are those of the original.
+    """
+
+    def __init__(
+        self, context: Context, decoder: Decoder, secrets: Secrets, *, repair: bool, ignore_counters: bool
+    ) -> None:
         self._intake = context.shared.intake
-        self._stream = context.stream
+        self._stream, self._mask = context.stream, secrets.mask
         self._repair, self._ignore_counters = repair, ignore_counters
         profile = self._intake.profile(self._stream)
         self.linked_format = profile.name if profile is not None and profile.feed is None else None
@@ -107,7 +113,10 @@ class ContentsReader:
             decoded = apply_charset(payload, content_type)
             documents = self._intake.read(Message(decoded, name + suffix), self._stream, FILES)
             contents.is_document = not suffix and [each.payload for each in documents] == [decoded]
-            own = {fingerprint(payload if contents.is_document else each.payload or b""): each for each in documents}
+            keys = [fingerprint(payload if contents.is_document else each.payload or b"") for each in documents]
+            if (masked := self._mask(decoded)) is not decoded:
+                documents = self._intake.read(Message(masked, name + suffix), self._stream, FILES)
+            own = dict(zip(keys, documents, strict=True))
             contents.documents |= own
             if suffix and any(map(was_wrapped, documents)):
                 contents.envelopes[name + suffix] = decoded, own
@@ -136,7 +145,7 @@ class ContentsReader:
                     raise
                 if isinstance(member.payload, bytes):
                     # Publishing it makes a dead letter, with the reason.
-                    broken = Document(shortened(name + suffix), member.payload, self._stream)
+                    broken = Document(shortened(name + suffix), self._mask(member.payload), self._stream)
                     contents.documents[fingerprint(member.payload)] = broken
                 else:
                     contents.errors.append(f"{name}{suffix}: {error}")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import logging
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from datetime import datetime, timedelta
 
 from sardonyx.inputs.feeds.links import split_credentials
@@ -67,12 +67,14 @@ def abandoned(marks: Mapping[str, str], links: Collection[str]) -> list[Message]
     return [Message(None, name, fault=DeadLetter("missing_payload", f"{said}: {error}")) for name, error in failing]
 
 
-def failing_marks(marks: Mapping[str, str], errors: Mapping[str, str]) -> dict[str, str | None]:
+def failing_marks(
+    marks: Mapping[str, str], errors: Mapping[str, str], mask: Callable[[str], str]
+) -> dict[str, str | None]:
     """The changes to a source's marks after which they name only the links that fail at present, with their errors."""
     changes: dict[str, str | None] = {key: None for key in marks if key.startswith(_LINK)}
     for link, error in errors.items():
         texts = (split_credentials(link)[0], error)
-        changes[_key(link)] = json.dumps([printable(text, _CHARACTERS) for text in texts])
+        changes[_key(link)] = json.dumps([mask(printable(text, _CHARACTERS)) for text in texts])
     return changes
 
 

@@ -33,6 +33,9 @@ _NEWEST = re.compile(rb"^\s*(?:sequence(?:Number)?\s*[=:]\s*)?(\d{1,18})\s*$", r
 _PATIENCE = timedelta(minutes=10)
 """So long a file may be missing or broken although a later one exists; then it becomes a dead letter."""
 _NEXT = "next"
+_BEGINNING = {"Range": "bytes=0-4095", "Accept-Encoding": "identity"}
+_MISSING = (403, 404, 410)
+"""S3 answers 403 for a missing file, unless the client may list the bucket."""
 
 
 class NumberedSettings(PolledSettings, frozen=True):
@@ -94,6 +97,9 @@ class NumberedSource(Source):
         self._fetcher = settings.fetcher(context.shared.pool(FeedPool), settings.url_of(0))
         self._failing: tuple[datetime, int] | None = None
         """Since when files are missing or broken, and the last number that was overdue by then."""
+        self._mask = settings.secrets.mask
+        self._served_at: datetime | None = None
+        """When the server last showed that it lets this source read a file."""
 
     async def batches(self) -> AsyncGenerator[Batch, None]:
         """One batch for each file that is new."""
@@ -106,8 +112,12 @@ class NumberedSource(Source):
             while (newest is None or number <= newest) and (message := await self._message(number, newest)):
                 number += 1
                 yield Batch([message], marks={_NEXT: str(number)}, policy=FILES)
+            is_untried = self._served_at is None and first in (None, number) and (newest is None or number <= newest)
+            if is_untried and not await self._serves(number - 1):
+                name = public_url(self._settings.url_of(number))
+                yield Batch(problem=f"no file was found yet: the server lacks {name}; check the URL and the number")
         except FetchError as error:
-            raise SourceError(str(error), retry_after(error.retry_after, self._clock.now())) from None
+            raise SourceError(self._mask(str(error)), retry_after(error.retry_after, self._clock.now())) from None
 
     async def _newest(self) -> int | None:
         if (url := self._settings.state) is None:
@@ -119,12 +129,14 @@ class NumberedSource(Source):
 
     async def _message(self, number: int, newest: int | None) -> Message | None:
         """The file, or its dead letter; None if it is not there yet. Raises while it is worth waiting for."""
-        name, payload = public_url(self._settings.url_of(number)), await self._file(number)
+        name, payload = public_url(self._settings.url_of(number)), await self._file(number, newest)
         fault = "the server does not have it" if payload is None else await self._context.work(self._damage, payload)
+        if payload and self._settings.extract is None:  # the extractor needs the links, and masks what they lead to
+            payload = await self._context.work(self._mask, payload)
         if fault is None:
             self._failing = None
             return Message(payload, name)
-        if not (number < newest if newest is not None else await self._file(number + 1) is not None):
+        if not (number < newest if newest is not None else await self._serves(number + 1)):
             if payload is None:
                 return None
             raise SourceError(f"{name} is fetched again: {fault}")  # it may still be uploaded
@@ -135,15 +147,41 @@ class NumberedSource(Source):
         # Of a broken file, the records before the damage are published.
         return Message(payload, name, fault=DeadLetter("source", fault) if payload is None else None)
 
-    async def _file(self, number: int) -> bytes | None:
+    async def _file(self, number: int, newest: int | None) -> bytes | None:
+        """None if the file is missing. The status 403 means that only while the server gives out other files."""
         try:
-            response = await self._fetcher.get(self._settings.url_of(number), {})
+            return await self._get(number, {})
         except FetchError as error:
-            if error.status in (404, 410):
-                return None
-            raise
+            if error.status not in _MISSING:
+                raise
+            if error.status == 403 and not await self._has_access(number, newest):
+                advice = "and no other file can be read either; check the URL, the number and the credentials"
+                raise FetchError(f"{error}, {advice}", error.retry_after) from None
+            return None
+
+    async def _has_access(self, number: int, newest: int | None) -> bool:
+        """Whether another file can be read. A recent answer counts, unless this file may be given up on that ground."""
+        if newest is not None and newest > number:
+            return await self._serves(newest) or await self._serves(number + 1)
+        is_recent = self._served_at is not None and self._clock.now() < self._served_at + _PATIENCE
+        return is_recent or await self._serves(number - 1) or await self._serves(number + 1)
+
+    async def _serves(self, number: int) -> bool:
+        """Whether the server gives out a file. It is asked only for the beginning."""
+        try:
+            return number >= 0 and await self._get(number, _BEGINNING) is not None
+        except FetchError as error:
+            if error.status not in (*_MISSING, 416):
+                raise
+            return error.status == 416  # an empty file
+
+    async def _get(self, number: int, headers: dict[str, str]) -> bytes | None:
+        response = await self._fetcher.get(self._settings.url_of(number), headers)
         # Some servers answer every unknown URL with a web page and the status 200.
-        return None if response is None or is_served_as_page(response) else response.payload
+        if response is None or is_served_as_page(response):
+            return None
+        self._served_at = self._clock.now()
+        return response.payload
 
     def _damage(self, payload: bytes) -> str | None:
         """Why a file is incomplete or cannot be unpacked, as when it is only partly uploaded."""

@@ -26,6 +26,7 @@ from sardonyx.profiles import Profile
 from sardonyx.service.connectors.feed.contents import is_served_as_page
 from sardonyx.service.sources.fetching import ACCEPT_XML, Fetcher, FetchError, Response, origin
 from sardonyx.service.sources.health import printable
+from sardonyx.service.sources.masking import Secrets
 from sardonyx.settings import Limits
 
 __all__ = ["TITLE_CHARACTERS", "Choice", "Excerpt", "Finding", "Previewer"]
@@ -87,15 +88,21 @@ class Previewer:
 
     async def look(self, url: str, choice: str | None, *, expects_links: bool) -> Finding:
         """Raises `FetchError`. The links of entries are tried if they seem to lead to XML, or with `expects_links`."""
+        try:
+            return await self._look(url, choice, expects_links)
+        except FetchError as error:
+            raise FetchError(Secrets([url]).mask(str(error)), error.retry_after, error.status) from None
+
+    async def _look(self, url: str, choice: str | None, expects_links: bool) -> Finding:
         response, choices = await self._get(url), list[Choice]()
-        if (read := await self._work(partial(self._read, response))) is None:
+        if (read := await self._work(partial(self._read, response, Secrets([url])))) is None:
             named = await self._work(partial(_advertised, response, url))
             choices = [Choice(public_url(each), title) for each, title in named.items()]
             chosen = [each for each in named if len(named) == 1 or public_url(each) == choice]
             if not chosen:
                 return Finding(None, tuple(choices))
             response = await self._get(url := chosen[0])
-            if (read := await self._work(partial(self._read, response))) is None:
+            if (read := await self._work(partial(self._read, response, Secrets([url])))) is None:
                 raise FetchError(f"{public_url(url)}, which the page names as its feed, is a web page too")
         found: Finding = read[0]
         for entry in read[1][:_PROBED_LINKS]:
@@ -109,7 +116,7 @@ class Previewer:
             raise FetchError(f"{public_url(url)} returned 304 to an unconditional request")
         return response
 
-    def _read(self, response: Response) -> tuple[Finding, list[Entry]] | None:
+    def _read(self, response: Response, secrets: Secrets) -> tuple[Finding, list[Entry]] | None:
         """What a response holds, with its first entries; None for a web page."""
         payload, content_type = response.payload, response.headers.get("Content-Type")
         if container_format(payload[:HEAD_BYTES]) is not None:
@@ -117,19 +124,20 @@ class Previewer:
         try:
             feed = read_feed(payload, url=response.url, content_type=content_type, limits=self._limits)
             if feed is None:
-                return None if is_served_as_page(response) else (self._document(response), [])
+                return None if is_served_as_page(response) else (self._document(response, secrets), [])
             own, rest = Profile.load(feed.format), feed.entries()
             first = list(islice(rest, _ENTRIES))
-            title = plain_text(evaluate(ParsedFeed(feed.payload, self._limits).document, _TITLE))
-            excerpts, count = tuple(_excerpt(each, own) for each in first), len(first) + sum(1 for _ in rest)
+            title = plain_text(evaluate(ParsedFeed(secrets.mask(feed.payload), self._limits).document, _TITLE))
+            excerpts = tuple(_excerpt(secrets.mask(each.payload), own) for each in first)
+            count = len(first) + sum(1 for _ in rest)
         except DocumentError as error:
             if is_html(payload):
                 return None
             raise FetchError(f"{response.url} is neither a feed nor a web page: {error}") from None
         return Finding(None, (), _cut(title, TITLE_CHARACTERS), own, True, count, excerpts, feed.repairs), first
 
-    def _document(self, response: Response) -> Finding:
-        payload = apply_charset(response.payload, response.headers.get("Content-Type"))
+    def _document(self, response: Response, secrets: Secrets) -> Finding:
+        payload = secrets.mask(apply_charset(response.payload, response.headers.get("Content-Type")))
         if (profile := self._format_of(payload)) is None:
             return Finding(None)
         contents = profile.unwrap(payload) or [payload]
@@ -178,8 +186,8 @@ def _advertised(page: Response, asked: str) -> dict[str, str | None]:
     return named
 
 
-def _excerpt(entry: Entry, profile: Profile) -> Excerpt:
-    content, moment = entry_content(entry.payload), profile.facts(entry.payload).timestamp
+def _excerpt(entry: bytes | str, profile: Profile) -> Excerpt:
+    content, moment = entry_content(entry), profile.facts(entry).timestamp
     title, text = (None, None) if content is None else (content.title, content.text)
     return Excerpt(_cut(title, TITLE_CHARACTERS), _cut(text, _TEXT_CHARACTERS), moment)
 

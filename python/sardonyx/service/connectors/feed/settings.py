@@ -11,6 +11,7 @@ from pydantic import Field, model_validator
 
 from sardonyx.service.contracts.sources import SourceSettings
 from sardonyx.service.sources.fetching import FeedPool, Fetcher
+from sardonyx.service.sources.masking import Secrets
 from sardonyx.system.tls import ClientCertificate
 
 __all__ = ["PolledSettings"]
@@ -32,6 +33,9 @@ class PolledSettings(SourceSettings, frozen=True):
     )
     key_file: Path | None = Field(default=None, description="Its private key, unless `certificate_file` has it.")
     key_password: str | None = Field(default=None, repr=False, description="For an encrypted key.")
+    mask_secrets: bool = Field(
+        default=True, description="Whether the source's own tokens and passwords become `***` in its documents."
+    )
 
     @model_validator(mode="after")
     def _check_requests(self) -> Self:
@@ -48,6 +52,11 @@ class PolledSettings(SourceSettings, frozen=True):
     def poll_seconds(self) -> float:
         """The polling interval."""
         return self.every_seconds or 60.0
+
+    @property
+    def secrets(self) -> Secrets:
+        """What is masked in the source's documents and errors."""
+        return Secrets([getattr(self, self.connector)], self.headers) if self.mask_secrets else Secrets()
 
     def fetcher(self, pool: FeedPool, url: str, tenant: str = "") -> Fetcher:
         """Fetches a URL, and what that leads to, for the operator or the tenant with a prefix."""

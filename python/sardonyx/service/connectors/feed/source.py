@@ -7,6 +7,7 @@ import io
 import logging
 from collections.abc import AsyncGenerator, Mapping, Sequence
 from contextlib import aclosing, suppress
+from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import Any, NamedTuple, Self
 
@@ -111,16 +112,19 @@ class FeedSource(Source):
         """The hash of the last response that was one message with a link, and what `_version` made of it."""
         self._has_checked_version = self._has_logged_rebuild = False
         self._skips_rebuilds = not settings.notify_backlog
-        self._repeats_records = settings.skip_repeated_records is False
+        has_events = settings.record is not None and context.stream in context.shared.settings.event_streams
+        skips = settings.skip_repeated_records
+        self._repeats_records = has_events if skips is None else not skips
         self._every = timedelta(seconds=seconds)
         tenant = "" if context.tenancy is None else context.tenancy.prefix
         self._fetcher = settings.fetcher(pool, settings.feed, tenant)
         self._id = self._memory.source_id.removeprefix(tenant)
         """Names its documents, whose readers must not learn of the tenant."""
-        decoder = self._intake.decoder(self._name, settings)
-        self._warn = decoder.warn
+        decoder = self._intake.decoder(self._name, context.stream, settings)
+        secrets = settings.secrets
+        self._warn, self._mask = decoder.warn, secrets.mask
         self._contents = ContentsReader(
-            context, decoder, repair=settings.repair, ignore_counters=settings.ignore_counters
+            context, decoder, secrets, repair=settings.repair, ignore_counters=settings.ignore_counters
         )
         self._losses = Losses(self._memory.source_id, self._stream, self._clock)
         self._retries: dict[str, _Retry] = {}
@@ -143,9 +147,9 @@ class FeedSource(Source):
             else:
                 steps, errors = self._messages(await self._work(self._parse_json, response, self._extract)), []
         except FetchError as failure:
-            raise SourceError(str(failure), self._retry_after(failure)) from None
+            raise SourceError(self._mask(str(failure)), self._retry_after(failure)) from None
         except DocumentError as failure:
-            raise SourceError(f"the feed cannot be read: {failure}") from None
+            raise SourceError(self._mask(f"the feed cannot be read: {failure}")) from None
         async with aclosing(steps):
             async for batch in steps:
                 yield batch
@@ -155,7 +159,7 @@ class FeedSource(Source):
             each if each and each.isprintable() and not errors else None for each in validators
         )
         if errors:
-            yield Batch(problem=errors[0] + (f" (and {len(errors) - 1} more)" if len(errors) > 1 else ""))
+            yield Batch(problem=self._mask(errors[0]) + (f" (and {len(errors) - 1} more)" if len(errors) > 1 else ""))
 
     def _steps(self, response: Response, contents: Contents, known: set[str]) -> AsyncGenerator[Batch, None]:
         """The batches for what a response holds."""
@@ -295,7 +299,8 @@ class FeedSource(Source):
         return found
 
     def _as_documents(self, entries: _Entries) -> list[Document]:
-        return [self._intake.read_entry(entry, profile, self._name, self._stream) for entry, profile in entries]
+        masked = ((replace(entry, parts=(self._mask(entry.payload),)), profile) for entry, profile in entries)
+        return [self._intake.read_entry(entry, profile, self._name, self._stream) for entry, profile in masked]
 
     async def _follow_links(
         self, entries: _Entries, url: str, failed: dict[str, str], marks: dict[str, str | None]
@@ -322,7 +327,8 @@ class FeedSource(Source):
                     documents += _oldest_first(outcome)
             yield Batch(documents, policy=FILES)
         self._retries = {key: retry for key, retry in self._retries.items() if key in failed}
-        marks.update(failing_marks(self._memory.items, {links[key]: failed[key] for key in failed if key in links}))
+        errors = {links[key]: failed[key] for key in failed if key in links}
+        marks.update(failing_marks(self._memory.items, errors, self._mask))
         yield Batch(abandoned(self._memory.items, links.values()), policy=FILES)
 
     async def _linked(self, entry: Entry, target: _Target) -> list[Document] | str:
@@ -352,7 +358,7 @@ class FeedSource(Source):
 
     def _target(self, entry: bytes | str, profile: Profile, url: str) -> _Target:
         try:
-            if inline := self._intake.read_embedded(entry, self._name, self._stream):
+            if inline := self._intake.read_embedded(self._mask(entry), self._name, self._stream):
                 return inline
             if link := first_link(_core.Document.parse(entry), profile.document.link, url, profile.prefixes()):
                 return link
@@ -363,7 +369,7 @@ class FeedSource(Source):
 
     async def _fetch_link(self, link: str, *, is_last_attempt: bool) -> list[Document]:
         """Raises `FetchError`, also for a broken document that its publisher may still correct."""
-        name = public_url(link)
+        name = self._mask(public_url(link))
         response = await self._fetcher.get(link, {"Accept": ACCEPT_XML})
         if response is None:
             raise FetchError(f"{name} returned 304 to an unconditional request")
@@ -373,7 +379,7 @@ class FeedSource(Source):
             if not is_last_attempt:
                 raise FetchError(f"{name} cannot be read, and is fetched again: {error}") from None
             # Publishing it makes a dead letter, with the reason.
-            return [Document(shortened(name), response.payload, self._stream)]
+            return [Document(shortened(name), self._mask(response.payload), self._stream)]
         return await self._work(self._intake.not_published_whole, self._stream, link, response.payload, found)
 
 
