@@ -121,7 +121,7 @@ def test_commands_in_pages_exist(repository: Path, generate: ModuleType) -> None
         for line in re.findall(r"(?:^ {4}|^\$ |^|`)(sardonyx [a-z][^#`|\n]*)", page.read_text(), re.MULTILINE):
             words = line.split()
             name = max((n for n in helps if words[: len(n.split())] == n.split()), key=len)
-            if "\nCommands:" in helps[name]:  # a group: a word after it would be an unknown command
+            if "COMMAND [ARGS]" in helps[name]:  # a group: a word after it would be an unknown command
                 assert not re.match(r" [a-z]", line[len(name) :]), (page.name, line)
             commands += 1
             for option in re.findall(r"(?<=\s)--?[a-z][\w-]*", line):

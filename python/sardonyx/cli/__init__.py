@@ -16,6 +16,7 @@ from sardonyx.cli.archive import archive
 from sardonyx.cli.check import check
 from sardonyx.cli.demo import demo
 from sardonyx.cli.explain import explain
+from sardonyx.cli.help import SectionedGroup
 from sardonyx.cli.index import index
 from sardonyx.cli.match import match
 from sardonyx.cli.publish import publish
@@ -28,7 +29,7 @@ from sardonyx.cli.workload import workload
 __all__ = ["main"]
 
 
-class Commands(click.Group):
+class Commands(SectionedGroup):
     """The group, with exit codes that tell results from failures (click alone would use 1 for both)."""
 
     def main(self, *args: Any, standalone_mode: bool = True, **extra: Any) -> Any:
@@ -50,7 +51,15 @@ class Commands(click.Group):
         sys.exit(code if isinstance(code, int) else codes.FOUND)
 
 
-@click.group(cls=Commands, context_settings={"help_option_names": ["-h", "--help"]})
+_SECTIONS = {
+    "Match files": (match, explain, check, index, workload),
+    "Run the service": (serve, publish, backup, restore),
+    "Run on Spark": (run, demo, archive),
+    "Run between Kafka clusters, or in a database": (route, relational),
+}
+
+
+@click.group(cls=Commands, sections=_SECTIONS, context_settings={"help_option_names": ["-h", "--help"]})
 @click.version_option(__version__, prog_name="sardonyx")
 def main() -> None:
     """Find the subscriptions that each XML document satisfies, among up to millions.
@@ -75,10 +84,3 @@ def main() -> None:
 
     Lines on standard error that begin with "warning:" name what was left out, such as empty files.
     """
-
-
-_COMMANDS = (
-    match, explain, check, index, run, archive, relational, route, serve, publish, backup, restore, workload, demo,
-)  # fmt: skip
-for command in _COMMANDS:
-    main.add_command(command)

@@ -17,6 +17,7 @@ from sardonyx.broker import Broker
 from sardonyx.cli import codes, common
 from sardonyx.cli.documents import EXTRACT, PROFILE, RECORD, load_profile, read_all, unwrapped, with_hints
 from sardonyx.cli.fields import FIELD, FIELD_LANGUAGE, OUTPUT, OVERWRITE, check_not_read, python_rows, table_file
+from sardonyx.cli.help import SectionedCommand
 from sardonyx.cli.joined import TIMESTAMP, Clock, Joiner
 from sardonyx.cli.match_output import JsonLines, NodeList, Outcome, ResultTable
 from sardonyx.errors import DocumentError, EvaluationError
@@ -35,8 +36,35 @@ _SHOWN_UNREADABLE = 20
 
 _Batch = list[Document | DeadLetter]
 
+_SECTIONS = {
+    "Subscriptions": ("--subscriptions", "--namespace", "--ignore-namespaces"),
+    "Documents": ("--profile", "--record", "--extract", "--stream", "--dtd"),
+    "Joins and time": ("--timestamp", "--until", "--arrival"),
+    "Output": ("--json", "--nodes", "--field", "--field-language", "--output", "--overwrite"),
+}
+_JSON_LINES = """
+\b
+With --json each line has at least the keys of one of these
+  {"document_id": "a.xml", "subscription_id": "7"}
+      a notification; for a transformation it has a "result", which is XML
+      text, with --nodes it has "nodes", and with --field "fields"
+  {"document_id": "a.xml", "fields": {"total": 12.50}}
+      with --field, a document that satisfies no filter or transformation
+  {"document_id": "b.xml", "documents": ["a.xml", "b.xml"],
+   "subscription_id": "7", "result": "<result>...</result>"}
+      a notification of a join; an absence or a total also has "kind"
+      ("absence" or "total") and "due", its event time
+  {"document_id": "a.xml",
+   "error": {"kind": ..., "message": ..., "line": ..., "column": ...}}
+      a dead letter; it has a "subscription_id" if only that query
+      failed on the document, and "field" and "value" if only that
+      field is null
+  {"subscription_id": "7", "error": {..., "source": "queries.txt:7"}}
+      a refused subscription
+"""
 
-@click.command()
+
+@click.command(cls=SectionedCommand, sections=_SECTIONS, epilog=_JSON_LINES)
 @functools.partial(common.subscription_options, required=False)
 @RECORD
 @EXTRACT
@@ -99,25 +127,6 @@ def match(
     timestamp gets its arrival time: the start of the command, and a microsecond more for each document. All stay in
     the join state; `sardonyx run` evicts those that no window needs. Absences, totals and NEXT pairs are reported after
     the last document, as far as they are due by --until. A warning counts the deadlines that are still open.
-
-    \b
-    With --json each line has at least the keys of one of these
-      {"document_id": "a.xml", "subscription_id": "7"}
-          a notification; for a transformation it has a "result", which is XML
-          text, with --nodes it has "nodes", and with --field "fields"
-      {"document_id": "a.xml", "fields": {"total": 12.50}}
-          with --field, a document that satisfies no filter or transformation
-      {"document_id": "b.xml", "documents": ["a.xml", "b.xml"],
-       "subscription_id": "7", "result": "<result>...</result>"}
-          a notification of a join; an absence or a total also has "kind"
-          ("absence" or "total") and "due", its event time
-      {"document_id": "a.xml",
-       "error": {"kind": ..., "message": ..., "line": ..., "column": ...}}
-          a dead letter; it has a "subscription_id" if only that query
-          failed on the document, and "field" and "value" if only that
-          field is null
-      {"subscription_id": "7", "error": {..., "source": "queries.txt:7"}}
-          a refused subscription
 
     \b
     Examples:

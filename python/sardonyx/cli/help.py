@@ -1,0 +1,50 @@
+"""Help pages that list options or commands under several headings."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import click
+
+
+class SectionedCommand(click.Command):
+    """A command whose `sections` map headings to the flags of its options. Options in no section come last."""
+
+    def __init__(self, *args: Any, sections: Mapping[str, Sequence[str]], **extra: Any) -> None:
+        super().__init__(*args, **extra)
+        self.sections = sections
+
+    def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        """Write each visible option once."""
+        options = [each for each in self.get_params(ctx) if isinstance(each, click.Option)]
+        by_flag = {flag: option for option in options for flag in option.opts}
+        sections = {heading: [by_flag[flag] for flag in flags] for heading, flags in self.sections.items()}
+        others = [option for option in options if not any(option in listed for listed in sections.values())]
+        for heading, listed in {**sections, "Other options": others}.items():
+            with formatter.section(heading):
+                formatter.write_dl([row for option in listed if (row := option.get_help_record(ctx))])
+
+
+class SectionedGroup(click.Group):
+    """A group whose `sections` map headings to its commands."""
+
+    def __init__(self, *args: Any, sections: Mapping[str, Sequence[click.Command]], **extra: Any) -> None:
+        super().__init__(*args, **extra)
+        self.sections = sections
+        for commands in sections.values():
+            for command in commands:
+                self.add_command(command)
+
+    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:  # noqa: ARG002
+        """Write each visible command with its summary. Commands that were added later come last."""
+        width = max(map(len, self.commands))
+        headings = {command.name: heading for heading, commands in self.sections.items() for command in commands}
+        rows: dict[str, list[tuple[str, str]]] = {}
+        for name, command in self.commands.items():
+            if not command.hidden:
+                row = (name.ljust(width), command.get_short_help_str(limit=2 * formatter.width))
+                rows.setdefault(headings.get(name, "Other commands"), []).append(row)
+        for heading, listed in rows.items():
+            with formatter.section(heading):
+                formatter.write_dl(listed)
