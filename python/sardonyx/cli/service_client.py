@@ -15,6 +15,7 @@ from urllib.parse import quote, urlsplit
 
 from sardonyx.errors import SardonyxError, SettingsError
 from sardonyx.inputs.splitting import decode
+from sardonyx.inputs.trimmed import untrimmed
 from sardonyx.model import Document
 from sardonyx.system.backoff import Backoff
 
@@ -37,7 +38,7 @@ class Line(NamedTuple):
 
 def line_of(document: Document, place: str) -> Line:
     """Raises `DocumentError` if the payload cannot be decoded."""
-    payload = document.payload
+    payload = untrimmed(document.payload)  # the service hashes what it gets
     if isinstance(payload, bytes):
         text = decode(payload)
         payload = f"\ufeff{text}" if payload.startswith(b"\xef\xbb\xbf") else text  # UTF-8 is stored as it was

@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from typing import TypeVar
 
 from sardonyx import _core
+from sardonyx.inputs.trimmed import Trimmed
 from sardonyx.settings import Limits
 
 __all__ = ["PARSED", "parsed", "trees_of", "with_tree"]
@@ -32,6 +33,10 @@ class _ParsedBytes(bytes):
         return bytes, (bytes(self),)
 
 
+class _ParsedRecord(_ParsedBytes, Trimmed):
+    pass
+
+
 class _ParsedText(str):
     __slots__ = ("contents", "tree")
     tree: _core.Tree
@@ -41,7 +46,7 @@ class _ParsedText(str):
         return str, (str(self),)
 
 
-PARSED = (_ParsedBytes, _ParsedText)
+PARSED = (_ParsedBytes, _ParsedRecord, _ParsedText)
 """The types of payloads that carry a tree, or the error that parsing gave."""
 
 
@@ -69,6 +74,10 @@ def with_tree(payload: _Payload, tree: _core.Tree | None) -> _Payload:
     """An equal payload that carries the tree which the core has made of it."""
     if tree is None:
         return payload
+    if isinstance(payload, Trimmed):
+        record = _ParsedRecord(payload)
+        record.tree, record.origin = tree, payload.origin
+        return record  # type: ignore[return-value]
     carrier = _ParsedText(payload) if isinstance(payload, str) else _ParsedBytes(payload)
     carrier.tree = tree
     return carrier  # type: ignore[return-value]

@@ -11,6 +11,7 @@ import sqlalchemy as sa
 
 from sardonyx.inputs.encoding import as_bytes as as_bytes
 from sardonyx.inputs.messages import LONGEST_NAME as LONGEST_NAME
+from sardonyx.inputs.trimmed import forms
 from sardonyx.model import DeadLetter, Document, in_utc
 from sardonyx.store import tables
 from sardonyx.store.db import engines
@@ -132,8 +133,9 @@ def write_documents(
     repeated, differing = {}, []
     for document in documents:
         if (name := document.document_id) not in numbers:
-            known = {"stream": document.stream or "", "id": name, "payload": as_bytes(document.payload)}
-            if number := connection.scalar(_SAME, known):
+            known = {"stream": document.stream or "", "id": name}
+            same = (connection.scalar(_SAME, {**known, "payload": each}) for each in forms(as_bytes(document.payload)))
+            if number := next(filter(None, same), None):
                 repeated[name] = number
             else:
                 message = f"the store has another document {name!r} in this stream; this one was not stored"

@@ -20,6 +20,7 @@ from sardonyx.broker import Broker
 from sardonyx.errors import DocumentError
 from sardonyx.inputs.documents import FileReader, Item
 from sardonyx.inputs.extraction import ends_as_json, with_json
+from sardonyx.inputs.trimmed import untrimmed
 from sardonyx.model import Document
 from sardonyx.service.contracts.backoff import Backoff
 from sardonyx.service.contracts.messages import FILES, Message
@@ -235,7 +236,7 @@ class FolderSource(Source):
         digest, last = hashlib.blake2b(digest_size=8), None  # of one document, this is its `fingerprint`
         for last in self._reader.items(opened, "", on_skip=lambda _: None):
             digest.update(last.suffix.encode())
-            digest.update(last.payload if isinstance(last.payload, bytes) else last.payload.kind.encode())
+            digest.update(untrimmed(last.payload) if isinstance(last.payload, bytes) else last.payload.kind.encode())
             yield size_of(last.payload)
         if has_time and last is not None and not self._ends_well(last):
             return None, []

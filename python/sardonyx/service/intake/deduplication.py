@@ -8,6 +8,7 @@ from dataclasses import replace
 
 from sardonyx.errors import DocumentError
 from sardonyx.inputs.encoding import as_bytes
+from sardonyx.inputs.trimmed import forms, untrimmed
 from sardonyx.model import Document
 from sardonyx.service.contracts.messages import Policy
 from sardonyx.service.publishing.identity import Incoming, ProfileOf, disambiguate, facts_of, fingerprint
@@ -44,7 +45,8 @@ def new_documents(
             if known is None:
                 found[stream, candidate] = _with_final_id(document, candidate)
                 break
-            if policy.has_final_ids or (as_bytes(known.payload) == payload and (number is None or number > since)):
+            is_same = as_bytes(known.payload) in forms(payload)
+            if policy.has_final_ids or (is_same and (number is None or number > since)):
                 break
     return list(found.values())
 
@@ -56,7 +58,7 @@ def _candidates(name: str, payload: bytes, since: int) -> Iterator[str]:
     stem = name if has_room else fingerprint(name)
     yield f"{stem}#{fingerprint(payload)}"
     if since:
-        yield f"{stem}#{fingerprint(payload + str(since).encode())}"
+        yield f"{stem}#{fingerprint(untrimmed(payload) + str(since).encode())}"
 
 
 def _with_final_id(document: Document, name: str) -> Document:

@@ -11,6 +11,7 @@ from functools import cache
 
 from sardonyx.errors import DocumentError
 from sardonyx.inputs.parsed import parsed
+from sardonyx.inputs.trimmed import forms, untrimmed
 from sardonyx.model import Document
 from sardonyx.profiles import Facts, Profile
 from sardonyx.settings import Limits
@@ -111,12 +112,13 @@ def fingerprint(payload: bytes | str) -> str:
     >>> fingerprint("<a/>")
     '4475262bfc728fa0'
     """
-    return hashlib.blake2b(payload.encode() if isinstance(payload, str) else payload, digest_size=8).hexdigest()
+    data = payload.encode() if isinstance(payload, str) else untrimmed(payload)
+    return hashlib.blake2b(data, digest_size=8).hexdigest()
 
 
 def content_id(payload: bytes | str) -> str:
     """The id of a document that has no other."""
-    data = payload.encode("utf-8", "surrogatepass") if isinstance(payload, str) else payload
+    data = payload.encode("utf-8", "surrogatepass") if isinstance(payload, str) else untrimmed(payload)
     return hashlib.blake2b(data, digest_size=16).hexdigest()
 
 
@@ -158,7 +160,7 @@ def _unique_id(
     """There is no `longer` id if the profile knows neither senders nor types."""
     stated = document.document_id
     former = document.former_id or stated
-    if former in taken and taken[former].payload == as_bytes(document.payload):
+    if former in taken and taken[former].payload in forms(as_bytes(document.payload)):
         return former
     if longer is None:
         return stated

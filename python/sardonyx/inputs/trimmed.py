@@ -1,0 +1,59 @@
+"""Records that carry only a part of their file's DOCTYPE.
+
+A record's identity includes the whole DOCTYPE: ids are hashes of that form, and stores of versions up to 0.3 hold it.
+So a trimmed payload can give that form, for hashing and comparing.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from typing import TypeVar
+
+import pyarrow as pa
+
+__all__ = ["Trimmed", "forms", "record_payloads", "untrimmed"]
+
+_Payload = TypeVar("_Payload", bound=bytes | str | None)
+
+
+class Trimmed(bytes):
+    """A record without the declarations that do not affect it. It is pickled as plain bytes."""
+
+    origin: tuple[bytes, bytes, Callable[[bytes], bytes]]
+    """The whole DOCTYPE, the element, and what adds the entities of the setting `dtd`."""
+
+    def __reduce__(self) -> tuple[type, tuple[bytes]]:
+        return bytes, (bytes(self),)
+
+
+def untrimmed(payload: _Payload) -> _Payload | bytes:
+    """A trimmed record with the whole DOCTYPE of its file; any other payload itself."""
+    if not isinstance(payload, Trimmed):
+        return payload
+    doctype, element, declare = payload.origin
+    return declare(doctype + element)
+
+
+def forms(payload: bytes) -> Iterator[bytes]:
+    """The bytes that a store may hold for a payload."""
+    yield payload
+    if (whole := untrimmed(payload)) is not payload:
+        yield whole
+
+
+def record_payloads(
+    batches: Iterable[object], declare: Callable[[bytes], bytes] = bytes
+) -> Iterator[tuple[pa.RecordBatch, list[bytes | None]]]:
+    """Each batch of a `_core.Splitter` with its payloads, to which `declare` is applied."""
+    doctype = b""
+    for batch in map(pa.record_batch, batches):
+        given = batch["payload"].to_pylist()
+        payloads = [each and declare(each) for each in given]
+        if batch["kept"].null_count < len(batch):
+            for row, (kept, new) in enumerate(
+                zip(batch["kept"].to_pylist(), batch["doctype"].to_pylist(), strict=True)
+            ):
+                if kept is not None:
+                    doctype, payloads[row] = new or doctype, Trimmed(payloads[row])
+                    payloads[row].origin = doctype, given[row][kept:], declare
+        yield batch, payloads
