@@ -14,6 +14,7 @@ from sardonyx.inputs.encoding import as_bytes
 from sardonyx.inputs.feeds import Entry
 from sardonyx.inputs.messages import MessageReader
 from sardonyx.inputs.parsed import parsed
+from sardonyx.inputs.trimmed import forms
 from sardonyx.model import DeadLetter, Document
 from sardonyx.profiles import Profile
 from sardonyx.profiles.naming import Content, Handling, contents_of, handling_of
@@ -261,7 +262,7 @@ class Intake:
         if not is_storable(name):
             return True
         found = Lookup(self._store).by_ids(stream, [name]).get(name)
-        return found is not None and found.document.payload == as_bytes(envelope)
+        return found is not None and found.document.payload in forms(as_bytes(envelope))
 
 
 def _name(message: Message) -> str:

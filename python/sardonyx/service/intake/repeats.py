@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from sardonyx.inputs.encoding import as_bytes
+from sardonyx.inputs.trimmed import forms
 from sardonyx.model import Document
 from sardonyx.service.contracts.messages import Message
 from sardonyx.service.intake.deduplication import not_published_whole
@@ -54,7 +55,7 @@ class Repeats:
         """
         name, payload = envelope.document_id, as_bytes(envelope.payload)
         for number, stored in self._lookup.by_ids(envelope.stream, [name, f"{name}#{fingerprint(payload)}"]).values():
-            if stored.payload == payload:
+            if stored.payload in forms(payload):
                 known = self._queries.document(number) if message.document_id else None
                 if known is None or known.timestamp == envelope.timestamp:
                     return [replace(envelope, document_id=stored.document_id)]
