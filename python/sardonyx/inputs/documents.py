@@ -120,6 +120,8 @@ class FileReader:
     entities: Entities | None = None
     limits: Limits = field(default_factory=Limits)
     extract: str | None = None
+    trims: bool = True
+    """False keeps the whole DOCTYPE in records, for another process that identifies them by their bytes."""
 
     @classmethod
     def of(

@@ -83,7 +83,7 @@ def document_rows(
     files: DataFrame, reader: FileReader, path: str = "path", chunks: DataFrame | None = None, **options: Any
 ) -> DataFrame:
     """`record_rows` with the options of `SplitTask`. Remote files need `chunks`, their `chunk_rows`."""
-    options |= {"extract": reader.extract}
+    options |= {"extract": reader.extract, "trims": reader.trims}
     task = SplitTask(reader.record, path, reader.limits.model_dump(), reader.entities, chunks is not None, **options)
     # Spark compares nullability, and the task's columns are all nullable, also those of literals.
     fields = [StructField(field.name, field.dataType, True, field.metadata) for field in files.schema.fields]
@@ -114,11 +114,12 @@ class SplitTask:
     extract: str | None = None
     content: str | None = None
     """A column that holds the files themselves, and is left out of the result. `path` then only names them."""
+    trims: bool = True
 
     def __call__(self, batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
         """The documents of all files of one task, in order."""
         reduce_task_overhead()
-        reader = FileReader(self.record, self.entities, Limits(**self.limits), self.extract)
+        reader = FileReader(self.record, self.entities, Limits(**self.limits), self.extract, self.trims)
         listed = (ListedFile(files, row) for files in batches for row in range(files.num_rows))
         rows: list[int] = []
         items: list[Item] = []
