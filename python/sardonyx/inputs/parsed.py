@@ -33,8 +33,9 @@ class _ParsedBytes(bytes):
         return bytes, (bytes(self),)
 
 
-class _ParsedRecord(_ParsedBytes, Trimmed):
-    pass
+class _ParsedRecord(Trimmed):
+    tree: _core.Tree
+    contents: Contents
 
 
 class _ParsedText(str):
