@@ -4,7 +4,7 @@ from sardonyx.cli import Commands
 from sardonyx.cli.workload import workload
 
 main = Commands(
-    commands=workload.commands,
+    sections={"Commands": list(workload.commands.values())},
     help=workload.help,
     context_settings={"help_option_names": ["-h", "--help"], "default_map": {"make": {"id_column": "subscription_id"}}},
 )
