@@ -79,6 +79,32 @@ def test_notifications_reach_only_the_configured_topics_in_order(
         until(lambda: admin.read(f"{name}.acme")[-1].headers() == [("type", b"test")], "the test")
 
 
+def test_documents_and_results_reach_a_source_as_they_are(tmp_path: Path, cluster: tuple[str, Line]) -> None:
+    admin, topic = Administrator(cluster[0]), uuid.uuid4().hex
+    user = admin.new_user()
+    for role in ("a channel", "a source"):
+        admin.grant(service_acls(user["sasl.username"], role, TOPIC=topic))
+    admin.create(topic, config={"max.message.bytes": "100000"})
+    place = {"kafka": "main", "topic": topic}
+    channels, streams = {"bus": place | {"body": "document"}}, {"copy": {"sources": [place]}}
+    service = make(tmp_path, kafka={"main": user}, channels=channels, streams=streams)
+    wide = f"<a>{'é' * 20_000}</a>".encode("utf-16")
+    sent = {"wide": wide, "b1": b"<b/>", "b2": b"<b/>", "huge": f"<a>{os.urandom(200_000).hex()}</a>".encode()}
+
+    with client_of(service) as client:
+        client.put("/v1/endpoints/out", json={"channel": "bus"}).raise_for_status()
+        for language, query in (("xpath", "/a"), ("xquery", "for $b in /b return <c/>")):
+            subscription = {"query": query, "language": language, "stream": "shop", "endpoint": "out"}
+            client.put(f"/v1/subscriptions/{language}", json=subscription).raise_for_status()
+        for name, body in sent.items():
+            client.put(f"/v1/streams/shop/documents/{name}", content=body).raise_for_status()
+        until(lambda: bool(service.dead_letters()) and len(service.documents(stream="copy")) == 3, "the copies")
+        copies = service.documents(stream="copy")[::-1]
+        assert [client.get(f"/v1/documents/{each.number}").content for each in copies] == [wide, b"<c/>", b"<c/>"]
+        assert copies[0].document_id == "wide"
+        assert [(each.document_id, each.endpoint) for each in service.dead_letters()] == [("huge", "out")]
+
+
 def test_notifications_wait_while_their_topic_is_compacted(
     tmp_path: Path, cluster: tuple[str, Line], monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import socket
 import threading
 import time
 import uuid
@@ -24,7 +25,7 @@ SCHEMES = {"mqtt": "mqtt", "amqp10": "amqp", "amqp091": "amqp", "stomp": "stomp"
 _PATIENCE_S = 120
 
 Headers = Mapping[str, str]
-"""`message-id` stands for the protocol's own id."""
+"""`message-id`, `content-type` and `content-encoding` stand for the protocol's own properties."""
 
 
 @contextmanager
@@ -56,6 +57,19 @@ def mqtt_client(broker: MessageBroker, session: str = "", on_message: Any = None
     finally:
         client.disconnect()
         client.loop_stop()
+
+
+def stomp_send(broker: MessageBroker, destination: str, *bodies: bytes) -> None:
+    """Send persistent text messages, without a header that is particular to a broker, and await their receipts."""
+    frames = [f"CONNECT\naccept-version:1.2\nhost:/\nlogin:{USER}\npasscode:{PASSWORD}\n\n".encode()]
+    frames += [f"SEND\ndestination:{destination}\npersistent:true\nreceipt:r\n\n".encode() + each for each in bodies]
+    with socket.create_connection(("127.0.0.1", broker.ports["stomp"]), _PATIENCE_S) as connection:
+        for frame in frames:
+            connection.sendall(frame + b"\0")
+            answer = b""
+            while b"\0" not in answer:
+                answer += connection.recv(65536) or b"\0"
+            assert answer.lstrip().startswith((b"CONNECTED", b"RECEIPT")), answer
 
 
 class Queue:
@@ -114,7 +128,7 @@ class Queue:
                 channel.tx_select()
                 for body, own in messages:
                     properties = pika.BasicProperties(
-                        delivery_mode=2, message_id=own.pop("message-id", None), headers=own
+                        delivery_mode=2, message_id=own.pop("message-id", None), **_content(own), headers=own
                     )
                     channel.basic_publish("", self.name, body, properties)
                 channel.tx_commit()
@@ -143,6 +157,8 @@ class Queue:
         with mqtt_client(self.broker) as client:
             for body, own in messages:
                 properties = Properties(PacketTypes.PUBLISH)
+                if "content-type" in own:
+                    properties.ContentType = own.pop("content-type")
                 for pair in own.items():
                     properties.UserProperty = pair
                 sent = client.publish(self.name, body, qos=1, properties=properties)
@@ -154,12 +170,24 @@ class Queue:
             link = connection.create_sender(self._address, options=self._capability).link
             sent = [
                 link.send(
-                    proton.Message(body, id=own.pop("message-id", None), properties=own, durable=True, inferred=True)
+                    proton.Message(
+                        body,
+                        id=own.pop("message-id", None),
+                        **_content(own),
+                        properties=own,
+                        durable=True,
+                        inferred=True,
+                    )
                 )
                 for body, own in messages
             ]
             connection.wait(lambda: all(each.settled for each in reversed(sent)))
             assert all(each.remote_state == proton.Delivery.ACCEPTED for each in sent)
+
+
+def _content(headers: dict[str, str]) -> dict[str, str]:
+    names = [name for name in ("content-type", "content-encoding") if name in headers]
+    return {name.replace("-", "_"): headers.pop(name) for name in names}
 
 
 class _Capability(SenderOption):

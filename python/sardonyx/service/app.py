@@ -20,6 +20,7 @@ from sardonyx.service.access.inactive import Inactive
 from sardonyx.service.access.proxy import PublicUrl
 from sardonyx.service.access.reconnecting import Reconnecting
 from sardonyx.service.api.shortcut import Shortcut
+from sardonyx.service.connectors.messaging.succession import hand_over
 from sardonyx.service.problems import ProblemDetails, add_handlers
 from sardonyx.service.service import Service
 
@@ -39,6 +40,7 @@ def create_app(service: Service) -> FastAPI:
             from sardonyx.service import site  # needs the extra `kafka`
 
             stages.supervisor.runners += site.runners(stages, stages.site)
+        await asyncio.to_thread(hand_over, stages.supervisor.shared)
         await asyncio.to_thread(stages.supervisor.retire_others)
         following = asyncio.create_task(stages.supervisor.run())
         standing_down = asyncio.create_task(service.stood_down.wait())

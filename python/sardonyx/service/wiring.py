@@ -110,6 +110,11 @@ class Stages:
         gauge, publishing = self.metrics.gauge, self.publishing
         gauge("sardonyx_event_streams", "Open event streams.", lambda: self.open_streams)
         gauge("sardonyx_disk_free_bytes", "Free space on the disk of the data folder.", publishing.free_bytes)
+        gauge(
+            "sardonyx_sources_with_warnings",
+            "Sources with a warning, such as a destination that is not durable.",
+            lambda: sum(bool(each.health.warnings) for each in self.supervisor.runners),
+        )
         gauge("sardonyx_tenants", "Tenants.", lambda: len(self.tenants))
         join_bytes = publishing.tenant_joins.state_bytes
         gauge("sardonyx_tenant_join_state_bytes", "The state of all tenants' joins.", join_bytes)

@@ -57,7 +57,7 @@ class AddedStream(NamedTuple):
 def listed(database: Database, tenant: str | None = None) -> list[tuple[AddedFeed, SourceState]]:
     """The feeds of one owner, or of all, in the order in which they were added."""
     own = [_feed[name] for name in AddedFeed.__dataclass_fields__]
-    asked = sa.select(*own, *(_source[name] for name in SourceState.__dataclass_fields__))
+    asked = sa.select(*own, *(_source[name] for name in SourceState.__dataclass_fields__ if name in _source))
     asked = asked.join_from(tables.feed, tables.source, _HAS_STATE).where(_IS_PRESENT)
     asked = asked if tenant is None else asked.where(_feed.tenant == tenant)
     with database.reading() as connection:

@@ -414,3 +414,5 @@ class SourceState:
     """The kinds of faults that were repaired in its last response, separated by spaces."""
     withheld_count: int | None = None
     """How many documents its first poll has stored without notifying; None if that poll did notify."""
+    warnings: tuple[str, ...] = ()
+    """What the operator should know although it works, such as a loss. Only the running service has these."""

@@ -51,6 +51,16 @@ def save(
             connection.execute(_INSERT_ITEM, [{**key, "item": item, "mark": marks[item]} for item in marks])
 
 
+def replace_marks(store: Store, changes: Iterable[tuple[tuple[str, str], Mapping[str, str]]]) -> None:
+    """Replace all items of some sources, given by id and stream, atomically."""
+    with store.writing() as connection:
+        for (source_id, stream), marks in changes:
+            key = {"name": source_id, "in_stream": stream}
+            connection.execute(sa.delete(source_item).filter_by(**_KEY), key)
+            if marks:
+                connection.execute(_INSERT_ITEM, [{**key, "item": item, "mark": marks[item]} for item in marks])
+
+
 def begin_backlog(store: Store, source_id: str, stream: str, since: datetime) -> None:
     """Record that a first poll has begun that does not notify."""
     with store.writing() as connection:

@@ -1,4 +1,4 @@
-"""One RabbitMQ and one Artemis for all tests, and a service that follows its sources."""
+"""One broker of each kind for all tests, and a service that follows its sources."""
 
 import asyncio
 from contextlib import asynccontextmanager
@@ -12,7 +12,7 @@ from sardonyx.service.delivery import worker
 from sardonyx.service.sources import runner
 from tests.service.conftest import make, soon
 from tests.support.queues import SCHEMES, Queue
-from tests.support.servers.message_brokers import Artemis, RabbitMQ
+from tests.support.servers.message_brokers import Artemis, Classic, Mosquitto, RabbitMQ
 
 SHORT_JVM = ["-XX:TieredStopAtLevel=1"]
 
@@ -20,6 +20,7 @@ SHORT_JVM = ["-XX:TieredStopAtLevel=1"]
 def _matrix(*quick):
     """All brokers and protocols. Only RabbitMQ with the `quick` protocols runs outside `make soak`."""
     pairs = [*(("rabbitmq", each) for each in SCHEMES), *(("artemis", each) for each in ("mqtt", "amqp10", "stomp"))]
+    pairs.append(("mosquitto", "mqtt"))
     return [
         pytest.param(
             pair, id="-".join(pair), marks=() if pair[0] == "rabbitmq" and pair[1] in quick else pytest.mark.soak
@@ -45,6 +46,18 @@ def artemis(tmp_path_factory):
         yield broker
 
 
+@pytest.fixture(scope="session")
+def classic(tmp_path_factory):
+    with Classic(tmp_path_factory.mktemp("classic"), SHORT_JVM) as broker:
+        yield broker
+
+
+@pytest.fixture(scope="session")
+def mosquitto(tmp_path_factory):
+    with Mosquitto(tmp_path_factory.mktemp("mosquitto")) as broker:
+        yield broker
+
+
 @pytest.fixture(params=_matrix(*SCHEMES))
 def queue(request, rabbitmq):
     """A queue that does not exist yet, by broker and protocol. Naming `rabbitmq` keeps the tests on one worker."""
@@ -64,7 +77,7 @@ def _short_waits(monkeypatch):
 @asynccontextmanager
 async def following(folder, *sources, connects=True, **settings):
     """A running service whose stream `s` has the sources; by default once they are connected."""
-    service = make(folder, streams={"s": {"sources": sources}}, **settings)
+    service = make(folder, **{"streams": {"s": {"sources": sources}}} | settings)
     app = create_app(service)
     async with app.router.lifespan_context(app):
         if connects:
@@ -77,6 +90,20 @@ async def connected(service):
         await soon(lambda: not any(each.health.is_disconnected for each in service.stages.supervisor.runners))
     except TimeoutError:
         pytest.fail(str([each.error for each in service.sources()]))
+
+
+async def caught_up(service):
+    await soon(lambda: all(each.read_up_to for each in service.stages.supervisor.progress()))
+
+
+def warnings(service):
+    """What the API and the console show for all sources."""
+    return "\n".join(warning for each in service.sources() for warning in each.warnings)
+
+
+def has_lost(service):
+    """Whether absences would name a loss."""
+    return any(each.loss for each in service.stages.supervisor.progress())
 
 
 async def failure(service):

@@ -14,7 +14,7 @@ from tests.service.conftest import soon
 from tests.service.messaging.conftest import quick_with
 from tests.support.queues import Queue
 from tests.support.servers.kafka import Line, free_port
-from tests.support.servers.message_brokers import MESSAGE_BYTES
+from tests.support.servers.message_brokers import MESSAGE_BYTES, Mosquitto
 
 pytestmark = pytest.mark.slow
 
@@ -88,7 +88,7 @@ def test_a_notification_for_a_queue_that_does_not_exist_yet_is_not_lost(queue, o
         async with opened(channels={"c": queue.channel()}) as service:
             await subscribe(service)
             await publish(service, "d0")
-            if queue.broker.name == "RabbitMQ" and queue.protocol != "stomp":  # the others create the queue
+            if queue.broker.name != "Artemis" and queue.protocol != "stomp":  # the others create the queue
                 assert queue.name in await refusal(service)
                 assert service.endpoint("e").waiting == 1
                 await asyncio.to_thread(queue.create, to_take=True)
@@ -112,6 +112,35 @@ def test_a_notification_that_is_too_large_becomes_a_dead_letter(rabbitmq, protoc
             await soon(lambda: service.dead_letters() and service.endpoint("e").waiting == 0)
             assert [(each.document_id, each.endpoint) for each in service.dead_letters()] == [("large", "e")]
         assert [each["document_id"] for each in await taken(queue, 1)] == ["small"]
+
+    asyncio.run(run())
+
+
+@pytest.mark.parametrize("limit", ["message_size_limit", "max_packet_size"])
+def test_a_size_limit_of_mosquitto_blocks_and_repeats_no_other_notification(limit, opened, tmp_path):
+    sizes = {"first": 0, "large": 8000, "last": 0}
+
+    async def run(queue):
+        async with opened(channels={"c": queue.channel()}) as service:
+            await subscribe(service)
+            await service.publish_many([Document(name, f"<a>{'x' * size}</a>", "s") for name, size in sizes.items()])
+            await soon(lambda: service.dead_letters() and service.endpoint("e").waiting == 0)
+            assert [each.document_id for each in service.dead_letters()] == ["large"]
+            await publish(service, "end")
+            assert [each["document_id"] for each in await taken(queue, 3)] == ["first", "last", "end"]
+
+    with Mosquitto(tmp_path / "broker", f"{limit} 5000") as broker:
+        asyncio.run(run(Queue(broker, "mqtt").create(to_take=True)))
+
+
+def test_stomp_writes_to_a_quorum_queue(rabbitmq, opened):
+    queue = Queue(rabbitmq, "stomp").create(arguments={"x-queue-type": "quorum"})
+
+    async def run():
+        async with opened(channels={"c": queue.channel()}) as service:
+            await subscribe(service)
+            await publish(service, "d0", "d1")
+            assert [each["document_id"] for each in await taken(queue, 2)] == ["d0", "d1"]
 
     asyncio.run(run())
 

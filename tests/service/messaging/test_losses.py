@@ -1,122 +1,166 @@
-"""What an MQTT broker has lost is logged, and known to absences. The broker here is a script."""
+"""What Mosquitto has lost is shown, and known to absences."""
 
 import asyncio
-from contextlib import asynccontextmanager, closing, suppress
+import re
+import time
+from types import SimpleNamespace
 
 import pytest
-from paho.mqtt.packettypes import PacketTypes
-from paho.mqtt.properties import Properties
 
-from sardonyx.service.connectors.messaging import link
+from sardonyx.service.connectors.messaging import link, mqtt
 from sardonyx.service.connectors.messaging.gaps import Gaps
 from tests.service.conftest import soon
-from tests.service.messaging.conftest import documents, following
-from tests.support.servers.closing import stream_server
+from tests.service.messaging.conftest import caught_up, documents, drained, following, has_lost, put, warnings
+from tests.support.queues import Queue, mqtt_client
+from tests.support.servers.message_brokers import USER, Mosquitto
 
-BACKLOG = range(1, 121)
-
-
-def packet(kind, body=b""):
-    return bytes([kind, len(body)]) + body
+slow = pytest.mark.slow
 
 
-def message(packet_id, topic=b"t", payload=None):
-    return packet(0x32, len(topic).to_bytes(2) + topic + packet_id.to_bytes(2) + b"\0" + (payload or b"<a/>"))
+def numbered(count, size=0):
+    return [b"<n id='%d'>%s</n>" % (number, b"x" * size) for number in range(count)]
 
 
-class Script:
-    """Sends one backlog on each connection. `version` is the packet id of that message, or how it is denied."""
-
-    def __init__(self, *backlogs, version="refuse", has_session=True, qos=1, drops_first_pings=False):
-        self.backlogs, self.version, self.has_session, self.qos = list(backlogs), version, has_session, qos
-        self.drops_first_pings, self.windows, self.asked = drops_first_pings, [], 0
-
-    async def serve(self, reader, writer):
-        with closing(writer), suppress(asyncio.IncompleteReadError, ConnectionError):
-            while True:
-                kind, size = await reader.readexactly(2)
-                writer.write(self.answer(kind >> 4, await reader.readexactly(size)))
-
-    def answer(self, kind, body):
-        if kind == PacketTypes.CONNECT:
-            self.windows.append(Properties(kind).unpack(body[10:])[0].ReceiveMaximum)
-            return packet(0x20, bytes([self.has_session, 0, 0]))
-        if kind == PacketTypes.PINGREQ and not (self.drops_first_pings and len(self.windows) == 1):
-            return packet(0xD0)
-        if kind != PacketTypes.SUBSCRIBE:
-            return b""
-        granted = packet(0x90, body[:2] + bytes([0, self.qos]))
-        if b"$SYS" not in body:
-            return granted + b"".join(map(message, self.backlogs.pop(0) if self.backlogs else ()))
-        self.asked += 1
-        if self.version == "disconnect":
-            raise ConnectionError
-        if self.version == "refuse":
-            return packet(0x90, body[:2] + b"\0\x87")
-        return granted + message(self.version, b"$SYS/broker/version", b"mosquitto version 2.0.11")
-
-    @asynccontextmanager
-    async def source(self):
-        async with stream_server(await asyncio.start_server(self.serve, "127.0.0.1", 0)) as port:
-            yield {"mqtt": f"mqtt://127.0.0.1:{port}", "topic": "t"}
-
-
-def read(folder, script, runs=1):
-    """For each run of a service, the number of documents and whether it knows of a loss, when it has caught up."""
-
-    async def once(source):
-        async with following(folder, source, connects=False) as service:
-            progress = service.stages.supervisor.progress
-            await soon(lambda: progress()[0].read_up_to)
-            return len(documents(service)), progress()[0].loss is not None
+def read(folder, queue, **settings):
+    """The number of documents, whether a loss is known, and the warnings, when a new run has caught up."""
 
     async def run():
-        async with script.source() as source:
-            return [await once(source) for _ in range(runs)]
+        async with following(folder, queue.source(**settings)) as service:
+            await caught_up(service)
+            return len(documents(service)), has_lost(service), warnings(service)
 
     return asyncio.run(run())
 
 
-@pytest.mark.parametrize(("options", "is_lost"), [({}, False), ({"has_session": False}, True), ({"qos": 0}, True)])
-def test_the_time_without_a_session_is_a_loss(tmp_path, options, is_lost):
-    assert read(tmp_path, script := Script(**options), runs=2) == [(0, False), (0, is_lost)]
-    assert (script.windows, script.asked) == ([10_000, 10_000], 0)
+@slow
+def test_a_session_that_a_restart_has_deleted_is_a_loss(tmp_path):
+    with Mosquitto(tmp_path / "broker") as broker:
+        queue = Queue(broker, "mqtt")
+        assert read(tmp_path, queue) == read(tmp_path, queue) == (0, False, "")
+        broker.stop()
+        broker.start()
+        _, is_lost, told = read(tmp_path, queue)
+    assert (is_lost, "has not kept the session" in told) == (True, True)
 
 
-def test_drops_at_the_end_of_a_backlog_are_found_and_asked_for_again(tmp_path, caplog):
-    assert read(tmp_path, Script(BACKLOG, [121, 122], version=621)) == [(122, True)]
-    assert "skipped 500 packet ids" in caplog.text
+@slow
+def test_a_crash_is_reported_although_an_older_session_is_there(tmp_path, monkeypatch):
+    with Mosquitto(tmp_path / "broker", "persistence true") as broker:
+        queue = Queue(broker, "mqtt")
+        with monkeypatch.context() as patch:
+            patch.setattr(mqtt, "time", SimpleNamespace(time=lambda: time.time() - 3600, monotonic=time.monotonic))
+            assert read(tmp_path, queue) == (0, False, "")
+        broker.stop()
+        broker.start()
+        queue.put(numbered(20))
+        broker.kill()
+        broker.start()
+        count, is_lost, told = read(tmp_path, queue)
+    assert (count, is_lost, "autosave_interval" in told) == (0, True, True)
 
 
-def test_a_gap_is_found_without_the_version(tmp_path, caplog):
-    assert read(tmp_path, Script([*BACKLOG, 128])) == [(121, True)]
-    assert "skipped 7 packet ids" in caplog.text
+@slow
+def test_a_broker_that_grants_only_qos_0_is_not_durable(tmp_path):
+    with Mosquitto(tmp_path / "broker", "max_qos 0") as broker:
+        queue = Queue(broker, "mqtt")
+        runs = [read(tmp_path, queue) for _ in range(2)]
+    assert [(is_lost, "grants only QoS 0" in told) for _, is_lost, told in runs] == [(False, True), (True, True)]
 
 
-@pytest.mark.parametrize(("version", "connections"), [(121, 1), ("refuse", 1), ("disconnect", 2)])
-def test_asking_for_the_version_does_no_harm(tmp_path, version, connections):
-    assert read(tmp_path, script := Script(BACKLOG, BACKLOG, version=version)) == [(120 * connections, False)]
-    assert (script.asked, len(script.windows)) == (1, connections)
+@slow
+def test_a_publisher_with_qos_0_is_reported(mosquitto, tmp_path):
+    async def run():
+        async with following(tmp_path, (queue := Queue(mosquitto, "mqtt")).source()) as service:
+            with mqtt_client(mosquitto) as client:
+                client.publish(queue.name, b"<a/>", qos=0)
+                await soon(lambda: "publish with QoS 1" in warnings(service))
+
+    asyncio.run(run())
 
 
-def test_a_dropped_ping_does_not_stall_the_source(tmp_path, monkeypatch, caplog):
-    monkeypatch.setattr(link, "_TICK_SECONDS", 0.01)
-    read(tmp_path, Script(BACKLOG, drops_first_pings=True))
-    assert "has not answered a ping" in caplog.text
+@slow
+@pytest.mark.parametrize("sent", [120, 200])
+def test_drops_at_the_end_of_a_backlog_are_counted(tmp_path, sent):
+    with Mosquitto(tmp_path / "broker", "max_queued_messages 150") as broker:
+        read(tmp_path, queue := Queue(broker, "mqtt"))
+        queue.put(numbered(sent))
+        count, is_lost, told = read(tmp_path, queue)
+    assert (count, is_lost) == (min(sent, 150), sent > 150)
+    assert re.findall(r"skipped (\d+) packet ids", told) == ["50"] * is_lost
+
+
+@slow
+def test_without_the_right_to_read_the_version_the_next_message_shows_the_drops(tmp_path):
+    (rights := tmp_path / "rights").write_text(f"user {USER}\ntopic readwrite #\n")
+
+    async def run(queue):
+        async with following(tmp_path, queue.source()) as service:
+            await caught_up(service)
+            assert not has_lost(service)
+            await put(queue, b"<a/>")
+            await soon(lambda: "skipped 7 packet ids" in warnings(service))
+
+    with Mosquitto(tmp_path / "broker", "max_queued_messages 150", f"acl_file {rights}") as broker:
+        read(tmp_path, queue := Queue(broker, "mqtt"))
+        queue.put(numbered(157))
+        asyncio.run(run(queue))
+
+
+@slow
+def test_packets_that_come_on_the_next_connection_are_no_loss(tmp_path, monkeypatch, caplog):
+    """While the service does not read, Mosquitto drops the packets that fit neither the socket nor its queue."""
+    monkeypatch.setattr(link, "_TICK_SECONDS", 0.2)
+    bodies = numbered(600, 40_000)
+
+    async def run(queue):
+        async with following(tmp_path, queue.source()) as service:
+            await caught_up(service)
+            queue.put(bodies)  # it blocks the service
+            await soon(lambda: len(documents(service)) >= len(bodies))
+            assert sorted(await drained(service, queue)) == sorted(bodies)
+            await soon(lambda: not warnings(service))
+            assert not has_lost(service)
+
+    with Mosquitto(tmp_path / "broker", "max_queued_messages 120") as broker:
+        asyncio.run(run(Queue(broker, "mqtt")))
+        assert "Outgoing messages are being dropped" in broker.log.read_text()
+    assert "retrying" not in caplog.text
 
 
 @pytest.mark.parametrize(
-    ("ids", "is_mosquitto", "skipped"),
+    ("connections", "is_mosquitto", "lost"),
     [
-        ([65_534, 65_535, 1], True, 0),
-        ([65_534, 2], True, 2),
-        ([*range(32_000, 32_768), 1, 2], False, 0),
-        ([*BACKLOG, 1, 2, 121, 7, 9000], False, 0),
+        ([[65_534, 65_535, 1]], True, 0),
+        ([[65_534, 2]], True, 2),
+        ([[1, 50_000]], True, 49_998),
+        ([[1, 3, 65_535, 1, 2, 3]], True, 65_532),
+        ([[*range(32_000, 32_768), 1, 2]], False, 0),
+        ([[*range(1, 121), 1, 2, 121, 7, 9000]], False, 0),
+        ([[1, 4, 5, 8], [-2, -6], [-3, -7, -8, -9, 10]], True, 0),
+        ([[1, 4, 5, 8], [-2, -3, 9]], True, 2),
+        ([[1, 2], [5]], True, 2),
+        ([[-2, -6, 9]], True, 0),
+        ([[500], [20]], True, 0),
     ],
 )
-def test_ids_that_wrap_or_are_reused_are_no_gap(ids, is_mosquitto, skipped):
+def test_only_ids_that_stay_missing_are_lost(connections, is_mosquitto, lost):
+    """A negative id has the flag DUP."""
     gaps = Gaps()
     gaps.is_mosquitto = is_mosquitto
-    for each in ids:
-        gaps.note(each)
-    assert gaps.skipped == skipped
+    for ids in (*connections, []):
+        gaps.connect()
+        for each in ids:
+            gaps.note(abs(each), is_repeat=each < 0)
+        assert Gaps(gaps.to_save()).missing == gaps.missing
+        gaps.settle()
+    assert (gaps.lost, gaps.missing) == (lost, set())
+
+
+def test_a_broker_that_does_not_answer_as_mosquitto_is_asked_for_its_version_once():
+    gaps, asked = Gaps(), []
+    for _ in range(2):
+        gaps.connect()
+        for each in range(1, 121):
+            gaps.note(each)
+        asked.append(gaps.end_backlog())
+    assert asked == [True, False]

@@ -72,6 +72,11 @@ def test_two_mqtt_connections_cannot_share_a_session():
     ServiceSettings(streams=streams, channels={"c": own | {"mqtt": "mqtt://127.0.0.1:2"}, "d": MQTT, "e": MQTT})
 
 
+def test_a_stream_of_events_refuses_drop_equal():
+    with pytest.raises(SettingsError, match="would drop the equal events"):
+        ServiceSettings(streams={"s": {"events": True, "sources": [MQTT | {"drop_equal": True}]}})
+
+
 def test_settings_show_no_secrets():
     login = {"mqtt": "mqtts://127.0.0.1:1", "username": "s3cret", "password": "s3cret", "key_password": "s3cret"}
     settings = ServiceSettings(streams={"s": {"sources": [MQTT | login | {"certificate_file": "me.pem"}]}})
@@ -177,11 +182,11 @@ def test_the_bodies_of_amqp_1_0():
         return read_message(bytes(encoded), 0, states_first_acquirer=False)
 
     text = read(proton.Message("<a>é</a>", id=b"\xff\0", delivery_count=1, properties={"document-id": 7}).encode())
-    assert text[:6] == ("<a>é</a>", 0, True, "ff00", "7", None)
+    assert text[:5] == ("<a>é</a>", 0, True, "ff00", None)
     assert text.headers == {"document-id": "7", "content-type": "text/plain; charset=utf-8"}
     packed = read(proton.Message(b"x", content_type="text/xml", content_encoding="gzip").encode())
     assert packed.headers == {"content-type": "text/xml", "content-encoding": "gzip"}
-    assert read(proton.Message(b"<a/>").encode())[:6] == (b"<a/>", 0, None, None, None, None)
+    assert read(proton.Message(b"<a/>").encode())[:5] == (b"<a/>", 0, None, None, None)
     assert read(b"\0\x53\x75\xa0\x02<a" + b"\0\x53\x75\xa0\x02/>").payload == b"<a/>"
     assert "no body of text or bytes" in read(proton.Message({"a": 1}).encode()).fault
     assert "cannot be decoded" in read(b"\0\x53\x75\xa0\x09<a").fault

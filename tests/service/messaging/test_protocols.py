@@ -43,30 +43,6 @@ def test_mqtt_reads_a_retained_message_once_and_keeps_messages_while_the_service
     asyncio.run(run())
 
 
-def test_a_lost_mqtt_session_is_logged(rabbitmq, tmp_path, caplog):
-    queue = Queue(rabbitmq, "mqtt")
-
-    async def run():
-        for client_id, warnings in (("a", 0), ("a", 0), ("b", 1)):
-            async with following(tmp_path, queue.source(client_id=queue.name + client_id)) as service:
-                await drained(service, queue)
-            assert caplog.text.count("has not kept the session") == warnings
-
-    asyncio.run(run())
-
-
-def test_an_earlier_topic_of_an_mqtt_session_is_logged(rabbitmq, tmp_path, caplog):
-    old, new = Queue(rabbitmq, "mqtt"), Queue(rabbitmq, "mqtt")
-
-    async def run():
-        for queue, warnings in ((old, 0), (new, 1)):
-            async with following(tmp_path, queue.source(client_id=old.name)) as service:
-                await drained(service, old)
-            assert caplog.text.count("choose another client_id") == warnings
-
-    asyncio.run(run())
-
-
 @pytest.mark.soak
 def test_a_link_that_is_not_read_outlasts_its_heartbeats(rabbitmq, monkeypatch):
     monkeypatch.setattr("sardonyx.service.connectors.messaging.link._TICK_SECONDS", 0.1)

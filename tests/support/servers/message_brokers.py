@@ -1,11 +1,12 @@
-"""Real message brokers for tests: RabbitMQ from conda-forge, and ActiveMQ Artemis from Maven Central.
+"""Real message brokers for tests: RabbitMQ and Mosquitto from conda-forge, Artemis and ActiveMQ from Maven Central.
 
-Both listen only on loopback, keep their data in a given folder, and can be killed and started again.
+All listen only on loopback, keep their data in a given folder, and can be killed and started again.
 """
 
 from __future__ import annotations
 
 import contextlib
+import getpass
 import json
 import os
 import shutil
@@ -25,11 +26,10 @@ from tests.support.servers.certificates import CLIENT, KEY_PASSWORD, make_certif
 from tests.support.servers.kafka import free_port
 from tests.support.shared_data import unavailable
 
-RABBITMQ_VERSION, ARTEMIS_VERSION = "4.2.5", "2.55.0"
+RABBITMQ_VERSION, MOSQUITTO_VERSION, ARTEMIS_VERSION, CLASSIC_VERSION = "4.2.5", "2.0.20", "2.55.0", "6.1.7"
 USER, PASSWORD = "tester", "p@ss/s3cret"
 MESSAGE_BYTES = 4 * 2**20
 """The largest message that RabbitMQ takes."""
-_STARTED = "Server startup complete"
 
 
 class MessageBroker:
@@ -41,6 +41,7 @@ class MessageBroker:
     tls_ports: dict[str, int]
     """These demand a client certificate."""
     _command: list[str]
+    _started = "Server startup complete"
     _environment: dict[str, str] | None = None
 
     def __init__(self, folder: Path) -> None:
@@ -76,13 +77,20 @@ class MessageBroker:
             )
         deadline = time.monotonic() + patience_s
         try:
-            while _STARTED not in (said := self.log.read_text(errors="replace")):
+            while self._started not in (said := self.log.read_text(errors="replace")):
                 assert self.process.poll() is None, said[-5000:]
                 assert time.monotonic() < deadline, f"{self.name} did not start in {patience_s} s: {said[-5000:]}"
                 time.sleep(0.1)
         except BaseException:
             self.kill()
             raise
+
+    def stop(self) -> None:
+        """SIGTERM, so that it saves its state."""
+        assert self.process is not None
+        self.process.terminate()
+        self.process.wait(60)
+        self.kill()
 
     def kill(self) -> None:
         """SIGKILL."""
@@ -141,7 +149,7 @@ class RabbitMQ(MessageBroker):
         (folder / "rabbitmq.conf").write_text(_RABBITMQ_SETTINGS.format(message_bytes=MESSAGE_BYTES, **vars(self)))
         (folder / "enabled_plugins").write_text("[rabbitmq_mqtt, rabbitmq_stomp, rabbitmq_auth_mechanism_ssl].")
         (folder / "inetrc").write_text('{lookup, [file]}.\n{host, {127,0,0,1}, ["localhost"]}.\n')
-        prefix = _installed_rabbitmq()
+        prefix = _installed(self.name, "rabbitmq-server", RABBITMQ_VERSION)
         self._command = [str(prefix / "lib/rabbitmq/sbin/rabbitmq-server")]
         self._environment = {
             "PATH": f"{prefix / 'bin'}{os.pathsep}{os.defpath}",
@@ -165,19 +173,51 @@ class RabbitMQ(MessageBroker):
         }
 
 
-def _installed_rabbitmq() -> Path:
-    """The conda environment with RabbitMQ, which is created when it is first asked for."""
-    prefix = CACHE / f"rabbitmq-{RABBITMQ_VERSION}"
+_MOSQUITTO_SETTINGS = """
+user {account}
+password_file passwords
+set_tcp_nodelay true
+listener {tls_ports[mqtt]} 127.0.0.1
+cafile ca.pem
+certfile server.pem
+keyfile server.key
+require_certificate true
+listener {ports[mqtt]} 127.0.0.1
+"""
+
+
+class Mosquitto(MessageBroker):
+    """It speaks MQTT, and has its default limits unless `lines` of `mosquitto.conf` change them."""
+
+    name = "Mosquitto"
+    _started = f"{MOSQUITTO_VERSION} running"
+
+    def __init__(self, folder: Path, *lines: str) -> None:
+        super().__init__(folder)
+        self.ports, self.tls_ports = {"mqtt": free_port()}, {"mqtt": free_port()}
+        prefix = _installed(self.name, "mosquitto", MOSQUITTO_VERSION)
+        self.programs = prefix / "bin"
+        subprocess.run(
+            [self.programs / "mosquitto_passwd", "-c", "-b", folder / "passwords", USER, PASSWORD], check=True
+        )
+        own = _MOSQUITTO_SETTINGS.format(account=getpass.getuser(), **vars(self))
+        (folder / "mosquitto.conf").write_text("\n".join([own, *lines, ""]))
+        self._command = [str(prefix / "sbin/mosquitto"), "-c", "mosquitto.conf"]
+
+
+def _installed(name: str, package: str, version: str) -> Path:
+    """The conda environment with a broker, which is created when it is first asked for."""
+    prefix = CACHE / f"{name.lower()}-{version}"
     CACHE.mkdir(parents=True, exist_ok=True)
     with FileLock(f"{prefix}.lock"):
         if not (prefix / "installed").exists():
             if (installer := shutil.which("micromamba") or shutil.which("conda")) is None:
-                unavailable("RabbitMQ is installed with micromamba or conda, and there is neither")
+                unavailable(f"{name} is installed with micromamba or conda, and there is neither")
             shutil.rmtree(prefix, ignore_errors=True)
-            package = ["--override-channels", "--channel", "conda-forge", f"rabbitmq-server={RABBITMQ_VERSION}"]
+            wanted = ["--override-channels", "--channel", "conda-forge", f"{package}={version}"]
             # The installer is not a test, and needs the network.
             environment = {name: value for name, value in os.environ.items() if name != loopback.LOG_VARIABLE}
-            subprocess.run([installer, "create", "-qy", "--prefix", prefix, *package], check=True, env=environment)
+            subprocess.run([installer, "create", "-qy", "--prefix", prefix, *wanted], check=True, env=environment)
             (prefix / "installed").touch()
     return prefix
 
@@ -235,8 +275,26 @@ class Artemis(MessageBroker):
         parts = ("server", "amqp-protocol", "mqtt-protocol", "stomp-protocol")
         modules = [("org.apache.artemis", f"artemis-{part}", ARTEMIS_VERSION) for part in parts]
         libraries = jars(f"artemis-{ARTEMIS_VERSION}", *modules, ("org.slf4j", "slf4j-simple", "2.0.17"))
-        (folder / "hosts").write_text(f"127.0.0.1 localhost {os.uname().nodename}\n")  # instead of DNS
-        options = ["-Xmx1g", "-XX:+UseSerialGC", "-Djdk.net.hosts.file=hosts", "-Djava.net.preferIPv4Stack=true"]
-        options += ["-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", *java_options, "-cp", f"{libraries}/*"]
-        main = Path(__file__).with_name("ArtemisServer.java")
-        self._command = ["java", *options, str(main), settings.as_uri(), USER, PASSWORD]
+        self._command = [*_java(folder, libraries, "ArtemisServer", java_options), settings.as_uri(), USER, PASSWORD]
+
+
+class Classic(MessageBroker):
+    """ActiveMQ Classic. It speaks MQTT 3.1.1, AMQP 1.0 and STOMP, without TLS, and accepts any login."""
+
+    name = "ActiveMQ Classic"
+
+    def __init__(self, folder: Path, java_options: Sequence[str] = ()) -> None:
+        super().__init__(folder)
+        self.ports = {name: free_port() for name in ("mqtt", "amqp10", "stomp")}
+        parts = ("broker", "kahadb-store", "amqp", "mqtt", "stomp")
+        modules = [("org.apache.activemq", f"activemq-{part}", CLASSIC_VERSION) for part in parts]
+        libraries = jars(f"activemq-{CLASSIC_VERSION}", *modules, ("org.slf4j", "slf4j-simple", "2.0.17"))
+        urls = [f"{name.removesuffix('10')}://127.0.0.1:{port}" for name, port in self.ports.items()]
+        self._command = [*_java(folder, libraries, "ClassicServer", java_options), *urls]
+
+
+def _java(folder: Path, libraries: Path, main: str, java_options: Sequence[str]) -> list[str]:
+    (folder / "hosts").write_text(f"127.0.0.1 localhost {os.uname().nodename}\n")  # instead of DNS
+    options = ["-Xmx1g", "-XX:+UseSerialGC", "-Djdk.net.hosts.file=hosts", "-Djava.net.preferIPv4Stack=true"]
+    options += ["-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", *java_options, "-cp", f"{libraries}/*"]
+    return ["java", *options, str(Path(__file__).with_name(f"{main}.java"))]

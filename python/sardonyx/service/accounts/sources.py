@@ -50,7 +50,7 @@ _IMPORT_FEEDS = 10_000
 _REMEMBERED = 1000
 """So many removed feeds of the operator keep their items; of a tenant, as many as it may have."""
 
-Status = Literal["healthy", "waiting", "entries_failing", "failing", "paused", "suspended"]
+Status = Literal["healthy", "waiting", "entries_failing", "failing", "paused", "suspended", "warning"]
 
 
 class UnknownSourceError(SettingsError):
@@ -86,6 +86,8 @@ class Listed:
             return "suspended" if self.suspended_reason else "paused"
         if self.state.error:
             return "failing" if self.state.failures else "entries_failing"
+        if self.state.warnings:
+            return "warning"
         return "healthy" if self.state.succeeded_at else "waiting"
 
 

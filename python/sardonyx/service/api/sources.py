@@ -73,6 +73,9 @@ class SourceStatus(Model):
     due_at: datetime | None = Field(description="The time of the next poll.")
     failures: int = Field(description="Failed polls in a row.")
     error: str | None = Field(description="What went wrong at the last poll.")
+    warnings: list[str] = Field(
+        default=[], description="Why its status is `warning`, such as a destination that is not durable, or a loss."
+    )
     repairs: list[str] = Field(description="The kinds of faults that were repaired in the last response.")
     withheld_count: int | None = Field(description="How many documents its first poll has stored without notifying.")
 

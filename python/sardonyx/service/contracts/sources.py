@@ -74,6 +74,9 @@ class Batch:
     None means yes for an empty batch, except the first of a connection, and otherwise no."""
     follows_loss: bool = False
     """Whether messages may have been lost for good since the source last caught up. Absences then name that loss."""
+    warnings: Sequence[str] = ()
+    """What the operator should know although the source works, such as that it is not durable. The API and the
+    console show the warnings of the latest batch, and the log has each new one. They must hold no secret."""
 
     def __post_init__(self) -> None:
         # A busy service goes through the messages again, which a generator would not survive.
@@ -84,6 +87,8 @@ class Batch:
                 for name, types in _MESSAGE_TYPES.items():
                     if (value := getattr(message, name)) is not None:
                         _require(f"the {name} of a message", value, *types)
+        for warning in self.warnings:
+            _require("each warning", warning, str)
         for key, mark in self.marks.items():
             _require("the key of a mark", key, str)
             _require(f"the mark {key!r}", "" if mark is None else mark, str)

@@ -165,6 +165,8 @@ class Outcome:
     """Whether all endpoints of the channel may be failing alike, so that pausing this one would not help."""
     is_unsent: bool = False
     """Whether the message certainly never left. A confirmation request then counts against no limit."""
+    is_final: bool = False
+    """Whether a refusal is certain to recur. A single notification then becomes a dead letter at once."""
 
     @property
     def is_accepted(self) -> bool:
@@ -226,6 +228,8 @@ class Transport(ABC):
     """An attempt that takes longer is cancelled, and retried. None if `send` has timeouts of its own."""
     makes_digests = False
     """Whether messages can have a `digest`. An outcome without a `count` then stands for all of the digest."""
+    sends_documents = False
+    """Whether each notification without a result needs its document as `payload`, whatever its size."""
     confirmations_per_day = 100
     """Unanswered confirmation requests of one tenant."""
 

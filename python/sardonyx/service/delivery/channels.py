@@ -152,6 +152,14 @@ class Sender:
         except SettingsError:
             return False
 
+    @property
+    def sends_documents(self) -> bool:
+        """As `Transport.sends_documents`."""
+        try:
+            return self._channels.find(self._channel, self._tenant).transport.sends_documents
+        except SettingsError:
+            return False
+
     async def send(self, kind: Any, **content: Any) -> Attempt:
         """Send an `OutgoingMessage` of some kind and content. Whatever goes wrong is in the attempt."""
         message = OutgoingMessage(kind, self._endpoint, self._channels.context.clock.now(), **content)

@@ -19,6 +19,7 @@ from sardonyx.store.delivery.endpoints import Outcomes, Progress
 
 _WRITE_SECONDS = 0.1
 """After a crash, what was delivered in this time is delivered again."""
+_REFUSES = "refuses the notification, but accepts later ones"
 _REPAIR = Backoff(5)
 _log = logging.getLogger("sardonyx")
 
@@ -64,12 +65,13 @@ class Journal:
     def give_up(self, endpoint_id: str, entry: Entry, attempt: Attempt) -> None:
         """Keep a notification that the endpoint refuses as a dead letter."""
         told = entry.notification
+        what = "cannot get the notification" if attempt.outcome.is_final else _REFUSES
         self._new.dead_letters.append(
             {
                 "document": told.document,
                 "subscription_id": told.subscription_id,
                 "kind": "refused_by_endpoint",
-                "message": f"the endpoint {endpoint_id} refuses the notification, but accepts later ones: {attempt}",
+                "message": f"the endpoint {endpoint_id} {what}: {attempt}",
                 "document_id": told.document_id,
                 "stream": told.stream,
                 "endpoint": endpoint_id,

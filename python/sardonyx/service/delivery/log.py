@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import re
 from collections import deque
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from collections.abc import Set as AbstractSet
@@ -15,6 +14,7 @@ from typing import Any
 from pydantic_core import to_json
 
 from sardonyx._core import is_json
+from sardonyx.inputs.encoding import declared_encoding
 from sardonyx.service.delivery.stalls import Stalls
 from sardonyx.service.delivery.timed import fields_of
 from sardonyx.service.tenants.buffers import FREE_BYTES, Buffer, Buffers, Lease
@@ -41,7 +41,6 @@ _OTHER_DOCUMENTS = 100
 _LOOK_SECONDS = 1.0
 """Other processes write too, and nobody says when."""
 _START_POLLS = 25
-_FOREIGN = re.compile(rb"""\A<\?xml[^>]*?encoding\s*=\s*["'](?!utf-?8["']|us-ascii["'])""", re.IGNORECASE)
 
 _log = logging.getLogger("sardonyx")
 
@@ -88,12 +87,16 @@ def as_fields(notification: StoredNotification) -> dict[str, Any]:
         fields |= fields_of(notification.details)
     payload = notification.payload
     # Without a declaration, what has a NUL is UTF-16 or UTF-32.
-    if payload is not None and b"\0" not in payload and not _FOREIGN.match(payload):
+    if payload is not None and b"\0" not in payload and _declares_utf8(payload):
         with suppress(UnicodeDecodeError):
             fields["payload"] = payload.decode("utf-8-sig")
             if is_json(payload):
                 fields["content_type"] = "application/json"
     return fields
+
+
+def _declares_utf8(payload: bytes) -> bool:
+    return (found := declared_encoding(payload)) is None or found.label.lower() in ("utf-8", "utf8", "us-ascii")
 
 
 def filter_of(scope: Scope, subscription_id: str | None) -> Filter:
@@ -116,6 +119,8 @@ class Follower:
         """The number of the last notification that was taken."""
         self.gap: int | None = None
         """Old notifications up to this number were deleted before they were taken; whoever tells that sets it back."""
+        self.needs_documents = False
+        """Whether notifications come with their payloads, however large. Set it before the first `take`."""
         self._deleted = deleted
         self._log = log
         self._key = key
@@ -125,7 +130,7 @@ class Follower:
 
     def offer(self, entries: Sequence[Entry], size: int | None) -> None:
         """Take what is new in the log, of `size` bytes; None if some entries lack their result or payload."""
-        if size is None:
+        if size is None or (self.needs_documents and any(map(_lacks_body, entries))):
             self.fall_behind()
         elif not self._is_behind:
             if entries[0].number <= self.position:
@@ -186,11 +191,14 @@ class Follower:
                 await self._news.wait()
         return []
 
+    async def _page(self, after: int, limit: int, most_bytes: int) -> Page:
+        return await self._log.read(after, limit, self._key, most_bytes, all_payloads=self.needs_documents)
+
     async def _read(self, limit: int) -> list[Entry]:
         async def read(most_bytes: int) -> Page:
             # What comes from now on is offered, and goes on where this ends.
             self._is_behind = False
-            page = await self._log.read(self.position, limit, self._key, most_bytes)
+            page = await self._page(self.position, limit, most_bytes)
             if page.next_bytes or len(page.notifications) == limit:
                 self.fall_behind()
             return page
@@ -221,7 +229,7 @@ class Follower:
         if not numbers:
             return None
         before = numbers[turn % len(numbers)] - 1
-        page = await self._log.read(before, 1, self._key, FREE_BYTES)
+        page = await self._page(before, 1, FREE_BYTES)
         if page.next_bytes:
             # Waiting for room while holding some could wait for ever.
             self.fall_behind()
@@ -229,7 +237,7 @@ class Follower:
             if not (self._taken.is_alone or self._taken.try_resize(size)):
                 return None
             self._taken.resize(size)
-            page = await self._log.read(before, 1, self._key, page.next_bytes)
+            page = await self._page(before, 1, page.next_bytes)
         return next((entry.read_by(self._prefix) for entry in _entries(page)), None)
 
     def close(self) -> None:
@@ -412,10 +420,10 @@ class Log:
             self._store, after, up_to, followed, limit=_AT_A_TIME, most_bytes=_SHARED_BYTES, longest=_LONGEST_SHARED
         )
 
-    async def read(self, after: int, limit: int, key: Filter, most_bytes: int) -> Page:
+    async def read(self, after: int, limit: int, key: Filter, most_bytes: int, *, all_payloads: bool = False) -> Page:
         """The next notifications up to `end` that fit into a number of bytes."""
         # A client's slow search for its notifications holds up no endpoint.
-        work = partial(log.read, self._store, after, self.end, limit, key, most_bytes)
+        work = partial(log.read, self._store, after, self.end, limit, key, most_bytes, all_payloads=all_payloads)
         is_delivery = key is not None and key[0] == "endpoint"
         return await (
             self.stalls.run("reading an endpoint's backlog", work) if is_delivery else asyncio.to_thread(work)
@@ -425,6 +433,10 @@ class Log:
         """For each of the next documents, the number of its first notification, and the document's number and id."""
         arguments = (self._store, after, self.end, _OTHER_DOCUMENTS, key)
         return await self.stalls.run("reading an endpoint's backlog", log.firsts_of_documents, *arguments)
+
+
+def _lacks_body(entry: Entry) -> bool:
+    return entry.notification.payload is None and entry.notification.result is None
 
 
 def _entries(page: Page) -> list[Entry]:

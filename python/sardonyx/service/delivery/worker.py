@@ -66,6 +66,7 @@ class Worker:
     async def run(self, empty_up_to: int) -> None:
         """Deliver until the endpoint is paused or the service ends. Up to `empty_up_to` the log has nothing for it."""
         follower = self._log.follow(endpoint=self._progress.endpoint_id, after=max(self._progress.cursor, empty_up_to))
+        follower.needs_documents = self._sender.sends_documents
         try:
             while self._progress.paused_at is None:
                 await self._back_off(follower)
@@ -147,8 +148,9 @@ class Worker:
         tried = self._progress.tried_up_to
         batch: list[Entry] = []
         size, most_bytes = 0, self._sender.batch_bytes
+        sends_documents = self._sender.sends_documents
         for entry in self._waiting:
-            size += 0 if most_bytes is None else len(entry.json)
+            size += 0 if most_bytes is None else entry.size if sends_documents else len(entry.json)
             is_full = len(batch) == self._size or size > (most_bytes or 0)
             if batch and (entry.number in self._ahead or (is_full if tried is None else entry.number > tried)):
                 break
@@ -174,9 +176,10 @@ class Worker:
         self._journal.note(progress)
 
     async def _goes_on_without(self, follower: Follower, attempt: Attempt) -> bool:
-        """Give up a notification that was refused often, if the endpoint takes one of another document."""
+        """Give up a notification that was refused for good; or often, if the endpoint takes one of another document."""
         refused = self._waiting[0]
-        if _document(refused) != self._given_up and not await self._takes_another(follower, refused):
+        is_hopeless = attempt.outcome.is_final or _document(refused) == self._given_up
+        if not is_hopeless and not await self._takes_another(follower, refused):
             return False
         self._journal.give_up(self._progress.endpoint_id, refused, attempt)
         self._given_up, self._refused_up_to = _document(refused), 0

@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 import re
 import time
+from collections.abc import Iterable
 from datetime import datetime, timedelta
 
 from sardonyx.inputs.feeds.links import mask_tokens
@@ -47,6 +48,8 @@ class Health:
         """While it fails, or some of its entries do: when it had last caught up without an error, or was made."""
         self.is_answering = False
         """Whether it has brought documents, or ended a poll well, since its last error."""
+        self.warnings: tuple[str, ...] = ()
+        """Those of the latest batch."""
         self.started_at = clock.now()
         self._read_at: datetime | None = None
         """As `caught_up_at`, but it outlasts a failure."""
@@ -83,6 +86,13 @@ class Health:
                 what = "has entries that are not published" if is_partial else "is failing"
                 line = " ".join(error.split())
                 _logger.warning("%s %s: %s; retrying, and logged at most hourly", self.name, what, line)
+
+    def note_warnings(self, warnings: Iterable[str]) -> None:
+        """Replace the warnings, and log the new ones."""
+        earlier, self.warnings = self.warnings, tuple(map(printable, warnings))
+        for each in self.warnings:
+            if each not in earlier:
+                _logger.warning("%s: %s", self.name, each)
 
     def note_caught_up(self, moment: datetime, *, has_problem: bool) -> None:
         """Note that all that the source had at a moment is published, or all but some entries."""

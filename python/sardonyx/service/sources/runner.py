@@ -156,6 +156,7 @@ class Runner:
                     if not isinstance(batch, Batch):
                         raise SourceError(f"batches must yield Batch, but the connector gave {type(batch).__name__}")
                     self.health.is_answering |= bool(batch.messages)
+                    self.health.note_warnings(batch.warnings)
                     if batch.follows_loss:
                         self.health.note_loss(memory.succeeded_at)
                     await self._publish(source, batch)

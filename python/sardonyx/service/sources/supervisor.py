@@ -116,9 +116,10 @@ class Supervisor:
         return [progress for each in self.runners if each.is_inbound for progress in each.progress(now)]
 
     def with_quiet_polls(self, stored: Sequence[SourceState]) -> list[SourceState]:
-        """The stored states, with the times of later polls that found nothing new and were not stored."""
+        """The stored states with what is not stored: warnings, and the times of later polls that found nothing new."""
         quiet = {(each.name, each.stream): each.memory.quiet_poll for each in self.runners if each.memory is not None}
-        states = list(stored)
+        warned = {(each.name, each.stream): each.health.warnings for each in self.runners}
+        states = [replace(each, warnings=warned.get((each.source_id, each.stream), ())) for each in stored]
         for at, each in enumerate(states):
             if times := quiet.get((each.source_id, each.stream)):
                 states[at] = replace(each, checked_at=times[0], succeeded_at=times[0], due_at=times[1])

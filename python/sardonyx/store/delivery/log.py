@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Collection
 from datetime import datetime, timedelta
 from typing import Any
@@ -22,11 +23,14 @@ Filter = tuple[str, str] | None
 _notification = tables.notification.c
 
 
-def read(store: Store, after: int, up_to: int, limit: int, key: Filter, most_bytes: int) -> Page:
+def read(
+    store: Store, after: int, up_to: int, limit: int, key: Filter, most_bytes: int, *, all_payloads: bool = False
+) -> Page:
     """The next notifications that fit into a number of bytes, with `deleted_up_to`."""
     asked = _between(after, up_to, limit, _condition(key))
+    longest = sys.maxsize if all_payloads else LONGEST_PAYLOAD
     with store.reading() as connection:
-        page = read_page(connection, store.notification_ids, asked, most_bytes, payload_bytes=LONGEST_PAYLOAD)
+        page = read_page(connection, store.notification_ids, asked, most_bytes, payload_bytes=longest)
         page.deleted_up_to = int(connection.scalar(sa.select(tables.store.c.deleted_up_to)) or 0)
     return page
 

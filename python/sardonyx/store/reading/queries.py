@@ -276,7 +276,8 @@ class Queries:
 
     def sources(self) -> list[SourceState]:
         """The feeds, folders and topics that the service follows, with their stored ids; for a tenant, its feeds."""
-        asked = sa.select(*(tables.source.c[name] for name in SourceState.__dataclass_fields__))
+        columns = tables.source.c
+        asked = sa.select(*(columns[name] for name in SourceState.__dataclass_fields__ if name in columns))
         if self.scope.tenant is not None:
             own = sa.select(tables.feed.c.source_id).filter_by(tenant=self.scope.tenant.tenant_id)
             asked = asked.where(tables.source.c.source_id.in_(own))

@@ -13,14 +13,10 @@ from sardonyx.kafka.reader import Reader
 from sardonyx.kafka.records import Received, read_record
 from sardonyx.service.contracts.sources import Batch, Source
 from sardonyx.service.sources.context import Context
+from sardonyx.service.sources.named_streams import NamedStreams
 from sardonyx.store import kafka_offsets, outbox
-from sardonyx.store.documents import is_storable
 
 __all__ = ["KafkaLink", "TopicSource"]
-
-_FEEDS = "stream:"
-"""Begins the marks that remember the other streams which headers have named."""
-_MOST_STREAMS = 1000
 
 
 class KafkaLink(Source):
@@ -61,8 +57,8 @@ class TopicSource(KafkaLink):
         self._topic, self._group, self._skips_history_as = topic, group, skips_history_as
         self._saved: tuple[str, dict[int, int]] | None = None
         self._reader = Reader(self._connection, topic, group)
-        self._marks = context.marks
-        self.other_streams = tuple(name.removeprefix(_FEEDS) for name in context.marks if name.startswith(_FEEDS))
+        self._named = NamedStreams(context)
+        self.other_streams = self._named.names
 
     async def batches(self) -> AsyncGenerator[Batch, None]:
         """The records after the committed offsets; see `Reader.open`."""
@@ -90,11 +86,8 @@ class TopicSource(KafkaLink):
 
     def _batch(self, records: Sequence[Received]) -> Batch:
         messages = [read_record(self._messages, each, self._topic).message for each in records]
-        named = {each.stream for each in messages if each.stream and is_storable(_FEEDS + each.stream)}
-        others = dict.fromkeys((*self.other_streams, *sorted(named - {self._stream}))) if self._stream else {}
-        self.other_streams = tuple(others)[:_MOST_STREAMS]
-        new = {_FEEDS + name for name in named.intersection(self.other_streams)} - self._marks.keys()
-        return Batch(messages, marks=dict.fromkeys(new, ""))
+        marks, self.other_streams = self._named.note(messages), self._named.names
+        return Batch(messages, marks=marks)
 
     async def _save_offsets(self) -> None:
         if (position := self._reader.position) != self._saved:

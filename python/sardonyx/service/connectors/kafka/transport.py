@@ -9,6 +9,7 @@ from pydantic_core import PydanticCustomError
 
 from sardonyx.errors import SettingsError
 from sardonyx.kafka.cluster import Cluster
+from sardonyx.service.connectors import bodies
 from sardonyx.service.connectors.kafka.settings import is_topic
 from sardonyx.service.contracts.transports import ChannelSettings, Outcome, OutgoingMessage, Transport, TransportContext
 from sardonyx.settings import UNQUOTED
@@ -26,6 +27,7 @@ class KafkaChannelSettings(ChannelSettings, frozen=True):
 
     kafka: str = Field(description="Instead of `url`: the name of a cluster in `kafka`.")
     topic: str | None = Field(default=None, description="The Kafka topic. `{tenant}` gives each tenant its own.")
+    body: bodies.Body = "notification"
 
     @model_validator(mode="after")
     def _check_topic(self) -> Self:
@@ -42,7 +44,7 @@ class KafkaChannelSettings(ChannelSettings, frozen=True):
     def transport(self, name: str, context: TransportContext) -> Transport:
         """The transport of this topic. Raises as `Cluster`."""
         cluster = Cluster(f"kafka.{self.kafka}", context.settings.kafka[self.kafka])
-        return KafkaTransport(name, cluster, self.topic or "", context)
+        return KafkaTransport(name, cluster, self.topic or "", context, sends_documents=self.body == "document")
 
 
 class KafkaTransport(Transport):
@@ -51,9 +53,11 @@ class KafkaTransport(Transport):
     batch_bytes = 512 * 1024
     timeout_seconds = None  # the pool has its own
 
-    def __init__(self, name: str, cluster: Cluster, topic: str, context: TransportContext) -> None:
+    def __init__(
+        self, name: str, cluster: Cluster, topic: str, context: TransportContext, *, sends_documents: bool = False
+    ) -> None:
         self._name, self._cluster, self._topic, self._context = name, cluster, topic, context
-        self.is_per_tenant = _TENANT in topic
+        self.is_per_tenant, self.sends_documents = _TENANT in topic, sends_documents
         self._pool: WriterPool | None = None
 
     async def send(self, message: OutgoingMessage) -> Outcome:
@@ -69,17 +73,26 @@ class KafkaTransport(Transport):
             return Outcome("retry", f"the channel {self._name!r} has no topic for this endpoint")
         if self._pool is None:
             self._pool = WriterPool(self._cluster, f"sardonyx-service-{self._context.identity}-{self._name}")
-        # One key, so one partition keeps the order.
-        key, kind = endpoint.endpoint_id.encode(), "notification" if message.notifications else message.kind
+        if not (records := bodies.records_of(message, sends_documents=self.sends_documents)):
+            return bodies.DELETED
+        key = endpoint.endpoint_id.encode()  # one key, so one partition keeps the order
         try:
-            await self._pool.write([Record(topic, key, each, [("type", kind.encode())]) for each in message.records])
+            await self._pool.write([Record(topic, key, each.body, self._headers(each)) for each in records])
         except RecordRefusedError as error:
-            return Outcome("refused", f"Kafka refuses it: {error}", status=413)  # attempts and metrics show a 4xx
+            # Attempts and metrics show a 4xx.
+            return Outcome("refused", f"Kafka refuses it: {error}", status=413, is_final=self.sends_documents)
         except Exception as error:  # noqa: BLE001  it is in the outcome
             cause = self._cluster.explain(error)
             text = cause if endpoint.tenant is None else "Kafka did not accept it; the operator's log has the cause"
             return Outcome("retry", text, cause=cause, is_channel_fault=True)
-        return Outcome("accepted", f"committed to {topic}")
+        count = len(records) if len(records) < len(message.notifications) else None
+        return Outcome("accepted", f"committed to {topic}", count=count)
+
+    def _headers(self, record: bodies.Record) -> list[tuple[str, bytes]]:
+        headers = dict(record.headers)
+        if self.sends_documents:  # Kafka has no properties for these
+            headers |= {"content-type": record.content_type, "idempotency-key": record.message_id}
+        return [(name, value.encode()) for name, value in headers.items()]
 
     async def close(self) -> None:
         """Disconnect."""

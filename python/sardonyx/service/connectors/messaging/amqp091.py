@@ -3,16 +3,20 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import Callable, Sequence
 from typing import Any, cast
 
 from pika.channel import Channel
 from pika.connection import Connection, ConnectionParameters
 from pika.credentials import ExternalCredentials, PlainCredentials
+from pika.exceptions import ChannelClosedByBroker
 from pika.frame import Method
 from pika.spec import Basic, BasicProperties
 from pika.spec import Connection as ConnectionMethods
 
+from sardonyx.service.connectors.bodies import Record
+from sardonyx.service.connectors.messaging import rabbitmq
 from sardonyx.service.connectors.messaging.address import Address
 from sardonyx.service.connectors.messaging.headers import headers_of
 from sardonyx.service.connectors.messaging.link import (
@@ -21,7 +25,6 @@ from sardonyx.service.connectors.messaging.link import (
     Delivery,
     Link,
     LinkError,
-    Record,
     Reply,
     TooLargeError,
     as_text,
@@ -72,6 +75,14 @@ class _Connection(Connection):
         self._loop.call_soon_threadsafe(callback)
 
 
+def _is_foreign(record: logging.LogRecord) -> bool:
+    """Pika logs each refusal. A link expects some, and reports the others itself."""
+    return not any(isinstance(getattr(each, "connection", None), _Connection) for each in record.args or ())
+
+
+logging.getLogger("pika.channel").addFilter(_is_foreign)
+
+
 class Amqp091Link(Link):
     """Consumes with manual acknowledgements; publishes mandatory messages with publisher confirms."""
 
@@ -80,6 +91,7 @@ class Amqp091Link(Link):
     def __init__(self, address: Address, client_id: str, settings: Any) -> None:
         super().__init__(address, client_id, settings)
         self._connection: _Connection | None = None
+        self._is_trying = False
         self._sent = 0
         self._unconfirmed: dict[int, str] = {}
         """Message ids by delivery tag."""
@@ -100,20 +112,79 @@ class Amqp091Link(Link):
         )
         self._connection = _Connection(parameters, self._write, self._callback("login"), self._on_closed)
         await self._wait_for("login")
+        await self._open_channel()
+
+    async def _open_channel(self) -> None:
+        assert self._connection is not None
         self._channel = self._connection.channel(on_open_callback=self._callback("channel"))
         self._channel.add_on_close_callback(self._on_closed)
         await self._wait_for("channel")
 
+    async def _try(self, request: Callable[..., Any], *arguments: Any, **options: Any) -> str:
+        """Call a method of `Channel`; returns the broker's refusal, or "". A refusal ends only the channel."""
+        self._is_trying = True
+        request(self._channel, *arguments, callback=self._callback("request"), **options)
+        refusal = await self._expect("request")
+        self._is_trying = False
+        if self.error is not None:
+            raise self.error
+        if refusal is not None:
+            await self._open_channel()
+        return str(refusal or "")
+
+    async def _require(self, request: Callable[..., Any], *arguments: Any, **options: Any) -> None:
+        request(self._channel, *arguments, callback=self._callback("request"), **options)
+        await self._wait_for("request")
+
     async def _subscribe(self) -> None:
-        channel, queue = self._channel, self._settings.queue
-        # Pika sends each of these requests after the answer to the one before.
-        if (exchange := self._settings.exchange) is not None:
-            channel.queue_declare(queue, durable=True, callback=self._callback("queue"))
-            channel.queue_bind(queue, exchange, self._settings.routing_key or "#", callback=self._callback("binding"))
+        assert self._connection is not None
+        queue, product = self._settings.queue, (self._connection.server_properties or {}).get("product")
+        await self._check_queue(queue)
+        await self._bind(queue)
+        # Only a refusal tells another queue from a stream.
+        self.is_stream = product == "RabbitMQ"
+        start = {rabbitmq.STREAM_OFFSET: "next" if self.start is None else self.start}
+        refusal = await self._try(self._consume, start) if self.is_stream else rabbitmq.NO_STREAM
+        if rabbitmq.NO_STREAM in refusal:
+            self.is_stream = False
+            await self._require(self._consume, None)
+        elif refusal:
+            raise LinkError(f"{self.address}: {refusal}")
+
+    async def _check_queue(self, queue: str) -> None:
+        refusal = await self._try(Channel.queue_declare, queue, passive=True)
+        if refusal and "ACCESS_REFUSED" not in refusal:
+            if self._settings.exchange is not None:
+                await self._require(Channel.queue_declare, queue, durable=True)
+                self.is_new_session = True
+            return
+        # This changes no existing queue, and a refusal names the first property that differs.
+        refusal = await self._try(Channel.queue_declare, queue, durable=True)
+        if weakness := rabbitmq.weakness_in(refusal):
+            self._not_durable(weakness)
+        elif refusal and "inequivalent arg" not in refusal:
+            self._doubt_durability()
+
+    async def _bind(self, queue: str) -> None:
+        exchange, key = self._settings.exchange, self._settings.routing_key or "#"
+        if exchange is None:  # an earlier binding stays: it may be the queue's only one
+            return
+        await self._require(Channel.queue_bind, queue, exchange, key)
+        earlier = self.notes.get("binding", [exchange, key])
+        if earlier != [exchange, key] and (refusal := await self._try(Channel.queue_unbind, queue, *earlier)):
+            self.warnings["binding"] = f"the earlier binding {earlier[1]} cannot be removed, so remove it: {refusal}"
+        self.notes["binding"] = [exchange, key]
+        if {"#", "*"}.intersection(key.split(".")) and (
+            exchange == "amq.direct"
+            or "current is 'direct'" in await self._try(Channel.exchange_declare, exchange, "topic", durable=True)
+        ):
+            self.warnings["key"] = f"the key {key} has no wildcards on the direct exchange {exchange}; set routing_key"
+
+    def _consume(self, channel: Channel, arguments: Any, callback: Callable[[Any], None]) -> None:
+        queue = self._settings.queue
         channel.basic_qos(prefetch_count=PREFETCH)
         channel.add_on_cancel_callback(lambda _: self.fail(f"the queue {queue} was deleted, or its node is down"))
-        channel.basic_consume(queue, self._on_message, callback=self._callback("subscription"))
-        await self._wait_for_subscription()
+        channel.basic_consume(queue, self._on_message, arguments=arguments, callback=callback)
 
     async def _prepare_sending(self) -> None:
         self._channel.add_on_return_callback(self._on_return)
@@ -150,13 +221,13 @@ class Amqp091Link(Link):
     def send(self, record: Record) -> Reply:
         """Publish to the channel's exchange."""
         properties = BasicProperties(
-            content_type="application/json",
+            content_type=record.content_type,
             delivery_mode=_PERSISTENT,
             message_id=record.message_id,
-            headers={"type": record.kind},
+            headers=dict(record.headers),
         )
         exchange, key = self._settings.exchange or "", self._settings.routing_key
-        self._channel.basic_publish(exchange, key, record.json, properties, mandatory=True)
+        self._channel.basic_publish(exchange, key, record.body, properties, mandatory=True)
         self._sent += 1
         self._unconfirmed[self._sent] = record.message_id
         return self._expect(self._sent)
@@ -166,12 +237,17 @@ class Amqp091Link(Link):
 
     def _on_closed(self, _closed: object, error: Exception) -> None:
         reason = getattr(error, "reply_text", None) or f"{type(error).__name__}: {error}"
-        self.fail(reason, TooLargeError if "message size" in reason else LinkError)
+        if self._is_trying and isinstance(error, ChannelClosedByBroker):
+            self._answer("request", LinkError(reason))
+        else:
+            self.fail(reason, TooLargeError if "message size" in reason else LinkError)
 
     def _on_message(self, _channel: Channel, method: Any, properties: Any, body: bytes) -> None:
-        ids = as_text(properties.message_id), as_text((properties.headers or {}).get("document-id"))
-        headers = headers_of(properties.headers or {}, properties.content_type, properties.content_encoding)
-        self._deliver(Delivery(body, method.delivery_tag, method.redelivered, *ids, headers=headers))
+        given, message_id = properties.headers or {}, as_text(properties.message_id)
+        headers = headers_of(given, properties.content_type, properties.content_encoding)
+        offset = given.get(rabbitmq.STREAM_OFFSET) if self.is_stream else None
+        delivery = Delivery(body, method.delivery_tag, method.redelivered, message_id, headers=headers)
+        self._deliver(delivery._replace(offset=int(offset)) if isinstance(offset, int) else delivery)
 
     def _on_return(self, _channel: Channel, method: Any, properties: Any, _body: bytes) -> None:
         reason = f"no queue is bound to the routing key {method.routing_key} ({method.reply_text})"

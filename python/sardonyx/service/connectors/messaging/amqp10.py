@@ -4,12 +4,16 @@ from __future__ import annotations
 
 import time
 from collections.abc import Sequence
+from datetime import datetime
 from itertools import count
 from typing import Any
 
 import proton
 
+from sardonyx.service.connectors.bodies import Record
+from sardonyx.service.connectors.messaging import rabbitmq
 from sardonyx.service.connectors.messaging.address import Address
+from sardonyx.service.connectors.messaging.amqp10_management import QueueQuery
 from sardonyx.service.connectors.messaging.headers import headers_of
 from sardonyx.service.connectors.messaging.link import (
     HEARTBEAT_SECONDS,
@@ -17,7 +21,6 @@ from sardonyx.service.connectors.messaging.link import (
     Delivery,
     Link,
     LinkError,
-    Record,
     Reply,
     TooLargeError,
     as_text,
@@ -25,7 +28,7 @@ from sardonyx.service.connectors.messaging.link import (
 
 __all__ = ["Amqp10Link", "read_message"]
 
-_HEADER, _PROPERTIES, _APPLICATION_PROPERTIES, _DATA, _VALUE = 0x70, 0x73, 0x74, 0x75, 0x77
+_HEADER, _ANNOTATIONS, _PROPERTIES, _APPLICATION_PROPERTIES, _DATA, _VALUE = 0x70, 0x72, 0x73, 0x74, 0x75, 0x77
 _FIRST_ACQUIRER, _DELIVERY_COUNT = 3, 4
 """Positions in the header."""
 _CONTENT_TYPE_AND_ENCODING = slice(6, 8)
@@ -37,6 +40,7 @@ _SYMBOLIC_DESCRIPTORS = {
     "amqp:data:binary": _DATA,
     "amqp:amqp-value:*": _VALUE,
 }
+_STREAM_FILTER = proton.symbol("rabbitmq:stream-offset-spec")
 _TOO_LARGE = "amqp:link:message-size-exceeded"
 
 
@@ -62,19 +66,19 @@ def read_message(encoded: bytes, tag: int | None, *, states_first_acquirer: bool
                 sections[code] = as_text(section.value[0]) if section.value else None
                 content = [as_text(each) for each in (section.value or [])[_CONTENT_TYPE_AND_ENCODING]]
             elif code == _APPLICATION_PROPERTIES:
-                sections[code] = as_text((section.value or {}).get("document-id"))
                 given = headers_of(section.value or {})
             else:
                 sections[code] = section.value
         header = dict(enumerate(sections.get(_HEADER, ())))
+        offset = (sections.get(_ANNOTATIONS) or {}).get(rabbitmq.STREAM_OFFSET)
     except Exception as error:  # noqa: BLE001  a publisher's bytes must not end the connection
         return Delivery(encoded, tag, fault=f"the message cannot be decoded as AMQP 1.0: {error!r:.200}")
     is_redelivered = not header.get(_FIRST_ACQUIRER) if states_first_acquirer else None
     if header.get(_DELIVERY_COUNT):
         is_redelivered = True
-    ids = sections.get(_PROPERTIES), sections.get(_APPLICATION_PROPERTIES)
     is_text = not chunks and isinstance(sections.get(_VALUE), str)
-    delivery = Delivery(encoded, tag, is_redelivered, *ids, headers=headers_of(given, *content, is_utf8=is_text))
+    headers = headers_of(given, *content, is_utf8=is_text)
+    delivery = Delivery(encoded, tag, is_redelivered, sections.get(_PROPERTIES), headers=headers, offset=offset)
     if chunks or is_text:
         return delivery._replace(payload=b"".join(chunks) if chunks else str(sections[_VALUE]))
     return delivery._replace(fault="the message has no body of text or bytes; this is the whole message")
@@ -93,6 +97,7 @@ class Amqp10Link(Link):
         self._unsettled: dict[int, Any] = {}
         self._numbers = count()
         self._is_rabbitmq = False
+        self._query: QueueQuery | None = None
 
     async def _log_in(self) -> None:
         address, connection, sasl = self.address, self._connection, self._engine.sasl()
@@ -112,10 +117,45 @@ class Amqp10Link(Link):
         self._is_rabbitmq = (connection.remote_properties or {}).get("product") == "RabbitMQ"
 
     async def _subscribe(self) -> None:
+        await self._check_address()
         self._link = self._new_session().receiver(self._client_id)
+        if self.is_stream and (start := self.start) is not None:
+            spec = (
+                proton.timestamp(int(start.timestamp() * 1000)) if isinstance(start, datetime) else proton.ulong(start)
+            )
+            self._link.source.filter.put_dict({_STREAM_FILTER: proton.Described(_STREAM_FILTER, spec)})
         await self._attach(self._link.source)
         self._link.flow(PREFETCH)
         self._run()
+
+    async def _check_address(self) -> None:
+        """Brokers only echo the terminus that they are asked for, so it says nothing of the address."""
+        address, told = self._settings.address, self._connection.remote_properties or {}
+        product, queue = str(told.get("product", "")).lower(), rabbitmq.queue_in(address)
+        if "artemis" in product:
+            return  # it obeys the capability `queue`
+        if address.startswith(("topic://", "temp-topic://", "temp-queue://")) or (self._is_rabbitmq and queue is None):
+            self._not_durable("the broker keeps nothing for a topic or exchange; read a queue that gets its messages")
+        elif self._is_rabbitmq and queue and not str(told.get("version")).startswith("3."):
+            await self._check_queue(queue)
+        elif product != "activemq":
+            self._doubt_durability()
+
+    async def _check_queue(self, queue: str) -> None:
+        self._query = query = QueueQuery(self._new_session(), queue, lambda: self._answer("query"))
+        self._run()
+        await self._wait_for("query")
+        self._query = None
+        self.is_stream = query.properties.get("type") == "stream"
+        if query.is_missing:
+            # With other addresses, the broker creates the queue.
+            if not self._settings.address.startswith(("/queues/", "/amq/queue/")):
+                self.is_new_session = True
+                self._not_durable(rabbitmq.TRANSIENT)
+        elif not query.properties:
+            self._doubt_durability()
+        elif query.properties["auto_delete"] or not query.properties["durable"]:
+            self._not_durable(rabbitmq.AUTO_DELETE if query.properties["auto_delete"] else rabbitmq.TRANSIENT)
 
     async def _prepare_sending(self) -> None:
         self._link = self._new_session().sender(self._client_id)
@@ -170,12 +210,12 @@ class Amqp10Link(Link):
     def send(self, record: Record) -> Reply:
         """Send to the channel's address."""
         message = proton.Message(
-            record.json,
+            record.body,
             id=record.message_id,
             durable=True,
             inferred=True,
-            content_type="application/json",
-            properties={"type": record.kind},
+            content_type=record.content_type,
+            properties=dict(record.headers),
         )
         encoded, most = message.encode(), self._link.remote_max_message_size
         if most and len(encoded) > most:
@@ -201,6 +241,8 @@ class Amqp10Link(Link):
 
     def _handle(self, event: Any) -> None:
         match event.type:
+            case _ if self._query is not None and event.session == self._query.session:
+                self._query.handle(event)
             case proton.Event.DELIVERY if self._link.is_receiver:
                 self._receive()
             case proton.Event.DELIVERY:
@@ -237,7 +279,8 @@ class Amqp10Link(Link):
             else:
                 self._unsettled[tag := next(self._numbers)] = delivery
             if encoded is not None:
-                self._deliver(read_message(encoded, tag, states_first_acquirer=self._is_rabbitmq))
+                message = read_message(encoded, tag, states_first_acquirer=self._is_rabbitmq)
+                self._deliver(message if self.is_stream else message._replace(offset=None))
 
     def _on_outcome(self, delivery: Any) -> None:
         state, error = delivery.remote_state, None

@@ -3,9 +3,13 @@
 MQTT reports no drops, and promises nothing about ids. But Mosquitto numbers a client's messages before it finds their
 queue full, so the next message shows the gap. In case none follows a backlog, the source asks for the broker's version,
 which is a retained message and gets the next id. Mosquitto's counter of drops would not do: it sums over all clients.
+
+A gap is not yet a loss. Mosquitto also drops packets that it counts as sent, and repeats these on the next connection.
 """
 
 from __future__ import annotations
+
+from itertools import groupby
 
 __all__ = ["Gaps"]
 
@@ -17,28 +21,67 @@ _RUN = 100
 class Gaps:
     """The packet ids of one source, over all its connections. For one event loop."""
 
-    def __init__(self) -> None:
-        self.skipped = 0
-        """How many ids are missing. The caller resets the count."""
+    def __init__(self, saved: str = "") -> None:
+        """`saved` is a result of `to_save`."""
+        self.lost = 0
+        """How many ids have stayed missing. The caller resets the count."""
+        ranges = (map(int, each.split("-")) for each in saved.split())
+        self.missing = {packet_id for first, last in ranges for packet_id in range(first, last + 1)}
+        """The skipped ids that another connection may still bring."""
         self.is_mosquitto = self._has_asked = False
+        self._newest = 0
         self.connect()
 
     def connect(self) -> None:
-        """A connection begins, on which the ids may start anywhere."""
-        self.has_gap = False
-        """Whether this connection has skipped an id."""
+        """A connection begins."""
         self.is_counting = False
         """Whether this connection has had a long run of consecutive ids."""
-        self._last = self._run = self._backlog = 0
-        self._is_checked = False
+        self._run = self._backlog = 0
+        self._is_checked = self._has_new = False
+        self._retried = set(self.missing)
+        """What is lost unless this connection brings some of it."""
 
-    def note(self, packet_id: int) -> None:
-        """Take the id of a message. Other brokers than Mosquitto may reuse ids early, so going back is no gap there."""
-        skipped = (packet_id - self._last - 1) % _IDS if self._last else 0
-        if skipped and (self.is_mosquitto or (self._run >= _RUN and packet_id > self._last)):
-            self.skipped, self.has_gap = self.skipped + skipped, True
-        self._last, self._run, self._backlog = packet_id, 1 if skipped else self._run + 1, self._backlog + 1
+    def restart(self) -> None:
+        """The session is another, in which the ids may start anywhere."""
+        self.lost, self._newest = self.lost + len(self.missing), 0
+        self.missing, self._retried = set(), set()
+
+    def note(self, packet_id: int, *, is_repeat: bool = False) -> None:
+        """Take the id of a message, and its flag `DUP`."""
+        self._backlog += 1
+        self.is_counting |= self.is_mosquitto and self._backlog >= _RUN
+        # Without the flag, a missing id after a newer message has been used again.
+        if packet_id in self.missing and (is_repeat or not self._has_new):
+            self.missing.remove(packet_id)
+            self._retried.clear()
+            return
+        count = (packet_id - self._newest - 1) % _IDS if self._newest else 0
+        is_behind = count > _IDS // 2
+        if is_repeat and (is_behind or not self._newest):
+            return  # the ids between repeats were acknowledged
+        # After a crash, Mosquitto goes back to the id that it has saved. Other brokers may reuse ids at any time.
+        follows_run = self._run >= _RUN and packet_id > self._newest
+        is_gap = (self._has_new or not is_behind) if self.is_mosquitto else follows_run
+        skipped = {(self._newest + step) % _IDS + 1 for step in range(count if is_gap else 0)}
+        reused = self.missing & {packet_id, *skipped}
+        self.lost += len(reused)
+        self._retried -= reused
+        self.missing -= reused
+        self.missing |= skipped
+        self._newest, self._run = packet_id, 1 if count else self._run + 1
+        self._has_new |= not is_repeat
         self.is_counting |= self._run >= _RUN
+
+    def settle(self) -> None:
+        """The broker has sent its repeats. If none filled a gap, it has no message of the earlier gaps."""
+        self.lost += len(self._retried)
+        self.missing -= self._retried
+        self._retried.clear()
+
+    def to_save(self) -> str:
+        """The missing ids, as ranges."""
+        runs = (list(run) for _, run in groupby(enumerate(sorted(self.missing)), lambda each: each[1] - each[0]))
+        return " ".join(f"{run[0][1]}-{run[-1][1]}" for run in runs)
 
     def end_backlog(self) -> bool:
         """Note that no message waits; returns whether to ask for the broker's version now.

@@ -24,6 +24,8 @@ def headers_of(
     """
     pairs = (*given.items(), ("content-type", content_type), ("content-encoding", content_encoding))
     headers = {_text(name): text for name, value in pairs if (text := _text(value))}
+    if isinstance(binary := given.get("document-id"), bytes | memoryview):
+        headers["document-id"] = binary.hex()
     if is_utf8:
         headers["content-type"] = f"{_CHARSET.sub('', headers.get('content-type', 'text/plain'))}; charset=utf-8"
     return headers

@@ -42,6 +42,8 @@ class Inbox:
     def __init__(self, link: Link) -> None:
         self.is_caught_up = False
         """Whether the last `take` left nothing waiting, here or on the broker."""
+        self.was_full = False
+        """Whether the last `take` found as much as a batch can have."""
         self._link = link
         self._waiting: deque[Received] = deque()
         self._bytes = self._arrived = self._quiet_probes = 0
@@ -76,7 +78,7 @@ class Inbox:
         taken = [self._waiting.popleft() for _ in range(min(len(self._waiting), _BATCH_MESSAGES))]
         # A backlog may have formed since the probe's reply, while the last batch was being stored.
         self.is_caught_up = self._is_drained and len(taken) < link.backlog_messages and self._bytes < _BUFFER_BYTES
-        self._is_drained = False
+        self._is_drained, self.was_full = False, len(taken) == _BATCH_MESSAGES or self._bytes >= _BUFFER_BYTES
         self._resize(-sum(len(each.message.payload or b"") for each in taken))
         return taken
 

@@ -12,9 +12,11 @@ import ssl
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Hashable, Mapping, Sequence
 from contextlib import suppress
+from datetime import datetime
 from types import MappingProxyType
 from typing import Any, NamedTuple, cast
 
+from sardonyx.service.connectors.bodies import Record
 from sardonyx.service.connectors.messaging.address import Address
 from sardonyx.service.connectors.messaging.gaps import Gaps
 from sardonyx.service.contracts.sources import SourceError, SourceSettings
@@ -26,8 +28,9 @@ __all__ = [
     "Delivery",
     "Link",
     "LinkError",
-    "Record",
+    "ReconnectError",
     "Reply",
+    "SeemsTooLargeError",
     "TooLargeError",
     "as_text",
 ]
@@ -44,8 +47,16 @@ class LinkError(SourceError):
     """The broker cannot be reached, or has refused something."""
 
 
+class ReconnectError(LinkError):
+    """The source goes on with a new connection at once. That is no failure."""
+
+
 class TooLargeError(LinkError):
     """The broker takes no message of that size."""
+
+
+class SeemsTooLargeError(TooLargeError):
+    """The broker has disconnected at a large message, without saying why."""
 
 
 Reply = asyncio.Future[LinkError | None]
@@ -62,21 +73,12 @@ class Delivery(NamedTuple):
     """Whether the broker may have delivered the message before; None if it does not reliably say."""
     message_id: str | None = None
     """An id that is the same in every delivery."""
-    document_id: str | None = None
-    """The publisher's header `document-id`."""
     fault: str | None = None
     """Why the message has no usable body."""
     headers: Mapping[str, str] = MappingProxyType({})
     """The publisher's headers, with `content-type` and `content-encoding` from the protocol's own properties."""
-
-
-class Record(NamedTuple):
-    """A message to a broker."""
-
-    json: bytes
-    message_id: str
-    kind: str
-    """For the header `type`."""
+    offset: int | None = None
+    """Its place in a RabbitMQ stream."""
 
 
 class Link(asyncio.Protocol, ABC):
@@ -91,6 +93,10 @@ class Link(asyncio.Protocol, ABC):
         self._is_source = isinstance(settings, SourceSettings)
         self.error: LinkError | None = None
         """Why the link has ended."""
+        self.earlier_error: LinkError | None = None
+        """Why a channel's previous link has ended."""
+        self.largest_confirmed = 0
+        """The size of the largest body that the broker has accepted."""
         self.on_delivery: Callable[[Delivery], None] = lambda _: None
         self.on_end: Callable[[], None] = lambda: None
         self.send_window = 100
@@ -101,8 +107,19 @@ class Link(asyncio.Protocol, ABC):
         """Whether the subscription is of a kind for which the broker keeps messages between connections."""
         self.gaps = Gaps()
         """For a protocol whose ids show dropped messages. A source gives all its links the same object."""
-        self.warning: str | None = None
-        """What the operator should know about the subscription."""
+        self.warnings: dict[str, str] = {}
+        """What the operator should know about the subscription, by kind."""
+        self.on_loss: Callable[[str, str], None] = lambda *_: None
+        """Gets the kind and the text of a report that messages may be lost."""
+        self.notes: dict[str, Any] = {}
+        """What a source's links remember of the broker, also over a restart. It must fit JSON."""
+        self.start: int | datetime | None = None
+        """The offset or time at which to begin, if the queue is a stream. None for the next message."""
+        self.is_stream = False
+        self.earlier_topics: Sequence[str] = ()
+        """The other topics of an MQTT session. They are read in place of the source's topic until `leave_topics`."""
+        self.is_retiring = False
+        """Whether the session is only emptied, and never gets the source's topic."""
         self._loop = asyncio.get_running_loop()
         self._socket: asyncio.Transport | None = None
         self._is_paused = self._has_delivered = False
@@ -148,6 +165,10 @@ class Link(asyncio.Protocol, ABC):
     def check_for_drops(self) -> bool:
         """When no message waits: returns whether `gaps` is up to date, and otherwise asks the broker."""
         return True
+
+    def leave_topics(self) -> Reply:
+        """Replace the subscriptions to `earlier_topics`."""
+        raise NotImplementedError
 
     async def open(self) -> None:
         """Connect, log in, and subscribe or get ready to send. Also raises `SettingsError` for unusable TLS files."""
@@ -214,6 +235,17 @@ class Link(asyncio.Protocol, ABC):
         is_logged_in = self._timer is not None
         self.fail(reason if is_logged_in else f"{reason}; check the port, the URL's scheme and the credentials")
         self._disconnected.set()
+
+    def _not_durable(self, reason: str) -> None:
+        self.is_durable = False
+        self.warnings["durability"] = f"the destination is not durable, so messages can be lost: {reason}"
+
+    def _doubt_durability(self, remedy: str = "check that on the broker, and set assume_durable") -> None:
+        if not self._settings.assume_durable:
+            self.warnings["durability"] = (
+                "the destination may not be durable: the broker does not say whether it keeps messages while the "
+                f"service is away; {remedy}"
+            )
 
     def _write(self, data: bytes) -> None:
         """Send bytes, together with all others of this turn of the event loop."""

@@ -14,6 +14,7 @@ from paho.mqtt.properties import Properties
 from paho.mqtt.reasoncodes import ReasonCode
 from paho.mqtt.subscribeoptions import SubscribeOptions
 
+from sardonyx.service.connectors.bodies import Record
 from sardonyx.service.connectors.messaging.address import Address
 from sardonyx.service.connectors.messaging.headers import headers_of
 from sardonyx.service.connectors.messaging.link import (
@@ -21,7 +22,7 @@ from sardonyx.service.connectors.messaging.link import (
     Delivery,
     Link,
     LinkError,
-    Record,
+    ReconnectError,
     Reply,
     TooLargeError,
 )
@@ -35,10 +36,15 @@ _SESSION_SECONDS = 7 * 24 * 3600
 _WINDOW = RECENT
 """The most unacknowledged messages: as many as can be recognised if they come again. A broker drops the part of a burst
 that fits neither this window nor its queue. The inbox still bounds the bytes that are read."""
-_VERSION_TOPIC = "$SYS/broker/version"
-_UNANSWERED_TICKS = 20
+_SHORT_SESSION_SECONDS = 3600
+_VERSION_TOPIC, _UPTIME_TOPIC = "$SYS/broker/version", "$SYS/broker/uptime"
+_UPTIME_SECONDS = 30
+"""So stale the uptime may be. Mosquitto updates it every 10 seconds by default."""
+_MOSQUITTO_ALIASES = 10
+"""Mosquitto's default limit on topic aliases. Other brokers are not asked for their uptime: some would disconnect."""
+_UNANSWERED_TICKS = 5
 """After a backlog, so long a silent broker may owe the answer to a ping. Mosquitto drops answers with the messages."""
-_NO_SUBSCRIBERS, _PACKET_TOO_LARGE = 0x10, 0x95
+_NO_SUBSCRIBERS, _UNSPECIFIED, _PACKET_TOO_LARGE = 0x10, 0x80, 0x95
 _HEADER_BYTES = 10
 """The most that a packet adds to its topic, properties and payload."""
 
@@ -77,6 +83,8 @@ class _Client(Client):
     stream: _Socket
     pings: deque[Callable[[], None] | None]
     """What to call for each unanswered ping."""
+    on_too_large: Callable[[int], None]
+    """Gets the packet id of a message that the broker refuses for its size."""
 
     def ping(self, on_answer: Callable[[], None] | None) -> MQTTErrorCode:
         self.pings.append(on_answer)
@@ -92,6 +100,14 @@ class _Client(Client):
 
     def _send_pingreq(self) -> MQTTErrorCode:
         return self.ping(None)
+
+    def _handle_pubackcomp(self, cmd: Any) -> MQTTErrorCode:
+        # Mosquitto gives this reason, which MQTT does not allow in a PUBACK, and at which Paho would disconnect.
+        packet = self._in_packet["packet"]
+        if len(packet) > 2 and packet[2] == _PACKET_TOO_LARGE:
+            self.on_too_large(int.from_bytes(packet[:2]))
+            packet[2] = _UNSPECIFIED
+        return super()._handle_pubackcomp(cmd)
 
     def _handle_pingresp(self) -> MQTTErrorCode:
         if self.pings and (on_answer := self.pings.popleft()):
@@ -109,7 +125,10 @@ class MqttLink(Link):
         self._is_version_5 = settings.version != "3.1.1"
         self._packet_bytes = 2**28
         self._may_ask_version = not settings.topic.startswith("$SYS/")
-        self._version_request: int | None = None
+        self._may_ask_uptime = False
+        self._own_requests: set[int | None] = set()
+        """The packet ids of subscriptions to the broker's own topics."""
+        self._left_topics: Sequence[str] = ()
         self._version_reply: Reply | None = None
         self._silent_ticks = 0
         self._skipped: deque[list[int]] = deque()
@@ -127,7 +146,8 @@ class MqttLink(Link):
         client.username_pw_set(address.username, address.password)
         client.on_connect, client.on_disconnect = self._on_connect, self._on_disconnect
         client.on_subscribe, client.on_message = self._on_subscribe, self._on_message
-        client.on_publish = self._on_publish
+        client.on_unsubscribe = lambda _client, _data, packet_id, *_: self._answer(packet_id)
+        client.on_publish, client.on_too_large = self._on_publish, self._on_too_large
 
     async def _log_in(self) -> None:
         options: dict[str, Any] = {}
@@ -138,12 +158,28 @@ class MqttLink(Link):
         await self._wait_for("login")
 
     async def _subscribe(self) -> None:
+        if self.is_new_session:
+            self.earlier_topics = ()
+        if self.earlier_topics:
+            self.warnings["edit"] = f"it first reads what the broker has kept for {', '.join(self.earlier_topics)}"
+        elif not self.is_retiring:
+            self._ask_for_topic()
+            await self._wait_for_subscription()
+
+    def leave_topics(self) -> Reply:
+        """Subscribe and unsubscribe in one write, so that both subscriptions get hardly any message."""
+        self._left_topics = self.earlier_topics
+        self.warnings.pop("edit", None)
+        if not self.is_retiring:
+            self._ask_for_topic()
+        return self._expect(self._client.unsubscribe(list(self.earlier_topics))[1])
+
+    def _ask_for_topic(self) -> None:
         if self._is_version_5:
             options = SubscribeOptions(qos=1, retainHandling=SubscribeOptions.RETAIN_SEND_IF_NEW_SUB)
             self._client.subscribe(self._settings.topic, options=options)
         else:
             self._client.subscribe(self._settings.topic, qos=1)
-        await self._wait_for_subscription()
 
     def _feed(self, data: bytes) -> None:
         unread = self._client.stream.unread
@@ -158,7 +194,7 @@ class MqttLink(Link):
         elif self._client.pings and self.gaps.is_counting:
             self._silent_ticks += 1
             if self._silent_ticks > _UNANSWERED_TICKS:
-                self.fail("the broker has not answered a ping")
+                self.fail("the broker has not answered a ping", ReconnectError)
                 return
         self._client.loop_misc()
 
@@ -179,55 +215,90 @@ class MqttLink(Link):
         return self._expect(key)
 
     def check_for_drops(self) -> bool:
-        """After a backlog, fetch one more message for the sake of its packet id."""
+        """After a backlog, fetch one more message for the sake of its packet id; and once, the uptime."""
         if self._version_reply is not None and not self._version_reply.done():
             return False
-        if not (self._may_ask_version and self.gaps.end_backlog()):
+        topics = [(_VERSION_TOPIC, 1)] if self._may_ask_version and self.gaps.end_backlog() else []
+        if self._may_ask_uptime:
+            topics.append((_UPTIME_TOPIC, 0))
+            # A broker that has never answered is not asked again.
+            self._may_ask_uptime, self.notes["uptime"] = False, self.notes.get("uptime")
+        if not topics:
             return True
-        _, self._version_request = self._client.subscribe(_VERSION_TOPIC, qos=1)
-        self._client.unsubscribe(_VERSION_TOPIC)
+        self._own_requests.add(self._client.subscribe(topics)[1])
+        self._client.unsubscribe([topic for topic, _ in topics])
         self._version_reply = self.round_trip()
         return False
 
     def send(self, record: Record) -> Reply:
         """Publish to the channel's topic."""
-        headers = [("type", record.kind), ("message-id", record.message_id)]
-        properties = _properties(PacketTypes.PUBLISH, ContentType="application/json", UserProperty=headers)
+        headers = [*record.headers.items(), ("message-id", record.message_id)]
+        properties = _properties(PacketTypes.PUBLISH, ContentType=record.content_type, UserProperty=headers)
         topic = self._settings.topic
-        if len(record.json) + len(topic.encode()) + len(properties.pack()) + _HEADER_BYTES > self._packet_bytes:
+        if len(record.body) + len(topic.encode()) + len(properties.pack()) + _HEADER_BYTES > self._packet_bytes:
             return self._refuse(TooLargeError(f"the broker takes packets of at most {self._packet_bytes} bytes"))
-        return self._expect(self._client.publish(topic, record.json, qos=1, properties=properties).mid)
+        return self._expect(self._client.publish(topic, record.body, qos=1, properties=properties).mid)
 
     def _on_connect(self, _client: Client, _data: Any, flags: ConnectFlags, reason: ReasonCode, told: Any) -> None:
         if reason.is_failure:
             self.fail(f"the broker refuses the login: {reason}")
             return
         self.is_new_session = not flags.session_present
+        if self._is_source:
+            self._check_session(told)
         self.send_window = min(self.send_window, getattr(told, "ReceiveMaximum", self.send_window))
         self._packet_bytes = getattr(told, "MaximumPacketSize", self._packet_bytes)
         self._answer("login")
+
+    def _check_session(self, told: Any) -> None:
+        if self.is_new_session:
+            self.gaps.restart()
+        if (seconds := getattr(told, "SessionExpiryInterval", _SESSION_SECONDS)) < _SHORT_SESSION_SECONDS:
+            reason = f"the broker keeps a session for only {seconds} s; raise its limit on session expiry"
+            self._not_durable(reason)
+            self.is_durable = seconds > 0  # the next connection tells whether the session has expired
+        is_likely = getattr(told, "TopicAliasMaximum", 0) == _MOSQUITTO_ALIASES and self.notes.get("uptime", True)
+        self._may_ask_uptime = bool(self._may_ask_version and is_likely and not self._settings.assume_durable)
+
+    def _check_uptime(self, payload: bytes) -> None:
+        """Mosquitto confirms messages before it saves them, and after a crash presents the session that it saved."""
+        if not (digits := payload.removesuffix(b" seconds")).isdigit():
+            return
+        now, uptime = int(time.time()), int(digits)
+        then, earlier = self.notes.get("uptime") or (now, uptime)
+        self.notes["uptime"] = [now, uptime]
+        if not self.is_new_session and uptime < earlier + max(now - then - _UPTIME_SECONDS, 0):
+            self.on_loss(
+                "restart",
+                "Mosquitto has restarted. If it crashed, the messages since it last saved are lost; set its "
+                "autosave_interval 1 and autosave_on_changes true, and then the source's assume_durable",
+            )
 
     def _on_disconnect(self, _client: Client, _data: Any, flags: DisconnectFlags, reason: ReasonCode, _: Any) -> None:
         what = "the broker closed the connection" if flags.is_disconnect_packet_from_server else "MQTT failed"
         self.fail(f"{what}: {reason}", TooLargeError if reason.value == _PACKET_TOO_LARGE else LinkError)
 
     def _on_subscribe(self, _client: Client, _data: Any, packet_id: int, reasons: list[ReasonCode], _: Any) -> None:
-        if packet_id == self._version_request:
+        if packet_id in self._own_requests:
+            self._own_requests.remove(packet_id)
             return
         if reasons[0].is_failure:
             self.fail(f"the broker refuses the subscription: {reasons[0]}")
         elif reasons[0].value == 0:
-            self.is_durable = False
-            self.warning = "the broker grants only QoS 0, so messages are lost while the service is away or crashes"
+            self._not_durable("the broker grants only QoS 0; allow QoS 1 there")
         self._answer("subscription")
 
     def _on_message(self, _client: Client, _data: Any, message: MQTTMessage) -> None:
+        if self._may_ask_version and message.topic == _UPTIME_TOPIC:
+            self._check_uptime(message.payload)
+            return
         if is_version := self._may_ask_version and message.topic == _VERSION_TOPIC:
             self.gaps.is_mosquitto = message.payload.startswith(b"mosquitto")
         if message.qos:
-            self.gaps.note(message.mid)
-        # Version 3.1.1 sends retained messages at every connection, although the session has had them.
-        if is_version or (message.retain and not (self._is_version_5 or self.is_new_session or message.dup)):
+            self.gaps.note(message.mid, is_repeat=bool(message.dup))
+        elif not (is_version or message.retain) and self.is_durable:
+            self._not_durable("the broker does not keep messages that are published with QoS 0; publish with QoS 1")
+        if is_version or (message.retain and self._has_had(message)):
             if message.qos and self._skipped:
                 self._skipped[-1].append(message.mid)
             else:
@@ -235,7 +306,7 @@ class MqttLink(Link):
             return
         if message.qos:
             self._skipped.append([])
-        if self._settings.client_id is not None and self.warning is None:
+        if self._settings.client_id is not None and "topic" not in self.warnings and not self.earlier_topics:
             self._check_topic(message.topic)
         headers = headers_of(
             dict(getattr(message.properties, "UserProperty", ())),
@@ -247,17 +318,26 @@ class MqttLink(Link):
             # A retained message is a copy, which every new session gets.
             message_id = f"retained-{content_id(message.topic.encode() + bytes(1) + message.payload)}"
         tag, is_redelivered = message.mid if message.qos else None, True if message.dup else None  # Artemis omits DUP
-        ids = message_id, headers.get("document-id")
-        self._deliver(Delivery(bytes(message.payload), tag, is_redelivered, *ids, headers=headers))
+        self._deliver(Delivery(bytes(message.payload), tag, is_redelivered, message_id, headers=headers))
+
+    def _has_had(self, retained: MQTTMessage) -> bool:
+        """Retained messages come with each new subscription, and in version 3.1.1 at every connection."""
+        if self._left_topics:
+            return any(topic_matches_sub(each, retained.topic) for each in self._left_topics)
+        return not (self._is_version_5 or self.is_new_session or retained.dup)
 
     def _check_topic(self, topic: str) -> None:
         """A session keeps its earlier subscriptions. Their messages are not dropped: brokers may rename topics."""
         own = self._settings.topic.replace(".", "/")  # as RabbitMQ does
         if not own.startswith("$") and not topic_matches_sub(own, topic.replace(".", "/")):
-            self.warning = (
+            self.warnings["topic"] = (
                 f"messages of the topic {topic!r:.200} are published too, although the filter does not match it. "
                 "If the session has kept an earlier subscription, choose another client_id"
             )
+
+    def _on_too_large(self, packet_id: int) -> None:
+        reason = "the message is too large for the broker; on Mosquitto, raise message_size_limit"
+        self._answer(packet_id, TooLargeError(reason))
 
     def _on_publish(self, _client: Client, _data: Any, packet_id: int, reason: ReasonCode, _: Any) -> None:
         error = None

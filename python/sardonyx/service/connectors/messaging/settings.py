@@ -16,8 +16,11 @@ from pydantic import AfterValidator, Field, model_validator
 from pydantic_core import PydanticCustomError
 
 from sardonyx.errors import MissingExtraError, SettingsError
+from sardonyx.service.connectors.bodies import Body
+from sardonyx.service.connectors.messaging import marks
 from sardonyx.service.connectors.messaging.address import Address
 from sardonyx.service.connectors.messaging.link import Link
+from sardonyx.service.connectors.messaging.sessions import Sessions
 from sardonyx.service.connectors.messaging.source import BrokerSource
 from sardonyx.service.connectors.messaging.transport import BrokerTransport
 from sardonyx.service.contracts.sources import Source, SourceSettings
@@ -27,6 +30,7 @@ from sardonyx.system.tls import ClientCertificate
 from sardonyx.system.variables import expand
 
 __all__ = [
+    "PROTOCOLS",
     "Amqp091ChannelSettings",
     "Amqp091SourceSettings",
     "Amqp10ChannelSettings",
@@ -37,6 +41,7 @@ __all__ = [
     "MqttSourceSettings",
     "StompChannelSettings",
     "StompSourceSettings",
+    "default_client_id",
 ]
 
 
@@ -55,6 +60,12 @@ _MQTT = _Protocol("mqtt", "MqttLink", "paho", "mqtt", 1883, 8883)
 _AMQP10 = _Protocol("amqp10", "Amqp10Link", "proton", "amqp", 5672, 5671)
 _AMQP091 = _Protocol("amqp091", "Amqp091Link", "pika", "amqp", 5672, 5671)
 _STOMP = _Protocol("stomp", "StompLink", "stomp", "stomp", 61613, 61614)
+PROTOCOLS = tuple(each.key for each in (_MQTT, _AMQP10, _AMQP091, _STOMP))
+
+
+def default_client_id(*identity: str) -> str:
+    """A hash, under which brokers keep sessions: it must never change. Every MQTT broker accepts 23 such characters."""
+    return f"sardonyx{hashlib.blake2b(repr(identity).encode(), digest_size=7).hexdigest()}"
 
 
 def _invalid(reason: str) -> PydanticCustomError:
@@ -132,10 +143,8 @@ class _Connection(Settings, frozen=True):
             certificate=ClientCertificate.of(self.certificate_file, self.key_file, key_password),
         )
 
-    def _link(self, place: str, *identity: str) -> Link:
-        """A link that is not yet open. By default its client id is a hash of `identity`."""
-        # Every MQTT broker accepts 23 letters and digits.
-        client_id = self.client_id or f"sardonyx{hashlib.blake2b(repr(identity).encode(), digest_size=7).hexdigest()}"
+    def _link(self, place: str, client_id: str) -> Link:
+        """A link that is not yet open."""
         module = importlib.import_module(f"{__package__}.{self.protocol.key}")
         link: Link = getattr(module, self.protocol.link_class)(self._address(place), client_id, self)
         return link
@@ -149,6 +158,15 @@ class BrokerSourceSettings(_Connection, SourceSettings, frozen=True):
     drop_equal: bool = Field(
         default=False, description="Whether a message with the bytes of a stored one is always a duplicate."
     )
+    obey_stream_header: bool | None = Field(
+        default=None,
+        description="Whether a message's header `stream` names its stream, so that publishers can reach every stream. "
+        "By default the header is ignored, with a warning.",
+    )
+    assume_durable: bool = Field(
+        default=False,
+        description="Whether to omit the warning where a broker does not say if it keeps, or has kept, its messages.",
+    )
 
     @property
     def origin(self) -> str:
@@ -160,25 +178,36 @@ class BrokerSourceSettings(_Connection, SourceSettings, frozen=True):
         """The protocol, the broker and what is read there."""
         return f"{self.protocol.key}:{self.url.partition('://')[2].rstrip('/')}/{self.origin}"
 
-    def check_in(self, name: str, _service_settings: Any) -> None:
-        """Raise `MissingExtraError` if the protocol's library is not installed."""
+    def check_in(self, name: str, service_settings: Any) -> None:
+        """Raise `MissingExtraError` if the protocol's library is not installed, and `SettingsError` for a conflict."""
         self._require_extra(f"streams.{name}")
+        if self.drop_equal and service_settings.streams[name].events:
+            raise self._refusal(f"drop_equal would drop the equal events of the stream {name!r}; remove it, or events")
 
     def source(self, context: Any) -> Source:
         """The source that reads the queue or topic."""
-        make_link = partial(self._link, f"streams.{context.stream}", context.service_id, context.stream, self.name)
-        return BrokerSource(context, make_link, drops_equal=self.drop_equal)
+        default = context.marks.get(marks.CLIENT) or default_client_id(context.service_id, context.stream, self.name)
+        sessions = self._sessions(context, self.client_id or default)
+        return BrokerSource(context, self, partial(self._link, f"streams.{context.stream}"), sessions)
+
+    def _sessions(self, _context: Any, client_id: str, /) -> Sessions:
+        return Sessions(client_id)
 
 
 class BrokerChannelSettings(_Connection, ChannelSettings, frozen=True):
     """A queue or topic on a message broker that the operator has opened to endpoints."""
+
+    body: Body = "notification"
 
     def transport(self, name: str, context: TransportContext) -> Transport:
         """Raises `MissingExtraError`, and `SettingsError` for a missing variable or an unusable certificate."""
         place = f"channels.{name}"
         self._require_extra(place)
         self._address(place).tls_context()
-        return BrokerTransport(lambda: self._link(place, context.identity, name))
+        return BrokerTransport(
+            lambda: self._link(place, self.client_id or default_client_id(context.identity, name)),
+            sends_documents=self.body == "document",
+        )
 
 
 class _Mqtt(Settings, frozen=True):
@@ -202,12 +231,7 @@ class MqttSourceSettings(BrokerSourceSettings, _Mqtt, frozen=True):
     def check_in(self, name: str, service_settings: Any) -> None:
         """Also raise `SettingsError` if another connection would take over the session, and its messages with it."""
         super().check_in(name, service_settings)
-        sources = (each for stream in service_settings.streams.values() for each in stream.sources)
-        sessions = [
-            (each.url.rstrip("/"), each.client_id)
-            for each in (*sources, *service_settings.channels.values())
-            if isinstance(each, MqttSourceSettings | MqttChannelSettings)
-        ]
+        sessions = [(each.url.rstrip("/"), each.client_id) for each in _mqtt_connections(service_settings)]
         if self.client_id is not None and sessions.count((self.url.rstrip("/"), self.client_id)) > 1:
             raise SettingsError(
                 f"streams.{name}: another source or channel on {self.url} has the client_id {self.client_id!r} too, "
@@ -218,6 +242,10 @@ class MqttSourceSettings(BrokerSourceSettings, _Mqtt, frozen=True):
     def origin(self) -> str:
         """The topic filter."""
         return self.topic
+
+    def _sessions(self, context: Any, client_id: str, /) -> Sessions:
+        taken = {each.client_id or "" for each in _mqtt_connections(context.shared.settings)} - {client_id}
+        return Sessions(client_id, self.topic, context.marks.get(marks.SESSIONS, ""), taken)
 
 
 class MqttChannelSettings(BrokerChannelSettings, _Mqtt, frozen=True):
@@ -232,6 +260,12 @@ class MqttChannelSettings(BrokerChannelSettings, _Mqtt, frozen=True):
         if re.search("[+#]", self.topic):
             raise _invalid("topic: a channel's topic has no wildcards")
         return self
+
+
+def _mqtt_connections(service_settings: Any) -> list[_Connection]:
+    sources = (each for stream in service_settings.streams.values() for each in stream.sources)
+    every = (*sources, *service_settings.channels.values())
+    return [each for each in every if isinstance(each, MqttSourceSettings | MqttChannelSettings)]
 
 
 class _Amqp10(Settings, frozen=True):
@@ -271,7 +305,7 @@ class Amqp091SourceSettings(BrokerSourceSettings, _Amqp091, frozen=True):
 
     queue: _Name = Field(description="The queue. It must exist, unless `exchange` is set.")
     exchange: _Name | None = Field(
-        default=None, description="If set, the service declares `queue` as durable, and binds it to this exchange."
+        default=None, description="If set, the service creates `queue` if it is missing, and binds it to this exchange."
     )
     routing_key: _Name | None = Field(default=None, description="The key of that binding. By default `#`.")
 

@@ -2,19 +2,31 @@
 
 from __future__ import annotations
 
+import asyncio
+import json
 import logging
 import time
 from collections.abc import AsyncGenerator, Callable
-from contextlib import suppress
+from contextlib import aclosing, suppress
+from dataclasses import replace
+from functools import partial
+from typing import Any
 
+from sardonyx.inputs.messages import QUEUES, header_texts
 from sardonyx.model import DeadLetter
+from sardonyx.service.connectors.messaging import marks
 from sardonyx.service.connectors.messaging.gaps import Gaps
 from sardonyx.service.connectors.messaging.inbox import Inbox
-from sardonyx.service.connectors.messaging.link import Delivery, Link, LinkError, Reply
+from sardonyx.service.connectors.messaging.link import Delivery, Link, LinkError, ReconnectError, Reply
+from sardonyx.service.connectors.messaging.losses import Losses
+from sardonyx.service.connectors.messaging.offsets import StreamOffset
 from sardonyx.service.connectors.messaging.redeliveries import Redeliveries, new_name
+from sardonyx.service.connectors.messaging.sessions import Sessions
 from sardonyx.service.contracts.messages import Message
 from sardonyx.service.contracts.sources import Batch, Source
+from sardonyx.service.publishing.identity import content_id
 from sardonyx.service.sources.context import Context
+from sardonyx.service.sources.named_streams import NamedStreams
 from sardonyx.store import sources
 from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.db.fence import DisplacedError
@@ -23,65 +35,117 @@ __all__ = ["BrokerSource"]
 
 _logger = logging.getLogger("sardonyx")
 _WARNING_SECONDS = 60.0
-_UNCONFIRMED, _SUBSCRIBED = "unconfirmed", "subscribed"
-"""The keys of the source's marks."""
+_SETTLING_SECONDS = 30.0
+"""A busy source may never seem to have caught up. After so long without a full batch, its backlog is over."""
+_NEW_SESSION = (
+    "the broker has not kept the session or queue, so messages that were published since the last connection are "
+    "lost; check the broker's persistence, and its expiry of sessions and queues"
+)
+_TRUNCATED = "the broker has deleted messages of the stream before they were read; raise the stream's retention"
+_REPLACED = (
+    "the broker's stream no longer has the last message that was read, so messages may be lost; reading goes on from "
+    "the time of that message"
+)
+_SKIPPED = "the broker has skipped messages, which the source will ask for again after its backlog"
 
 
 class BrokerSource(Source):
     """Reads one queue or topic, over any protocol."""
 
-    def __init__(self, context: Context, make_link: Callable[[], Link], *, drops_equal: bool) -> None:
-        self._context, self._make_link, self._drops_equal = context, make_link, drops_equal
-        self._label = f"{context.memory.source_id} (stream {context.stream})"
-        self._saved = context.marks.get(_UNCONFIRMED, "")
-        self._redeliveries = Redeliveries(self._saved)
+    def __init__(self, context: Context, settings: Any, make_link: Callable[[str], Link], sessions: Sessions) -> None:
+        """`settings` are `BrokerSourceSettings`, and `make_link` takes a client id."""
+        self._context, self._settings, self._make_link, self._sessions = context, settings, make_link, sessions
+        self._now, memory = context.shared.clock.now, context.memory
+        reader = replace(QUEUES, obeys_stream=bool(settings.obey_stream_header))
+        self._reader, self._named = context.shared.intake.message_reader(reader, context.stream), NamedStreams(context)
+        self.other_streams = self._named.names if settings.obey_stream_header else ()
+        self._saved = saved = dict(context.marks)
+        self._was_subscribed, self._is_stream = marks.SUBSCRIBED in saved, marks.OFFSET in saved
+        read_at = memory.succeeded_at if memory.failures else memory.checked_at
+        self._offset = StreamOffset(saved.get(marks.OFFSET, ""), read_at if self._was_subscribed else None)
+        self._redeliveries = Redeliveries(saved.get(marks.UNCONFIRMED, ""))
+        self._gaps, self._losses = Gaps(saved.get(marks.MISSING, "")), Losses(saved.get(marks.LOSSES, ""))
+        self._notes: dict[str, Any] = json.loads(saved.get(marks.LINK) or "{}")
         self._unstored: list[Message] = []
-        self._gaps, self._has_lost = Gaps(), False
-        self._unlogged_drops = 0
-        self._warn_at = self._log_drops_at = 0.0
-        self._given_warning: str | None = None
-        if drops_equal:
+        self._link_warnings: dict[str, str] = {}
+        self._ignored_headers: dict[str, str] = {}
+        self._has_lost, self._dropped, self._warn_at = False, 0, 0.0
+        self._has_redeliveries = False
+        if settings.drop_equal:
             self.duplicates_advice = None
 
     async def batches(self) -> AsyncGenerator[Batch, None]:
         """Connect, and yield what arrives."""
-        # Brokers give a message up after some redeliveries, so the store must work again before the next connection.
-        await self._save(self._redeliveries.to_save())
-        if self._unstored:
-            yield Batch(self._unstored, is_caught_up=False)
-            self._unstored = []
-        link = self._make_link()
-        inbox = Inbox(link)
-        link.on_delivery = lambda delivery: inbox.put(self._message(delivery), delivery.tag)
-        link.on_end = inbox.wake
+        while True:
+            # Brokers give a message up after some redeliveries, so the store must work before the next connection.
+            await self._save(self._redeliveries.to_save())
+            if self._unstored:
+                yield await self._batch()
+                self._unstored = []
+            link = self._make_link(self._sessions.next_client_id())
+            inbox = Inbox(link)
+            try:
+                await self._open(link, inbox)
+                yield await self._batch()
+                async with aclosing(self._read(link, inbox)) as batches:
+                    async for batch in batches:
+                        yield batch
+            except ReconnectError:
+                pass
+            except LinkError as error:
+                if (client_id := self._sessions.fail()) is not None:
+                    self._lose("retired", f"the messages of the earlier session {client_id} cannot be read: {error}")
+                raise
+            finally:
+                self._unstored += inbox.irreplaceable()
+                await link.close()
+
+    async def _open(self, link: Link, inbox: Inbox) -> None:
+        link.on_delivery, link.on_end, link.on_loss = partial(self._receive, link, inbox), inbox.wake, self._lose
+        link.notes, link.start = self._notes, self._offset.connect()
+        is_expected, asked_at = self._sessions.prepare(link) and self._was_subscribed, self._now()
         self._redeliveries.connect()
+        if self._sessions.has_changed:
+            self._gaps.restart()
         link.gaps = self._gaps
         self._gaps.connect()
         try:
-            try:
-                await link.open()
-            finally:  # the next connection would find the new session
-                self._check_session(link)
-            yield Batch(marks={_SUBSCRIBED: "yes"}, is_caught_up=False, follows_loss=self._take_loss())
-            while True:
-                taken = await inbox.take()
-                self._unstored = [each.message for each in taken]
-                if inbox.is_caught_up:
-                    self._redeliveries.catch_up()
-                is_drained = inbox.is_caught_up and link.check_for_drops()
-                await self._save(self._redeliveries.to_save())
-                self._warn(link)
-                position = (link, inbox, [each.tag for each in taken if each.tag is not None])
-                is_caught_up, has_lost = is_drained and not self._gaps.has_gap, self._take_loss()
-                yield Batch(self._unstored, position=position, is_caught_up=is_caught_up, follows_loss=has_lost)
-                self._unstored = []
-                if is_drained and not is_caught_up:
-                    # Mosquitto also drops packets that it counts as sent, and repeats them only on a new connection.
-                    raise LinkError("reconnecting, in case the broker still has some of the messages that it skipped")
-        finally:
-            self._log_drops()
-            self._unstored += inbox.irreplaceable()
-            await link.close()
+            await link.open()
+        finally:  # the next connection would find the new session
+            if is_expected and link.is_new_session:
+                self._lose("session", _NEW_SESSION)
+        self._has_lost |= self._was_subscribed and not link.is_durable
+        self._was_subscribed, self._is_stream, self._link_warnings = True, link.is_stream, link.warnings
+        self._offset.begin(asked_at)
+        self._sessions.opened(link)
+        if link.is_retiring and not link.is_new_session:
+            text = "messages of the seconds in which an earlier session was emptied may be published twice"
+            self._losses.report("overlap", text, asked_at)
+
+    async def _read(self, link: Link, inbox: Inbox) -> AsyncGenerator[Batch, None]:
+        """The batches of one connection. They end when the source needs a new connection."""
+        full_at = time.monotonic()
+        while not self._sessions.needs_another_link:
+            taken = await inbox.take()
+            self._unstored = [each.message for each in taken]
+            if inbox.is_caught_up:
+                self._redeliveries.catch_up()
+                if link.is_stream and self._offset.is_unverified:
+                    self._read_by_time(link)
+                    return
+                self._offset.catch_up(self._now())
+            is_drained = inbox.is_caught_up and link.check_for_drops()
+            full_at = time.monotonic() if inbox.was_full else full_at
+            if is_settled := is_drained or time.monotonic() - full_at > _SETTLING_SECONDS:
+                self._gaps.settle()
+            position = (link, inbox, [each.tag for each in taken if each.tag is not None])
+            is_complete = not self._gaps.missing and self._sessions.is_complete
+            yield await self._batch(position, is_caught_up=is_drained and is_complete)
+            self._unstored = []
+            if is_settled and link.error is None:
+                if self._gaps.missing:
+                    return
+                self._sessions.advance(link, is_drained=is_drained)
 
     async def acknowledge(self, batch: Batch, /) -> None:
         """Let the broker delete the messages.
@@ -91,6 +155,7 @@ class BrokerSource(Source):
         if batch.position is None:
             return
         link, inbox, tags = batch.position
+        self._offset.commit(len(batch.messages))
         if not tags or link.error is not None:
             return
         names = self._redeliveries.acknowledge(each.name for each in batch.messages if isinstance(each, Message))
@@ -109,64 +174,97 @@ class BrokerSource(Source):
         with suppress(DisplacedError, *DATABASE_ERRORS):  # what was saved before the last commit is safe too
             await self._save(self._redeliveries.to_save_at_end())
 
+    def _receive(self, link: Link, inbox: Inbox, delivery: Delivery) -> None:
+        if link.error is not None:
+            return
+        verdict = "next" if delivery.offset is None else self._offset.verify(delivery.offset, delivery.payload)
+        if verdict == "replaced":
+            self._read_by_time(link)
+        elif verdict == "stored":  # not from within a callback of the protocol's library
+            asyncio.get_running_loop().call_soon(lambda: None if link.error else link.acknowledge([delivery.tag]))
+        else:
+            if verdict == "truncated":
+                self._lose("stream", _TRUNCATED)
+            inbox.put(self._message(delivery), delivery.tag)
+
+    def _read_by_time(self, link: Link) -> None:
+        self._offset.forget()
+        self._lose("stream", _REPLACED)
+        link.fail(_REPLACED, ReconnectError)
+
     def _message(self, delivery: Delivery) -> Message:
-        payload, fault = delivery.payload, None
-        if self._drops_equal:
-            name = ""  # stands for a hash of the payload
-        elif given := delivery.message_id or delivery.document_id:
-            name = given.replace("\0", "\\x00")
+        payload, headers = delivery.payload, header_texts(delivery.headers.items())
+        by_offset = None if delivery.offset is None else self._offset.name(delivery.offset, payload)
+        if self._settings.drop_equal:
+            name = content_id(payload)
+        elif given := delivery.message_id or headers.get("document-id") or by_offset:
+            name = given
         elif delivery.tag is None:
             name = new_name(payload)
         else:
+            self._has_redeliveries |= bool(delivery.is_redelivered)
             name = self._redeliveries.name(payload, is_redelivered=delivery.is_redelivered)
-        if delivery.fault or not payload:
-            fault = DeadLetter("missing_payload", delivery.fault or "the message has no body")
-        return Message(payload, name, delivery.document_id, fault=fault, place=self._context.memory.source_id)
+        message, _, ignored = self._reader.read(payload, headers, name, place=self._context.memory.source_id)
+        for each in ignored:
+            if each.kind == "timestamp":
+                self._ignored_headers.setdefault(each.kind, f"the time of a message is ignored: {each.message}")
+            elif self._settings.obey_stream_header is None:
+                self._ignored_headers.setdefault(each.kind, each.message)
+        return message._replace(fault=DeadLetter("missing_payload", delivery.fault)) if delivery.fault else message
+
+    async def _batch(self, position: Any = None, *, is_caught_up: bool = False) -> Batch:
+        """The unstored messages, once all is saved that must be saved before their commit."""
+        self._report_counts()
+        await self._save(self._redeliveries.to_save())
+        named = {}
+        if self._settings.obey_stream_header:
+            named, self.other_streams = self._named.note(self._unstored), self._named.names
+        warnings = [*self._link_warnings.values(), *self._losses.shown(self._now()), *self._ignored_headers.values()]
+        has_lost, self._has_lost = self._has_lost, False
+        return Batch(
+            self._unstored, position=position, marks=named, is_caught_up=is_caught_up, follows_loss=has_lost,
+            warnings=[*warnings, _SKIPPED] if self._gaps.missing else warnings,
+        )  # fmt: skip
 
     async def _save(self, names: str) -> None:
-        """The runner saves a batch's marks after the acknowledgement, but these names are needed before the commit."""
-        if names != self._saved:
-            store, memory = self._context.shared.store, self._context.memory
-            row, marks = {"checked_at": self._context.shared.clock.now()}, {_UNCONFIRMED: names}
-            await self._context.work(sources.save, store, memory.source_id, memory.stream, row, marks, ())
-            self._saved = names
+        """The runner saves a batch's marks after the acknowledgement, but these are needed before the commit."""
+        current = {
+            marks.UNCONFIRMED: names,
+            marks.SUBSCRIBED: "yes" if self._was_subscribed else "",
+            marks.OFFSET: self._offset.to_save() if self._is_stream else "",
+            marks.MISSING: self._gaps.to_save(),
+            marks.LOSSES: self._losses.to_save(),
+            marks.SESSIONS: self._sessions.to_save(),
+            marks.LINK: json.dumps(self._notes) if self._notes else "",
+        }
+        if changed := {key: mark for key, mark in current.items() if mark != self._saved.get(key, "")}:
+            store, memory, row = self._context.shared.store, self._context.memory, {"checked_at": self._now()}
+            if memory.due_at is None:  # a checked source that is not due would count as no longer followed
+                row["due_at"] = row["checked_at"]
+            kept = {key: mark for key, mark in changed.items() if mark}
+            removed = changed.keys() - kept.keys()
+            await self._context.work(sources.save, store, memory.source_id, memory.stream, row, kept, removed)
+            self._saved |= changed
 
-    def _take_loss(self) -> bool:
-        """Whether messages were lost since the last call."""
-        has_lost = self._has_lost or self._gaps.skipped > 0
-        self._unlogged_drops += self._gaps.skipped
-        self._has_lost, self._gaps.skipped = False, 0
-        if time.monotonic() >= self._log_drops_at:
-            self._log_drops()
-        return has_lost
+    def _lose(self, kind: str, text: str) -> None:
+        self._has_lost = True
+        self._losses.report(kind, text, self._now())
 
-    def _log_drops(self) -> None:
-        if self._unlogged_drops:
-            _logger.warning(
-                "%s: the broker has skipped %s packet ids, so it has probably dropped as many messages; raise its "
-                "limit on a client's queue (max_queued_messages on Mosquitto)",
-                self._label, f"{self._unlogged_drops:,}",
-            )  # fmt: skip
-            self._unlogged_drops, self._log_drops_at = 0, time.monotonic() + _WARNING_SECONDS
-
-    def _check_session(self, link: Link) -> None:
-        if _SUBSCRIBED not in self._context.marks:
-            return
-        self._has_lost |= link.is_new_session or not link.is_durable
-        if link.is_new_session:
-            _logger.warning(
-                "%s: the broker has not kept the session, so messages that were published since the last connection "
-                "are lost; check the broker's persistence and session expiry", self._label,
-            )  # fmt: skip
-
-    def _warn(self, link: Link) -> None:
-        if link.warning not in (None, self._given_warning):
-            _logger.warning("%s: %s", self._label, link.warning)
-            self._given_warning = link.warning
+    def _report_counts(self) -> None:
+        if self._gaps.lost:
+            self._dropped, self._gaps.lost = self._dropped + self._gaps.lost, 0
+            self._lose(
+                "dropped",
+                f"the broker has skipped {self._dropped:,} packet ids for good, so it has probably dropped as many "
+                "messages; raise its limit on a client's queue (max_queued_messages on Mosquitto)",
+            )
         if self._redeliveries.uncertain and time.monotonic() >= self._warn_at:
-            _logger.warning(
-                "%s: %d messages without an id equal earlier ones, and may be redeliveries. They are published, so "
-                "subscribers may be notified twice; give messages ids, or set drop_equal",
-                self._label, self._redeliveries.uncertain,
-            )  # fmt: skip
+            text = (
+                f"{self._redeliveries.uncertain} messages without an id equal earlier ones, and may be redeliveries. "
+                "They are published, so subscribers may be notified twice; give messages ids, or set drop_equal"
+            )
+            if self._has_redeliveries:
+                self._losses.report("uncertain", text, self._now())
+            else:  # any backlog of heartbeats looks like this
+                _logger.warning("%s (stream %s): %s", self._context.memory.source_id, self._context.stream, text)
             self._redeliveries.uncertain, self._warn_at = 0, time.monotonic() + _WARNING_SECONDS

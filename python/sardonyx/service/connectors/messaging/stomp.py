@@ -6,9 +6,13 @@ import os
 import re
 import time
 from collections.abc import Callable, Iterator, Sequence
+from datetime import datetime
 from itertools import count
-from typing import Any
+from typing import Any, Literal
 
+from sardonyx.inputs.encoding import declared_encoding
+from sardonyx.service.connectors.bodies import Record
+from sardonyx.service.connectors.messaging import rabbitmq
 from sardonyx.service.connectors.messaging.address import Address
 from sardonyx.service.connectors.messaging.headers import headers_of
 from sardonyx.service.connectors.messaging.link import (
@@ -17,8 +21,8 @@ from sardonyx.service.connectors.messaging.link import (
     Delivery,
     Link,
     LinkError,
-    Record,
     Reply,
+    SeemsTooLargeError,
     TooLargeError,
 )
 
@@ -36,8 +40,14 @@ _END_OF_HEADERS = re.compile(rb"\r?\n\r?\n")
 _HEADER_BYTES = 16 * 2**20
 _WINDOWS = {"prefetch-count": PREFETCH, "activemq.prefetchSize": PREFETCH, "consumer-window-size": 8 * 2**20}
 """For RabbitMQ, ActiveMQ Classic and Artemis; the last is in bytes."""
-_OWN_HEADERS = frozenset({"ack", "content-length", "destination", "message-id", "subscription", "timestamp"})
+_OWN_HEADERS = frozenset({"ack", "content-length", "destination", "message-id", "subscription"})
 """The broker's headers, which do not mean what a publisher's headers of these names would."""
+_BROKERS = ("RabbitMQ", "Artemis", "ActiveMQ")
+"""What the header `server` may have. That of Artemis has `ActiveMQ` too."""
+_SUBSCRIPTION_NAMES = {
+    "Artemis": ("durable-subscription-name", "durable-subscriber-name", "activemq.subscriptionName"),
+    "ActiveMQ": ("activemq.subscriptionName",),
+}
 _LARGE_BYTES = 4_000_000
 """By default, RabbitMQ disconnects at a frame of 4 MiB, without saying why."""
 
@@ -99,9 +109,43 @@ class StompLink(Link):
         self._reader = FrameReader()
         self._receipts = map(str, count())
         self._large_reply: Reply | None = None
-        self._is_rabbitmq = self._is_activemq = False
+        self._broker = ""
+        self._destination: str = settings.destination
+        self._attempt: Literal["stream", "declared", "existing"] = "stream"
+        """As what to ask for a queue of RabbitMQ."""
         self._silence_seconds = float("inf")
         self._heard_at = self._beat_at = time.monotonic()
+
+    async def open(self) -> None:
+        """RabbitMQ tells what a queue is only by refusals, each of which ends the connection."""
+        while True:
+            try:
+                return await super().open()
+            except LinkError as error:
+                if error is not self.error or not self._learn_from(str(error)):
+                    raise
+            await self._disconnected.wait()
+            self._disconnected.clear()
+            self.error, self._reader = None, FrameReader()
+
+    def _learn_from(self, refusal: str) -> bool:
+        """Returns whether there is another way to ask for the queue."""
+        if self._broker != "RabbitMQ" or rabbitmq.queue_in(self._destination) is None:
+            return False
+        if self._attempt == "stream":
+            self.is_new_session = "NOT_FOUND - no queue" in refusal and not self._destination.startswith("/amq/queue/")
+            self._attempt = "declared"
+            return self.is_new_session or rabbitmq.NO_STREAM in refusal
+        if self._attempt == "existing" or self.is_new_session:
+            return False
+        self._attempt = "existing"
+        self.is_durable = True
+        self.warnings.clear()
+        if weakness := rabbitmq.weakness_in(refusal):
+            self._not_durable(weakness)
+        elif "ACCESS_REFUSED" in refusal:
+            self._doubt_durability()
+        return "inequivalent arg" in refusal or "ACCESS_REFUSED" in refusal
 
     async def _log_in(self) -> None:
         headers = {"heart-beat": f"{HEARTBEAT_SECONDS * 1000},{HEARTBEAT_SECONDS * 1000}"}
@@ -111,23 +155,73 @@ class StompLink(Link):
         await self._wait_for("login")
 
     async def _subscribe(self) -> None:
-        # Each broker has its own headers for a durable subscription.
-        self.is_durable = bool(self._settings.headers) or not self._settings.destination.startswith("/topic/")
-        headers = {**_WINDOWS, **self._settings.headers, "receipt": "subscription"}
-        self._client.subscribe(self._settings.destination, self._client_id, "client-individual", headers)
+        destination, headers = self._destination, {**_WINDOWS, **self._settings.headers, "receipt": "subscription"}
+        if self._broker == "RabbitMQ" and rabbitmq.queue_in(destination) is not None:
+            destination = self._rabbitmq_queue(headers)
+        else:
+            if self._broker == "Artemis" and destination.startswith("/queue/"):
+                headers.setdefault("subscription-type", "ANYCAST")  # or it takes a new destination for a topic
+            self._check_destination(headers)
+        self._client.subscribe(destination, self._client_id, "client-individual", headers)
         await self._wait_for_subscription()
+
+    def _rabbitmq_queue(self, headers: dict[str, Any]) -> str:
+        """Complete the headers of this attempt; returns its destination."""
+        self.is_stream = self._attempt == "stream" or (self.is_new_session and headers.get("x-queue-type") == "stream")
+        if self.is_stream and isinstance(self.start, datetime):
+            headers[rabbitmq.STREAM_OFFSET] = f"timestamp={int(self.start.timestamp())}"
+        elif self.is_stream and self.start is not None:
+            headers[rabbitmq.STREAM_OFFSET] = f"offset={self.start}"
+        elif self.is_stream:
+            headers.setdefault(rabbitmq.STREAM_OFFSET, "next")
+        elif self._attempt == "declared" and "true" in (headers.get("auto-delete"), headers.get("exclusive")):
+            self._not_durable(rabbitmq.AUTO_DELETE)
+        elif self._attempt == "declared" and headers.get("durable") == "false":
+            self._not_durable(rabbitmq.TRANSIENT)
+        return ("/queue/" if self._attempt == "declared" else "/amq/queue/") + self._destination.rpartition("/")[2]
+
+    def _check_destination(self, headers: dict[str, Any]) -> None:
+        """Each broker has its own headers for a durable subscription."""
+        destination, kind = self._destination, headers.get("subscription-type") if self._broker == "Artemis" else None
+        is_topic = destination.startswith(("/topic/", "topic://")) or kind == "MULTICAST"
+        names = _SUBSCRIPTION_NAMES.get(self._broker, ())
+        name = next(filter(None, map(headers.get, names)), None)
+        if kind == "ANYCAST":
+            return
+        if destination.startswith(("/exchange/", "/temp-", "/remote-temp-", "/reply-queue/")):
+            self._not_durable("the broker keeps nothing for an exchange or a temporary destination; read a queue")
+        elif self._broker == "RabbitMQ":
+            is_kept = headers.get("auto-delete") == "false" and headers.get("exclusive") != "true"
+            if is_kept and "true" in (headers.get("durable"), headers.get("persistent")):
+                self._check_name(headers.get("x-queue-name") or headers.get("id") or self._client_id)
+            else:
+                self._not_durable("a topic needs the headers durable: 'true' and auto-delete: 'false'")
+        elif name and self._settings.client_id:
+            self._check_name(f"{self._client_id}.{name}")
+        elif is_topic and (names or not self._settings.headers):
+            needed = f"a client_id and the header {names[0]}" if names else "the headers of a durable subscription"
+            self._not_durable(f"a topic needs {needed}")
+        elif self._broker == "Artemis":
+            self._doubt_durability("if it is a queue, set the header subscription-type: ANYCAST")
+        elif not self._broker:
+            self._doubt_durability()
+
+    def _check_name(self, name: str) -> None:
+        if (earlier := self.notes.get("subscription", name)) != name:
+            text = f"what the broker has kept for the subscription {earlier} is not read; for that, undo the edit"
+            self.on_loss("renamed", text)
+        self.notes["subscription"] = name
+
+    async def _prepare_sending(self) -> None:
+        if "inequivalent arg" in str(self.earlier_error):  # RabbitMQ has the queue, with arguments of its own
+            self._destination = f"/amq/queue/{self._destination.rpartition('/')[2]}"
 
     def _feed(self, data: bytes) -> None:
         self._heard_at = time.monotonic()
         for frame in self._reader.frames(data):
             headers = frame.headers
             if frame.cmd == "MESSAGE":
-                is_redelivered = headers.get("redelivered") == "true" or (False if self._is_rabbitmq else None)
-                ids = _lasting_id(headers), headers.get("document-id")
-                given = {name: value for name, value in headers.items() if name not in _OWN_HEADERS}
-                # ActiveMQ gives a text message no length.
-                given = headers_of(given, is_utf8=self._is_activemq and "content-length" not in headers)
-                self._deliver(Delivery(frame.body, headers["ack"], is_redelivered, *ids, headers=given))
+                self._on_message(frame.body, headers)
             elif frame.cmd == "RECEIPT":
                 self._answer(headers["receipt-id"])
             elif frame.cmd == "CONNECTED":
@@ -136,9 +230,20 @@ class StompLink(Link):
                 reason = f"{headers.get('message', frame.cmd)}: {frame.body[:300].decode(errors='replace')}"
                 self.fail(reason.rstrip(": "), TooLargeError if "message size" in reason else LinkError)
 
+    def _on_message(self, body: bytes, headers: dict[str, str]) -> None:
+        is_redelivered = headers.get("redelivered") == "true" or (False if self._broker == "RabbitMQ" else None)
+        given = {name: value for name, value in headers.items() if name not in _OWN_HEADERS}
+        if given.get("timestamp", "").isdecimal():
+            del given["timestamp"]  # the time of the broker or of a client library
+        # ActiveMQ Classic gives a text message no length. Artemis does not say which messages are text.
+        is_text = self._broker == "ActiveMQ" and "content-length" not in headers
+        given = headers_of(given, is_utf8=is_text or (self._broker == "Artemis" and _was_recoded(body)))
+        delivery = Delivery(body, headers["ack"], is_redelivered, _lasting_id(headers), headers=given)
+        offset = headers.get(rabbitmq.STREAM_OFFSET, "") if self.is_stream else ""
+        self._deliver(delivery._replace(offset=int(offset)) if offset.isdecimal() else delivery)
+
     def _on_connected(self, headers: dict[str, str]) -> None:
-        self._is_rabbitmq = headers.get("server", "").startswith("RabbitMQ")
-        self._is_activemq = any(name in headers.get("server", "") for name in ("ActiveMQ", "Artemis"))
+        self._broker = next((name for name in _BROKERS if name in headers.get("server", "")), "")
         if milliseconds := int(headers.get("heart-beat", "0,0").partition(",")[0]):
             self._silence_seconds = 2 * max(milliseconds / 1000, HEARTBEAT_SECONDS)
         self._answer("login")
@@ -173,20 +278,30 @@ class StompLink(Link):
             "destination-type": "ANYCAST",  # or Artemis may take a new destination for a topic
             **self._settings.headers,
             "persistent": "true",
-            "type": record.kind,
+            **record.headers,
             "amqp-message-id": record.message_id,
             "receipt": (receipt := next(self._receipts)),
         }
-        self._client.send(self._settings.destination, record.json, "application/json", headers)
+        self._client.send(self._destination, record.body, record.content_type, headers)
         reply = self._expect(receipt)
-        self._large_reply = reply if len(record.json) > _LARGE_BYTES else None
+        self._large_reply = reply if len(record.body) > _LARGE_BYTES else None
         return reply
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Called by the event loop."""
         if self._large_reply is not None and not self._large_reply.done():
-            self.fail("the broker disconnects at this message, which seems to be too large", TooLargeError)
+            self.fail("the broker disconnects at this message, which seems to be too large", SeemsTooLargeError)
         super().connection_lost(exc)
+
+
+def _was_recoded(body: bytes) -> bool:
+    """Whether a document is evidently in UTF-8, whatever it declares."""
+    if (declared := declared_encoding(body)) is None:
+        return False
+    try:
+        return not body.decode().isascii() or declared.label.lower().startswith("utf-16")
+    except UnicodeDecodeError:
+        return False
 
 
 def _lasting_id(headers: dict[str, str]) -> str | None:

@@ -1,0 +1,93 @@
+"""`Sessions`: brings what an MQTT broker keeps for a source in line with the source's settings, after an edit.
+
+A broker may delete a subscription's waiting messages with it, as Artemis does, and may deliver a message once for each
+subscription that matches. So a session is read to its end first, and then its subscriptions are replaced in one step.
+Other sessions, of merged sources or of an earlier `client_id`, are emptied after that.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Collection
+
+from sardonyx.service.connectors.messaging.link import Link, Reply
+
+__all__ = ["Sessions"]
+
+_ATTEMPTS = 3
+"""So often another session may fail, although the source's own session works, before it is given up."""
+
+
+class Sessions:
+    """The sessions of one source. For one event loop."""
+
+    def __init__(self, client_id: str, topic: str | None = None, saved: str = "", taken: Collection[str] = ()) -> None:
+        """`topic` is None for other protocols. `saved` is from `to_save`. Other connections have the ids `taken`."""
+        self._own = self._current = client_id
+        self._topic = topic
+        known = json.loads(saved or "{}")
+        self._is_own_new = bool(known) and client_id not in known
+        self._topics: dict[str, list[str]] = {name: topics for name, topics in known.items() if name not in taken}
+        self._leaving: Reply | None = None
+        self._is_subscribed, self._failures = False, 0
+        self.has_changed = False
+        """Whether the link is for another session than the previous link."""
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether the broker has the source's own subscription, and no other."""
+        return self._topic is None or self._topics == {self._own: [self._topic]}
+
+    @property
+    def needs_another_link(self) -> bool:
+        """Whether it is the turn of another session."""
+        return self._next() != self._current
+
+    def next_client_id(self) -> str:
+        """Choose the session of the next link."""
+        self.has_changed, self._current, self._leaving = self.needs_another_link, self._next(), None
+        return self._current
+
+    def prepare(self, link: Link) -> bool:
+        """Tell a link what its session has; returns whether the broker should know that session."""
+        link.is_retiring, topics = self._current != self._own, self._topics.get(self._current, [])
+        link.earlier_topics = [each for each in topics if link.is_retiring or each != self._topic]
+        return link.is_retiring or not self._is_own_new
+
+    def opened(self, link: Link) -> None:
+        """Note that a link is open."""
+        if not link.earlier_topics:
+            self._finish()
+
+    def advance(self, link: Link, *, is_drained: bool) -> None:
+        """Take the next step, when the link's backlog is over."""
+        if not link.earlier_topics:
+            return
+        if self._leaving is None:
+            self._leaving = link.leave_topics()
+        elif self._leaving.done() and self._leaving.result() is None and (is_drained or not link.is_retiring):
+            link.earlier_topics = ()
+            self._finish()
+
+    def fail(self) -> str | None:
+        """Note that a link has failed; returns its client id if its session is now given up."""
+        self._is_subscribed = False  # the next link shows whether the whole broker is at fault
+        self._failures += self._current != self._own
+        if self._failures < _ATTEMPTS:
+            return None
+        self._finish()
+        return self._current
+
+    def to_save(self) -> str:
+        """The topics by client id."""
+        return json.dumps(self._topics) if self._topics else ""
+
+    def _next(self) -> str:
+        return next((name for name in self._topics if self._is_subscribed and name != self._own), self._own)
+
+    def _finish(self) -> None:
+        if self._current != self._own:
+            self._failures = 0
+            self._topics.pop(self._current, None)
+        elif self._topic is not None:
+            self._topics[self._own], self._is_subscribed, self._is_own_new = [self._topic], True, False

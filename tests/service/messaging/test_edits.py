@@ -1,0 +1,156 @@
+"""No upgrade or edit of a source abandons what its broker has kept."""
+
+import asyncio
+
+import pytest
+
+from sardonyx.service.connectors.messaging import inbox, source
+from sardonyx.service.connectors.messaging.settings import default_client_id
+from sardonyx.store import sources
+from tests.service.conftest import make, soon
+from tests.service.messaging.conftest import caught_up, drained, following, has_lost, payloads, put, warnings
+from tests.support.queues import Queue, mqtt_client, stomp_send
+
+pytestmark = pytest.mark.slow
+
+A, B, C = b"<a/>", b"<b/>", b"<c/>"
+BACKLOG = [b"<n>%d</n>" % number for number in range(50)]
+
+
+@pytest.fixture(params=["mosquitto", *(pytest.param(each, marks=pytest.mark.soak) for each in ("rabbitmq", "artemis"))])
+def topics(request, rabbitmq, monkeypatch):
+    """Two topics, and the filter that matches both."""
+    if request.param == "artemis":  # it deletes what it has not sent yet
+        monkeypatch.setattr(inbox, "_PROBE_SECONDS", 1.5)
+    parent = Queue(request.getfixturevalue(request.param), "mqtt")
+    return [Queue(parent.broker, "mqtt", f"{parent.name}/{each}") for each in ("north", "south", "#")]
+
+
+async def started(folder, *given, **settings):
+    async with following(folder, *given, **settings) as service:
+        await caught_up(service)
+
+
+@pytest.mark.parametrize("version", [5, "3.1.1"])
+def test_a_wider_topic_on_another_port_gets_the_backlog_and_each_later_message_once(topics, tmp_path, version):
+    north, south, both = topics
+
+    async def run():
+        await started(tmp_path, north.source(version=version))
+        await put(north, *BACKLOG)
+        edited = both.source(version=version, tls=True, **both.broker.client_certificate)
+        async with following(tmp_path, edited) as service:
+            await caught_up(service)
+            await put(north, A)
+            await put(south, B)
+            assert await drained(service, north) == [*BACKLOG, A, B]
+            assert (warnings(service), has_lost(service)) == ("", False)
+
+    asyncio.run(run())
+
+
+@pytest.mark.parametrize("has_client_id", [False, True])
+def test_an_earlier_topic_ends_after_its_backlog_and_can_be_added_again(topics, tmp_path, has_client_id):
+    north, south, _ = topics
+    own = {"client_id": north.name[:10]} if has_client_id else {}
+
+    async def run():
+        await started(tmp_path, north.source(**own))
+        await put(north, A)
+        await started(tmp_path, south.source(**own))
+        await put(north, C)
+        await put(south, B)
+        async with following(tmp_path, south.source(**own), north.source()) as service:
+            await drained(service, south)
+            assert await drained(service, north) == [A, B]
+            assert not warnings(service)
+
+    asyncio.run(run())
+
+
+def test_merged_sources_and_a_new_client_id_get_all_backlogs(topics, tmp_path):
+    north, south, both = topics
+
+    async def run():
+        await started(tmp_path, north.source(), south.source())
+        await put(north, A)
+        await put(south, B)
+        await started(tmp_path, both.source())
+        await put(south, C)
+        async with following(tmp_path, both.source(client_id=north.name[:10])) as service:
+            await caught_up(service)
+            assert await drained(service, south) == [A, B, C]
+            assert (has_lost(service), "may be published twice" in warnings(service)) == (False, True)
+
+    asyncio.run(run())
+
+
+def test_the_session_outlasts_a_mistyped_port_and_a_renamed_stream(mosquitto, tmp_path):
+    queue = Queue(mosquitto, "mqtt")
+
+    async def run():
+        await started(tmp_path, streams={"old": {"sources": [queue.source()]}})
+        await put(queue, A)
+        async with following(tmp_path, queue.source(port=mosquitto.tls_ports["mqtt"]), connects=False) as service:
+            await soon(lambda: service.sources()[0].error)
+        async with following(tmp_path, queue.source()) as service:
+            assert await drained(service, queue) == [A]
+
+    asyncio.run(run())
+
+
+def test_a_source_that_never_seems_to_catch_up_gets_its_new_topic(mosquitto, tmp_path, monkeypatch):
+    old, new = Queue(mosquitto, "mqtt"), Queue(mosquitto, "mqtt")
+    with mqtt_client(mosquitto) as client:
+        client.publish(new.name, B, qos=1, retain=True).wait_for_publish(60)
+
+    async def run():
+        await started(tmp_path, old.source())
+        await put(old, A)
+        monkeypatch.setattr(inbox, "_QUIET_PROBES", float("inf"))
+        monkeypatch.setattr(source, "_SETTLING_SECONDS", 0.2)
+        async with following(tmp_path, new.source()) as service:
+            await soon(lambda: payloads(service) == [A, B])
+
+    asyncio.run(run())
+
+
+def test_the_default_client_id_is_that_of_release_0_3():
+    assert default_client_id("0123456789ab", "s", "mqtt:localhost/t") == "sardonyx75ea2ea2f91d09"
+
+
+@pytest.mark.parametrize("suffix", ["", "/#"])
+def test_the_session_of_release_0_3_is_found_also_if_the_upgrade_edits_the_topic(mosquitto, tmp_path, suffix):
+    queue, earlier = Queue(mosquitto, "mqtt"), make(tmp_path)
+    key = (f"mqtt:127.0.0.1:{mosquitto.ports['mqtt']}/{queue.name}", "s")
+    sources.load(earlier.store, *key)
+    sources.save(earlier.store, *key, {}, {"subscribed": "yes", "unconfirmed": ""}, ())
+    with mqtt_client(mosquitto, default_client_id(earlier.store.identity[:12], *key[::-1])) as client:
+        client.subscribe(queue.name, qos=1)
+        client.publish("other", qos=1).wait_for_publish(60)
+
+    async def run():
+        await earlier.close()
+        await put(queue, A)
+        async with following(tmp_path, queue.source(topic=queue.name + suffix)) as service:
+            await caught_up(service)
+            assert (await drained(service, queue), warnings(service)) == ([A], "")
+
+    asyncio.run(run())
+
+
+def test_a_durable_stomp_subscription_moves_to_another_port_and_is_named_if_it_is_left(rabbitmq, tmp_path):
+    queue = Queue(rabbitmq, "stomp")
+    topic = {"destination": f"/topic/{queue.name}", "headers": {"durable": "true", "auto-delete": "false"}}
+
+    async def run():
+        await started(tmp_path, queue.source(**topic))
+        stomp_send(rabbitmq, topic["destination"], A)
+        async with following(tmp_path, queue.source(tls=True, **rabbitmq.client_certificate, **topic)) as service:
+            await soon(lambda: payloads(service) == [A])
+            assert not warnings(service)
+        for edit, left in ((topic | {"client_id": "me"}, "the subscription sardonyx"), ({}, "stomp:")):
+            async with following(tmp_path, queue.source(**edit)) as service:
+                assert f"what the broker has kept for {left}" in warnings(service)
+
+    asyncio.run(run())
