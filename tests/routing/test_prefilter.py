@@ -254,8 +254,9 @@ def test_the_webhook_gets_the_notifications_of_a_single_service(pair: Pair) -> N
     unwanted = ("<quote", "<order total='5'", alert("near-0")[:90], alert("far-0")[:90])
     expected = [each for each in documents(0) if not each.startswith(unwanted) and "idle-0" not in each]
     assert [record.value().decode() for record in records] == expected
-    assert records[0].key().decode() == f"{pair.topic}-0-20"
-    assert dict(records[0].headers()).keys() == {"document-id", "stream", "timestamp", "arrival-time"}
+    assert pair.notified("big") == [f"{pair.topic}-0-20"]
+    names = {"sardonyx-name", "idempotency-key", "stream", "timestamp", "arrival-time"}
+    assert dict(records[0].headers()).keys() == names
 
     pair.change(CHANGES[0])
     pair.abort("<refund aborted=''/>")
@@ -274,7 +275,7 @@ def test_files_without_a_checkpoint_and_a_checkpoint_of_the_other_mode(pair: Pai
     inbox = pair.folder / "inbox"
     inbox.mkdir()
     files = {"a.xml": b"<order total='5'/>", "b.xml.gz": gzip.compress(b"<order total='250'/>")}
-    files |= {"c.xml": alert("stated", FAR).encode(), "d.xml": b"<mark>%s</mark>" % (b"x" * 2**20)}
+    files |= {"c.xml": alert("stated", FAR).encode(), "d.xml": b"<mark>%s</mark>" % os.urandom(2**20).hex().encode()}
     for name, content in files.items():
         (inbox / name).write_bytes(content)
     path = pair.folder / "pipeline.yaml"
@@ -315,6 +316,6 @@ def test_killed_while_subscriptions_change(pair: Pair) -> None:
     spark = pair.start()
     pair.publish()
     pair.check(spark)
-    handed_over = [record.key() for record in pair.admin.read(pair.wanted) if record.key()]
+    handed_over = [dict(record.headers())["sardonyx-name"] for record in pair.admin.read(pair.wanted)]
     assert len(set(handed_over)) < len(handed_over), "no batch was replayed"
     print(f"{pair.rounds * len(documents(0))} documents, {len(pair.received['/behind'])} notifications")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gzip
 from collections.abc import Iterator
 from datetime import UTC, datetime
 from pathlib import Path
@@ -39,12 +40,12 @@ class Selection:
             PipelineSettings(source={"stream": "s"}, subscriptions=str(store.engine.url), sink=SINK, prefilter=True)
         )
 
-    def rows(self, *payloads: Any, stream: str = "s", profile: str = "cap") -> list[dict[str, Any]]:
+    def rows(self, *payloads: Any, stream: str = "s") -> list[dict[str, Any]]:
         self.prefilter.filters.poll()
         index = self.prefilter.filters.build(self.settings, None).broker.index
         reference: Any = SimpleNamespace(index=lambda: index, limits=Limits().model_dump(), unpacking={})
         envelopes = [each for name in Profile.names() for each in Profile.load(name).envelopes]
-        task = WantedTask(reference, envelopes, Limits(), Profile.load(profile).model_dump())
+        task = WantedTask(reference, envelopes, Limits(), 2000)
         columns = pa.array(payloads), pa.array(["id"] * len(payloads)), pa.array([stream] * len(payloads))
         return [row for part in task([columns]) for row in part.to_pylist()]
 
@@ -128,11 +129,11 @@ def test_an_area_needs_the_alerts_that_cancellations_inherit_from(selection: Sel
 
 def test_what_is_sent(selection: Selection) -> None:
     selection.store.register_many([("all", "/*")])
-    rows = selection.rows(alert("7"), edxl(alert("8")), "<?xml version='1.0' encoding='iso-8859-1'?><é/>", None)
-    assert [row["stated_id"] for row in rows] == ["7", "8", None, None]
+    large = f"<a>{' ' * 2000}</a>"
+    rows = selection.rows(alert("7"), large, "<?xml version='1.0' encoding='iso-8859-1'?><é/>", None)
+    assert (rows[0]["payload"].decode(), gzip.decompress(rows[1]["payload"]).decode()) == (alert("7"), large)
     assert rows[2]["payload"] == "<?xml version='1.0'?><é/>".encode()
-    assert [row["reason"] is not None for row in rows] == [False, False, False, True]
-    assert [row["stated_id"] for row in selection.rows(invoice("9"), sbdh(invoice("9")), profile="ubl")] == ["9", None]
+    assert [row["failure_kind"] for row in rows] == [None, None, None, "missing_payload"]
 
 
 def test_a_batch_waits_for_the_store(selection: Selection, monkeypatch: pytest.MonkeyPatch) -> None:

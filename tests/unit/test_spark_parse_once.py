@@ -46,9 +46,9 @@ def test_unwrapping_parses_no_bare_document():
     assert _core.parse_count() == before
 
 
-def test_the_prefilter_takes_ids_from_the_parse_that_selects(selection):  # noqa: F811
+def test_the_prefilter_parses_each_document_and_envelope_once(selection):  # noqa: F811
     selection.store.register_many([Subscription("b", "/*[*[local-name() = 'identifier'] = 'b']")])
     for payloads, parses in (([alert("a"), alert("b")], 2), ([atom(alert("a")), atom(alert("b"))], 4)):
         before = _core.parse_count()
-        assert [row["stated_id"] for row in selection.rows(*payloads)] == [None, "b"]
+        assert [row["payload"] for row in selection.rows(*payloads)] == [None, payloads[1].encode()]
         assert _core.parse_count() - before == parses

@@ -1,15 +1,14 @@
-"""Which documents a payload holds, and which ids they state. The service and Spark's prefilter must agree on both."""
+"""Which documents a payload holds, and which ids they state."""
 
 from __future__ import annotations
 
 from typing import Literal, NamedTuple
 
-from sardonyx.errors import DocumentError
 from sardonyx.inputs.envelopes import root_name
 from sardonyx.profiles.profile import Facts, Profile
 from sardonyx.settings import Limits
 
-__all__ = ["Content", "Handling", "contents_of", "handling_of", "stated_id"]
+__all__ = ["Content", "Handling", "contents_of", "handling_of"]
 
 Handling = Literal["read", "unwrap", "keep"]
 """A payload is read as one document, or unwrapped, or kept as a whole envelope whose contents give it no id."""
@@ -46,18 +45,3 @@ def contents_of(profile: Profile, payload: bytes | str, handling: Handling, limi
     if handling == "unwrap" and (contents := profile.unwrap(payload, limits)):
         return [Content(each, profile.facts(each, brief=True), was_wrapped=True) for each in contents]
     return [Content(payload, profile.facts(payload, brief=True), was_wrapped=False)]
-
-
-def stated_id(profile: Profile, payload: bytes | str, limits: Limits) -> str | None:
-    """The first id that a stream with default settings takes from a payload that comes without an id.
-
-    >>> cap = Profile.load("cap")
-    >>> stated_id(cap, cap.sample("storm.xml"), Limits()), stated_id(cap, "<alert", Limits())
-    ('morven-2026-0412', None)
-    """
-    handling = handling_of(profile, payload, unwrap=None)
-    try:
-        contents = [] if handling == "keep" else contents_of(profile, payload, handling, limits)
-    except DocumentError:
-        return None
-    return next(filter(None, (each.facts.document_id for each in contents)), None)

@@ -27,6 +27,8 @@ def source_files(spark: SparkSession, source: SourceSettings) -> SourceFiles:
         defaults |= {"recursiveFileLookup": "true", **(_WITHOUT_CHECKSUMS if is_local else {})}
     if source.format == "kafka":  # Spark's default includes aborted records
         defaults["kafka.isolation.level"] = "read_committed"
+        if "includeheaders" not in map(str.lower, source.options):
+            defaults["includeHeaders"] = "true"
     if path is None:
         return SourceFiles(None, None, defaults | source.options, is_local)
     steps, literal = path.rstrip("/").split("/"), 0

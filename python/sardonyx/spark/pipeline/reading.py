@@ -11,11 +11,13 @@ from pyspark.sql.types import BinaryType, IntegralType, StringType
 
 from sardonyx.errors import SettingsError
 from sardonyx.inputs.documents import FileReader
+from sardonyx.inputs.messages import CONTENT_HEADERS, HEADERS, MessageReader
 from sardonyx.profiles import Profile
 from sardonyx.spark.column.population import local_dtd
 from sardonyx.spark.inputs.chunks import chunk_rows
 from sardonyx.spark.inputs.envelopes import unwrapped
 from sardonyx.spark.inputs.listing import SourceFiles, without_authority
+from sardonyx.spark.inputs.messages import NO_HEADERS, ReadTask, headers_named
 from sardonyx.spark.inputs.records import document_rows
 from sardonyx.spark.pipeline.location import source_files
 from sardonyx.spark.pipeline.settings import PipelineSettings
@@ -37,12 +39,15 @@ _SQL_SETTINGS = {
 }
 """How the source and its SQL expressions are interpreted, unless `PipelineSettings.spark` says otherwise."""
 
+_READ, _STATED_TIME = "sardonyx_read", "sardonyx_stated_time"
+
 
 def source_documents(spark: SparkSession, settings: PipelineSettings, opened: OpenedFiles | None = None) -> DataFrame:
     """`document_id`, `payload`, `stream` and `timestamp` of each document; a stream if there is a checkpoint.
 
     Files, records and extracted documents also have `error`, the reason for a missing payload. The tasks of files
-    report to `opened`. Raises `SettingsError`, and Spark's errors.
+    report to `opened`. For a prefilter, messages keep their `original` payload or get the `suffix` of their part, and
+    Kafka's records keep `key` and `headers`. Raises `SettingsError`, and Spark's errors.
     """
     # Spark binds these settings when it analyses a plan, and packs files as the reader's session says. So a private
     # copy of the session reads, and the caller's, unchanged, gets the plan: a query is then among its `streams`.
@@ -76,6 +81,12 @@ def _documents(
         "stream": sf.coalesce(sf.expr(source.stream_column or "null").cast("string"), sf.lit(source.stream)),
         "timestamp": sf.expr(source.timestamp or "null"),
     }
+    is_split = source.record is not None or source.extract is not None
+    is_binary = not is_files and (source.format == "kafka" or not is_split) and _is_binary(found, columns["payload"])
+    if settings.prefilter and is_binary and not is_split:
+        columns["original"] = columns["payload"]
+    if source.format == "kafka" and ("headers" in found.columns or source.key_is_id):
+        found, columns = _with_headers(found, columns, settings, is_binary)
     has_paths = is_files or (source.extract is None and {"path", "modificationTime"} <= set(found.columns))
     if source.record is not None and has_paths:
         found = _unpacked(found.select("path", "modificationTime"), settings, is_local, opened)
@@ -87,8 +98,8 @@ def _documents(
         documents = found.withColumn("document_id", sf.concat("document_id", "suffix")).select(*columns, "error")
     else:
         documents = _select(found, **columns)
-        if source.record is not None or source.extract is not None:
-            documents = _decoded(documents, settings).select(*columns, "error")
+        if is_split:
+            documents = _decoded(documents, settings).select(*columns, "error", *["suffix"] * ("headers" in columns))
     if source.profile is not None and not settings.prefilter:  # the service unwraps what it is handed
         documents = unwrapped(documents, Profile.load(source.profile), settings.limits)
     if source.timestamp and (
@@ -99,7 +110,42 @@ def _documents(
         # Joins evaluate a stream's XPath only for documents without a timestamp.
         own_time = sf.when(sf.col("stream").isin(*declared), None).otherwise(sf.col("timestamp"))
         documents = documents.withColumn("timestamp", own_time)
+    if _STATED_TIME in columns:
+        documents = documents.withColumn("timestamp", sf.coalesce(_STATED_TIME, "timestamp")).drop(_STATED_TIME)
     return documents
+
+
+def _with_headers(
+    records: DataFrame, columns: dict[str, Column], settings: PipelineSettings, is_binary: bool
+) -> tuple[DataFrame, dict[str, Column]]:
+    """Kafka's records, and their columns as keys and headers say. An expression in the settings outranks a header."""
+    source, nothing = settings.source, sf.lit(None).cast("binary")
+    has_own_id, has_own_time = source.is_of_transport("document_id"), source.is_of_transport("timestamp")
+    names = [name for name in HEADERS if has_own_time or name not in ("timestamp", "arrival-time")]
+    own = headers_named(sf.col("headers") if "headers" in records.columns else sf.expr(NO_HEADERS), names)
+    key, headers = sf.col("key") if source.key_is_id else nothing, own
+    if settings.prefilter:  # only these headers decide whether a document is wanted; the service reads the others
+        key, headers = nothing, headers_named(own, ("stream", *CONTENT_HEADERS))
+    dated = frozenset(settings.joins.timestamps or ())
+    reader = MessageReader(source.stream, dated, refuses_unreadable_time=False, empty_fault=None)
+    task, read = ReadTask(reader, settings.limits), sf.col(_READ)
+    records = records.withColumn(_READ, task.column(headers, key, columns["payload"] if is_binary else nothing))
+    named = sf.expr(source.stream_column or "null").cast("string")
+    stated = {"stream": sf.coalesce(named, read["stream"], sf.lit(source.stream))}
+    if is_binary:
+        stated["payload"] = sf.coalesce(read["payload"], columns["payload"])
+    if settings.prefilter:
+        stated |= {"key": sf.col("key"), "headers": own}
+    else:
+        if has_own_id:
+            stated["document_id"] = sf.coalesce(read["document_id"], columns["document_id"])
+        if has_own_time:
+            stated[_STATED_TIME] = sf.timestamp_micros(read["timestamp_us"])
+    return records, columns | stated
+
+
+def _is_binary(frame: DataFrame, column: Column) -> bool:
+    return isinstance(frame.select(column).schema[0].dataType, BinaryType)
 
 
 def _unpacked(files: DataFrame, settings: PipelineSettings, is_local: bool, opened: OpenedFiles | None) -> DataFrame:

@@ -98,12 +98,19 @@ class SourceSettings(Settings, frozen=True):
     )
     timestamp: str | None = Field(
         default=None,
-        description="The event time for joins, as a column or expression. Default: the XPath in `joins.timestamps`, "
-        "else the time of the file or Kafka record.",
+        description="The event time for joins, as a column or expression. Default: Kafka's header `timestamp`, "
+        "else the XPath in `joins.timestamps`, else the time of the file or Kafka record.",
     )
-    stream: str | None = Field(default=None, description="The name of the stream that all documents belong to.")
+    stream: str | None = Field(
+        default=None, description="The stream of the documents, unless a Kafka header names another."
+    )
     stream_column: str | None = Field(
         default=None, description="The stream of each document, as a column or expression."
+    )
+    key_is_id: bool | None = Field(
+        default=None,
+        description="For Kafka: whether the key is the id of a record without the header `document-id`, as in the "
+        "service. By default topic, partition and offset are the id.",
     )
 
     @model_validator(mode="before")
@@ -212,6 +219,10 @@ class PipelineSettings(Settings, frozen=True):
         default=False,
         description="Instead of notifications, write the documents that the service may need to the Kafka topic of "
         "`sink`. `subscriptions` is the URL of the service's store.",
+    )
+    prefilter_profiles: tuple[str, ...] = Field(
+        default=(),
+        description="For `prefilter`: the folders of your own profiles, for the other streams that headers name.",
     )
     checkpoint: str | None = Field(
         default=None,

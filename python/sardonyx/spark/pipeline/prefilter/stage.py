@@ -9,7 +9,6 @@ from typing import Any
 
 from pyspark.sql import Column, DataFrame
 from pyspark.sql import functions as sf
-from pyspark.sql.types import StringType
 
 from sardonyx.errors import SubscriptionFileError
 from sardonyx.profiles import Profile
@@ -17,6 +16,7 @@ from sardonyx.spark.column.functions import Matcher
 from sardonyx.spark.column.udf import column_function
 from sardonyx.spark.pipeline.messages import kafka_record_bytes
 from sardonyx.spark.pipeline.prefilter.filters import NecessaryFilters
+from sardonyx.spark.pipeline.prefilter.records import forwarded_records
 from sardonyx.spark.pipeline.prefilter.task import WantedTask
 from sardonyx.spark.pipeline.settings import PipelineSettings
 
@@ -26,7 +26,8 @@ STORE_PATIENCE_S = 300.0
 """How long a batch waits for a store that cannot be read."""
 
 _RETRY_S = 2.0
-_HEADER_BYTES = 4
+_HEADERS_BYTES = 8192
+"""The room in a record that a payload leaves for headers, or else it is compressed."""
 _LOGGED = 20
 """Dead letters of a batch that are logged one by one."""
 _LOG = logging.getLogger("sardonyx")
@@ -39,9 +40,9 @@ class Prefilter:
         """Raises `SettingsError` for an unknown profile."""
         self._settings = settings
         # The store does not say which profiles the service uses, and too many documents do no harm.
-        self._profiles = [
-            Profile.load(name) for name in dict.fromkeys([*Profile.names(), settings.source.profile]) if name
-        ]
+        names = dict.fromkeys([*Profile.names(), settings.source.profile, *settings.prefilter_profiles])
+        self._profiles = [Profile.load(name) for name in names if name]
+        self._warns_of_keys = settings.source.key_is_id is None and settings.source.is_of_transport("document_id")
         self.filters = NecessaryFilters(settings.subscriptions, self._profiles)
         """What the batches are matched with."""
 
@@ -61,26 +62,29 @@ class Prefilter:
     def column(self, matcher: Matcher) -> Column:
         """The column `matches` for `hand_over`, of a matcher with the `filters`."""
         envelopes = tuple(dict.fromkeys(each for profile in self._profiles for each in profile.envelopes))
-        source = self._settings.source
-        naming = None
-        if source.profile is not None and source.is_of_transport("document_id"):
-            naming = Profile.load(source.profile).model_dump()  # executors need not have its folder
-        task = WantedTask(matcher.index.reference(), envelopes, self._settings.limits, naming)
+        room, _ = kafka_record_bytes(self._settings.sink.options)
+        task = WantedTask(matcher.index.reference(), envelopes, self._settings.limits, room - _HEADERS_BYTES)
         function = column_function(task)
         column: Column = function(sf.col("payload"), sf.col("document_id"), sf.col("stream"))
         return column.alias("matches")
 
     def hand_over(self, documents: DataFrame) -> dict[str, int]:
-        """Write the wanted documents, and log those that cannot be written; returns the counts."""
+        """Write the wanted documents, and for the service's dead letters those that fail; returns the counts."""
         # Cached and counted, because Spark's Kafka sink delivers no `Observation`.
-        records = self._records(documents).persist()
+        records = forwarded_records(documents, self._settings).persist()
         try:
-            totals = ("count(*) documents", "count(value) handed_over", "count(refusal) dead_letters")
-            counts: dict[str, int] = records.selectExpr(*totals).collect()[0].asDict()
+            totals = ("count(*) documents", "count(value) - count(refusal) handed_over", "count(refusal) dead_letters")
+            counts: dict[str, int] = records.selectExpr(*totals, "count_if(has_unread_key) keys").collect()[0].asDict()
+            if counts.pop("keys") and self._warns_of_keys:
+                self._warns_of_keys = False
+                _LOG.warning(
+                    "records have keys, which the service would take for document ids, and by which it would recognise "
+                    "retries. Set source.key_is_id to true for that, or to false to confirm ids from offsets"
+                )
             if counts["dead_letters"]:
                 for (refusal,) in records.select("refusal").dropna().take(_LOGGED):
                     _LOG.warning("document %r is not handed over: %s", *refusal)
-            if counts["handed_over"]:
+            if counts["handed_over"] or counts["dead_letters"]:
                 wanted = records.withColumn("position", sf.monotonically_increasing_id()).dropna(subset="value")
                 # One task and one partition: the service's joins refuse a document that a later one has overtaken.
                 ordered = wanted.repartition(1).sortWithinPartitions("timestamp", "position")
@@ -89,32 +93,3 @@ class Prefilter:
         finally:
             records.unpersist()
         return counts
-
-    def _records(self, documents: DataFrame) -> DataFrame:
-        """A row for each document: its Kafka record, or its `refusal`, or only nulls if it is not wanted."""
-        name, payload = sf.col("document_id"), sf.col("matches.payload")
-        key = sf.when(sf.col("matches.stated_id").isNull(), name)  # without an id, the service's profile assigns it
-        texts = {"document-id": key, "stream": sf.col("stream"), "timestamp": _iso_timestamp(documents)}
-        # A document without an id is named after its Kafka record, which is another record if this batch is repeated.
-        texts["idempotency-key"] = sf.when(key.isNull(), name)
-        if self._settings.source.is_of_transport("timestamp"):
-            texts["arrival-time"] = texts["timestamp"]  # so that `joins.timestamps` of the service takes precedence
-        pairs = (sf.struct(sf.lit(each).alias("key"), texts[each].cast("binary").alias("value")) for each in texts)
-        headers = sf.filter(sf.array(*pairs), lambda header: header["value"].isNotNull())
-        size = sf.octet_length(payload) + sf.octet_length(sf.concat_ws("", key, *texts.values()))
-        room, advice = kafka_record_bytes(self._settings.sink.options)
-        is_too_large = size > room - sum(len(each) + _HEADER_BYTES for each in texts)
-        unread = [sf.col("error.message")] if "error" in documents.columns else []
-        reason = sf.coalesce(*unread, "matches.reason", sf.when(is_too_large, advice))
-        record = {"key": key, "value": payload, "headers": headers, "timestamp": sf.col("timestamp")}
-        return documents.select(
-            *(sf.when(payload.isNotNull() & reason.isNull(), record[each]).alias(each) for each in record),
-            sf.when(reason.isNotNull(), sf.struct(name, reason.alias("reason"))).alias("refusal"),
-        )
-
-
-def _iso_timestamp(documents: DataFrame) -> Column:
-    """Text is in ISO 8601 already, or invalid, which the service reports."""
-    if isinstance(documents.schema["timestamp"].dataType, StringType):
-        return sf.col("timestamp")
-    return sf.date_format("timestamp", "yyyy-MM-dd'T'HH:mm:ss.SSSSSSXXX")

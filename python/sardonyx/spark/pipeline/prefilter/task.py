@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+import gzip
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from typing import Any
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -15,8 +15,6 @@ from sardonyx.errors import DocumentError
 from sardonyx.inputs.encoding import as_bytes
 from sardonyx.inputs.envelopes import Envelope, unwrap
 from sardonyx.inputs.parsed import trees_of, with_tree
-from sardonyx.profiles import Profile
-from sardonyx.profiles.naming import stated_id
 from sardonyx.settings import Limits
 from sardonyx.spark.column.answers import answers
 from sardonyx.spark.schemas import arrow_type
@@ -30,7 +28,7 @@ WANTED, ENVELOPE = "wanted\n", "envelope\n"
 
 @dataclass(frozen=True, slots=True)
 class WantedTask:
-    """`payload`, `document_id` and `stream` in; the `payload` of a wanted document out, or why there is none to send.
+    """`payload`, `document_id` and `stream` in; a wanted document's `payload` out, or the `failure` to get it.
 
     What cannot be parsed or decided here is wanted: the service has its own limits, and keeps the dead letters.
     """
@@ -38,13 +36,13 @@ class WantedTask:
     index: IndexReference
     envelopes: Sequence[Envelope]
     limits: Limits
-    naming: Mapping[str, Any] | None = None
-    """The fields of the profile that finds `stated_id`, an id that a wanted document or its contents state."""
-    kind = StructType().add("payload", BinaryType()).add("stated_id", StringType()).add("reason", StringType())
+    compress_above_bytes: int
+    """A larger payload might not fit into a record."""
+    kind = StructType().add("payload", BinaryType()).add("failure_kind", StringType()).add("failure", StringType())
 
     def __call__(self, columns: Iterable[tuple[pa.Array, ...]]) -> Iterator[pa.Array]:
         """Decide on all batches of one task."""
-        index, profile = self.index.index(), Profile(**self.naming) if self.naming else None
+        index = self.index.index()
         # The trees of a portion's envelopes and wanted documents, by payload, because `ask` may not get every row.
         trees: dict[bytes | str, _core.Tree] = {}
 
@@ -58,21 +56,21 @@ class WantedTask:
         for part, hits, errors in answers(columns, ("payload", "document_id", "stream"), self.index, ask):
             payloads = part.column("payload")
             wanted = _rows(hits, WANTED)
-            reasons: list[str | None] = [None] * part.num_rows
-            for row, message in zip(errors["document"].to_pylist(), errors["message"].to_pylist(), strict=True):
-                if payloads[row].is_valid and part.column("document_id")[row].is_valid:
+            kinds: list[str | None] = [None] * part.num_rows
+            failures = kinds.copy()
+            for error in errors.select(["document", "kind", "message"]).to_pylist():
+                if payloads[row := error["document"]].is_valid and part.column("document_id")[row].is_valid:
                     wanted.add(row)
                 else:
-                    reasons[row] = message
+                    kinds[row], failures[row] = error["kind"], error["message"]
             sent: list[bytes | None] = [None] * part.num_rows
-            stated: list[str | None] = [None] * part.num_rows
             for row in wanted | _rows(hits, ENVELOPE):
                 payload = _value(payloads[row])
                 payload = with_tree(payload, trees.get(payload))
                 if row in wanted or self._holds_wanted(index, payload, part.column("stream")[row].as_py()):
-                    sent[row] = as_bytes(payload)
-                    stated[row] = stated_id(profile, payload, self.limits) if profile and payload else None
-            arrays = [pa.array(sent, pa.binary()), pa.array(stated, pa.string()), pa.array(reasons, pa.string())]
+                    value = as_bytes(payload)
+                    sent[row] = gzip.compress(value, 6, mtime=0) if len(value) > self.compress_above_bytes else value
+            arrays = [pa.array(sent, pa.binary()), pa.array(kinds, pa.string()), pa.array(failures, pa.string())]
             yield pa.StructArray.from_arrays(arrays, fields=list(arrow_type(self.kind)))
 
     def _holds_wanted(self, index: _core.Index, envelope: bytes | str, stream: str | None) -> bool:

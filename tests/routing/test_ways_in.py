@@ -1,0 +1,212 @@
+"""The table of messages in one Kafka topic, read by the service, a site, a pipeline and the prefilter."""
+
+import gzip
+import json
+import os
+import pickle
+import random
+import subprocess
+import sys
+import uuid
+from contextlib import contextmanager
+from datetime import datetime
+
+import pytest
+from confluent_kafka import Producer
+
+from sardonyx import Broker, BrokerSettings, Document, Limits, Subscription
+from sardonyx.kafka import clients
+from sardonyx.kafka.records import Received
+from sardonyx.routing import Network, Router, Sites
+from sardonyx.routing.kafka.data.outbox import route
+from tests.routing.kafka_sites import FAST_JAVA
+from tests.service.conftest import client_of, make
+from tests.support.cases.messages import CASES, LATIN, TIME, assert_read_alike, has_last, stored_by
+from tests.support.containers import zipped
+from tests.support.kafka_admin import Administrator, until
+
+WANTED = "/r[. = 'Zürich']"
+ON_SPARK = """
+import pickle, sys
+from sardonyx.spark import PipelineSettings, local_session, run_pipeline
+from sardonyx.spark.sites.runner import CONNECTOR
+
+spark = local_session(1, settings={**CONNECTOR, "spark.driver.memory": "600m", "spark.sql.shuffle.partitions": "1"})
+for settings in pickle.load(sys.stdin.buffer):
+    run_pipeline(PipelineSettings(**settings), spark=spark)
+"""
+
+
+@pytest.fixture
+def admin(cluster):
+    return Administrator(cluster[0])
+
+
+def topic_with(admin, records):
+    """A new topic with some values, headers and keys."""
+    admin.create(topic := uuid.uuid4().hex, config={"max.message.bytes": str(10**7)})
+    writer = Producer({**admin.cluster, "message.max.bytes": 10**7})
+    for value, headers, key in records:
+        writer.produce(topic, value, key, headers=headers)
+    assert writer.flush(60) == 0
+    return topic
+
+
+def table_in(admin):
+    return topic_with(admin, [(each.body, each.headers, each.key) for each in CASES])
+
+
+@contextmanager
+def reading(folder, admin, topic, **source):
+    streams = {"shop": {"sources": [{"kafka": "main", "topic": topic, **source}]}, "doors": {"events": True}}
+    service = make(folder, kafka={"main": admin.cluster}, streams=streams)
+    for stream in ("shop", "other", "doors"):
+        service.register(Subscription(stream, WANTED, stream=stream))
+    with client_of(service):
+        yield service
+
+
+def at_a_site(records, limits=None, **options):
+    """The documents in `matched`, the kinds of the dead letters, and the notification ids."""
+    broker = Broker(BrokerSettings(limits=limits or Limits()))
+    broker.register("wanted", WANTED)
+    written = route(Router("solo", Sites([("solo", "solo")]), broker), records, {}, **options)
+    documents = []
+    for record in (each for each in written if each.topic == "matched"):
+        said = {name: value.decode() for name, value in record.headers}
+        timestamp = datetime.fromisoformat(said["timestamp"])
+        documents.append(Document(said["document-id"], record.value, said.get("stream"), timestamp))
+    kinds = [json.loads(each.value)["error"]["kind"] for each in written if each.topic == "dead-letters"]
+    return documents, kinds, {each.key for each in written if each.topic == "notifications"}
+
+
+def test_in_the_service_and_at_a_site(admin, tmp_path):
+    topic = table_in(admin)
+    with reading(tmp_path, admin, topic) as service:
+        until(lambda: has_last(service) and len(service.dead_letters()) >= 4, "the last record")
+        assert_read_alike("kafka", *stored_by(service))
+    assert_read_alike("site", *at_a_site(map(clients.received, admin.read(topic)))[:2])
+
+
+def test_a_site_can_take_ids_from_offsets():
+    headers = [None, None, [("document-id", b"given")], [("sardonyx-service", b"1:2")]]
+    records = [Received(b"customer", f"<r n='{n}'>Zürich</r>".encode(), it, 0, n, 0) for n, it in enumerate(headers)]
+    assert len(at_a_site(records)[2]) == 2
+    documents, _, notification_ids = at_a_site(records, key_is_id=False)
+    assert [each.document_id for each in documents] == ["solo-0-0", "solo-0-1", "given", "customer"]
+    assert len(notification_ids) == 4
+
+
+def test_a_site_bounds_what_one_record_unpacks_to():
+    archive = zipped({f"{n}.xml": "<r>Zürich</r>".encode().ljust(600) for n in range(2)})
+    assert at_a_site([Received(b"k", archive, None, 0, 0, 0)], Limits(document_bytes=1024)) == ([], ["limit"], set())
+
+
+def test_a_network_reads_text_as_a_broker_does():
+    network = Network([("a", "b")])
+    network.register("b", "all", "/order")
+    delivery = network.publish("a", Document("1", '\ufeff<?xml version="1.0" encoding="utf-16"?><order/>'))
+    assert (len(delivery.notifications["b"]), delivery.dead_letters) == (1, {})
+
+
+def on_spark(*pipelines):
+    """Run pipelines in one session; returns the log."""
+    environment, given = {**FAST_JAVA, **os.environ}, pickle.dumps(pipelines)
+    done = subprocess.run([sys.executable, "-c", ON_SPARK], input=given, capture_output=True, env=environment)
+    print(done.stderr.decode())
+    assert done.returncode == 0
+    return done.stderr.decode()
+
+
+def source_of(admin, topic, **more):
+    options = {"kafka.bootstrap.servers": admin.cluster["bootstrap.servers"], "subscribe": topic}
+    return {"format": "kafka", "options": {**options, "startingOffsets": "earliest"}, "stream": "shop", **more}
+
+
+def prefilter_of(admin, topic, folder, **source):
+    """The settings of a prefilter for a new service in a folder, and the topic between them."""
+    wanted = topic_with(admin, [])
+    with reading(folder, admin, wanted):
+        sink = {"kafka.bootstrap.servers": admin.cluster["bootstrap.servers"], "topic": wanted}
+    settings = {"prefilter": True, "subscriptions": f"sqlite:///{folder}/data/sardonyx.db"}
+    return settings | {
+        "source": source_of(admin, topic, **source),
+        "sink": {"format": "kafka", "options": sink},
+    }, wanted
+
+
+def outcome(folder, admin, topic, **source):
+    """The documents and dead letters of a service that has read a whole topic."""
+    end = [len(admin.read(topic))]
+    with reading(folder, admin, topic, group=topic, **source) as service:
+        until(lambda: [offset for offset, _ in admin.offsets(topic).values()] == end, "the end of the topic")
+        return stored_by(service)
+
+
+def fields(documents):
+    return [(each.document_id, each.stream, each.timestamp, each.payload) for each in documents]
+
+
+@pytest.mark.spark
+@pytest.mark.timeout(900)
+def test_the_prefilter_changes_nothing(admin, tmp_path):
+    one = "<r>Zürich</r>".encode()
+    batch = gzip.compress("<all><r n='1'>Zürich</r><r n='2'>Zürich</r></all>".encode("latin-1"))
+    repeats = [
+        *[(one, {"document-id": "retried"}, None), (one, {"idempotency-key": "7"}, None), (one, {}, b"key")] * 2,
+        *[(one, {"stream": "doors"}, b"door-1"), (one, {"stream": "doors", "idempotency-key": "8"}, b"door-1")] * 2,
+        (one + b" " * 2**21, {}, None),
+        (None, {}, b"deleted"),
+    ]
+    given = [{"document-id": "b", "stream": "other", "timestamp": TIME}, {"idempotency-key": "9"}, {}]
+    batches = [(batch, LATIN | each, None) for each in given * 2]
+    incompressible = one + b"<!--%b-->" % random.Random(1).randbytes(2**20 + 99).hex().encode()
+    others = [(one, {"stream": "unread"}, None), (one, {}, b"customer"), (incompressible, {}, None)]
+    sources = {
+        "table": (table_in(admin), {"key_is_id": True}),
+        "repeats": (topic_with(admin, repeats), {"key_is_id": True}),
+        "records": (topic_with(admin, batches), {"record": "r"}),
+        "others": (topic_with(admin, others), {}),
+    }
+    runs = {name: prefilter_of(admin, topic, tmp_path / name, **more) for name, (topic, more) in sources.items()}
+    log = on_spark(*(settings for settings, _ in runs.values()), runs["repeats"][0])  # the last is a replay
+    behind = {name: outcome(tmp_path / name, admin, wanted) for name, (_, wanted) in runs.items()}
+
+    assert_read_alike("prefilter", *behind["table"])
+    assert [each.value() for each in admin.read(runs["table"][1])] == [each.body for each in CASES]
+    for name, source in {
+        "table": {},
+        "repeats": {},
+        "records": {"record": "r", "skip_repeated_records": False},
+    }.items():
+        documents, kinds = outcome(tmp_path / f"direct-{name}", admin, sources[name][0], **source)
+        assert (fields(behind[name][0]), set(behind[name][1])) == (fields(documents), set(kinds)), name
+    assert [len(behind[name][0]) for name in ("repeats", "records")] == [7, 8]
+    documents, kinds = behind["others"]
+    assert ([each.document_id for each in documents], kinds) == ([f"{sources['others'][0]}-0-1"], ["limit"])
+    assert log.count("Set source.key_is_id") == 1
+
+
+@pytest.mark.spark
+@pytest.mark.timeout(900)
+def test_in_a_pipeline(admin, tmp_path):
+    """The results show a document's stream by the subscription, and its time by a join with an earlier mark."""
+    mark = (b"<mark>Z\xc3\xbcrich</mark>", {"timestamp": "2026-05-04T07:59:59Z"}, None)
+    topic = topic_with(admin, [mark, *((each.body, each.headers, each.key) for each in CASES)])
+    copy = {"query": f"for $r in {WANTED} return $r", "language": "xquery"}
+    dated = {"id": "dated", "query": "/mark->a FOLLOWED BY{a = b, 1 s} /r->b", "language": "xscl"}
+    (path := tmp_path / "s.json").write_text(
+        json.dumps([dated, *({"id": s, "stream": s, **copy} for s in ("shop", "other"))])
+    )
+    sink = {"format": "json", "path": str(tmp_path / "out")}
+    settings = {"subscriptions": str(path), "sink": sink, "checkpoint": str(tmp_path / "state")}
+    log = on_spark({"source": source_of(admin, topic, key_is_id=True), **settings})
+    rows = [json.loads(line) for file in tmp_path.glob("out/**/part-*.json") for line in file.read_text().splitlines()]
+    times = {row["document_id"]: datetime.fromisoformat(TIME) for row in rows if row.get("subscription_id") == "dated"}
+    documents = [
+        Document(row["document_id"], row["result"], row["subscription_id"], times.get(row["document_id"]))
+        for row in rows
+        if row.get("subscription_id") in ("shop", "other")
+    ]
+    assert_read_alike("pipeline", documents, [row["error"]["kind"] for row in rows if row.get("error")])
+    assert "its header timestamp is 'soon'" in log
