@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from dataclasses import replace
 from typing import Any
 
 from pyspark.sql import Column, DataFrame, SparkSession
@@ -170,7 +171,8 @@ def _decoded(messages: DataFrame, settings: PipelineSettings) -> DataFrame:
 
 def _reader(settings: PipelineSettings, spark: SparkSession) -> FileReader:
     source = settings.source
-    return FileReader.of(source.record, local_dtd(settings.dtd, spark), settings.limits, source.extract)
+    reader = FileReader.of(source.record, local_dtd(settings.dtd, spark), settings.limits, source.extract)
+    return replace(reader, trims=not settings.prefilter)
 
 
 def _in_session_zone(documents: DataFrame) -> DataFrame:
