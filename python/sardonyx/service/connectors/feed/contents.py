@@ -9,7 +9,7 @@ from urllib.parse import urljoin
 from sardonyx._core import is_json
 from sardonyx.errors import DocumentError
 from sardonyx.inputs.charsets import apply_charset
-from sardonyx.inputs.containers import container_format
+from sardonyx.inputs.containers import HEAD_BYTES, container_format
 from sardonyx.inputs.documents import FileReader
 from sardonyx.inputs.feeds import Entry, read_feed
 from sardonyx.inputs.feeds.html_text import advertised_feeds, is_html
@@ -122,7 +122,7 @@ class ContentsReader:
                 contents.envelopes[name + suffix] = decoded, own
 
         body, content_type = response.payload, response.headers.get("Content-Type")
-        if container_format(body[:512]) is None:
+        if container_format(body[:HEAD_BYTES]) is None:
             if not has_records:
                 add(body, "", content_type)
                 return contents
