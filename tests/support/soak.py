@@ -16,7 +16,7 @@ PARTS = {
     "spark-3.5": [f"{_VERSIONS}[3.5]"],
     "spark-4.0": [f"{_VERSIONS}[4.0]"],
     "spark-newest": [f"{_VERSIONS}[newest]"],
-    "wheel": ["tests/spark/test_spark_submit.py"],
+    "wheel": ["tests/spark/test_spark_submit.py", "tests/extras/"],
     "service": ["tests/service/"],
     "service-kills": ["tests/service/test_crashes.py", "tests/service/standby/", "tests/service/deadlines/test_kills"],
     "service-memory": ["tests/service/test_soak.py"],

@@ -1,0 +1,1 @@
+"""Tests of the extras in pyproject.toml."""
