@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import tomllib
 from pathlib import Path
 
 import click
@@ -21,3 +22,11 @@ def test_the_command_of_the_container(repository: Path) -> None:
     given, others, _ = serve.make_parser(click.Context(serve)).parse_args(options)
     assert len(given) == 2
     assert not others
+
+
+def test_the_container_installs_known_extras_in_their_locked_versions(repository: Path) -> None:
+    text = (repository / "Containerfile").read_text()
+    known = tomllib.loads((repository / "pyproject.toml").read_text())["project"]["optional-dependencies"]
+    named = {name for names in re.findall(r"EXTRAS=(\S+)", text) for name in names.split(",")}
+    assert {"service", "kafka", "mqtt", "amqp091", "stomp"} <= named <= known.keys()
+    assert all("constraints.txt" in line for line in text.splitlines() if "pip install" in line)
