@@ -11,11 +11,12 @@ import pytest
 from sardonyx.service import Service
 from sardonyx.service.operations.backup import restore
 from tests.releases.archives import extract
-from tests.releases.writers import tenants
+from tests.releases.writers import outages, tenants
 from tests.releases.writers.service import resume, settings_of
 
-FIXTURE = Path(__file__).with_name("fixtures") / "f61aa92" / "service"
-TENANTS = Path(__file__).with_name("fixtures") / "9a070ee" / "tenants"
+FIXTURES = Path(__file__).with_name("fixtures")
+FIXTURE = FIXTURES / "f61aa92" / "service"
+OUTAGES = FIXTURES / "65502f1" / "outages"
 
 
 def assert_continued(found, expected, is_restored, varying=("match_count",)):
@@ -57,22 +58,36 @@ def test_the_service_continues(data, tmp_path):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("data", ["data", "restored"])
-def test_tenants_and_channels_continue(data, tmp_path):
+@pytest.mark.parametrize("release", ["9a070ee", "65502f1"])
+def test_tenants_and_channels_continue(release, data, tmp_path):
     """With their keys, quotas, open joins, suspensions, undelivered mail, and links that were mailed before."""
-    extract(TENANTS / "service.tar.xz", tmp_path)
+    extract(FIXTURES / release / "tenants" / "service.tar.xz", tmp_path)
     if data == "restored":
         restore(tenants.settings_of(tmp_path / data), tmp_path / "backup.db")
     found = tenants.resume(tmp_path / data, tmp_path / "secrets.json")
-    expected = json.loads((TENANTS / "expected.json").read_text())
+    expected = json.loads((FIXTURES / release / "tenants" / "expected.json").read_text())
     for old in expected["tenants"]:  # the memory of the same tuples depends on their layout
         old["usage"]["join_state_bytes"] = pytest.approx(old["usage"]["join_state_bytes"], rel=0.05)
     assert_continued(found, expected, data == "restored", varying=("match_count", "url"))
 
 
-def test_the_migration_keeps_every_row(tmp_path):
-    extract(TENANTS / "service.tar.xz", tmp_path)
+@pytest.mark.slow
+@pytest.mark.parametrize("copy", outages.COPIES)
+def test_deadlines_that_wait_for_sources_fire_as_in_the_release(copy, tmp_path, caplog):
+    """The operator's and a tenant's, with their ids, postponed times and outages; also totals and a held digest."""
+    extract(OUTAGES / "service.tar.xz", tmp_path)
+    found = asyncio.run(outages.resume(tmp_path, copy))
+    expected = json.loads((OUTAGES / "expected.json").read_text())
+    assert_continued(found, expected, is_restored=False, varying=("number", "document", "url"))
+    assert "rebuilding the join state" not in caplog.text, "a snapshot is unreadable"
+    assert caplog.text.count("rebuilt the join state") <= (copy == "restored")
+
+
+@pytest.mark.parametrize(("release", "version"), [("9a070ee", "0008"), ("65502f1", "0015")])
+def test_the_migration_keeps_every_row(release, version, tmp_path):
+    extract(FIXTURES / release / "tenants" / "service.tar.xz", tmp_path)
     with closing(sqlite3.connect(tmp_path / "data" / "sardonyx.db")) as database:
-        assert database.execute("SELECT * FROM sardonyx_version").fetchall() == [("0008",)]
+        assert database.execute("SELECT * FROM sardonyx_version").fetchall() == [(version,)]
         selects = []
         tables = "SELECT name FROM sqlite_schema WHERE type = 'table' AND name <> 'sardonyx_version'"
         for (table,) in database.execute(tables).fetchall():

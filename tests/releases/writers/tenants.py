@@ -7,7 +7,6 @@ import asyncio
 import json
 import re
 import sys
-import tarfile
 import tempfile
 from contextlib import contextmanager
 from datetime import timedelta
@@ -16,9 +15,10 @@ from unittest.mock import patch
 
 from fastapi.testclient import TestClient
 
-from sardonyx import Document
+from sardonyx import Document, __version__
 from sardonyx.service import Service, ServiceSettings, create_app
 from sardonyx.service.operations.backup import backup
+from tests.releases.archives import pack, write_lists
 from tests.releases.writers.constants import INVALID_PATTERN
 from tests.releases.writers.service import NOON, SECRET, STORM, order, receiving, square, wait_until
 from tests.service.clock import SimulatedClock
@@ -41,7 +41,6 @@ SUBSCRIPTIONS = {
         "ids": IDS,
         "shipped": {"query": SHIPPED, "language": "xscl", "endpoint": "desk"},
         "words": {"query": "/memo[sx:contains-words(., 'CO₂')]", "endpoint": "desk"},
-        "invalid pattern": {"query": INVALID_PATTERN.query, "language": "xpath3"},
     },
     "acme": {
         "ids": {**IDS, "stream": "shop", "endpoint": "ana"},
@@ -58,6 +57,8 @@ SUBSCRIPTIONS = {
         "ships": {"query": "/ship"},
     },
 }
+if __version__ == "0.2.0":  # later releases refuse the pattern
+    SUBSCRIPTIONS["operator"]["invalid pattern"] = {"query": INVALID_PATTERN.query, "language": "xpath3"}
 LISTS = ("subscriptions", "endpoints", "notifications", "dead-letters")
 
 
@@ -188,11 +189,8 @@ def resume(data, secrets_file):
 
 if __name__ == "__main__":
     target = Path(sys.argv[1])
-    target.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory() as name:
         fill(Path(name))
-        with tarfile.open(target / "service.tar.xz", "w:xz") as archive:
-            archive.add(name, ".")
+        pack(Path(name), target / "service.tar.xz")
         expected = resume(Path(name, "data"), Path(name, "secrets.json"))
-    lists = (f"{json.dumps(key)}: [\n" + ",\n".join(map(json.dumps, rows)) + "]" for key, rows in expected.items())
-    (target / "expected.json").write_text("{\n" + ",\n".join(lists) + "\n}\n")
+    write_lists(expected, target / "expected.json")

@@ -1,0 +1,184 @@
+"""Saves join states with open deadlines and totals, and how the release continues from them.
+
+In the repository's root, with the Python of the release: `python -m tests.releases.writers.deadlines FOLDER`.
+"""
+
+import sys
+import tempfile
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from sardonyx import Broker, BrokerSettings, Document, JoinSettings, Limits, PublishReport, Subscription
+from tests.releases.archives import pack, write_lists
+
+START = datetime(2025, 5, 1, tzinfo=UTC)
+UNSHIPPED = "/order[id->a] NOT FOLLOWED BY{a = b, 10 h} /ship[id->b]"
+SPENT = "/payment[card->c][amount->v] GROUP{c, 20 h} HAVING sum(v) > 100"
+QUERIES = {
+    "unshipped": UNSHIPPED,
+    "longer": UNSHIPPED.replace("10 h", "30 h"),
+    "large": UNSHIPPED.replace("/order", "/order[n > 5]"),
+    "incomplete": "SELECT <r>{$a}</r> FROM /order[id->a][n->p] NOT FOLLOWED BY{a = b WHERE q >= p, 30 h} "
+    "/ship[id->b][n->q]",
+    "unbilled": UNSHIPPED.replace("NOT ", "") + " NOT FOLLOWED BY{b = c, 30 h} /bill[id->c]",
+    "too few": "/order[id->a][n->p] FOLLOWED BY{a = b WHERE q < p, 30 h} /ship[id->b][n->q]",
+    "changed": "/train[id->a][track->p] NEXT{a = b WHERE p != q, 30 h} /train[id->b][track->q]",
+    "spent": SPENT,
+    "spent more": SPENT.replace("100", "200"),
+    "ever": "SELECT <r card='{$c}'>{$total}</r> FROM /payment[card->c] GROUP{lower-case(c), INF} HAVING count() >= 4",
+    "shops": "/payment[card->c][shop->s] GROUP{c, 20 h} HAVING count(distinct s) >= 3",
+    "publisher": "SELECT <lost>{$p}</lost> FROM /order[id->a][n->p] NOT FOLLOWED BY{a = b, 10 h} /ship[id->b] "
+    "PUBLISH lost",
+    "reader": "lost/lost[n->k] GROUP{k, 30 h} HAVING count() >= 3",
+}
+BILLED = "/order[id->a] NEXT{a = b, 10 h} /ship[id->b] FOLLOWED BY{b = c, 30 h} /bill[id->c]"
+
+
+def at(hours: float) -> datetime:
+    return START + timedelta(hours=hours)
+
+
+def event(name: str, hours: float, **children: Any) -> Document:
+    """A document with a child element for each value, or for each item of a list."""
+    values = [(tag, each) for tag, given in children.items() for each in (given if type(given) is list else [given])]
+    content = "".join(f"<{tag}>{value}</{tag}>" for tag, value in values)
+    return Document(f"{name} {values[0][1]} at {hours}", f"<{name}>{content}</{name}>", "shop", at(hours))
+
+
+def joins(queries: dict[str, str]) -> list[Subscription]:
+    return [Subscription(name, query, "xscl") for name, query in queries.items()]
+
+
+BATCHES = [
+    [
+        event("order", 0, id=1, n=4),
+        event("payment", 1, card="K", amount="40.25", shop="a"),
+        event("order", 2, id=2, n=4),
+        event("train", 3, id=1, track=1),
+        event("order", 4, id=[3, 4], n=9),
+        event("order", 5, id=5, n=4),
+    ],
+    [
+        event("ship", 6, id=3, n=2),
+        event("order", 7, id=6, n=4),
+        event("payment", 8, card="L", amount=150, shop="a"),
+        event("payment", 10, card="K", amount=30, shop="b"),
+    ],
+    [
+        event("order", 11, id="é", n=7),
+        event("train", 11, id=1, track=2),
+        event("payment", 12, card="K", amount=30, shop="b"),
+    ],
+    [
+        event("ship", 13, id=6, n=4),
+        event("train", 14, id=1, track=3),
+        event("payment", 15, card="K", amount=100, shop="c"),
+        event("payment", 16, card="L", amount=1, shop="a"),
+        event("bill", 17, id=6),
+        event("ship", 18, id=1, n=1),
+        event("payment", 30, card="L", amount=100, shop="a"),
+        event("bill", 99, id=0),
+    ],
+]
+"""The second and the third batch end exactly at a deadline, which only an advance or a later document fires."""
+
+Step = Subscription | Document | datetime
+"""What to register or publish, or the time to advance to."""
+
+
+class Scenario(NamedTuple):
+    """The steps before and after the state is saved."""
+
+    settings: BrokerSettings
+    before: list[Step]
+    after: list[Step]
+
+
+_BEFORE: list[Step] = [*joins(QUERIES), *BATCHES[0], *joins({"newer": UNSHIPPED, "newer total": SPENT})]
+_BEFORE += [*BATCHES[1], at(10.5), *BATCHES[2]]
+_LATENESS = JoinSettings(lateness=timedelta(hours=5))
+SCENARIOS = {
+    "in order": Scenario(BrokerSettings(), _BEFORE, [BATCHES[2][-1], at(12.5), *BATCHES[3]]),
+    # Documents arrive behind the advance, and between a train and what was its next report.
+    "out of order": Scenario(
+        BrokerSettings(joins=_LATENESS),
+        _BEFORE,
+        [
+            event("payment", 8, card=["M", "L"], amount=5, shop="b"),
+            event("train", 10.75, id=1, track=5),
+            event("ship", 9, id=2, n=4),
+            event("ship", 6, id=5, n=4),
+            at(99),
+        ],
+    ),
+    # The newer subscription has not seen the nearest partner.
+    "two partners": Scenario(
+        BrokerSettings(joins=_LATENESS),
+        [
+            *joins({"older": BILLED}),
+            event("ship", 2, id=1),
+            *joins({"newer": BILLED}),
+            event("order", 1, id=1),
+            event("ship", 3, id=1),
+            event("bill", 9, id=0),
+        ],
+        [event("bill", 10, id=1)],
+    ),
+    # A state near its limit packs the tuples that only wait.
+    "packed": Scenario(
+        BrokerSettings(joins=JoinSettings(state_bytes=40_000)),
+        [*joins({"unshipped": UNSHIPPED}), *(event("order", number / 10, id=number) for number in range(40))],
+        [*(event("ship", 5, id=number) for number in range(40) if number % 8), at(99)],
+    ),
+    # A possible partner and a possible summand have exceeded their budget.
+    "undecided": Scenario(
+        BrokerSettings(limits=Limits(cost_limit=20_000)),
+        [
+            *joins({"unshipped": UNSHIPPED, "spent": SPENT}),
+            event("order", 0, id=1),
+            event("payment", 1, card="K", amount=60),
+            event("ship", 2, id=list(range(2_000))),
+            event("payment", 2, card=list(range(2_000)), amount=1),
+            event("order", 3, id=2),
+        ],
+        [event("payment", 4, card="K", amount=60), at(99)],
+    ),
+}
+
+
+def rows_of(report: PublishReport) -> list[list[Any]]:
+    """Notifications and dead letters as JSON values."""
+    return [
+        [one.subscription_id, one.kind, one.notification_id, list(one.documents), str(one.due), one.result]
+        for one in report.notifications
+    ] + [[one.subscription_id or "", one.kind, one.document_id] for one in report.dead_letters]
+
+
+def play(broker: Broker, steps: list[Step]) -> list[list[Any]]:
+    """What the steps report; each row begins with the number of its step."""
+    found = []
+    for number, step in enumerate(steps):
+        if isinstance(step, Subscription):
+            broker.register(step)
+        else:
+            report = broker.publish(step) if isinstance(step, Document) else broker.advance(step)
+            found += [[number, *row] for row in sorted(rows_of(report))]
+    return found
+
+
+def main(target: Path) -> None:
+    expected = {}
+    with tempfile.TemporaryDirectory() as folder:
+        for name, (settings, before, after) in SCENARIOS.items():
+            broker = Broker(settings)
+            play(broker, before)
+            broker.save(Path(folder, f"{name}.sdx"))
+            broker.save_state(Path(folder, f"{name}.state"))
+            expected[name] = play(broker, after)
+        pack(Path(folder), target / "states.tar.xz")
+    write_lists(expected, target / "expected.json")
+
+
+if __name__ == "__main__":
+    main(Path(sys.argv[1]))
