@@ -10,6 +10,7 @@ from functools import partial
 from pathlib import Path
 
 import pytest
+import yaml
 
 from sardonyx import Broker, Document, Subscription, routing
 from sardonyx.errors import SettingsError
@@ -196,3 +197,38 @@ def test_the_service_says_where_its_subscriptions_are_in_force(tmp_path, cluster
         assert client.get("/v1/site").json()["in_force"] is False
         until(lambda: client.get("/v1/site").json()["not_in_force_at"] == [b], "the stopped site alone")
         assert f"not yet in force at {b}." in client.get("/").text
+
+
+def test_a_transformation_that_is_edited_in_an_outage_gets_the_waiting_document(tmp_path, cluster):
+    sites = Sites(tmp_path, cluster[0], [("a", "b")])
+    order = f"<order><id>1</id><name>N</name><note>{'x' * 2000}</note></order>".encode()
+    with sites.running("b"), client_of(make_service(tmp_path, site=site_file(sites, "a"))) as client:
+
+        def subscribe(field):
+            given = {"query": f"for $o in /order[{field}] return $o/{field}", "language": "xquery"}
+            client.put("/v1/subscriptions/s", json=given).raise_for_status()
+            until(lambda: [field in one["query"] for one in registered(sites, "a").values()] == [True], "its filter")
+
+        with sites.running("a"):
+            subscribe("id")
+            until(lambda: client.get("/v1/site").json()["in_force"], "in force")
+        sites.publish("b", [Document("1", order)])
+        until(lambda: sites.records("b", f"link.{sites.prefix}a"), "the order waits")
+        subscribe("name")
+        with sites.running("a"):
+            until(lambda: "<name>N</name>" in client.get("/v1/notifications").text, "the new result")
+
+
+def test_events_need_sites_that_take_no_key_for_an_id(tmp_path, cluster):
+    sites, streams = Sites(tmp_path, cluster[0], [("a", "b")]), {"doors": {"events": True}}
+    file = Path(site_file(sites, "a"))
+    with pytest.raises(SettingsError, match="events needs `key_is_id: false`"):
+        make_service(tmp_path, site=file, streams=streams)
+    file.write_text(yaml.safe_dump(yaml.safe_load(file.read_text()) | {"key_is_id": False}))
+    with client_of(service := make_service(tmp_path, site=file, streams=streams)):
+        until(lambda: service.sources() and not service.disconnected, "the connection")
+        for second in "12":  # from another site, which takes keys for ids
+            headers = {"document-id": "door-1", "stream": "doors", "timestamp": f"2026-05-04T10:00:0{second}Z"}
+            sites.admin.send(sites.settings["a"].topic("matched"), [("door-1", "<open/>")], headers=headers)
+        until(service.dead_letters, "the report")
+        assert "`key_is_id: false` at the site where it was published" in service.dead_letters()[0].message

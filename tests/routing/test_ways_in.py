@@ -7,6 +7,7 @@ import pickle
 import random
 import subprocess
 import sys
+import time
 import uuid
 from contextlib import contextmanager
 from datetime import datetime
@@ -47,7 +48,8 @@ def topic_with(admin, records):
     admin.create(topic := uuid.uuid4().hex, config={"max.message.bytes": str(10**7)})
     writer = Producer({**admin.cluster, "message.max.bytes": 10**7})
     for value, headers, key in records:
-        writer.produce(topic, value, key, headers=headers)
+        behind_s = 60 if headers.get("timestamp") else 0  # a producer with another clock
+        writer.produce(topic, value, key, headers=headers, timestamp=int(1000 * (time.time() - behind_s)))
     assert writer.flush(60) == 0
     return topic
 

@@ -59,7 +59,10 @@ def header_codec(content_type: str | None) -> str | None:
         return None
     header = Message()
     header["Content-Type"] = content_type[:_HEAD_BYTES]
-    return codec_of(header.get_content_charset(""))
+    try:
+        return codec_of(header.get_content_charset(""))
+    except (TypeError, ValueError):  # from malformed parameters of RFC 2231
+        return None
 
 
 def own_codec(payload: bytes) -> str | None:

@@ -2,16 +2,18 @@
 
 import asyncio
 import json
+import os
 
 import pytest
 
 from sardonyx import Subscription
+from sardonyx.errors import SettingsError
 from sardonyx.inputs.messages import MessageReader
 from sardonyx.kafka.records import Received, read_record
 from sardonyx.service.contracts import Batch, Message, Source, SourceSettings
 from sardonyx.service.sources.runner import Runner
 from tests.service.conftest import client_of, make
-from tests.support.feeds import Poller, serving
+from tests.support.feeds import Poller, folder_poller, serving
 from tests.support.formats import alert, edxl
 
 PATH = "/v1/streams/s/documents"
@@ -147,18 +149,48 @@ def test_an_envelope_keeps_equal_events_unless_they_state_one_id(tmp_path):
     assert pushed(service_with(tmp_path, events=True, profile="cap"), batches) == (5, [])
 
 
-@pytest.mark.parametrize(("events", "count"), [(True, 6), (None, 2)])
-def test_polled_records(tmp_path, events, count):
+def polled(folder, responses, events, **source):
+    """The number of documents once a URL has served some responses."""
+
     async def run():
         async with serving() as site:
-            source = SourceSettings(feed=f"{site.url}/doors", record="door")
-            poller = Poller(service := service_with(tmp_path, events=events), "s", source)
-            for each in [*STATES, STATES[-1]]:
-                site.put("/doors", f"<all>{each}</all>")
+            settings = SourceSettings(feed=f"{site.url}/doors", **source)
+            poller = Poller(service := service_with(folder, events=events, sources=[settings]), "s", settings)
+            for each in responses:
+                site.put("/doors", each)
                 await poller.look()
             found = len(service.documents())
             await service.stages.supervisor.shared.aclose()
             await service.close()
             return found
 
-    assert asyncio.run(run()) == count
+    return asyncio.run(run())
+
+
+def test_polled_records_are_events_or_a_window_as_the_source_says(tmp_path):
+    responses = [f"<all>{each}{each}</all>" for each in [*STATES, STATES[-1]]]
+    assert polled(tmp_path / "new", responses, True, record="door", skip_repeated_records=False) == 12
+    assert polled(tmp_path / "window", responses, True, record="door", skip_repeated_records=True) == 2
+    with pytest.raises(SettingsError, match="in a stream of events, set skip_repeated_records"):
+        polled(tmp_path, responses, True, record="door")
+
+
+@pytest.mark.parametrize(("events", "count"), [(True, 3), (None, 1)])
+def test_polled_json_messages_with_equal_documents(tmp_path, events, count):
+    windows = [json.dumps([{"n": n, "x": STATES[0]} for n in each]) for each in ((1, 2), (2, 3))]
+    assert polled(tmp_path, windows, events, extract="/x") == count
+
+
+def test_a_file_of_events_that_grows_or_is_replaced(tmp_path):
+    (folder := tmp_path / "in").mkdir()
+
+    async def run():
+        poller = folder_poller(service := service_with(tmp_path, events=True), "s", folder, record="door")
+        for version, (states, count) in enumerate([("ab", 2), ("aba", 3), ("ac", 5), ("ab", 7), ("ab", 7), ("ac", 9)]):
+            (folder / "doors.xml").write_text(f"<all>{''.join(map(DOOR.format, states))}</all>")
+            os.utime(folder / "doors.xml", (version, version))
+            await poller.look()
+            assert len(service.documents()) == count
+        await service.close()
+
+    asyncio.run(run())

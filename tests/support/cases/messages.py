@@ -65,6 +65,7 @@ CASES = [
     case("undeclared Latin-1", "!encoding", encode=packed(bytes, "latin-1")),
     case("charset", "*", LATIN, packed(bytes, "latin-1")),
     case("charset in capitals", "*", {"Content-Type": LATIN["content-type"]}, packed(bytes, "latin-1")),
+    case("malformed content type", "*", {"content-type": "text/xml; charset=utf-8; name*=a; name*0=b"}),
     case("wrong default charset", "*", LATIN),
     case("UTF-8 that declares Latin-1", "*", UTF8, declared="ISO-8859-1"),
     case("UTF-8 that declares UTF-16", "*", UTF8, declared="utf-16"),

@@ -11,6 +11,7 @@ import time
 from collections import Counter
 from collections.abc import AsyncGenerator, Generator, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import islice
 from pathlib import Path
 from typing import IO, Annotated, Any
 
@@ -117,8 +118,10 @@ class FolderSource(Source):
         broker = context.shared.settings.broker
         self._intake, self._memory = context.shared.intake, context.memory
         self._decoder = self._intake.decoder(self._memory.source_id, context.stream, settings)
-        # By default `_messages` keeps equal records apart, and skips only those of the file's earlier versions.
-        self._decoder.skips_repeated_records = settings.skip_repeated_records is not False
+        is_default = settings.record is not None and settings.skip_repeated_records is None
+        self._has_events = is_default and context.stream in self._intake.events.streams
+        # Otherwise `_messages` by default keeps equal records apart, and skips those of the file's earlier versions.
+        self._decoder.skips_repeated_records = settings.skip_repeated_records is not False and not self._has_events
         self._has_messages = settings.extract is not None
         """Whether the files are JSON messages, whose documents the runner extracts and splits."""
         self._reader = FileReader(limits=with_json(broker.limits)) if self._has_messages else self._decoder.reader
@@ -201,7 +204,7 @@ class FolderSource(Source):
         # Size, time, hash, and the last number of a document when that was published.
         *_, published, number = self._memory.items.get(file.name, "").rjust(3).split(" ")
         with open(file.path, "rb") as opened:
-            content, kept = yield from self._inspect(opened, has_time)
+            content, kept, unchanged = yield from self._inspect(opened, has_time, published)
             known.is_broken = content is None
             if content is None:
                 return
@@ -210,7 +213,8 @@ class FolderSource(Source):
                     return  # it is being written again
                 opened.seek(0)
                 whole = Message(None, file.name, since=int(number or 0) if published else 0)
-                for message in self._messages(whole, kept or self._reader.items(opened, file.path)):
+                items = islice(kept or self._reader.items(opened, file.path), unchanged, None)
+                for message in self._messages(whole, items):
                     self._batch.messages.append(message)
                     yield size_of(message.payload)
         del self._unfinished[file.name]
@@ -221,26 +225,35 @@ class FolderSource(Source):
         counts: Counter[int] = Counter()
         for item in items:
             message = self._decoder.part(file, item)
-            if message.idempotency_key and self._compares_by_file:
+            if self._has_events:  # a replaced file may have an equal event at the same position
+                message = message._replace(since=file.since)
+            elif message.idempotency_key and self._compares_by_file:
                 if (digest := hash(item.payload)) in counts or len(counts) < _COUNTED_RECORDS:
                     counts[digest] += 1
                 place = counts[digest] or 1
                 message = message._replace(idempotency_key=f"{message.idempotency_key}/{file.name} {place}")
             yield message
 
-    def _inspect(self, opened: IO[bytes], has_time: bool) -> Generator[int, None, tuple[str | None, list[Item]]]:
+    def _inspect(
+        self, opened: IO[bytes], has_time: bool, published: str
+    ) -> Generator[int, None, tuple[str | None, list[Item], int]]:
         """The hash of a file's content; None if it has time left and looks unfinished. Yields as `_read`.
 
         If the file is one document, that is returned too. Archives and dumps may not fit in memory.
+        If a file of events has only grown since its hash was `published`, the number of its former records follows.
         """
         digest, last = hashlib.blake2b(digest_size=8), None  # of one document, this is its `fingerprint`
-        for last in self._reader.items(opened, "", on_skip=lambda _: None):
+        unchanged = 0
+        for count, last in enumerate(self._reader.items(opened, "", on_skip=lambda _: None), 1):
             digest.update(last.suffix.encode())
             digest.update(untrimmed(last.payload) if isinstance(last.payload, bytes) else last.payload.kind.encode())
+            if self._has_events and digest.hexdigest() == published:
+                unchanged = count
             yield size_of(last.payload)
         if has_time and last is not None and not self._ends_well(last):
-            return None, []
-        return digest.hexdigest(), [last] if last and not last.suffix and isinstance(last.payload, bytes) else []
+            return None, [], 0
+        kept = [last] if last and not last.suffix and isinstance(last.payload, bytes) else []
+        return digest.hexdigest(), kept, unchanged
 
     def _ends_well(self, last: Item) -> bool:
         if isinstance(last.payload, DocumentError):

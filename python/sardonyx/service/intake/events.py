@@ -21,6 +21,10 @@ LOST_EVENT = (
     "the document equals an earlier document and was dropped as a duplicate, but a join reads it. If equal messages "
     "are separate events, set `events: true` for the stream; if they are repeats, set `events: false`"
 )
+_SHARED_ID = (
+    "a site sent the document with the id and content of an earlier document, so it was dropped as a duplicate. If it "
+    "is a separate event, set `key_is_id: false` at the site where it was published"
+)
 _REPORT_INTERVAL = timedelta(days=1)
 
 
@@ -56,7 +60,8 @@ class Events:
             kept[document.stream, document.payload] -= 1
             if kept[document.stream, document.payload] < 0:
                 dropped.append(document)
-        for position in self._readers(dropped):
+        events = [at for at, each in enumerate(dropped) if each.stream in self.streams]  # only sites bring these
+        for position in {*events, *self._readers(dropped)}:
             if self._is_due(dropped[position].stream) and not self._is_redelivered(dropped[position]):
                 self._report(dropped[position])
 
@@ -75,7 +80,8 @@ class Events:
 
     def _is_due(self, stream: str | None) -> bool:
         last, now = self._reported_at.get(stream), self._publishing.clock.now()
-        return self.is_watched(stream) and (last is None or abs(now - last) >= _REPORT_INTERVAL)
+        is_reported = stream in self.streams or self.is_watched(stream)
+        return is_reported and (last is None or abs(now - last) >= _REPORT_INTERVAL)
 
     def _is_redelivered(self, document: Document) -> bool:
         """Whether the store has this very message: by its timestamp, or for a record by its place in the source."""
@@ -90,7 +96,8 @@ class Events:
 
     def _report(self, document: Document) -> None:
         now = self._publishing.clock.now()
-        text = f"{LOST_EVENT}. This is reported once a day ({now:%Y-%m-%d})"
+        reason = _SHARED_ID if document.stream in self.streams else LOST_EVENT
+        text = f"{reason}. This is reported once a day ({now:%Y-%m-%d})"
         sources.quarantine_all(self._store, [(document, DeadLetter("duplicate", text, document.document_id))])
         self._reported_at[document.stream] = now
-        self._publishing.population.streams.warn(document, "duplicate", LOST_EVENT)
+        self._publishing.population.streams.warn(document, "duplicate", reason)

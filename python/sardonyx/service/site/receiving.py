@@ -16,6 +16,7 @@ from sardonyx.routing.records import SERVICE
 from sardonyx.routing.shards import header
 from sardonyx.service.connectors.kafka.cluster import Site
 from sardonyx.service.connectors.kafka.source import TopicSource
+from sardonyx.service.contracts.messages import Message
 from sardonyx.service.contracts.sources import Batch
 from sardonyx.service.sources.context import Context
 from sardonyx.store import outbox
@@ -46,8 +47,15 @@ class Receiver(TopicSource):
         self._has_offsets.set()
 
     def _batch(self, records: Sequence[Received]) -> Batch:
-        batch = super()._batch([each for each in records if not self._has_expired(each)])
-        return replace(batch, before_commit=partial(outbox.note_received, self._store))
+        records = [each for each in records if not self._has_expired(each)]
+        batch = super()._batch(records)
+        # Unless a service has published a document, a site may have made its id of a key that names a sensor.
+        messages = [
+            message._replace(is_known_by_content=not header(record, "source").startswith(SERVICE.encode()))
+            for message, record in zip(batch.messages, records, strict=True)
+            if isinstance(message, Message)
+        ]
+        return replace(batch, messages=messages, before_commit=partial(outbox.note_received, self._store))
 
     def _has_expired(self, record: Received) -> bool:
         """Whether a record is the service's own document, and older than `keep_days`.

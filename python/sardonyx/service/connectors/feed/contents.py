@@ -36,6 +36,8 @@ class Contents:
 
     entries: dict[str, tuple[Entry, Profile]] = field(default_factory=dict)
     documents: dict[str, Document] = field(default_factory=dict)
+    keys: list[str] = field(default_factory=list)
+    """The keys of `documents` in their order, with repeats."""
     envelopes: dict[str, tuple[bytes | str, dict[str, Document]]] = field(default_factory=dict)
     """By name, each member of an archive that was unwrapped, with its part of `documents`."""
     is_document: bool = False
@@ -118,6 +120,7 @@ class ContentsReader:
                 documents = self._intake.read(Message(masked, name + suffix), self._stream, FILES)
             own = dict(zip(keys, documents, strict=True))
             contents.documents |= own
+            contents.keys += keys
             if suffix and any(map(was_wrapped, documents)):
                 contents.envelopes[name + suffix] = decoded, own
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 import asyncio
 import io
 import logging
-from collections.abc import AsyncGenerator, Mapping, Sequence
+from collections import Counter
+from collections.abc import AsyncGenerator, Iterable, Iterator, Mapping, Sequence
 from contextlib import aclosing, suppress
 from dataclasses import replace
 from datetime import datetime, timedelta
@@ -73,6 +74,15 @@ class FeedSettings(PolledSettings, frozen=True):
         """The URL without credentials."""
         return public_url(self.feed)
 
+    def check_in(self, name: str, service_settings: Any) -> None:
+        """Raise `SettingsError` if a record that the next response has again may or may not be a new event."""
+        super().check_in(name, service_settings)
+        if self.record is not None and self.skip_repeated_records is None and service_settings.stream(name).events:
+            raise self._refusal(
+                "in a stream of events, set skip_repeated_records: true if a response lists earlier events again, or "
+                "false if all records of a changed response are new"
+            )
+
     def source(self, context: Any) -> Source:
         """The source that polls the URL."""
         return FeedSource(self, context)
@@ -112,9 +122,8 @@ class FeedSource(Source):
         """The hash of the last response that was one message with a link, and what `_version` made of it."""
         self._has_checked_version = self._has_logged_rebuild = False
         self._skips_rebuilds = not settings.notify_backlog
-        has_events = settings.record is not None and context.stream in context.shared.settings.event_streams
-        skips = settings.skip_repeated_records
-        self._repeats_records = has_events if skips is None else not skips
+        self._repeats_records = settings.skip_repeated_records is False
+        self._has_events = context.stream in context.shared.settings.event_streams
         self._every = timedelta(seconds=seconds)
         tenant = "" if context.tenancy is None else context.tenancy.prefix
         self._fetcher = settings.fetcher(pool, settings.feed, tenant)
@@ -174,6 +183,9 @@ class FeedSource(Source):
             return self._whole(version, {self._id: document.payload})
         if self._repeats_records and not contents.entries:
             records = {f"{self._id}#{key}": each.payload for key, each in contents.documents.items()}
+            if self._has_events:
+                keys = zip(_numbered(contents.keys), contents.keys, strict=True)
+                records = {f"{self._id}#{name}": contents.documents[key].payload for name, key in keys}
             return self._whole(fingerprint(response.payload), records)
         return self._parts(contents, known, response.url)
 
@@ -188,6 +200,8 @@ class FeedSource(Source):
         for each in found:
             if isinstance(each.content, DocumentError) and not (each.suffix and each.message):
                 raise each.content
+        if self._has_events:  # the rest of a message, or its place, may be all that tells two events apart
+            return dict(zip(_numbered(fingerprint(each.message or b"") for each in found), found, strict=True))
         return {fingerprint(it.content if isinstance(it.content, bytes) else it.message or b""): it for it in found}
 
     async def _messages(self, found: Mapping[str, Extracted]) -> AsyncGenerator[Batch, None]:
@@ -198,7 +212,7 @@ class FeedSource(Source):
                 yield batch
         else:
             # Several messages may link to one file.
-            repeats = None if self._repeats_records else f"a file of {name}"
+            repeats = None if self._repeats_records or self._has_events else f"a file of {name}"
             new = [
                 Message(each.message, f"{name}#{key}", idempotency_key=None if each.name else repeats)
                 for key, each in found.items()
@@ -392,3 +406,11 @@ def _by_date(entries: _Entries) -> _Entries:
 def _oldest_first(documents: list[Document]) -> list[Document]:
     """An archive has no order of its own, and a cancellation must follow its alert."""
     return sorted(documents, key=lambda each: each.timestamp.timestamp() if each.timestamp else float("inf"))
+
+
+def _numbered(keys: Iterable[str]) -> Iterator[str]:
+    """Keys with `~2`, `~3` and so on for their later occurrences."""
+    counts = Counter[str]()
+    for key in keys:
+        counts[key] += 1
+        yield key if counts[key] == 1 else f"{key}~{counts[key]}"

@@ -7,13 +7,13 @@ envelopes, Atom 0.3 and RSS in a namespace as one document.
 from __future__ import annotations
 
 import logging
-import re
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
 
 from sardonyx import _core
 from sardonyx.errors import DocumentError
+from sardonyx.inputs.encoding import declared_encoding
 from sardonyx.inputs.feeds.entries import Entry
 from sardonyx.inputs.feeds.formats import ENTRIES, EXTENSIONS, evaluate
 from sardonyx.inputs.feeds.reading import read_feed
@@ -30,7 +30,6 @@ __all__ = ["published_before", "warn_of_old_prefixes"]
 
 _logger = logging.getLogger("sardonyx")
 _OLD_ROOTS = ("", EXTENSIONS["atom"], EXTENSIONS["rdf"])
-_DECLARED = re.compile(rb"""<\?xml[^>]*?encoding\s*=\s*["']([\w.-]+)["']""")
 _MAX_CANDIDATES = 1000
 
 
@@ -98,6 +97,6 @@ def _fingerprint_pairs(response: Response) -> Iterator[tuple[str, str]]:
 def _old_text(feed: bytes) -> bytes | str:
     """Bytes that Python could not decode were cut at the offsets of characters."""
     with suppress(LookupError, UnicodeError):
-        if declared := _DECLARED.match(feed):
-            return feed.decode({"iso-8859-1": "cp1252"}.get(label := declared[1].decode().lower(), label))
+        if declared := declared_encoding(feed):
+            return feed.decode({"iso-8859-1": "cp1252"}.get(label := declared.label.lower(), label))
     return feed

@@ -21,7 +21,8 @@ def forwarded_records(documents: DataFrame, settings: PipelineSettings) -> DataF
     """A row for each of `source_documents` with the column `matches`; only nulls for a document that is not wanted.
 
     The value is the original one if that fits. A document that cannot be forwarded has a `refusal`, and its record
-    tells the service so. `has_unread_key` says whether the service, reading the source, would have used the key.
+    tells the service so. `has_unread_key` says whether the service, reading the source, would have used the key,
+    and `is_dated` whether a header replaces `timestamp`.
     """
     source, has = settings.source, set(documents.columns)
     nothing = sf.lit(None).cast("binary")
@@ -41,6 +42,7 @@ def forwarded_records(documents: DataFrame, settings: PipelineSettings) -> DataF
         "original": original,
         "decoded": sf.col("matches.payload"),
         "failure": failure,
+        "is_dated": _has(own, "timestamp"),
         "has_unread_key": (sf.length(key) > 0) & ~_has(own, "document-id"),
     }
     rows = documents.select(*(sf.when(is_sent, column).alias(name) for name, column in sent.items()))
@@ -69,6 +71,7 @@ def forwarded_records(documents: DataFrame, settings: PipelineSettings) -> DataF
         by_form(with_fault, headers, unlabelled).alias("headers"),
         sf.when(sf.col("failure").isNotNull(), sf.struct("document_id", "failure.message")).alias("refusal"),
         "timestamp",
+        "is_dated",
         "has_unread_key",
     )
 

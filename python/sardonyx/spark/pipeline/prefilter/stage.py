@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from pyspark.sql import Column, DataFrame
+from pyspark.sql import Column, DataFrame, Window
 from pyspark.sql import functions as sf
 
 from sardonyx.errors import SubscriptionFileError
@@ -85,11 +85,22 @@ class Prefilter:
                 for (refusal,) in records.select("refusal").dropna().take(_LOGGED):
                     _LOG.warning("document %r is not handed over: %s", *refusal)
             if counts["handed_over"] or counts["dead_letters"]:
-                wanted = records.withColumn("position", sf.monotonically_increasing_id()).dropna(subset="value")
-                # One task and one partition: the service's joins refuse a document that a later one has overtaken.
-                ordered = wanted.repartition(1).sortWithinPartitions("timestamp", "position")
+                ordered = _in_order(records)
                 writer = ordered.select("key", "value", "headers", sf.lit(0).alias("partition")).write
                 writer.format("kafka").options(**self._settings.sink.options).save()
         finally:
             records.unpersist()
         return counts
+
+
+def _in_order(records: DataFrame) -> DataFrame:
+    """The records to write, by time in one task: the service's joins refuse a document that a later one has overtaken.
+
+    Kafka's timestamp says little of a record that a header dates, so that record overtakes none of its partition.
+    """
+    placed = records.withColumns({"task": sf.spark_partition_id(), "position": sf.monotonically_increasing_id()})
+    latest = sf.max("timestamp").over(Window.partitionBy("task").orderBy("position"))
+    time = sf.when(sf.col("is_dated"), latest).otherwise(sf.col("timestamp"))
+    return (
+        placed.dropna(subset="value").repartition(1).withColumn("time", time).sortWithinPartitions("time", "position")
+    )
