@@ -42,7 +42,7 @@ class Wheel:
         if (name := _WHEEL.fullmatch(path.name)) is None:
             raise SettingsError(
                 f"{path} is not named like a wheel of Sardonyx, such as "
-                "sardonyx-0.3.0-cp311-abi3-manylinux_2_17_x86_64.whl; pip needs the name that the wheel was built with"
+                "sardonyx-0.4.0-cp311-abi3-manylinux_2_17_x86_64.whl; pip needs the name that the wheel was built with"
             )
         return cls(path, name["version"], tuple(name["platforms"].split(".")))
 
