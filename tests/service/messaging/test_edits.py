@@ -124,7 +124,7 @@ def test_the_session_of_release_0_3_is_found_also_if_the_upgrade_edits_the_topic
     queue, earlier = Queue(mosquitto, "mqtt"), make(tmp_path)
     key = (f"mqtt:127.0.0.1:{mosquitto.ports['mqtt']}/{queue.name}", "s")
     sources.load(earlier.store, *key)
-    sources.save(earlier.store, *key, {}, {"subscribed": "yes", "unconfirmed": ""}, ())
+    sources.save(earlier.store, *key, {"failures": 0}, {"subscribed": "yes", "unconfirmed": ""}, ())
     with mqtt_client(mosquitto, default_client_id(earlier.store.identity[:12], *key[::-1])) as client:
         client.subscribe(queue.name, qos=1)
         client.publish("other", qos=1).wait_for_publish(60)

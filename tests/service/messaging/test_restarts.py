@@ -5,7 +5,9 @@ import uuid
 from contextlib import suppress
 
 import pytest
+from fastapi.testclient import TestClient
 
+from sardonyx.service import create_app
 from sardonyx.service.connectors.messaging.offsets import StreamOffset
 from sardonyx.store import sources
 from tests.service.conftest import listening, make, soon
@@ -76,7 +78,7 @@ DESTINATIONS = {
         stomp("NAME", DOUBTED),
         stomp("NAME", KEPT, headers=ANYCAST),
         stomp("NAME::NAME", DOUBTED),
-        stomp("NAME::NAME", KEPT, headers=ANYCAST),
+        stomp("NAME::NAME", DOUBTED, headers=ANYCAST),
         stomp("/topic/NAME", LOST),
         stomp("/topic/NAME", KEPT, client_id="NAME", headers={"durable-subscription-name": "me"}),
     ],
@@ -138,7 +140,7 @@ def assert_kept_or_warned(folder, cases):
 @pytest.mark.parametrize(
     "name", ["mosquitto", "rabbitmq", *(pytest.param(each, marks=pytest.mark.soak) for each in ("artemis", "classic"))]
 )
-def test_every_kind_of_destination(name, request, tmp_path):
+def test_every_kind_of_destination(name, request, rabbitmq, tmp_path):
     broker = request.getfixturevalue(name)
     assert_kept_or_warned(tmp_path, [(Queue(broker, protocol), *rest) for protocol, *rest in DESTINATIONS[name]])
 
@@ -161,8 +163,9 @@ def test_the_api_the_console_the_metrics_and_the_log_have_the_warning(rabbitmq, 
             await connected(service)
             (shown,) = await (await client.get("/v1/sources")).json()
             assert (shown["status"], shown["error"], LOST in shown["warnings"][0]) == ("warning", None, True)
-            for page in ("/console/", "/console/sources"):
-                assert LOST in await (await client.get(page)).text()
+            console = TestClient(create_app(service))
+            console.get("/sign-in", params={"code": service.keys.sign_in_code()})
+            assert all(LOST in console.get(page).text for page in ("/", "/sources"))
             assert "sardonyx_sources_with_warnings 1" in await (await client.get("/metrics")).text()
 
     asyncio.run(run())

@@ -286,7 +286,7 @@ class Classic(MessageBroker):
     def __init__(self, folder: Path, java_options: Sequence[str] = ()) -> None:
         super().__init__(folder)
         self.ports = {name: free_port() for name in ("mqtt", "amqp10", "stomp")}
-        parts = ("broker", "kahadb-store", "amqp", "mqtt", "stomp")
+        parts = ("client", "broker", "kahadb-store", "amqp", "mqtt", "stomp")
         modules = [("org.apache.activemq", f"activemq-{part}", CLASSIC_VERSION) for part in parts]
         libraries = jars(f"activemq-{CLASSIC_VERSION}", *modules, ("org.slf4j", "slf4j-simple", "2.0.17"))
         urls = [f"{name.removesuffix('10')}://127.0.0.1:{port}" for name, port in self.ports.items()]

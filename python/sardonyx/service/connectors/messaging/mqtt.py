@@ -42,7 +42,7 @@ _UPTIME_SECONDS = 30
 """So stale the uptime may be. Mosquitto updates it every 10 seconds by default."""
 _MOSQUITTO_ALIASES = 10
 """Mosquitto's default limit on topic aliases. Other brokers are not asked for their uptime: some would disconnect."""
-_UNANSWERED_TICKS = 5
+_UNANSWERED_TICKS, _MOSQUITTO_TICKS = 20, 5
 """After a backlog, so long a silent broker may owe the answer to a ping. Mosquitto drops answers with the messages."""
 _NO_SUBSCRIBERS, _UNSPECIFIED, _PACKET_TOO_LARGE = 0x10, 0x80, 0x95
 _HEADER_BYTES = 10
@@ -125,7 +125,7 @@ class MqttLink(Link):
         self._is_version_5 = settings.version != "3.1.1"
         self._packet_bytes = 2**28
         self._may_ask_version = not settings.topic.startswith("$SYS/")
-        self._may_ask_uptime = False
+        self._seems_mosquitto = self._may_ask_uptime = self._renews_later = False
         self._own_requests: set[int | None] = set()
         """The packet ids of subscriptions to the broker's own topics."""
         self._left_topics: Sequence[str] = ()
@@ -162,6 +162,8 @@ class MqttLink(Link):
             self.earlier_topics = ()
         if self.earlier_topics:
             self.warnings["edit"] = f"it first reads what the broker has kept for {', '.join(self.earlier_topics)}"
+        elif self._settings.topic.startswith("$share/") and not self.is_new_session:
+            self._renews_later = True  # Artemis repeats all unacknowledged messages at a renewal
         elif not self.is_retiring:
             self._ask_for_topic()
             await self._wait_for_subscription()
@@ -193,7 +195,7 @@ class MqttLink(Link):
             self._client.excuse_silence()
         elif self._client.pings and self.gaps.is_counting:
             self._silent_ticks += 1
-            if self._silent_ticks > _UNANSWERED_TICKS:
+            if self._silent_ticks > (_MOSQUITTO_TICKS if self._seems_mosquitto else _UNANSWERED_TICKS):
                 self.fail("the broker has not answered a ping", ReconnectError)
                 return
         self._client.loop_misc()
@@ -216,6 +218,9 @@ class MqttLink(Link):
 
     def check_for_drops(self) -> bool:
         """After a backlog, fetch one more message for the sake of its packet id; and once, the uptime."""
+        if self._renews_later:
+            self._renews_later = False
+            self._ask_for_topic()
         if self._version_reply is not None and not self._version_reply.done():
             return False
         topics = [(_VERSION_TOPIC, 1)] if self._may_ask_version and self.gaps.end_backlog() else []
@@ -257,8 +262,9 @@ class MqttLink(Link):
             reason = f"the broker keeps a session for only {seconds} s; raise its limit on session expiry"
             self._not_durable(reason)
             self.is_durable = seconds > 0  # the next connection tells whether the session has expired
-        is_likely = getattr(told, "TopicAliasMaximum", 0) == _MOSQUITTO_ALIASES and self.notes.get("uptime", True)
-        self._may_ask_uptime = bool(self._may_ask_version and is_likely and not self._settings.assume_durable)
+        self._seems_mosquitto = getattr(told, "TopicAliasMaximum", 0) == _MOSQUITTO_ALIASES
+        will_answer = self._seems_mosquitto and self.notes.get("uptime", True)
+        self._may_ask_uptime = bool(self._may_ask_version and will_answer and not self._settings.assume_durable)
 
     def _check_uptime(self, payload: bytes) -> None:
         """Mosquitto confirms messages before it saves them, and after a crash presents the session that it saved."""

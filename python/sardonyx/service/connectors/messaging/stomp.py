@@ -186,9 +186,11 @@ class StompLink(Link):
         is_topic = destination.startswith(("/topic/", "topic://")) or kind == "MULTICAST"
         names = _SUBSCRIPTION_NAMES.get(self._broker, ())
         name = next(filter(None, map(headers.get, names)), None)
-        if kind == "ANYCAST":
+        if self._broker == "Artemis" and "::" in destination:
+            self._doubt_durability("read a fully qualified queue over AMQP 1.0")
+        elif kind == "ANYCAST":
             return
-        if destination.startswith(("/exchange/", "/temp-", "/remote-temp-", "/reply-queue/")):
+        elif destination.startswith(("/exchange/", "/temp-", "/remote-temp-", "/reply-queue/")):
             self._not_durable("the broker keeps nothing for an exchange or a temporary destination; read a queue")
         elif self._broker == "RabbitMQ":
             is_kept = headers.get("auto-delete") == "false" and headers.get("exclusive") != "true"

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 import logging
+import re
 import secrets
 from typing import NamedTuple
 from urllib.parse import urlsplit
@@ -112,7 +113,8 @@ def _may_inherit(old: _Key, new: _Key, settings: BrokerSourceSettings, *, is_tak
     if "mqtt" in (old.protocol, new.protocol):
         is_moved = not is_taken and (old.host, old.origin) == (new.host, new.origin)
         return old.protocol == new.protocol and (old.stream == new.stream or is_moved)
-    is_same_queue = old.name.endswith((f"/{settings.origin}", f"/{queue_in(settings.origin) or settings.origin}"))
+    origins = (old.origin, re.sub("^[^/]+/", "", old.origin))  # with and without a virtual host
+    is_same_queue = (queue_in(settings.origin) or settings.origin) in {queue_in(each) or each for each in origins}
     return is_same_queue and not is_taken and (old.stream == new.stream or old.host == new.host)
 
 
