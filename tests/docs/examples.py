@@ -82,7 +82,7 @@ def _compare(example: str, said: str, printed: str) -> None:
 def _interact(text: str, names: dict[str, object]) -> None:
     test = doctest.DocTestParser().get_doctest(text, names, "example", None, 0)
     output: list[str] = []
-    doctest.DocTestRunner(optionflags=doctest.ELLIPSIS).run(test, out=output.append, clear_globs=False)
+    doctest.DocTestRunner(verbose=False, optionflags=doctest.ELLIPSIS).run(test, out=output.append, clear_globs=False)
     names.update(test.globs)
     assert not output, "".join(output)
 

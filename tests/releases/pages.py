@@ -17,6 +17,8 @@ ROOT = Path(__file__).parents[2]
 ORDER = "<order total='250'><sku>K</sku><Who><Date>2026-05-01T12:00:00</Date></Who><title>Pens</title></order>"
 SHIPMENT = "<ship><sku>K</sku><Who><Date>2026-05-01T12:30:00</Date></Who></ship>"
 SHIPPED = "//order->o[sku->a] FOLLOWED BY{a = b, 1 h} //ship->s[sku->b]"
+UNSHIPPED = SHIPPED.replace("FOLLOWED", "NOT FOLLOWED")
+PAID = "/payment[card->c] GROUP{c, 1 h} HAVING count() >= 1"
 
 
 def frozen(release: str, name: str) -> Path:
@@ -61,10 +63,16 @@ def write_inputs() -> None:
         "queries.txt": "".join(f"//order[@total > {total}]\n" for total in range(50)),
         "alerts.yaml floods.yaml subscriptions.yaml subscriptions/a.yaml": "- {id: bright, query: /order}",
         "shipped.yaml same-burst.yaml": yaml.safe_dump([{"id": "shipped", "language": "xscl", "query": SHIPPED}]),
+        "orders/a.xml": "<order at='2026-05-01'><sku>K</sku></order>",
+        "unshipped.yaml": yaml.safe_dump([{"id": "unshipped", "language": "xscl", "query": UNSHIPPED}]),
+        "payments/a.xml": "<payment time='2026-05-01'><card>K</card></payment>",
+        "limits.yaml": yaml.safe_dump([{"id": "too-much", "language": "xscl", "query": PAID}]),
+        "all_day.geojson": json.dumps({"features": [{"mag": 6}]}),
+        "quakes.txt": "//mag[. > 5]",
         "cheap.xq titles.xq": "<titles>{//title}</titles>",
         "feeds.csv rules.csv summaries.csv": "id,query\nbig-orders,/order\nbooks,//book\n",
         "more.jsonl": json.dumps({"id": "more", "query": "/more"}),
-        "london.yaml oslo.yaml service.yaml monday.db": "",  # of commands that are only parsed
+        "london.yaml oslo.yaml paris.yaml service.yaml monday.db dist/sardonyx-1.whl": "",  # only parsed
     }
     for names, text in texts.items():
         for file in map(Path, names.split()):

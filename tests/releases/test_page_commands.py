@@ -1,5 +1,6 @@
 """The commands that each release's pages and `--help` show run unchanged, each in a folder of fitting files."""
 
+import glob
 import json
 import re
 import shlex
@@ -23,8 +24,8 @@ COMMANDS = {
     for line in re.findall(r"^ {4}(?:curl .*\| )?((?:sardonyx|python -m) .*)", page.read_text(), re.MULTILINE)
 }
 """Each command, with the last release that shows it."""
-NEEDS_SERVER = re.compile(r"postgresql://|^sardonyx (route (?!demo)|serve|backup|restore)")
-"""These name the reader's servers: they are parsed here, and the tests of those servers run commands of their kind."""
+NEEDS_SERVER = re.compile(r"postgresql://|^sardonyx (route (?!demo)|serve|backup|restore|publish|archive)")
+"""These name the reader's servers or wheels: they are parsed here, and other tests run commands of their kind."""
 NEEDS_SPARK = re.compile(r"^sardonyx (run|demo)")
 LARGE = re.compile(r"workloads? make")
 
@@ -38,6 +39,7 @@ def inputs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 def split(line: str) -> tuple[click.Command, list[str]]:
     words = shlex.split(re.split(r" [|<] ", line)[0])
+    words = [each for word in words for each in (glob.glob(word) if re.match(r"\w+/.*\*", word) else ()) or [word]]
     return (benchmark_workloads, words[3:]) if words[0] == "python" else (main, words[1:])
 
 
@@ -71,6 +73,8 @@ def test_command(line: str) -> None:
         call("sardonyx workload make stock -o stock/ -d 20 -q 1000")
     if store := re.search(r"\w+\.db", line):
         call(f"sardonyx relational register {store[0]} -s rules.csv")
+    if "-o orders.parquet" in line:
+        Path("orders.parquet").unlink()
     if "news/" in line:
         Path("news").mkdir()
         for number, document in enumerate(documents("nitf-2-5.dtd", count=200)):

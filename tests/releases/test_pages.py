@@ -3,6 +3,7 @@
 Commands are in `test_page_commands.py`, and what needs a server or Spark is beside its fixtures: see `ELSEWHERE`.
 """
 
+import re
 import warnings
 from datetime import datetime, timedelta
 from pathlib import Path
@@ -17,6 +18,7 @@ from sardonyx.routing.kafka import SiteSettings
 from sardonyx.service import ServiceSettings
 from tests.docs.examples import run
 from tests.releases.pages import FIXTURES, blocks, frozen, has_changed, label, write_inputs
+from tests.support.shared_data import DATA, needs_data
 
 ELSEWHERE = {
     "relational.md": "tests/sql/test_release_page.py",
@@ -24,13 +26,19 @@ ELSEWHERE = {
     "public-alerts.md": "tests/console/test_forms.py",
     "routing.md": "here, and its Kafka client in tests/routing/test_kafka_sites.py",
     "spark.md": "tests/spark/test_release_pages.py, as are all that import PySpark",
+    "relational-listening.md": "tests/sql/test_release_page.py",
+    "routing-publishing.md": "tests/routing/test_kafka_sites.py",
+    **{f"over-time-{name}.md": "here, with real documents" for name in ("changes", "silence", "totals")},
 }
+EXCERPTS = {"connectors.md", "connectors-channel.md", "spark-cluster.md", "spark-exactly-once.md"}
+"""Their Python is no whole program; `test_surface.py` checks the names that it uses."""
 PAGES = [
     page
     for page in sorted(FIXTURES.glob("*/pages/*.md"))
     if blocks(page, "(?:python|pycon|console)") and page.name not in ELSEWHERE and "pyspark" not in page.read_text()
-    if has_changed(page)
+    if has_changed(page) and page.name not in EXCERPTS
 ]
+PAGES = list({page.read_text(): page for page in PAGES}.values())  # releases share many pages
 
 SUPERSEDED = {
     "Subscription(id='long-grb'": "Subscription(subscription_id='long-grb'",
@@ -52,7 +60,7 @@ def test_examples(page: Path) -> None:
     text = page.read_text(encoding="utf-8")
     # Docstrings count on the names of their module.
     names = {**vars(sardonyx), "datetime": datetime, "timedelta": timedelta} if page.name == "api.md" else {}
-    names |= {"QuerySyntaxError": sardonyx.errors.QuerySyntaxError} if names else {}
+    names |= {"QuerySyntaxError": sardonyx.errors.QuerySyntaxError, "pa": pa} if names else {}
     if page.name == "spark-api.md":
         names = vars(pytest.importorskip("sardonyx.spark.pipeline.settings"))
     if page.name == "store-api.md":
@@ -85,6 +93,34 @@ def test_settings_of_the_service(name: str) -> None:
     (text,) = blocks(frozen("f61aa92", name), "yaml")
     Path("service.yaml").write_text(text)
     assert ServiceSettings.read(Path("service.yaml")).streams.keys() == yaml.safe_load(text)["streams"].keys()
+
+
+@needs_data
+@pytest.mark.parametrize(("name", "examples"), [("changes", 6), ("silence", 5), ("totals", 7)])
+def test_changes_silence_and_totals(name: str, examples: int) -> None:
+    Path("roads").symlink_to(DATA / "streams" / "datex2")
+    Path("bursts").symlink_to(DATA / "docs" / "voevent-followups" / "Fermi")
+    assert run("".join(frozen("65502f1", f"over-time{part}.md").read_text() for part in ("", f"-{name}"))) == examples
+
+
+SETTINGS = [
+    pytest.param(text, id=f"{page.stem}-{number}")
+    for page in sorted(FIXTURES.glob("65502f1/pages/*.md"))
+    for number, text in enumerate(blocks(page, "yaml"))
+    if re.search(r"^(streams|channels|kafka|broker|store|links|sink):", text, re.MULTILINE)
+    if page.name != "connectors.md"  # needs the example's package
+]
+
+
+@pytest.mark.parametrize("text", SETTINGS)
+def test_settings_of_services_sites_and_pipelines(text: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in re.findall(r"\$\{(\w+)\}", text):
+        monkeypatch.setenv(name, "json://127.0.0.1" if name.endswith("_URL") else "secret")
+    given = yaml.safe_load(text)
+    kind = SiteSettings if "links" in given else ServiceSettings
+    if "sink" in given:
+        kind = pytest.importorskip("sardonyx.spark").PipelineSettings
+    assert len(kind(**given).model_fields_set) >= len(given)
 
 
 def test_profile(tmp_path: Path) -> None:

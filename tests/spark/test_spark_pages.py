@@ -28,9 +28,21 @@ def test_examples_print_what_the_pages_say(tmp_path: Path) -> None:
     assert str(ROOT / "README.md") in pages
     released = sorted(FIXTURES.glob("*/pages/*.md"))
     pages += [str(page) for page in released if "\nfrom pyspark.sql import" in page.read_text() and has_changed(page)]
+    run_pages(pages, tmp_path, timeout=280)
+
+
+@pytest.mark.soak
+@pytest.mark.timeout(1500)
+def test_examples_of_later_releases_run_unchanged(tmp_path: Path) -> None:
+    pages = sorted(map(str, FIXTURES.glob("*/pages/spark/*.md")))
+    assert len(pages) > 10
+    run_pages(pages, tmp_path, timeout=1400)
+
+
+def run_pages(pages: list[str], folder: Path, timeout: float) -> None:
     done = subprocess.run(
         [sys.executable, "-W", "error::DeprecationWarning:__main__", "-m", "tests.docs.examples", *pages],
-        cwd=tmp_path,
+        cwd=folder,
         env={
             **os.environ,
             "PYSPARK_PYTHON": sys.executable,
@@ -39,6 +51,6 @@ def test_examples_print_what_the_pages_say(tmp_path: Path) -> None:
         },
         capture_output=True,
         text=True,
-        timeout=280,
+        timeout=timeout,
     )
     assert done.returncode == 0, done.stderr[-3000:]

@@ -1,4 +1,4 @@
-"""The examples of docs/guides/relational.md in release f61aa92 run unchanged."""
+"""The examples of in-database matching in the pages of releases run unchanged."""
 
 import re
 from pathlib import Path
@@ -7,16 +7,28 @@ import pytest
 from click.testing import CliRunner
 
 from sardonyx.cli import main
-from sardonyx.store import Store
 from tests.releases.pages import frozen
+from tests.support.databases import empty_database, sql
+
+PAGES = {
+    "f61aa92": [""],
+    "65502f1": ["", "-inserting", "-listening", "-joining", "-subscriptions", "-delays", "-sharing"],
+}
 
 
+@pytest.mark.parametrize("release", PAGES)
 def test_examples(
-    postgresql_store: Store, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+    release: str,
+    server: str,
+    database: str,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
 ) -> None:
     monkeypatch.chdir(tmp_path)
-    url = postgresql_store.engine.url.set(drivername="postgresql").render_as_string(hide_password=False)
-    page = frozen("f61aa92", "relational.md").read_text().replace("postgresql://localhost/shop", url)
+    url = database if release != "f61aa92" else empty_database(server)  # that release has no schema of its own
+    page = "".join(frozen(release, f"relational{name}.md").read_text() for name in PAGES[release])
+    page = page.replace("postgresql://localhost/shop", url)
     files, shown, selected = ["rules.csv", "summaries.csv"], [], []
     for language, text, command in re.findall(r"(?ms)```(\w+)\n(.*?)```|^    sardonyx ([^\n]*)", page):
         if command:
@@ -25,9 +37,8 @@ def test_examples(
         elif text.startswith("id,query"):
             Path(files.pop(0)).write_text(text)
         elif language == "sql":
-            with postgresql_store.writing() as connection:
-                rows = connection.exec_driver_sql(text.replace("%", "%%"))
-                selected = [" | ".join(map(str, row)) for row in rows] if rows.returns_rows else []
+            rows = sql(url, *re.split(r";\n+(?=CREATE|INSERT|SELECT)", text))
+            selected = [" | ".join(map(str, row)) for row in rows]
         elif language == "python":
             exec(text, {})
         else:

@@ -1,6 +1,6 @@
 """Freezes the examples of a release's README and docs: `python -m tests.releases.writers.pages CHECKOUT COMMIT`.
 
-Pages that start Spark are left out from release 9a070ee on, because each takes the tests tens of seconds.
+Pages that start Spark go into the subfolder `spark`, for `make soak`, because each takes tens of seconds.
 """
 
 import re
@@ -24,7 +24,9 @@ def examples_of(page: Path) -> str:
 
 if __name__ == "__main__":
     checkout, folder = Path(sys.argv[1]), FIXTURES / sys.argv[2] / "pages"
-    folder.mkdir(parents=True, exist_ok=True)
-    for page in [checkout / "README.md", *checkout.glob("docs/**/[a-z]*.md")]:
-        if (examples := examples_of(page)) and "from pyspark.sql import" not in examples:
-            (folder / page.name).write_text(examples, encoding="utf-8")
+    (folder / "spark").mkdir(parents=True)
+    for page in [checkout / "README.md", *sorted(checkout.glob("docs/**/[a-z]*.md"))]:
+        if examples := examples_of(page):
+            file = (folder / "spark" if "from pyspark.sql import" in examples else folder) / page.name
+            file = file.with_name(f"{page.parent.name}-{page.name}") if file.exists() else file
+            file.write_text(examples, encoding="utf-8")

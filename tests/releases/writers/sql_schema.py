@@ -16,7 +16,7 @@ from pathlib import Path
 
 import psycopg
 
-from sardonyx import Document, Subscription
+from sardonyx import Document, Subscription, __version__
 from sardonyx.relational import Matcher, install, listen
 from sardonyx.store import Store
 from tests.releases.writers.constants import INVALID_PATTERN
@@ -40,7 +40,8 @@ def main(target: Path, url: str) -> None:
     target.mkdir(parents=True, exist_ok=True)
     with Store(url, schema=SCHEMA) as store, tempfile.TemporaryDirectory() as folder:
         register(store)
-        assert not store.register_many(BEYOND_XPATH_1).refused
+        accepted = [each for each in BEYOND_XPATH_1 if each != INVALID_PATTERN or __version__ == "0.2.0"]
+        assert not store.register_many(accepted).refused
         install(store)
         with psycopg.connect(url, autocommit=True) as connection:
             for statement in (insert("o1"), insert("bad", "<order>"), insert("o2")):
