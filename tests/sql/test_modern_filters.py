@@ -46,7 +46,7 @@ def test_postgresql_alone_notifies_rightly_or_refuses(postgresql_store: Store, d
     refused = {letter.subscription_id: letter.message for letter in undecidable_in_database(store)}
     assert refused.keys() == {each.subscription_id for each in FILTERS} - {"plain"}
     assert "xpath() knows only XPath 1.0" in refused["sum"]
-    assert "a function that XPath 1.0 lacks" in refused["case"]
+    assert "calls lower-case, a function that XPath 1.0 lacks" in refused["case"]
     assert found == [[name for name in names if name not in refused] for names in EXPECTED]
     with store.reading() as connection:
         letters = connection.exec_driver_sql(

@@ -119,7 +119,8 @@ def _await(settings: SiteSettings, deadline: float, is_strict: bool) -> bool:
 
     def show(found: Propagation) -> None:
         nonlocal shown, show_at
-        left = {site: found.offset - found.acknowledged[site] for site in found.waiting}
+        # The last offset is the marker of the transaction, and no subscription.
+        left = {site: max(1, found.offset - 1 - found.acknowledged[site]) for site in found.waiting}
         text = ", ".join(
             f"{site} ({'not heard' if site in found.unheard else f'up to {count:,} to go'})"
             for site, count in left.items()

@@ -7,8 +7,9 @@ from collections.abc import Mapping
 
 from sardonyx import _core
 from sardonyx.model import Namespaces
-from sardonyx.relational.numbers import RESULTS, Token, with_exact_numbers
+from sardonyx.relational.numbers import Token, with_exact_numbers
 from sardonyx.store.db.database import MAY_ROUND
+from sardonyx.subscriptions.functions import RESULTS
 
 __all__ = ["standalone"]
 

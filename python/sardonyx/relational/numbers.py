@@ -8,26 +8,17 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
-from typing import Literal, NamedTuple
+from typing import NamedTuple
 
-__all__ = ["RESULTS", "Rewritten", "Token", "with_exact_numbers"]
+from sardonyx.subscriptions.functions import RESULTS, Type
 
-Type = Literal["nodes", "string", "number", "boolean"]
-
-_NAMES: dict[Type, str] = {
-    "nodes": "id node text comment processing-instruction",
-    "string": "local-name namespace-uri name string concat substring-before substring-after substring normalize-space "
-    "translate",
-    "number": "last position count string-length number sum floor ceiling round",
-    "boolean": "starts-with contains boolean not true false lang",
-}
-RESULTS = {name: result for result, names in _NAMES.items() for name in names.split()}
-"""The functions and node types of XPath 1.0, each with the type of its result."""
+__all__ = ["Rewritten", "Token", "with_exact_numbers"]
 
 _FIRST_NUMBER = {"number": 0, "floor": 0, "ceiling": 0, "round": 0, "substring": 1}
 """From which of its arguments on a function takes numbers."""
 _COUNTS = ("last", "position", "count", "string-length")
-_READ_TEXT = frozenset((*_NAMES["string"].split(), "id", "string-length", "starts-with", "contains", "lang"))
+_STRINGS = [name for name, result in RESULTS.items() if result == "string"]
+_READ_TEXT = frozenset((*_STRINGS, "id", "string-length", "starts-with", "contains", "lang"))
 """The functions that turn an argument into text, unless `_FIRST_NUMBER` says otherwise."""
 _EXACT_DIGITS = 15
 _COUNT_DIGITS = 8

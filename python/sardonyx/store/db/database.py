@@ -21,6 +21,7 @@ from sardonyx.store.db.catalog import Catalog, executor
 from sardonyx.store.db.kept_writer import KeptWriter
 from sardonyx.store.db.namespace import literal
 from sardonyx.store.db.schema import is_own_file, locate, migrate
+from sardonyx.subscriptions.functions import beyond_xpath_1
 
 _FEW_PAGES = 500
 """So many pages of SQLite's log are moved while others wait."""
@@ -40,7 +41,7 @@ ROUNDING = (
     "differently; compare with a margin, or publish through a `Matcher` or the service"
 )
 _BEYOND = {
-    "xpath": "it calls a function that XPath 1.0 lacks, such as sx:lookup, or is too large for xpath()",
+    "xpath": "it is too large for xpath(), or has no equivalent there",
     "xpath3": "xpath() knows only XPath 1.0",
     "xquery": "it is a transformation",
 }
@@ -246,7 +247,8 @@ def undecidable_in_database(database: Database, subscription_id: str | None = No
     if database.engine.dialect.name != "postgresql":
         return []
     asked = sa.text(
-        "SELECT s.subscription_id, s.language FROM verification AS v JOIN subscription AS s ON s.number = v.number "
+        "SELECT s.subscription_id, s.language, s.query "
+        "FROM verification AS v JOIN subscription AS s ON s.number = v.number "
         f"WHERE v.xpath IS NULL {'' if subscription_id is None else 'AND s.subscription_id = :id'}"
     )
     known = tables.subscription.c
@@ -259,13 +261,19 @@ def undecidable_in_database(database: Database, subscription_id: str | None = No
         rows = connection.execute(asked, {"id": subscription_id}).all()
         located = connection.scalars(with_area).all()
     reasons = dict.fromkeys(located, "only the service can compare areas") | {
-        name: _BEYOND[kind] for name, kind in rows
+        name: _why_undecidable(language, query) for name, language, query in rows
     }
     outcome = "where a document inserted by SQL may satisfy it, that is a dead letter"
     return [
         DeadLetter("unsupported", f"in-database matching cannot decide it, because {reason}: {outcome}", None, name)
         for name, reason in sorted(reasons.items())
     ]
+
+
+def _why_undecidable(language: str, query: str) -> str:
+    if language == "xpath" and (names := beyond_xpath_1(query)):
+        return f"it calls {', '.join(names)}, {'functions' if names[1:] else 'a function'} that XPath 1.0 lacks"
+    return _BEYOND[language]
 
 
 def rounding_in_database(database: Database, subscription_id: str | None = None) -> list[str]:

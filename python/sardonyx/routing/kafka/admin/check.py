@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from sardonyx.kafka import clients
 from sardonyx.kafka.clients import KafkaException
@@ -61,10 +61,23 @@ def _problems(settings: SiteSettings, site: str) -> Iterator[str]:
         if announced is None:
             yield f"{other} has announced nothing yet: is a worker running there?"
         elif not settings.has_links(announced.links):
-            yield f"{other} has different `links`: {announced.links}, here {settings.sorted_links}"
+            yield _other_links(settings, other, announced.links)
     yield from _outages(settings, site, known_at, read_at)
     if site == settings.site:
         yield from (*reused_topics(settings, known_at), *unrerouted(settings, known_at))
+
+
+def _other_links(settings: SiteSettings, site: str, links: Iterable[tuple[str, str]]) -> str:
+    """How the links of the file differ from those that a site has announced, and the remedy."""
+    theirs, ours = ({link for link in given if link[0] != link[1]} for given in (links, settings.sorted_links))
+    changes = " and ".join(
+        f"{verb} {', '.join(f'[{one}, {other}]' for one, other in sorted(changed))}"
+        for verb, changed in (("adds", ours - theirs), ("removes", theirs - ours))
+        if changed
+    )
+    if site == settings.site:
+        return f"the workers of {site} last ran with other `links`: this file {changes}. Restart them"
+    return f"{site} has different `links`: this file {changes}. Give all sites the same `links`, and restart them"
 
 
 def _outages(settings: SiteSettings, site: str, known: InterestsTopic, now: float) -> Iterator[str]:
@@ -78,7 +91,8 @@ def _outages(settings: SiteSettings, site: str, known: InterestsTopic, now: floa
         yield f"{site} is silent: no heartbeat for {seconds:,.0f} s. It is stopped or busy, or its clock is behind"
         return
     if heartbeat.links != settings.sites.fingerprint:
-        if site == settings.site:
+        announced = known.by_site.get(site)
+        if site == settings.site and (announced is None or settings.has_links(announced.links)):  # else reported
             yield f"the workers of {site} run with other `links` than this file: restart them"
         return
     for other in stale_sites(settings, known, now, site):
