@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import shutil
 from collections import Counter
 from datetime import UTC, datetime
@@ -12,6 +13,7 @@ import pytest
 pytest.importorskip("pyspark")
 from spark_support import contents
 from tests.releases.archives import extract
+from tests.releases.writers import spark_deadlines
 from tests.releases.writers.spark import DOCUMENTS, ROOT, START_S, SUBSCRIPTIONS, files_with_paths, put
 
 from sardonyx import Document
@@ -25,9 +27,8 @@ LATER = [f"<{name}><sku>{sku}</sku></{name}>" for name in ("ship", "bill") for s
 COLUMNS = ("document_id", "subscription_id", "notification_id", "result")
 
 
-BUCKETS = pytest.param(
-    "9a070ee/buckets", marks=pytest.mark.skipif(SPARK < (4, 1), reason="an older Spark cannot read the state store")
-)
+STATE_STORE = pytest.mark.skipif(SPARK < (4, 1), reason="an older Spark cannot read the state store")
+BUCKETS = pytest.param("9a070ee/buckets", marks=STATE_STORE)
 
 
 @pytest.fixture(params=["3cc8c1a/spark", "f61aa92/spark", "9a070ee/driver", BUCKETS])
@@ -95,3 +96,12 @@ def test_a_new_checkpoint_does_not_overwrite_the_results(spark, folder):
     with pytest.raises(SettingsError, match="results of another run"):
         run_pipeline(settings(folder, "new"), spark=spark)
     assert contents(folder / "out") == before
+
+
+@pytest.mark.parametrize("joins_on", ["driver", pytest.param("executors", marks=STATE_STORE)])
+def test_open_deadlines_and_totals_fire_under_the_ids_of_the_release(spark, tmp_path, joins_on):
+    """First by a tick, then by documents. The results have typed fields."""
+    fixture = FIXTURES / "65502f1" / "spark"
+    extract(fixture / f"{joins_on}.tar.xz", tmp_path)
+    spark_deadlines.relocate(tmp_path, ROOT, tmp_path)
+    assert spark_deadlines.resume(spark, tmp_path) == json.loads((fixture / "expected.json").read_text())["results"]

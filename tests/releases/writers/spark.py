@@ -44,7 +44,7 @@ def put(folder: Path, number: int, text: str) -> None:
 
 def files_with_paths(folder: Path) -> list[Path]:
     """The files of Spark's own in a checkpoint that name the working directory."""
-    return [*folder.glob("checkpoint/sources/0/[0-9]*"), *folder.glob("checkpoint/state/0/_metadata/v2/[0-9]*")]
+    return [*folder.glob("checkpoint/sources/*/[0-9]*"), *folder.glob("checkpoint/state/0/_metadata/v2/[0-9]*")]
 
 
 def run(joins_on: str | None) -> None:

@@ -1,0 +1,131 @@
+"""Writes the checkpoints and results of streams with open deadlines and totals, ticks and typed fields.
+
+In the repository's root, with the Python of the release, for `driver` and `executors`, whose results are the same:
+
+    python -m tests.releases.writers.spark_deadlines FOLDER JOINS_ON
+
+Batches 0 and 1 have documents, and a tick then fires the first deadlines. The last batch has documents again; its
+results are written, but it is not committed. On the driver, the tick and that batch are logged after a snapshot.
+"""
+
+import json
+import os
+import sys
+import tempfile
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+from unittest.mock import patch
+
+from pyspark.sql import SparkSession
+
+from sardonyx import Broker
+from sardonyx.spark import BatchReport, PipelineSettings, read_results, run_pipeline
+from sardonyx.spark.joins.buckets.stream import STATE_STORE
+from sardonyx.spark.session import local_session
+from tests.releases.archives import pack, write_lists
+from tests.releases.writers.deadlines import BATCHES, QUERIES, at, joins
+from tests.releases.writers.spark import ROOT, START_S, files_with_paths
+from tests.support.kafka_admin import until
+
+COLUMNS = ["subscription_id", "kind", "notification_id", "document_id", "document_ids", "unix_micros(due)", "result"]
+FIELDS = {"items": {"path": "/*/n", "type": "long"}, "first_id": "/*/id[1]"}
+
+
+def settings_of(folder: Path, **more: Any) -> PipelineSettings:
+    columns = "document_id string, payload string, time timestamp"
+    source = {"path": f"{folder}/in", "format": "json", "columns": columns, "timestamp": "time", "stream": "shop"}
+    paths = {"subscriptions": "subscriptions.json", "sink": "out", "checkpoint": "checkpoint"}
+    return PipelineSettings(source=source, fields=FIELDS, **{key: f"{folder}/{paths[key]}" for key in paths}, **more)
+
+
+def put(folder: Path, number: int) -> None:
+    """Add the file with one of the `BATCHES`."""
+    rows = (
+        {"document_id": one.document_id, "payload": one.payload, "time": one.timestamp.isoformat()}
+        for one in BATCHES[number]
+    )
+    (file := folder / "new").write_text("\n".join(map(json.dumps, rows)))
+    os.utime(file, (START_S + number,) * 2)
+    file.rename(folder / "in" / f"{number}.json")
+
+
+def joined_by_step() -> list[int]:
+    """How many notifications joins give: for the first tick, the third batch, the second tick, and the last batch."""
+    broker = Broker()
+    broker.register_many(joins(QUERIES))
+    broker.publish_many(BATCHES[0] + BATCHES[1])
+    return [
+        len(report)
+        for hours, batch in ((10.5, BATCHES[2]), (12.5, BATCHES[3]))
+        for report in (broker.advance(at(hours)), broker.publish_many(batch, together=True))
+    ]
+
+
+@contextmanager
+def streaming(spark: SparkSession, folder: Path) -> Iterator[Callable[[int], None]]:
+    """Run the stream. Yields a function that waits until this run has committed so many notifications of joins."""
+    reports: list[BatchReport] = []
+    settings = settings_of(folder, trigger=0.2, joins={"grace": "0 s"})
+
+    def committed() -> int:
+        assert not running.done(), running.result()
+        return sum(one.counts["joined"] for one in reports if (folder / f"checkpoint/commits/{one.batch_id}").exists())
+
+    with ThreadPoolExecutor(1) as pool:
+        running = pool.submit(run_pipeline, settings, reports.append, spark)
+        try:
+            yield lambda count: until(lambda: committed() >= count, f"{count} notifications of joins")
+        finally:
+            for query in spark.streams.active:
+                query.stop()
+        running.result()
+
+
+def fill(spark: SparkSession, folder: Path, joins_on: str) -> None:
+    subscriptions = [{"id": name, "query": query, "language": "xscl"} for name, query in QUERIES.items()]
+    (folder / "subscriptions.json").write_text(json.dumps([*subscriptions, {"id": "goods", "query": "/*[n]"}]))
+    (folder / "in").mkdir()
+    for number in range(3):
+        put(folder, number)
+        run_pipeline(settings_of(folder, joins_on=joins_on, joins={"grace": "1 h"}), spark=spark)
+        if number == 1:
+            with streaming(spark, folder) as wait_for:
+                wait_for(joined_by_step()[0])
+    last = max(folder.glob("checkpoint/commits/[0-9]*"), key=lambda file: int(file.name))
+    for file in [last, *folder.rglob(".*.crc")]:
+        file.unlink()
+
+
+def resume(spark: SparkSession, folder: Path) -> list[list[Any]]:
+    """Replay the last batch, wait for the deadlines that need no document, and add a batch. Returns all results."""
+    _, replayed, ticked, last = joined_by_step()
+    with streaming(spark, folder) as wait_for:
+        wait_for(replayed + ticked)
+        put(folder, 3)
+        wait_for(replayed + ticked + last)
+    return sorted(map(list, read_results(spark, folder / "out").selectExpr(*COLUMNS, *FIELDS).collect()), key=str)
+
+
+def relocate(folder: Path, old: object, new: object) -> None:
+    """Replace the path of the folder in Spark's logs."""
+    for file in files_with_paths(folder):
+        file.write_text(file.read_text().replace(str(old), str(new)))
+
+
+def main(target: Path, joins_on: str) -> None:
+    spark = local_session(cores=1)
+    for name, value in {**STATE_STORE, "spark.sql.shuffle.partitions": "2"}.items():
+        spark.conf.set(name, value)
+    with tempfile.TemporaryDirectory() as name, patch("sardonyx.spark.joins.state.SNAPSHOT_BATCHES", 2):
+        fill(spark, folder := Path(name), joins_on)
+        relocate(folder, folder, ROOT)
+        pack(folder, target / f"{joins_on}.tar.xz")
+        relocate(folder, ROOT, folder)
+        write_lists({"results": resume(spark, folder)}, target / "expected.json")
+
+
+if __name__ == "__main__":
+    main(Path(sys.argv[1]), sys.argv[2])
