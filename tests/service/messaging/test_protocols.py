@@ -89,8 +89,9 @@ def test_amqp_0_9_1_binds_its_own_queue_and_survives_odd_properties(rabbitmq, tm
                 channel.confirm_delivery()
                 for properties in (odd, long_id, pika.BasicProperties(message_id="a\0")):
                     channel.basic_publish("amq.topic", f"{queue.name}.x", A, properties)
-            assert await drained(service, queue) == [A, A]
-            await soon(lambda: [each.kind for each in service.dead_letters()] == ["invalid_field"])
+            assert await drained(service, queue) == [A, A, A]
+            names = [each.document_id.partition("~")[0] for each in documents(service)[:3]]
+            assert (names, service.dead_letters()) == (["ff00", "x" * 100, "a\\x00"], [])
 
     asyncio.run(run())
 

@@ -22,6 +22,7 @@ from tests.service.messaging.conftest import (
     warnings,
 )
 from tests.support.queues import Queue, rabbitmq_channel, stomp_send
+from tests.support.servers.message_brokers import Classic
 
 pytestmark = pytest.mark.slow
 
@@ -105,6 +106,10 @@ def assert_kept_or_warned(folder, cases):
     """A case is a queue, its source's settings, where to publish, and the warning. Each has a stream of its own."""
     streams = {str(at): {"sources": [source_of(queue, settings)]} for at, (queue, settings, *_) in enumerate(cases)}
     kept = {name: case for name, case in zip(streams, cases, strict=True) if case[-1] == KEPT}
+    # ActiveMQ Classic never says that it has an MQTT session.
+    always_new = {
+        name for name, (each, *_) in kept.items() if isinstance(each.broker, Classic) and each.protocol == "mqtt"
+    }
 
     def publish(*bodies):
         for queue, _, destination, _ in kept.values():
@@ -132,7 +137,7 @@ def assert_kept_or_warned(folder, cases):
                     await soon(lambda: all(sent[-1] in each for each in stored(service).values()))
                 await caught_up(service)
                 assert stored(service) == dict.fromkeys(kept, sent)
-                assert not has_lost(service)
+                assert {each.stream for each in service.stages.supervisor.progress() if each.loss} == always_new
 
     asyncio.run(run())
 

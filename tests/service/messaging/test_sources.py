@@ -82,7 +82,7 @@ def test_a_failing_store_causes_one_redelivery_however_long_it_fails(queue, tmp_
     publish, open_link, attempts, links = Intake.publish, Link.open, [], []
 
     async def full_for_a_while(*given, **named):
-        attempts.append(len(links))
+        attempts.append(len(set(links)))
         if len(attempts) <= 4:
             raise OSError("the disk is full")
         return await publish(*given, **named)
@@ -96,7 +96,7 @@ def test_a_failing_store_causes_one_redelivery_however_long_it_fails(queue, tmp_
             assert await drained(service, queue) == [A, A, B]
 
     asyncio.run(run())
-    assert (attempts[:5], len(links)) == ([1] * 5, 2)
+    assert (attempts[:5], len(set(links))) == ([1] * 5, 2)
 
 
 @pytest.mark.parametrize(
@@ -116,7 +116,7 @@ def test_what_was_stored_but_not_acknowledged_is_a_duplicate_after_a_restart(que
         await put(queue, A, headers=[{"message-id": "3"}] if has_ids else None)
         async with following(tmp_path, queue.source()) as service:
             assert await drained(service, queue) == [A, B, A]
-            assert service.stages.supervisor.runners[0].health.duplicates == 2
+            await soon(lambda: service.stages.supervisor.runners[0].health.duplicates == 2)
 
     asyncio.run(run())
 

@@ -158,7 +158,7 @@ class MqttLink(Link):
         await self._wait_for("login")
 
     async def _subscribe(self) -> None:
-        if self.is_new_session:
+        if self.is_new_session and self._is_version_5:  # ActiveMQ Classic calls every session new
             self.earlier_topics = ()
         if self.earlier_topics:
             self.warnings["edit"] = f"it first reads what the broker has kept for {', '.join(self.earlier_topics)}"

@@ -37,6 +37,8 @@ __all__ = ["FrameReader", "StompLink"]
 
 _LINE_ENDS = re.compile(rb"[\r\n]*")
 _END_OF_HEADERS = re.compile(rb"\r?\n\r?\n")
+_TRANSPORT_TIME = re.compile(rb"^timestamp:\d+\r?\n", re.MULTILINE)
+"""The time of the broker or of a client library. Artemis puts it before the publisher's header, which it would hide."""
 _HEADER_BYTES = 16 * 2**20
 _WINDOWS = {"prefetch-count": PREFETCH, "activemq.prefetchSize": PREFETCH, "consumer-window-size": 8 * 2**20}
 """For RabbitMQ, ActiveMQ Classic and Artemis; the last is in bytes."""
@@ -85,7 +87,7 @@ class FrameReader:
             if len(self._unread) > _HEADER_BYTES:
                 raise ValueError("the headers of a frame do not end")
             return False
-        self._frame = parse_frame(bytes(self._unread[: found.end()]))
+        self._frame = parse_frame(_TRANSPORT_TIME.sub(b"", bytes(self._unread[: found.end()])))
         del self._unread[: found.end()]
         return True
 
@@ -235,11 +237,10 @@ class StompLink(Link):
     def _on_message(self, body: bytes, headers: dict[str, str]) -> None:
         is_redelivered = headers.get("redelivered") == "true" or (False if self._broker == "RabbitMQ" else None)
         given = {name: value for name, value in headers.items() if name not in _OWN_HEADERS}
-        if given.get("timestamp", "").isdecimal():
-            del given["timestamp"]  # the time of the broker or of a client library
+        content = headers.get("JMS_AMQP_ContentType"), headers.get("JMS_AMQP_ContentEncoding")  # of an AMQP publisher
         # ActiveMQ Classic gives a text message no length. Artemis does not say which messages are text.
         is_text = self._broker == "ActiveMQ" and "content-length" not in headers
-        given = headers_of(given, is_utf8=is_text or (self._broker == "Artemis" and _was_recoded(body)))
+        given = headers_of(given, *content, is_utf8=is_text or (self._broker == "Artemis" and _was_recoded(body)))
         delivery = Delivery(body, headers["ack"], is_redelivered, _lasting_id(headers), headers=given)
         offset = headers.get(rabbitmq.STREAM_OFFSET, "") if self.is_stream else ""
         self._deliver(delivery._replace(offset=int(offset)) if offset.isdecimal() else delivery)
