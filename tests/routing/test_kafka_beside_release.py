@@ -17,8 +17,11 @@ TITLES = "for $o in /order where $o/@n > {} return <t>{{count($o/item)}}</t>"
 
 @pytest.mark.soak
 @pytest.mark.timeout(2400)
-@pytest.mark.parametrize(("release", "aggregates"), [("f61aa92", False), ("9a070ee", True)])
-def test_a_site_of_the_release_routes_between_new_ones(cluster, tmp_path, release, aggregates):
+@pytest.mark.parametrize(
+    ("release", "aggregates", "has_heartbeats"),
+    [("f61aa92", False, False), ("9a070ee", True, False), ("65502f1", True, True)],
+)
+def test_a_site_of_the_release_routes_between_new_ones(cluster, tmp_path, release, aggregates, has_heartbeats):
     program = RELEASE.format(str(built(release)))
     sites = Sites(
         tmp_path, cluster[0], [("a", "b"), ("b", "old"), ("old", "d")], stale_after_seconds=STALE_AFTER_SECONDS
@@ -70,8 +73,8 @@ def test_a_site_of_the_release_routes_between_new_ones(cluster, tmp_path, releas
         for is_release in (True, False, True):
             process = sites.start("old", program=program if is_release else None, fresh=True)
             exchange(workers, by_link=aggregates or not is_release)
-            behind = set() if not is_release else {sites.prefix + "old", sites.prefix + "d"}
-            until(lambda stale=behind: workers["a"].control.liveness.stale() == stale, "heartbeats of new sites only")
+            behind = set() if has_heartbeats or not is_release else {sites.prefix + "old", sites.prefix + "d"}
+            until(lambda stale=behind: workers["a"].control.liveness.stale() == stale, "the expected heartbeats")
             process.send_signal(signal.SIGINT)
             assert process.wait(120) == 0, sites.errors()
     assert "ERROR" not in (tmp_path / "errors").read_text()

@@ -12,22 +12,26 @@ from itertools import groupby
 from pathlib import Path
 from typing import Any
 
+import httpx2
 import pytest
 
 from sardonyx import Broker
 from sardonyx.kafka import clients
 from sardonyx.routing.kafka.admin import hosts, shard_status, status
 from sardonyx.routing.kafka.data.shard_worker import ShardWorker
+from tests.releases.archives import extract
 from tests.routing.kafka_sites import Sites, until
 from tests.routing.sharded_sites import running, set_shards
+from tests.service.process import serving
+from tests.support.kafka_admin import Administrator
 from tests.support.servers import kafka
 
 with warnings.catch_warnings(action="ignore", category=DeprecationWarning):  # they use the releases' module paths
     from tests.releases.writers import kafka as scenario
-    from tests.releases.writers import shards
+    from tests.releases.writers import prefilter, shards, site_deadlines
 
-FIXTURE = Path(__file__).parents[1] / "releases" / "fixtures" / "f61aa92" / "kafka"
-SHARDS = FIXTURE.parents[1] / "9a070ee" / "shards"
+FIXTURES = Path(__file__).parents[1] / "releases" / "fixtures"
+FIXTURE = FIXTURES / "f61aa92" / "kafka"
 
 pytestmark = pytest.mark.filterwarnings("ignore:sardonyx.routing.kafka.* is deprecated")  # the releases' programs
 
@@ -36,13 +40,16 @@ def saved(sites: Sites) -> dict[str, Any]:
     return json.loads((FIXTURE / "cluster.json").read_text().replace(scenario.PREFIX, sites.prefix))
 
 
-def saved_offsets(sites: Sites, old: dict[str, Any]) -> dict[str, list[Any]]:
-    """The offsets of a fixture's groups, with the topic ids of this Kafka."""
-    text = json.dumps(old["groups"])
+def with_new_topic_ids(sites: Sites, old: dict[str, Any], text: str) -> str:
     for name, topic in old["topics"].items():
         if topic["id"] in text:
             text = text.replace(topic["id"], clients.topic_id(sites.admin.cluster, name))
-    return json.loads(text)
+    return text
+
+
+def saved_offsets(sites: Sites, old: dict[str, Any]) -> dict[str, list[Any]]:
+    """The offsets of a fixture's groups, with the topic ids of this Kafka."""
+    return json.loads(with_new_topic_ids(sites, old, json.dumps(old["groups"])))
 
 
 def end_of(sites: Sites, topic: str) -> int:
@@ -60,9 +67,15 @@ def write_before_gap(sites: Sites, writer: clients.Producer, topic: str, records
         sites.admin.send(topic, [(record["key"], record["value"])], headers=record["headers"])
     writer.begin_transaction()
     for _ in range(gap - 1):
-        writer.produce(topic, "aborted")
+        writer.produce(topic, "aborted", "aborted")  # a compacted topic needs a key
     writer.flush()
     writer.abort_transaction()
+
+
+def compacted(records: list[Any]) -> list[Any]:
+    """Without superseded heartbeats, each of which would need a transaction. The first record stays."""
+    last = {one["key"]: one for one in records}
+    return [one for one in records if one is records[0] or one is last[one["key"]] or not one["key"].startswith("!")]
 
 
 def restore(sites: Sites, old: dict[str, Any]) -> None:
@@ -72,6 +85,7 @@ def restore(sites: Sites, old: dict[str, Any]) -> None:
         sites.admin.create(name, config={"cleanup.policy": topic["cleanup.policy"]})
         if not topic["records"]:
             continue
+        topic["records"] = compacted(topic["records"])
         writer.list_topics(name, 60)
         by_gaps = groupby(enumerate(topic["records"]), lambda one: one[1]["offset"] - one[0])
         runs = [[record for _, record in run] for _, run in by_gaps]
@@ -115,10 +129,13 @@ def test_workers_continue(restored: Sites) -> None:
     assert [one["document_id"] for one in restored.read("paris", "dead-letters")] == [f"broken-{n}" for n in range(3)]
 
 
-def test_aggregating_sites_and_shards_continue(cluster: tuple[str, kafka.Line], tmp_path: Path) -> None:
-    """From release 9a070ee, with documents waiting in `documents`, in a link, and in one of two shards."""
-    sites = Sites(tmp_path, cluster[0], scenario.LINKS, make="", prefix=shards.PREFIX)
-    restore(sites, json.loads(lzma.decompress((SHARDS / "cluster.json.xz").read_bytes())))
+@pytest.mark.parametrize(("release", "version"), [("9a070ee", "0.2.0"), ("65502f1", "0.3.0")])
+def test_aggregating_sites_and_shards_continue(
+    cluster: tuple[str, kafka.Line], tmp_path: Path, release: str, version: str
+) -> None:
+    """Documents wait in `documents`, in a link, and in one of two shards; from 0.3.0 on, with their source routes."""
+    sites = Sites(tmp_path, cluster[0], scenario.LINKS, make="", prefix=shards.PREFIXES[version])
+    restore(sites, json.loads(lzma.decompress((FIXTURES / release / "shards" / "cluster.json.xz").read_bytes())))
     paris, london = sites.settings["paris"], set_shards(sites, "london", 2)
     before, queues = status.status(paris), shard_status.status(london)
     (link,) = before.links
@@ -164,6 +181,50 @@ def test_spark_continues_with_its_open_joins(restored: Sites) -> None:
         os.killpg(process.pid, signal.SIGCONT)
         assert_as_one_broker(restored, 9, joins=True)
     assert process.poll() is None, restored.errors()
+
+
+@pytest.mark.soak
+@pytest.mark.spark
+@pytest.mark.timeout(900)
+def test_a_site_on_spark_fires_its_deadlines_and_totals_as_the_release(
+    cluster: tuple[str, kafka.Line], tmp_path: Path
+) -> None:
+    fixture = FIXTURES / "65502f1" / "site"
+    extract(fixture / "run.tar.xz", tmp_path / "run")
+    sites = Sites(tmp_path, cluster[0], site_deadlines.LINKS, make="", prefix=site_deadlines.PREFIX)
+    old = json.loads((tmp_path / "run" / "cluster.json").read_text())
+    restore(sites, old)
+    state = tmp_path / "run" / "checkpoint" / "sardonyx-site.json"
+    state.write_text(with_new_topic_ids(sites, old, state.read_text()))
+    assert site_deadlines.resume(sites) == json.loads((fixture / "expected.json").read_text())["notifications"]
+
+
+@pytest.mark.soak
+@pytest.mark.spark
+@pytest.mark.timeout(900)
+def test_a_prefilter_continues_and_its_replayed_batch_notifies_once(
+    cluster: tuple[str, kafka.Line], tmp_path: Path
+) -> None:
+    fixture, admin = FIXTURES / "65502f1" / "prefilter", Administrator(cluster[0])
+    extract(fixture / "run.tar.xz", tmp_path)
+    prefilter.create_topics(admin)
+    for record in json.loads((fixture / "records.json").read_text())[prefilter.SINK]:
+        admin.send(prefilter.SINK, [(record["key"], record["value"])], headers=record["headers"])
+    for turn in range(3):
+        prefilter.publish(admin, turn)
+    prefilter.run(admin, tmp_path)
+    orders = [f"<order n='{turn}{name}'/>" for turn in range(3) for name in "ab"]
+    assert [one.value().decode() for one in admin.read(prefilter.SINK)] == orders[:4] + orders[2:]
+
+    streams = {"shop": {"sources": [{"kafka": "main", "topic": prefilter.SINK}]}}
+    with serving(tmp_path, kafka={"main": admin.cluster}, streams=streams) as service:
+
+        def notified() -> list[str]:
+            response = httpx2.get(f"{service.url}/v1/notifications", headers=service.headers, timeout=60)
+            return sorted(one["payload"] for one in response.json())
+
+        until(lambda: orders[-1] in notified(), "the last order")
+        assert notified() == orders
 
 
 def test_the_release_can_read_what_is_written(cluster: tuple[str, kafka.Line], tmp_path: Path) -> None:

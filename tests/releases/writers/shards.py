@@ -12,7 +12,7 @@ import tempfile
 from contextlib import ExitStack
 from pathlib import Path
 
-from sardonyx import Document, Subscription
+from sardonyx import Document, Subscription, __version__
 from sardonyx.routing.kafka import dispatcher, shard_status, status
 from sardonyx.routing.kafka.shard_worker import ShardWorker
 from sardonyx.routing.kafka.worker import Worker
@@ -21,8 +21,8 @@ from tests.routing.kafka_sites import Sites, knows_all, until
 from tests.routing.sharded_sites import running, set_shards
 from tests.support.servers import kafka
 
-PREFIX = "sharded-"
-"""Tests restore the sites under the same names, because the hashes of tables may depend on them."""
+PREFIXES = {"0.2.0": "sharded-", "0.3.0": "routed-"}
+"""By version. Tests restore the sites under the same names, because the hashes of tables may depend on them."""
 TURNS = 4
 SUBSCRIPTIONS = {
     "paris": [Subscription("orders", "/order")],
@@ -74,7 +74,7 @@ def _run(sites: Sites) -> None:
 def main(target: Path) -> None:
     dispatcher.PLAN_S = 0.2
     with tempfile.TemporaryDirectory() as folder, kafka.running(Path(folder)) as servers:
-        sites = Sites(Path(folder), servers, LINKS, prefix=PREFIX)
+        sites = Sites(Path(folder), servers, LINKS, prefix=PREFIXES[__version__])
         london = set_shards(sites, "london", 2)
         for name, subscriptions in SUBSCRIPTIONS.items():
             sites.register(name, *subscriptions)
