@@ -65,6 +65,8 @@ def test_examples(page: Path) -> None:
         names = vars(pytest.importorskip("sardonyx.spark.pipeline.settings"))
     if page.name == "store-api.md":
         names = {**vars(sardonyx), **vars(pytest.importorskip("sardonyx.store")), "timedelta": timedelta}
+    if page.name == "relational-api.md":
+        names = {**vars(pytest.importorskip("sardonyx.store")), **vars(pytest.importorskip("sardonyx.relational"))}
     if page.name == "routing-api.md":
         names = {**vars(sardonyx), **vars(sardonyx.routing), "pa": pa}
     if page.name == "workloads.md":
