@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 from datetime import datetime
 from functools import lru_cache
-from typing import NamedTuple
+from typing import Any, NamedTuple, Self
 
 from sardonyx.model import DeadLetter, parse_time
 
@@ -49,11 +49,8 @@ _OF_HTTP = frozenset((*CONTENT_HEADERS, "idempotency-key"))
 """Their names are case-insensitive."""
 
 
-class Message(NamedTuple):
-    """A payload, and what its source knows about it. Immutable.
-
-    The document gets the publisher's id, or else the id that the stream's profile finds in it, or else `name`.
-    """
+class _Fields(NamedTuple):
+    """Programs unpack these nine fields of a `Message`, so its further attributes are outside the tuple."""
 
     payload: bytes | str | None
     """The XML, which may be compressed, an archive, a dump of records, or an envelope of the stream's profile."""
@@ -74,12 +71,41 @@ class Message(NamedTuple):
     """Where an operator finds it, such as a partition and offset. The text of a dead letter begins with this."""
     idempotency_key: str | None = None
     """For a sender that may repeat a message under another `name`: what the repeats have in common. It is no id."""
+
+
+class Message(_Fields):
+    """A payload, and what its source knows about it. A named tuple, which must not be changed.
+
+    The document gets the publisher's id, or else the id that the stream's profile finds in it, or else `name`.
+
+    >>> message = Message(b"<a/>", content_type="text/xml")._replace(name="1")
+    >>> message.name, message.content_type, len(message)
+    ('1', 'text/xml', 9)
+    """
+
     content_type: str | None = None
     """The media type that the sender gave. Its `charset` is applied as it is over HTTP."""
     content_encoding: str | None = None
     """Such as `deflate`. gzip, bzip2, xz and zstd are recognised without it."""
     is_known_by_content: bool = False
     """Whether only content tells it from another event. The service sets this, to report a loss to a join."""
+
+    def __new__(
+        cls, payload: bytes | str | None, name: str = "", document_id: str | None = None,
+        timestamp: datetime | None = None, stream: str | None = None, since: int = 0, fault: DeadLetter | None = None,
+        place: str = "", idempotency_key: str | None = None, *, content_type: str | None = None,
+        content_encoding: str | None = None, is_known_by_content: bool = False,
+    ) -> Self:  # fmt: skip
+        """Raises nothing: a `Batch` checks the types."""
+        fields = (payload, name, document_id, timestamp, stream, since, fault, place, idempotency_key)
+        message = tuple.__new__(cls, fields)
+        if content_type or content_encoding or is_known_by_content:
+            message.content_type, message.content_encoding = content_type, content_encoding
+            message.is_known_by_content = is_known_by_content
+        return message
+
+    def _replace(self, /, **changes: Any) -> Self:
+        return type(self)(**{**self._asdict(), **vars(self), **changes})
 
 
 class Reading(NamedTuple):
@@ -158,8 +184,9 @@ class MessageReader:
         # A forwarded message has its name as its idempotency key, for services that do not know `NAME`.
         retry_key = None if headers.get("idempotency-key") == headers.get(NAME) else headers.get("idempotency-key")
         message = Message(
-            body, name, document_id, timestamp, stream, 0, fault, place,
-            retry_key, headers.get("content-type"), headers.get("content-encoding"), is_by_key,
+            body, name, document_id, timestamp, stream, 0, fault, place, retry_key,
+            content_type=headers.get("content-type"), content_encoding=headers.get("content-encoding"),
+            is_known_by_content=is_by_key,
         )  # fmt: skip
         return Reading(part_of(message, _escaped(headers.get(PART, ""))), arrival or sent, tuple(ignored))
 

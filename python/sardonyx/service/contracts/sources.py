@@ -36,6 +36,8 @@ _MESSAGE_TYPES = {
     "document_id": (str,),
     "timestamp": (datetime,),
     "stream": (str,),
+    "content_type": (str,),
+    "content_encoding": (str,),
 }
 
 
