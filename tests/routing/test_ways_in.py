@@ -17,9 +17,10 @@ from confluent_kafka import Producer
 
 from sardonyx import Broker, BrokerSettings, Document, Limits, Subscription
 from sardonyx.kafka import clients
+from sardonyx.kafka.loop import next_size
 from sardonyx.kafka.records import Received
 from sardonyx.routing import Network, Router, Sites
-from sardonyx.routing.kafka.data.outbox import route
+from sardonyx.routing.kafka.data.outbox import route, weight
 from tests.routing.kafka_sites import FAST_JAVA
 from tests.service.conftest import client_of, make
 from tests.support.cases.messages import CASES, LATIN, TIME, assert_read_alike, has_last, stored_by
@@ -102,6 +103,15 @@ def test_a_site_can_take_ids_from_offsets():
 def test_a_site_bounds_what_one_record_unpacks_to():
     archive = zipped({f"{n}.xml": "<r>Zürich</r>".encode().ljust(600) for n in range(2)})
     assert at_a_site([Received(b"k", archive, None, 0, 0, 0)], Limits(document_bytes=1024)) == ([], ["limit"], set())
+
+
+def test_a_site_unpacks_a_backlog_in_portions_and_takes_fewer_large_documents(monkeypatch):
+    router, sizes = Router("a", Sites([("a", "b")]), Broker()), []
+    monkeypatch.setattr(router, "route", lambda arrived: sizes.append(len(arrived)) or Router.route(router, arrived))
+    value = gzip.compress(b"<r/>".ljust(2**20))
+    written = route(router, [Received(None, value, None, 0, n, 0) for n in range(40)], {})
+    assert (sizes, [each.key for each in written]) == ([16, 16, 8], [b"a-0-%d" % n for n in range(40)])
+    assert next_size(40, weight(written)) == 195
 
 
 def test_a_network_reads_text_as_a_broker_does():

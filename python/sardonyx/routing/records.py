@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from json.encoder import encode_basestring_ascii as _quoted
 from typing import Any, NamedTuple
@@ -15,8 +15,9 @@ from sardonyx.kafka.records import Received, Record, read_record
 from sardonyx.model import DeadLetter, Document, Notification
 from sardonyx.settings import Limits
 
-__all__ = ["SERVICE", "Arrival", "arrivals", "dead_letter", "notification", "refusal"]
+__all__ = ["SERVICE", "Arrival", "arrivals", "dead_letter", "notification", "portions", "refusal"]
 
+_PACKED_AT_ONCE = 16
 _BY_KEY = MessageReader(escapes_ids=False, refuses_unreadable_time=False, empty_fault=None)
 _BY_OFFSET = replace(_BY_KEY, key_is_id=False)
 
@@ -96,6 +97,19 @@ def arrivals(
                 arrival.origin = origin
             accepted.append(arrival)
     return accepted, refused
+
+
+def portions(records: Iterable[Received]) -> Iterator[list[Received]]:
+    """Records in their order, with only a few in each list that `arrivals` may unpack to many times their size."""
+    portion, packed = [], 0
+    for record in records:
+        portion.append(record)
+        packed += record.neighbour is None and not (record.value or b"<").startswith((b"<", b"{", b"\xef"))
+        if packed == _PACKED_AT_ONCE:
+            yield portion
+            portion, packed = [], 0
+    if portion:
+        yield portion
 
 
 def _unpacked(message: Message, limits: Limits) -> list[tuple[str, bytes | DeadLetter | None]]:

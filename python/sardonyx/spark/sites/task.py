@@ -19,8 +19,8 @@ from sardonyx.notification_ids import IdRule
 from sardonyx.routing import Router, Sites
 from sardonyx.routing.heartbeats import Watermark
 from sardonyx.routing.history import History
-from sardonyx.routing.kafka.data.outbox import route, routed
-from sardonyx.routing.records import arrivals
+from sardonyx.routing.kafka.data.outbox import route, routed, weight
+from sardonyx.routing.records import arrivals, portions
 from sardonyx.routing.shards import Handover, match_handed
 from sardonyx.routing.source_routes import SourceRoutes
 from sardonyx.routing.versions import Versions
@@ -93,7 +93,7 @@ class RouteTask:
                 part = _first(documents, most, room)
                 documents = documents[len(part) :]
                 records = route(self._router(), part, self.sources, self.handover, self.key_is_id)
-                most = next_size(len(part), len(records))
+                most = next_size(len(part), weight(records))
                 reached: dict[tuple[str, int], tuple[int, int]] = {}
                 for one in part:
                     place = (one.neighbour or "here", one.partition)
@@ -111,9 +111,8 @@ class RouteTask:
     def documents(self, batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
         """The documents themselves, for joins."""
         routes = SourceRoutes(self.site, Sites([*self.links, (self.site, self.site)]))
-        for batch in batches:
+        for received in (each for batch in batches for each in portions(filter(routes.is_for_here, _received(batch)))):
             # A document that comes in part satisfies no join.
-            received = filter(routes.is_for_here, _received(batch))
             arrived, _ = arrivals(received, self.site, self.sources, self.limits, self.key_is_id)
             given = [arrival.document for arrival in arrived if not arrival.parts]
             columns = [[getattr(one, name) for one in given] for name in _DOCUMENTS.names]

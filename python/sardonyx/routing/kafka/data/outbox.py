@@ -17,16 +17,17 @@ from sardonyx.model import Document
 from sardonyx.routing.kafka.data.sizes import SizeLimits
 from sardonyx.routing.kafka.progress import INELIGIBLE
 from sardonyx.routing.kafka.settings import SiteSettings
-from sardonyx.routing.records import Arrival, arrivals, dead_letter
+from sardonyx.routing.records import Arrival, arrivals, dead_letter, portions
 from sardonyx.routing.router import Router
 from sardonyx.routing.shards import LANE, TICKET, Handover, forwarder, with_letter
 from sardonyx.routing.source_routes import source_routes
 
-__all__ = ["Outbox", "route", "routed"]
+__all__ = ["Outbox", "route", "routed", "weight"]
 
 SHOWN = 1_000
 """Characters that are left of each text in a dead letter that would be too large."""
 
+_RECORD_BYTES = 2048
 _Read = Callable[[Iterable[Received]], tuple[list[Arrival], list[Record]]]
 
 
@@ -53,7 +54,8 @@ def route(
             local = _route(router, map(routes.adopted, filter(routes.is_for_here, run)), read, handover)
             records += (record for record in local if not record.topic.startswith("link."))
         else:
-            records += map(routes.with_route, _route(router, run, read, handover))
+            for portion in portions(run):
+                records += map(routes.with_route, _route(router, portion, read, handover))
         if detour or router.sites.has_cycles:
             counts = routes.ineligible(run, detour)
             records += (Record(INELIGIBLE + site, b"", b"%d" % count) for site, count in counts.items())
@@ -72,6 +74,11 @@ def _route(router: Router, received: Iterable[Received], read: _Read, handover: 
         partitions += [partition] * len(accepted)
     records = routed(forwarder(router), arrived)
     return records + handover.records(arrived, partitions, records) + refused
+
+
+def weight(records: Sequence[Record]) -> int:
+    """The count of output records for `next_size`, in which large values count as many records."""
+    return max(len(records), sum(len(record.value) for record in records) // _RECORD_BYTES)
 
 
 def routed(router: Router, arrived: Sequence[Arrival]) -> list[Record]:

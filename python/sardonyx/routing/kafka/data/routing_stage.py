@@ -21,7 +21,7 @@ from sardonyx.routing.kafka.control.plane import Control
 from sardonyx.routing.kafka.data.dispatcher import Dispatcher
 from sardonyx.routing.kafka.data.ledger import Ledger, document_offsets
 from sardonyx.routing.kafka.data.links import Link
-from sardonyx.routing.kafka.data.outbox import Outbox, route
+from sardonyx.routing.kafka.data.outbox import Outbox, route, weight
 from sardonyx.routing.kafka.progress import Progress
 from sardonyx.routing.kafka.settings import SiteSettings
 from sardonyx.routing.router import Router
@@ -197,7 +197,7 @@ class RoutingStage(TransactionalLoop):
         outbox.commit(records, self.consumer, places)
         ledger.accept()
         self.progress = self.progress.moved({}, counted.counts)
-        return len(records)
+        return weight(records)
 
 
 def _advance(offsets: dict[int, int], ends: Ends) -> dict[int, int]:
