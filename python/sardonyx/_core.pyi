@@ -193,7 +193,9 @@ class Index:
     def __len__(self) -> int:
         """Number of live subscriptions."""
     def __contains__(self, key: str, /) -> bool: ...
-    def register(self, table: Any, stored: bool = False) -> list[tuple[int, str | None, ErrorFields]]:
+    def register(
+        self, table: Any, stored: bool = False, keep_state: bool = False
+    ) -> list[tuple[int, str | None, ErrorFields]]:
         """Register a batch as one generation; an id already there is replaced.
 
         `table`: anything with `__arrow_c_stream__` or `__arrow_c_array__` (record batch): columns `subscription_id`
@@ -202,7 +204,8 @@ class Index:
         filter; `xpath3`: a filter in XPath 3.1; `xquery`: a transformation; `xscl`: a join),
         `notify_empty` (bool; for transformations). Returns the
         refused rows as (row, subscription_id, error fields), among them those without id or query; the others are
-        registered. Of several rows with one id the last wins, in whichever language.
+        registered. Of several rows with one id the last wins, in whichever language. With `keep_state`, a join that
+        replaces a join of the same `join_meaning` keeps that join's state.
         """
     def register_one(
         self,
@@ -214,6 +217,7 @@ class Index:
         language: str | None = None,
         notify_empty: bool = False,
         warnings: list[tuple[bool, str]] | None = None,
+        keep_state: bool = False,
     ) -> ErrorFields | None:
         """Register one subscription, its fields as in the columns of `register`; the error fields if it is refused.
 
@@ -234,6 +238,8 @@ class Index:
         """
     def published_stream(self, subscription_id: str) -> str | None:
         """The stream in the `PUBLISH` clause of a join; None for every other id."""
+    def input_streams(self) -> list[tuple[str, int]]:
+        """How many subscriptions read each stream that no join publishes, by name."""
     def join_extent(self, subscription_id: str) -> tuple[list[str], int | None] | None:
         """The streams that a join names, and its longest window in microseconds (None: INF); None for other ids."""
     def join_outline(self, subscription_id: str) -> dict[str, Any] | None:
@@ -242,6 +248,8 @@ class Index:
         `blocks` (the path of each root), `streams` (None: every stream), `operators` (`join`, `followed_by`, `next`,
         `absence`), `window_us` (of the last operator or the total; None: INF), `having` and `reads_derived`.
         """
+    def join_meaning(self, subscription_id: str) -> bytes | None:
+        """A hash of the compiled join, the same in every index of this release; None for other ids."""
     def last_block_stream(self, subscription_id: str) -> str | None:
         """The stream of a join's last block that is not absent; None if it reads every one, and for other ids."""
     def ids(self) -> Any:
@@ -886,6 +894,9 @@ class Splitter:
     @property
     def skipped(self) -> str | None:
         """The first text or broken markup between the records that was skipped so far, with its line."""
+    @property
+    def skipped_declaration(self) -> str | None:
+        """The line and the error of the first malformed declaration of a DOCTYPE that was skipped so far."""
 
     def __new__(
         cls,
@@ -900,4 +911,6 @@ class Splitter:
 
         Columns: `record` (uint64, number from 0), `offset` and `end` (uint64, bytes), `payload` (binary; null for a
         record that could not be cut out), and why not: `kind` and `message` (string), and its `line` (uint64).
+        If a record leaves out declarations of the DOCTYPE, `kept` (uint64) is the size of its own DOCTYPE, and the last
+        `doctype` (binary) that was not null, in this batch or an earlier one, is the whole DOCTYPE.
         """

@@ -212,13 +212,18 @@ class Broker(OldBroker):
         """Size, generation and matcher."""
         return f"<Broker: {len(self)} subscriptions, generation {self.generation}, matcher {self._matcher}>"
 
-    def register(self, subscription: Subscription | str, query: str | None = None, **fields: Any) -> None:
+    def register(
+        self, subscription: Subscription | str, query: str | None = None, *, keep_state: bool = False, **fields: Any
+    ) -> None:
         """Register a subscription: a `Subscription`, or its id, its query and other fields.
 
         It replaces one with the same id. Raises `SubscriptionError` (`QuerySyntaxError`, `UnboundPrefixError`, ...),
         and warns of a query that can never match, may mislead, or has look-alike characters such as typographic quotes.
         Of a form of queries that are tried one by one it warns once, when the broker has 100 of them. Use
         `register_many` for many, because each call makes a generation.
+
+        A join that replaces another starts with an empty state, and a warning says so. With `keep_state` it keeps the
+        open deadlines, totals and earlier documents, unless its meaning has changed; layout and comments do not count.
 
         >>> broker = Broker()
         >>> broker.register(Subscription("entries", "/a:feed/a:entry", namespaces={"a": "http://www.w3.org/2005/Atom"}))
@@ -236,7 +241,7 @@ class Broker(OldBroker):
             raise TypeError("register(subscription_id, query): the query is missing")
         else:
             raise TypeError(f"{type(subscription).__name__} cannot be registered; a Subscription is needed")
-        for warning in registering.register_one(self._index, subscription, self._batches.has_joined):
+        for warning in registering.register_one(self._index, subscription, self._batches.has_joined, keep_state):
             warn(warning, stacklevel=2)
 
     def register_many(
@@ -246,6 +251,7 @@ class Broker(OldBroker):
         defaults: Defaults | None = None,
         on_progress: Callable[[int], None] | None = None,
         stored: bool = False,
+        keep_state: bool = False,
     ) -> RegisterReport:
         """Register many subscriptions; the report names those that are refused, and all others are registered.
 
@@ -258,6 +264,7 @@ class Broker(OldBroker):
         as columns. In tables, `namespaces` may be JSON text or a map, and the first column may be called `id`.
         `on_progress` gets the number of subscriptions so far. Raises `SubscriptionFileError` for an unreadable file.
         With `stored`, the subscriptions were accepted before, and checks that later releases added do not refuse them.
+        `keep_state` is that of `register`.
 
         >>> broker = Broker()
         >>> report = broker.register_many([("1", "/a"), ("2", "/b["), {"subscription_id": "3", "query": "//c"}])
@@ -265,7 +272,9 @@ class Broker(OldBroker):
         (2, ['2'])
         """
         batches = batches_of(subscriptions, defaults, self._settings.register_rows)
-        return registering.register_batches(self._index, batches, stored, lambda: self._batches.has_joined, on_progress)
+        return registering.register_batches(
+            self._index, batches, stored, lambda: self._batches.has_joined, on_progress, keep_state
+        )
 
     def unregister(self, subscription_ids: str | Iterable[str]) -> list[str]:
         """Remove one or many subscriptions, in one generation; returns the ids that were not there.
@@ -597,7 +606,7 @@ class Broker(OldBroker):
     def restore_state(self, path: str | os.PathLike[str]) -> None:
         """Restore the join state that `save_state` wrote.
 
-        Subscriptions that were there with the same query join the documents of that time; others join those published
+        Subscriptions that had the same meaning then join the documents of that time; others join those published
         from now on. A warning names the saved joins that have changed or are not registered, since their state is
         dropped. Raises `IndexFormatError` if the file is not a saved state, is damaged, or is from a newer release.
 

@@ -152,6 +152,14 @@ def test_too_many_copies_of_a_document_are_one_dead_letter(tmp_path):
     assert [row[2] for row in found.elements()] == ["state_limit"]
 
 
+@pytest.mark.parametrize(("query", "count"), [(f"(: new :) {FOREVER}\n", 1), (FOREVER.replace("INF", "1 h"), 0)])
+def test_an_edited_join_keeps_its_state_if_it_means_the_same(tmp_path, query, count):
+    cluster = Both(tmp_path, FOREVER).cluster
+    cluster.publish(documents("order", [1], 0))
+    cluster.change([Subscription(FOREVER, query, "xscl")])
+    assert cluster.publish(documents("ship", [1], 1)).total() == count
+
+
 def test_after_a_lost_plan_joins_start_from_empty_state(tmp_path):
     cluster = Both(tmp_path, FOREVER).cluster
     cluster.publish(documents("order", [1], 0))

@@ -1,6 +1,7 @@
 """Deadlines and totals in the state files of release 65502f1 fire at the same step and under the same ids."""
 
 import json
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -37,6 +38,16 @@ def test_a_state_continues_when_registered_and_saved_again(name: str, state: Pat
     assert not broker.register_many(step for step in reversed(before) if isinstance(step, Subscription)).refused
     broker.restore_state(state)
     broker.save_state(state)
+    broker.restore_state(state)
+    assert play(broker, after) == EXPECTED[name]
+
+
+@each_scenario
+def test_a_state_continues_with_queries_that_have_gained_a_comment(name: str, state: Path) -> None:
+    settings, before, after = SCENARIOS[name]
+    broker = Broker.load(state.with_suffix(".sdx"), settings)
+    joins = [step for step in before if isinstance(step, Subscription) and step.language == "xscl"]
+    assert not broker.register_many(replace(each, query=f"(: new :) {each.query}\n") for each in joins).refused
     broker.restore_state(state)
     assert play(broker, after) == EXPECTED[name]
 

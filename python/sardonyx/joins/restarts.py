@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
-from typing import Any
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -11,32 +10,32 @@ import pyarrow.compute as pc
 from sardonyx import _core
 from sardonyx.subscriptions.cautions import caution
 
-__all__ = ["RESTARTED", "dropped_state_warnings", "join_rows", "restart_warnings", "restarted"]
+__all__ = ["dropped_state_warnings", "join_ids", "meanings", "restart_warnings"]
 
-RESTARTED = (
-    "it replaces a join of the same id and starts with an empty state, so the documents published before no longer "
-    "join; do not register an unchanged join again"
+_RESTARTED = (
+    "it replaces a join of the same id and starts with an empty state, so the documents published before no longer join"
 )
 
 
-def join_rows(table: pa.Table) -> list[dict[str, Any]]:
-    """The `subscription_id` and `language` of each join in a table of subscriptions."""
+def join_ids(table: pa.Table) -> list[str]:
+    """The ids of the joins in a table of subscriptions."""
     if "language" not in table.column_names:
         return []
     ids = table.column("id" if "id" in table.column_names else "subscription_id")
-    joins = ids.filter(pc.equal(table.column("language").cast(pa.string()), "xscl")).drop_null()
-    return [{"subscription_id": name, "language": "xscl"} for name in joins.to_pylist()]
+    return list(ids.filter(pc.equal(table.column("language").cast(pa.string()), "xscl")).drop_null().to_pylist())
 
 
-def restarted(index: _core.Index, rows: Iterable[Mapping[str, Any]]) -> list[str]:
-    """The ids of those joins among some new subscriptions that would replace a join of the index."""
-    ids = (row["subscription_id"] for row in rows if row["language"] == "xscl")
-    return [name for name in ids if (known := index.get(name)) is not None and known["language"] == "xscl"]
+def meanings(index: _core.Index, ids: Iterable[str]) -> dict[str, bytes]:
+    """For each of the ids that is a join, a hash that layout, comments and unused prefixes do not change."""
+    return {name: meaning for name in ids if (meaning := index.join_meaning(name)) is not None}
 
 
-def restart_warnings(ids: Collection[str]) -> list[str]:
-    """One warning for all joins that were replaced, or none."""
-    return [caution(min(ids), RESTARTED, others=len(ids) - 1)] if ids else []
+def restart_warnings(index: _core.Index, before: Mapping[str, bytes], keep_state: bool) -> list[str]:
+    """One warning for all replaced joins that have lost their state, or none. `before` has their former `meanings`."""
+    changed = [name for name, meaning in before.items() if index.join_meaning(name) != meaning]
+    ids = changed if keep_state else list(before)
+    advice = "; pass keep_state=True to keep the state of unchanged joins" if len(changed) < len(ids) else ""
+    return [caution(min(ids), _RESTARTED + advice, others=len(ids) - 1)] if ids else []
 
 
 def dropped_state_warnings(changed: Collection[str], missing: Collection[str]) -> list[str]:

@@ -128,7 +128,8 @@ def as_tables(connection: sa.Connection, query: sa.Executable, schema: pa.Schema
 
 def load(broker: Broker, rows: Iterable[pa.Table], stored_id: Callable[[str], str] = str) -> list[DeadLetter]:
     """Register stored subscriptions; those that the broker refuses are logged, by their `stored_id`, and returned."""
-    refused = [letter for table in rows for letter in broker.register_many(table.select(FIELDS), stored=True).refused]
+    reports = (broker.register_many(table.select(FIELDS), stored=True, keep_state=True) for table in rows)
+    refused = [letter for report in reports for letter in report.refused]
     names = [str(letter.subscription_id) for letter in refused]
     if names:
         broker.unregister(names)  # it would keep their former queries

@@ -117,7 +117,7 @@ class SavedIndex:
     def refresh(self) -> int:
         """Apply what changed in the store; returns the version that the broker now has.
 
-        A join that was registered again with the same query, namespaces and stream keeps its state.
+        A join that was registered again keeps its state, unless its meaning has changed.
         """
         with self._changing, self._store.reading() as connection, read_changes(connection, self.version) as changes:
             joins, has_new_joins = self.broker.index.view().joins, False
@@ -137,7 +137,7 @@ class SavedIndex:
         return self.version
 
     def _without_unchanged_joins(self, table: pa.Table) -> pa.Table:
-        """Registering a join again would reset its state, though at most its endpoint or another option is new."""
+        """A join of which at most the endpoint or another option is new needs no new snapshot of the state."""
         rows = pc.indices_nonzero(pc.equal(table["language"], "xscl"))
         unchanged = set()
         for at, row in zip(rows.to_pylist(), table.select(FIELDS).take(rows).to_pylist(), strict=True):

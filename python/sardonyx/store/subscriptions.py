@@ -22,6 +22,7 @@ from sqlalchemy.dialects import postgresql, sqlite
 
 from sardonyx import _core
 from sardonyx.errors import InvalidFieldError, SardonyxError, SettingsError, SubscriptionFileError, from_core
+from sardonyx.joins.restarts import meanings
 from sardonyx.model import FILTER_LANGUAGES, DeadLetter, Namespaces
 from sardonyx.reports import RegisterReport
 from sardonyx.store import notifications, tables
@@ -35,7 +36,7 @@ from sardonyx.store.reference_data.lookups import Lookups
 from sardonyx.store.scope import EVERYTHING, NOTICES, Scope, prefix_in, tenant_of
 from sardonyx.store.tenants import Holdings
 from sardonyx.subscriptions import tabular
-from sardonyx.subscriptions.cautions import Cautions
+from sardonyx.subscriptions.cautions import Cautions, caution
 from sardonyx.subscriptions.duplicates import Registered, replaced
 from sardonyx.subscriptions.key_paths import KeyPath
 from sardonyx.subscriptions.sources import batches_of
@@ -59,6 +60,7 @@ _AREA_WARNINGS = {
     "xscl": "the join {!r} is notified if any part of the last document touches its area, also a part that its "
     "patterns do not match",
 }
+_RESTARTED = "it replaces a different join, so the documents published before no longer join"
 _CHECKED_STREAMS = 100
 """Streams of one registration that may get a warning; each check can cost a query."""
 
@@ -137,6 +139,7 @@ class Registration:
         self._refused: list[DeadLetter] = []
         self._warnings: list[str] = []
         self._cautions = Cautions()
+        self._restarted: list[str] = []
         self._cleared: Counter[str] = Counter()
         self._first_cleared: dict[str, str] = {}
         self._streams: dict[tuple[str | None, bool], str] = {}
@@ -173,6 +176,8 @@ class Registration:
                 versions = [self._write([part]) for part in reader] if part_rows else []
                 version = versions[-1] if versions else self._write(reader)
         self._warnings += self._cautions.warnings()
+        if names := self._restarted:
+            self._warnings.append(_RESTARTED if total == 1 else caution(min(names), _RESTARTED, others=len(names) - 1))
         for name, count in self._cleared.items():
             first = self._first_cleared[name]
             self._warnings.append(f"rows that clear the {name} of a subscription: {count:,}, the first: {first!r}")
@@ -356,7 +361,8 @@ class Registration:
                         for row, error in errors.items():
                             self._refuse(SubscriptionBatch(table, locate=self._locator(table)), row, error, shown)
                         table = table.filter([row not in errors for row in range(table.num_rows)])
-                _upsert(connection, incoming, table, version, self._options)
+                restarted = _upsert(connection, incoming, table, version, self._options, self._policy.judge)
+                self._restarted += map(shown, restarted)
                 self._write_sizes(connection, table)
                 if self._policy.stream_warning:
                     self._note_streams(table)
@@ -517,11 +523,17 @@ def _change(database: Database) -> Iterator[tuple[sa.Connection, sa.TableClause,
 
 
 def _upsert(
-    connection: sa.Connection, incoming: sa.TableClause, table: pa.Table, version: int, options: Mapping[str, Any]
-) -> None:
-    """Write staged rows with distinct ids; `options` apply where they have none."""
+    connection: sa.Connection,
+    incoming: sa.TableClause,
+    table: pa.Table,
+    version: int,
+    options: Mapping[str, Any],
+    judge: Callable[[], _core.Index],
+) -> list[str]:
+    """Write staged rows with distinct ids; `options` apply where they have none. Returns the joins that lose state."""
     table = table.select([*FIELDS, *(name for name in OPTIONS.names if table[name].null_count < table.num_rows)])
     bulk.append(connection.connection.driver_connection, incoming.name, table, incoming.schema)
+    restarted = _reword_joins(connection, incoming, table, judge)
     insert = sqlite.insert if connection.dialect.name == "sqlite" else postgresql.insert
     _keep_delayed(connection, version, tables.subscription.c.subscription_id.in_(sa.select(incoming.c.subscription_id)))
     # What was known of the former subscription of an id does not hold for the new one.
@@ -557,6 +569,36 @@ def _upsert(
     if can_isolate and pc.any(pc.starts_with(table["subscription_id"], "@")).as_py():
         _isolate(connection, version)
     connection.execute(sa.delete(incoming))
+    return restarted
+
+
+def _reword_joins(
+    connection: sa.Connection, incoming: sa.TableClause, table: pa.Table, judge: Callable[[], _core.Index]
+) -> list[str]:
+    """Give edited joins their new text if it means the same, so that they count as unchanged. Returns the others."""
+    known = tables.subscription.c
+    is_edited = sa.or_(*(known[name].is_distinct_from(incoming.c[name]) for name in FIELDS))
+    edited = sa.select(*(known[name] for name in FIELDS)).where(
+        known.subscription_id == incoming.c.subscription_id,
+        known.subscription_id.in_(sa.select(incoming.c.subscription_id)),  # or SQLite may scan all subscriptions
+        known.language == "xscl",
+        is_edited,
+    )
+    if has_tenants(connection):
+        edited = edited.where(known.suspended_at.is_(None))
+    if not (rows := [row._asdict() for row in connection.execute(edited)]):
+        return []
+
+    def meanings_of(joins: pa.Table) -> dict[str, bytes]:
+        (index := judge()).register(joins, stored=True)
+        return meanings(index, joins["subscription_id"].to_pylist())
+
+    ids = [row["subscription_id"] for row in rows]
+    new = table.select(FIELDS).filter(pc.is_in(table["subscription_id"], pa.array(ids)))
+    if same := dict(meanings_of(pa.Table.from_pylist(rows, tabular.SCHEMA)).items() & meanings_of(new).items()):
+        texts = [row | {"name": name} for row in new.to_pylist() if (name := row.pop("subscription_id")) in same]
+        connection.execute(sa.update(tables.subscription).where(known.subscription_id == sa.bindparam("name")), texts)
+    return [name for name in ids if name not in same]
 
 
 def _isolate(connection: sa.Connection, version: int) -> None:

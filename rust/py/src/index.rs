@@ -263,14 +263,20 @@ impl Index {
         self.subscriptions.view().contains(subscription_id)
     }
 
-    #[pyo3(signature = (table, stored=false))]
-    fn register<'py>(&self, py: Python<'py>, table: Batches, stored: bool) -> PyResult<Bound<'py, PyList>> {
+    #[pyo3(signature = (table, stored=false, keep_state=false))]
+    fn register<'py>(
+        &self,
+        py: Python<'py>,
+        table: Batches,
+        stored: bool,
+        keep_state: bool,
+    ) -> PyResult<Bound<'py, PyList>> {
         let Batches(batches) = table;
         let refused = work(py, || {
             let columns = batches.iter().map(Columns::new).collect::<PyResult<Vec<_>>>()?;
             let mut limits = self.limits.query;
             limits.is_stored = stored;
-            let refused = registration::register(&self.subscriptions, &columns, limits)?;
+            let refused = registration::register(&self.subscriptions, &columns, limits, keep_state)?;
             if columns.iter().map(|columns| columns.ids.len()).sum::<usize>() >= LARGE_BATCH {
                 memory::give_back();
             }
@@ -285,7 +291,7 @@ impl Index {
 
     #[pyo3(signature = (
         subscription_id, query, namespaces=None, ignore_namespaces=false, stream=None, language=None, notify_empty=false,
-        warnings=None
+        warnings=None, keep_state=false
     ))]
     #[allow(clippy::too_many_arguments)] // the fields of a subscription
     fn register_one<'py>(
@@ -299,11 +305,13 @@ impl Index {
         language: Option<&str>,
         notify_empty: bool,
         warnings: Option<&Bound<'py, PyList>>,
+        keep_state: bool,
     ) -> PyResult<Option<Bound<'py, PyDict>>> {
         let row = One { subscription_id, query, namespaces, ignore_namespaces, stream, language, notify_empty };
         let warns = warnings.is_some();
         let (refused, found) = work(py, || {
-            let refused = registration::register(&self.subscriptions, &[Columns::one(&row)], self.limits.query)?;
+            let refused =
+                registration::register(&self.subscriptions, &[Columns::one(&row)], self.limits.query, keep_state)?;
             let mut found = Vec::new();
             if warns && refused.is_empty() {
                 let (view, ids) = (self.subscriptions.view(), [subscription_id]);
@@ -367,6 +375,13 @@ impl Index {
         })
     }
 
+    fn input_streams(&self, py: Python<'_>) -> PyResult<Vec<(String, usize)>> {
+        work(py, || {
+            let view = self.subscriptions.view();
+            Ok(view.input_streams().into_iter().map(|(name, count)| (name.to_owned(), count)).collect())
+        })
+    }
+
     fn join_extent(&self, py: Python<'_>, subscription_id: &str) -> PyResult<Option<(Vec<String>, Option<i64>)>> {
         work(py, || {
             let view = self.subscriptions.view();
@@ -384,6 +399,14 @@ impl Index {
             Ok(view.joins.find(subscription_id).map(|join| sardonyx_core::join::outline::outline(&view.joins, join)))
         })?;
         found.map(|outline| crate::joins_explained::outline_dict(py, &outline)).transpose()
+    }
+
+    fn join_meaning(&self, py: Python<'_>, subscription_id: &str) -> PyResult<Option<Vec<u8>>> {
+        work(py, || {
+            let view = self.subscriptions.view();
+            let join = view.joins.find(subscription_id);
+            Ok(join.map(|join| sardonyx_core::join::meaning::meaning(&view.joins, join).to_vec()))
+        })
     }
 
     fn last_block_stream(&self, py: Python<'_>, subscription_id: &str) -> PyResult<Option<String>> {

@@ -208,13 +208,16 @@ pub(crate) fn register(
     subscriptions: &Subscriptions,
     batches: &[Columns],
     limits: QueryLimits,
+    keep_state: bool,
 ) -> Result<Refused, Failed> {
     given(batches, |given, mut refused| {
-        refused.extend(subscriptions.register_with(given, limits.is_stored)?.into_iter().map(|(row, refusal)| {
-            // Rows ascend.
-            let at = given.partition_point(|entry| entry.row < row);
-            (row, Some(given[at].id.to_owned()), with_hint(refusal.into(), &given[at], limits))
-        }));
+        refused.extend(subscriptions.register_with(given, limits.is_stored, keep_state)?.into_iter().map(
+            |(row, refusal)| {
+                // Rows ascend.
+                let at = given.partition_point(|entry| entry.row < row);
+                (row, Some(given[at].id.to_owned()), with_hint(refusal.into(), &given[at], limits))
+            },
+        ));
         refused.sort_by_key(|(row, _, _)| *row);
         Ok(refused)
     })

@@ -265,8 +265,6 @@ class Account(Queries):
             state = ", and the join starts empty" if subscription.language == "xscl" else ""
             state += "" if known.delay_seconds is None else ", nor perhaps those that still waited for its delay"
             warnings.append(f"it was suspended: the documents since {since} were not matched with it{state}")
-        elif known is not None and known.subscription.language == "xscl" and not known.matches_like(subscription):
-            warnings.append("it replaces a different join, so the documents published before no longer join")
         warnings += (caution(name, reason) for reason in self.unindexed_reasons(name))
         warnings += self._publishing.population.update_database()
         warnings += self._publishing.population.undecidable(self.scope.stored(name), self.scope)

@@ -1,18 +1,19 @@
-"""The part of a join's page that explains it with stored documents."""
+"""What the console says of a join: its explanation with stored documents, and what an edit would lose."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 
-from sardonyx.errors import SardonyxError
+from sardonyx.errors import SardonyxError, SubscriptionError
 from sardonyx.explanation import Explanation
 from sardonyx.model import Subscription
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.backtesting import alone, holding
 from sardonyx.store.documents import is_storable
 
-__all__ = ["JoinQuestion", "ask"]
+__all__ = ["JoinQuestion", "ask", "loss_by"]
 
 
 @dataclass(slots=True)
@@ -23,6 +24,25 @@ class JoinQuestion:
     """Each block with the id that was typed for it."""
     explanation: Explanation | None = None
     error: str | None = None
+
+
+def loss_by(account: Account, draft: Subscription) -> str | None:
+    """What the join of a draft's id loses if the draft replaces it; None if nothing. Raises `SubscriptionError`."""
+    known = account.subscription(name := draft.subscription_id)
+    if known is None or known.subscription.language != "xscl" or known.suspended_at is not None:
+        return None
+    if known.matches_like(draft := account.complete(draft)):
+        return None
+    meaning = alone(account, draft).index.join_meaning(name)
+    with suppress(SubscriptionError):  # the limits may have been lowered since
+        former = alone(account, known.subscription).index
+        if former.join_meaning(name) == meaning:
+            return None
+        if (former.join_outline(name) or {}).get("having"):
+            return "its running totals"
+    if (deadlines := account.pending(name, 1)) is not None and deadlines.open:
+        return f"its {deadlines.open:,} open deadline{'s' if deadlines.open > 1 else ''}"
+    return "the documents that it has seen so far"
 
 
 def _number(account: Account, stream: str | None, document_id: str) -> int | None:

@@ -37,6 +37,7 @@ from sardonyx.service.console.clauses import essential
 from sardonyx.service.console.conditions import Condition, conditions_of, marks, with_condition
 from sardonyx.service.console.drawing import Drawing, drawn
 from sardonyx.service.console.hints import Offer, ignored_area, offer_of, search_instead, why_none
+from sardonyx.service.console.joins import loss_by
 from sardonyx.service.console.rendering import Pages, place, route_class
 from sardonyx.service.console.source_text import Line, Mark, as_text, lines
 from sardonyx.service.console.summary import streams
@@ -78,6 +79,8 @@ class Fields:
     condition: str = ""
     changes: str = ""
     """The subscription that is being changed; what the page does not show of it stays."""
+    drop_state: str = ""
+    """Not empty once the user has agreed that a changed join starts with an empty state."""
 
     @classmethod
     def of(cls, given: Mapping[str, Any]) -> Fields:
@@ -171,8 +174,10 @@ class Trial:
         self._account = account
         self._pages = pages
 
-    def page(self, request: Request, fields: Fields, error: SardonyxError | None = None) -> Response:
-        """The page with an answer; `error` is why it could not be saved."""
+    def page(
+        self, request: Request, fields: Fields, error: SardonyxError | None = None, loss: str | None = None
+    ) -> Response:
+        """The page with an answer; `error` is why it could not be saved, and `loss` what saving would drop."""
         if self._account.tenant_id is not None and not fields.stream and fields.language != "xscl":
             # A tenant's subscription needs a stream; the blocks of a join name their own.
             fields.stream = self.likely_stream(fields.document) or NOTICES
@@ -194,7 +199,8 @@ class Trial:
         return self._pages(
             request,
             "try.html",
-            status=200 if error is None else 422,
+            loss=loss,
+            status=409 if loss else 200 if error is None else 422,
             fields=fields,
             profile=profile,
             has_own_profile=self._account.profile(fields.stream) is not None,
@@ -269,7 +275,13 @@ class Trial:
                 )
             kept = None if known is None else known.delay_seconds
             delay = _delay(str(kept or "") if fields.delay is None else fields.delay)
-            self._account.register(self._draft(fields), wishes, delay, may_publish=request.state.key.allows("publish"))
+            draft = self._draft(fields)
+            if known is not None and not fields.drop_state:
+                with self._account.metered():
+                    loss = loss_by(self._account, draft)
+                if loss is not None:
+                    return self.page(request, fields, loss=loss)
+            self._account.register(draft, wishes, delay, may_publish=request.state.key.allows("publish"))
         except SardonyxError as error:
             return self.page(request, fields, error)
         return RedirectResponse(place("subscriptions", fields.subscription_id.strip()), 303)
@@ -305,6 +317,8 @@ class Trial:
         if known is None:
             return draft
         former = known.subscription
+        if draft.query == former.query.replace("\r\n", "\n").replace("\r", "\n").strip():
+            draft = replace(draft, query=former.query)  # the form has changed its line ends, and not the user
         return replace(draft, ignore_namespaces=former.ignore_namespaces, notify_empty=former.notify_empty)
 
     def _stored(self, number: str) -> StoredDocument | None:

@@ -54,16 +54,21 @@ class JoinEngine:
     def update(self, rows: Sequence[Registration], report: Callable[[DeadLetter], None]) -> bool:
         """Hold exactly these subscriptions; returns whether that is a change. `report` gets those that are refused.
 
-        Joins that it holds already keep their state.
+        Joins that it holds already keep their state, unless their meaning has changed.
         """
         held = self.subscriptions
         wanted: dict[str, Subscription | None] = {each.subscription.subscription_id: each.subscription for each in rows}
         if wanted == held:
             return False
-        self.broker.unregister(name for name, each in held.items() if each is None or wanted.get(name) != each)
+        self.broker.unregister(name for name, each in held.items() if each is None or name not in wanted)
         new = (each.subscription for each in rows if not self.holds(each))
         shown = [replace(each, stream=each.stream and self.owner.scope.shown(each.stream)) for each in new]
-        for letter in self.broker.register_many(shown, stored=True).refused:
+        if refused := self.broker.register_many(shown, stored=True, keep_state=True).refused:
+            # Their former queries must go. Those of others are gone by now, and may have closed a cycle.
+            self.broker.unregister(names := {str(letter.subscription_id) for letter in refused})
+            again = [each for each in shown if each.subscription_id in names]
+            refused = self.broker.register_many(again, stored=True).refused
+        for letter in refused:
             report(replace(letter, message=f"the subscription is not matched any more: {letter.message}"))
         self.subscriptions = wanted
         self.extents = {name: extent for name in wanted if (extent := extent_of(self.broker, name))}

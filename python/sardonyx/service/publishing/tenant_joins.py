@@ -109,7 +109,8 @@ class TenantJoins(JoinMemory):
         engine = former if former is not None and former.owner is owner else JoinEngine(owner)
         if former is not None and engine is not former:
             # The state moves to the new quotas with the joins that it belongs to.
-            engine.update(list(filter(former.holds, rows)), self._report)
+            held = [each for each in rows if former.subscriptions.get(each.subscription.subscription_id)]
+            engine.update(held, self._report)
             engine.broker._load_state(former.broker._dump_state())
         if engine.update(rows, self._report) or engine is not former:
             self._patterns.unregister(outdated)

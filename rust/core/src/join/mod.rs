@@ -21,6 +21,7 @@ mod forms;
 mod frequent;
 mod joins;
 mod loosest;
+pub mod meaning;
 mod names;
 mod node_choice;
 pub mod outline;

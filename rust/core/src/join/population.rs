@@ -9,6 +9,7 @@ use super::compile::{Blocks, Compiled, NO_PATH, Prepared, found, pair, single, t
 use super::conditions::Forms;
 use super::crowds::Crowds;
 use super::deadlines::TimedReaders;
+use super::meaning::is_spelling_of;
 use super::parts::{
     AS_FOLLOWER, BoundedReaders, DefinitionId, OperandId, Parts, QueryId, Source, SourceId, SourceKind,
 };
@@ -419,6 +420,22 @@ impl Population {
     pub fn add(&mut self, registration: Registration) -> Result<(), RegisterError> {
         self.begin();
         self.insert(registration)
+    }
+
+    /// As [`Self::add`], but a subscription of the same id and meaning gets only the new text, and keeps its state.
+    ///
+    /// # Errors
+    /// As [`Self::add`].
+    pub fn add_or_reword(&mut self, registration: Registration) -> Result<(), RegisterError> {
+        let Registration { id, query, namespaces, stream, .. } = &registration;
+        let is_same = |number| is_spelling_of(self, &self.subscriptions[number], query, namespaces, stream.as_deref());
+        let Some(number) = self.ids.get(id).copied().filter(|number| is_same(*number)) else {
+            return self.add(registration);
+        };
+        self.begin();
+        let known = &mut self.subscriptions[number];
+        (known.query, known.namespaces, known.stream) = (query.clone(), namespaces.clone(), stream.clone());
+        Ok(())
     }
 
     /// Removes subscriptions as one change; gives the ids that were not there.

@@ -5,6 +5,7 @@
 
 use super::deadlines::{Frontiers, Numbered, Pauses};
 use super::doubts::Doubt;
+use super::meaning::continues;
 use super::names::{Name, Names};
 use super::population::Population;
 use super::publish::Message;
@@ -306,7 +307,7 @@ pub enum RestoreError {
 /// The ids of the saved subscriptions whose state is not restored, in the order in which they were saved.
 #[derive(Clone, Debug, Default)]
 pub struct Dropped {
-    /// Those that are registered with another query, stream or namespaces.
+    /// Those that are registered with another meaning.
     pub changed: Vec<String>,
     /// Those that are not registered as joins.
     pub missing: Vec<String>,
@@ -331,16 +332,15 @@ pub fn restore(state: &mut State, population: &mut Population, bytes: &[u8]) -> 
         Ok((time, stream.map(Arc::from), Arc::from(reader.text()?)))
     })?;
     let mut dropped = Dropped::default();
-    for (id, identity, _) in &known {
+    let mut since: HashMap<&str, u64, FixedState> = HashMap::default();
+    for (id, identity, version) in known {
         match population.find(id) {
-            Some(found) if found.identity() == *identity => {}
-            Some(_) => dropped.changed.push((*id).to_owned()),
-            None => dropped.missing.push((*id).to_owned()),
+            Some(found) if continues(population, found, identity) => _ = since.insert(id, version),
+            Some(_) => dropped.changed.push(id.to_owned()),
+            None => dropped.missing.push(id.to_owned()),
         }
     }
     let has_all_subscriptions = dropped.changed.is_empty() && dropped.missing.is_empty();
-    let since: HashMap<&str, (&[u8], u64), FixedState> =
-        known.into_iter().map(|(id, identity, since)| (id, (identity, since))).collect();
     let is_as_written = bytes.starts_with(AS_WRITTEN) || bytes.starts_with(UNCHECKED);
     let upgrade = if is_as_written { Upgrade::new(population) } else { None };
     let named = upgrade.as_ref().map_or(&*population, |upgrade| &upgrade.written);
@@ -462,10 +462,7 @@ pub fn restore(state: &mut State, population: &mut Population, bytes: &[u8]) -> 
         state.leave(document);
     }
     // Last, so that nothing has changed where something is wrong.
-    population.adopt(version, |subscription| {
-        let (identity, since) = since.get(&*subscription.id)?;
-        (*identity == subscription.identity().as_slice()).then_some(*since)
-    });
+    population.adopt(version, |subscription| since.get(&*subscription.id).copied());
     state.keep_replies(population);
     Ok(dropped)
 }

@@ -134,14 +134,20 @@ impl Subscriptions {
     /// # Errors
     /// If a population outgrew what one segment can number; nothing is changed then.
     pub fn register(&self, given: &[Given<'_>]) -> Result<Refused, CapacityError> {
-        self.register_with(given, false)
+        self.register_with(given, false, false)
     }
 
     /// As [`Self::register`], for subscriptions that may be [stored ones](QueryLimits::is_stored).
+    /// With `keep_state`, a join that means the same as the join that it replaces keeps that state.
     ///
     /// # Errors
     /// As [`Self::register`].
-    pub fn register_with(&self, given: &[Given<'_>], is_stored: bool) -> Result<Refused, CapacityError> {
+    pub fn register_with(
+        &self,
+        given: &[Given<'_>],
+        is_stored: bool,
+        keep_state: bool,
+    ) -> Result<Refused, CapacityError> {
         let limits = QueryLimits { is_stored, ..self.compiling.limits };
         let began = Instant::now();
         let of =
@@ -156,7 +162,7 @@ impl Subscriptions {
             let current = joins.next().clone();
             let next = unless_it_panics(own, &mut refused, |rows| {
                 let mut next = current.clone();
-                let refused = self.add_joins(&mut next, rows, limits);
+                let refused = self.add_joins(&mut next, rows, limits, keep_state);
                 Ok((next, refused))
             })?;
             joins.replace(next);
@@ -216,20 +222,27 @@ impl Subscriptions {
         (plans, refused)
     }
 
-    fn add_joins(&self, next: &mut join::Population, rows: &[&Given<'_>], limits: QueryLimits) -> Refused {
+    fn add_joins(
+        &self,
+        next: &mut join::Population,
+        rows: &[&Given<'_>],
+        limits: QueryLimits,
+        keep_state: bool,
+    ) -> Refused {
         let mut refused: Refused = Vec::new();
         for row in rows {
             let bindings = row.bindings();
             let context = xquery::parser::StaticContext { namespaces: &bindings, limits };
             let outcome = xscl::parser::parse(row.query, &context).map_err(Refusal::from).and_then(|parsed| {
                 let namespaces = bindings.iter().map(|(prefix, uri)| ((*prefix).to_owned(), (*uri).to_owned()));
-                Ok(next.add(join::Registration {
+                let join = join::Registration {
                     id: Arc::from(row.id),
                     query: Arc::from(row.query),
                     namespaces: namespaces.collect(),
                     stream: row.stream.map(Arc::from),
                     parsed,
-                })?)
+                };
+                Ok(if keep_state { next.add_or_reword(join) } else { next.add(join) }?)
             });
             if let Err(refusal) = outcome {
                 refused.push((row.row, refusal));

@@ -6,6 +6,7 @@ use super::segment::{Builder, Segment};
 use super::{Map, Set};
 use crate::index::bytes::{Malformed, Read, Reader, Writer};
 use crate::join::Population;
+use crate::join::meaning::meaning_with;
 use crate::join::names::Names;
 use crate::join::parts::{EdgeId, QueryId};
 use crate::join::query::Subscription;
@@ -109,6 +110,8 @@ struct Entry {
     is_serial: bool,
     /// The names of the equalities in its key, if it has two blocks and no deadlines.
     key: Vec<u64>,
+    /// A hash of its id and meaning, which finds the entry after an edit. Zero in plans of release 0.3.0 and earlier.
+    meaning: u128,
 }
 
 type Entries = BTreeMap<[u8; 16], Entry>;
@@ -170,10 +173,13 @@ impl Plan {
             None => edge_names[&edge],
         };
         let streams = Streams::of(&population);
+        let by_meaning: Map<u128, &Entry> = former.values().map(|entry| (entry.meaning, entry)).collect();
         let (mut serial, mut moved, mut placed) = (Vec::new(), Vec::new(), Vec::new());
         for (_, subscription) in population.subscriptions().iter() {
             let identity = identity(subscription);
-            let before = former.get(&identity);
+            let meaning = meaning_with(&mut names, &population, subscription);
+            let meaning = xxh3_128(&[&meaning[..], subscription.id.as_bytes()].concat());
+            let before = former.get(&identity).or_else(|| by_meaning.get(&meaning).copied());
             let is_chain = subscription.steps.len() > 1;
             let chain = is_chain.then(|| chain_keys(&population, subscription, written_name)).flatten();
             let reason = streams.reason(subscription, !is_chain || chain.is_some());
@@ -190,11 +196,11 @@ impl Plan {
                 moved.push(subscription.id.clone());
             }
             let since = before.map(|entry| entry.since);
-            placed.push((inherited, last, subscription, identity, reason.is_some(), chain, since));
+            placed.push((inherited, last, subscription, identity, meaning, reason.is_some(), chain, since));
         }
         placed.sort_by_key(|(inherited, last, ..)| (inherited.is_none(), last.edges.len()));
         let (mut groups, mut entries) = (<[Group; 2]>::default(), Entries::new());
-        for (inherited, last, subscription, identity, is_serial, chain, since) in placed {
+        for (inherited, last, subscription, identity, meaning, is_serial, chain, since) in placed {
             let group = &mut groups[usize::from(is_serial)];
             let mut key = Vec::new();
             let keys = if subscription.steps.len() == 1 && last.left.is_some() && !last.needs_time() {
@@ -217,7 +223,7 @@ impl Plan {
             };
             let since = since.unwrap_or(version);
             group.add(&population, subscription, since, &keys);
-            entries.insert(identity, Entry { since, is_serial, key });
+            entries.insert(identity, Entry { since, is_serial, key, meaning });
         }
         Ok(Plan {
             saved: encode(version, &entries),
@@ -299,6 +305,7 @@ fn encode(version: u64, entries: &Entries) -> Vec<u8> {
         writer.length(entry.key.len());
         entry.key.iter().for_each(|name| writer.large(*name));
     }
+    entries.values().for_each(|entry| writer.bytes.extend(entry.meaning.to_le_bytes()));
     writer.bytes
 }
 
@@ -306,10 +313,15 @@ fn decode(bytes: &[u8]) -> Read<(u64, Entries)> {
     const FOREIGN: Malformed = Malformed("the saved join plan is damaged, or from a newer release of Sardonyx");
     let mut reader = Reader::new(bytes.strip_prefix(MAGIC).or_else(|| bytes.strip_prefix(AS_WRITTEN)).ok_or(FOREIGN)?);
     let version = reader.large()?;
-    let entries = reader.list(|reader| {
+    let mut entries = reader.list(|reader| {
         let identity: [u8; 16] = reader.take(16)?.try_into().map_err(|_| FOREIGN)?;
         let (since, is_serial) = (reader.large()?, reader.take(1)?[0] != 0);
-        Ok((identity, Entry { since, is_serial, key: reader.list(Reader::large)? }))
+        Ok((identity, Entry { since, is_serial, key: reader.list(Reader::large)?, meaning: 0 }))
     })?;
+    if !reader.is_empty() {
+        for (_, entry) in &mut entries {
+            entry.meaning = u128::from_le_bytes(reader.take(16)?.try_into().map_err(|_| FOREIGN)?);
+        }
+    }
     Ok((version, entries.into_iter().collect()))
 }

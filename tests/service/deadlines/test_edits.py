@@ -1,0 +1,84 @@
+"""Open deadlines and totals survive an edit that changes no meaning; before any other edit, the console asks."""
+
+import pytest
+import sqlalchemy as sa
+
+from sardonyx import Subscription
+from sardonyx.store import Store, tables
+from tests.service.deadlines.conftest import GRACE, SPENT, UNSHIPPED, for_both_owners, on_both, order, payment
+from tests.service.tenants.conftest import site as site
+
+RULE = UNSHIPPED.replace("1 min", "1 h")
+
+
+def reworded(query):
+    return "(: ask Ana :)\r\n" + query.replace(" ", "\n  ") + "\n"
+
+
+@on_both
+@for_both_owners
+@pytest.mark.parametrize("then", ["nothing", "crash", "rebuild"])
+def test_deadlines_and_totals_continue(rig, tenant, then):
+    rig.start()
+    rig.become(tenant)
+    rig.subscribe()
+    rig.subscribe(SPENT, "spent")
+    rig.publish(order(1), payment("p1", 600, 1))
+    warnings = rig.account.register(Subscription("watch", reworded(UNSHIPPED), "xscl")).warnings
+    warnings += rig.account.register_many([("spent", reworded(SPENT), "xscl")]).warnings
+    assert "no longer join" not in str(warnings)
+    if then == "rebuild":
+        with rig.service.store.writing() as connection:
+            connection.execute(sa.delete(tables.join_snapshot))
+    if then != "nothing":
+        rig.crash()
+        for file in rig.folder.rglob("*.state") if then == "rebuild" else ():
+            file.unlink()
+        rig.start()
+    assert rig.account.subscription("watch").subscription.query == reworded(UNSHIPPED)
+    rig.publish(payment("p2", 600, 2))
+    rig.idle(61 + GRACE)
+    assert (rig.absent(), len(rig.told("spent"))) == (["o1"], 1)
+
+
+def test_an_import_while_the_service_is_down(rig):
+    rig.start()
+    rig.subscribe()
+    rig.subscribe(name="changed")
+    rig.publish(order(1))
+    rig.stop()
+    with Store(rig.folder / "data" / "sardonyx.db") as store:
+        (warning,) = store.register_many([("watch", reworded(UNSHIPPED), "xscl"), ("changed", RULE, "xscl")]).warnings
+    assert warning.startswith("subscription 'changed' is registered, but note: it replaces a different join")
+    rig.start()
+    assert [rig.account.pending(name).open for name in ("watch", "changed")] == [1, 0]
+
+
+@for_both_owners
+def test_the_console_asks_before_it_drops_state(site, tenant):
+    operator = site.start()
+    user = site.tenant(tenant, ["shop", "depot"]) if tenant else operator
+    user.ok("PUT", "/v1/endpoints/ops", {"url": "http://127.0.0.1:9/"})
+    user.subscribe("watch", RULE + "\n", language="xscl")
+    user.subscribe("spent", SPENT, language="xscl")
+    for number in range(3):
+        operator.publish("shop", number, order(number).payload)
+
+    def save(query, name="watch", **more):
+        form = {"query": query, "language": "xscl", "subscription_id": name, "changes": name, "do": "save"}
+        response = user.ask("POST", "/try", data=form | more, follow_redirects=False)
+        return response.status_code, user.get("/v1/subscriptions/watch")["deadlines"]["open"], response.text
+
+    assert save(RULE + "\r\n", endpoint="ops") == (303, 3, "")
+    assert user.get("/v1/subscriptions/watch").items() >= {"endpoint": "ops", "query": RULE + "\n"}.items()
+    assert save(reworded(RULE), format="rss") == (303, 3, "")
+    longer = RULE.replace("1 h", "2 h")
+    assert save(longer, subscription_id="copy") == (303, 3, "")
+    for status, count, page in (save(longer), save("/order", language="xpath", stream="shop")):
+        assert (status, count) == (409, 3)
+        assert 'name="drop_state" value="yes"> Drop its 3 open deadlines' in page
+    assert "lose its running totals" in save(SPENT + "0", "spent")[2]
+    assert save(RULE + "[")[:2] == (422, 3)
+    assert save(longer, drop_state="yes") == (303, 0, "")
+    warnings = user.subscribe("watch", RULE, language="xscl")["warnings"]
+    assert "it replaces a different join, so the documents published before no longer join" in warnings
