@@ -132,3 +132,20 @@ def test_a_runner_without_links_refuses_announcements_at_the_start(tmp_path, mon
         done = CliRunner().invoke(main, [*command.split(), "-s", "q.txt", "--extract", "wis2"])
         assert done.exit_code != 0
         assert "only the sources of `sardonyx serve` follow links" in " ".join(done.stderr.split())
+
+
+def test_a_star_takes_each_item_of_an_array():
+    batch = {"Records": [{"body": XML.decode()}, {"id": 7}, {"body": b64(b"<b/>")}]}
+    missing = "the message has no text in the field /Records/*/body"
+    assert read(batch, "/Records/*/body") == {"m!/1": XML, "m!/2": missing, "m!/3": b"<b/>"}
+    assert read({"other": 1}, "/Records/*/body") == {"m": missing}
+    assert read([{"a": [["<a/>"], ["<b/>"]]}], "/a/*/*") == {"m!/1!/1": b"<a/>", "m!/1!/2": b"<b/>"}
+    assert read({"a": {"*": "<a/>", "b": "<b/>"}}, "/a/*") == {"m": b"<a/>"}
+    skipped = []
+    assert read({"Records": []}, "/Records/*/body", on_skip=skipped.append) == {}
+    assert skipped == ["'m' is skipped: the array in /Records/*/body is empty"]
+
+
+def test_the_message_of_an_item_gives_only_that_item_when_it_is_retried():
+    items = extracted(io.BytesIO(b'{"a": [{"b": ["<a/>", "<b/>"]}]}'), "/a/0/b/*", Limits(), print)
+    assert [read(each.message, "/a/0/b/*") for each in items] == [{"m": b"<a/>"}, {"m": b"<b/>"}]

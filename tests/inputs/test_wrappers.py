@@ -8,12 +8,14 @@ import zipfile
 from datetime import UTC, datetime
 from email.message import EmailMessage
 
+import openpyxl
 import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, pkcs7
 from pypdf import PdfWriter
+from pypdf.generic import ArrayObject, NameObject
 
 from sardonyx import Broker, DeadLetter, read_documents
 from sardonyx.errors import EncodingError
@@ -196,3 +198,96 @@ def test_a_log_with_a_colon_is_no_mail():
 def test_the_broker_names_the_wrapper(file, name):
     with pytest.raises(EncodingError, match=f"{name} data found, XML expected: unpack it first"):
         Broker().match(file())
+
+
+DATED = b"From - Mon May  4 10:00:00 2026"
+
+
+def mailbox(*separators):
+    return b"".join(b"%s\n%s\n" % (each, mail(i_xml=b"<i%d/>" % n).as_bytes()) for n, each in enumerate(separators, 1))
+
+
+@pytest.mark.parametrize("newline", [b"\n", b"\r\n"])
+@pytest.mark.parametrize("line", [b"From ", b"From - ", b"From a@example.org Mon, 4 May 2026 10:00:00 +0000"])
+def test_any_from_line_separates_mails_and_released_ids_stay(line, newline):
+    def found(*separators):
+        return read(mailbox(*separators).replace(b"\n", newline))
+
+    assert found(line) == ({"in!/i.xml": b"<i1/>"}, [])
+    assert found(line, line, DATED) == ({"in!/i.xml": b"<i1/>", "in!/2/i.xml": b"<i2/>", "in!/3/i.xml": b"<i3/>"}, [])
+    assert list(found(DATED, line, DATED)[0]) == ["in!/1/i.xml", "in!/1.2/i.xml", "in!/2/i.xml"]
+
+
+def test_lines_of_a_document_that_begin_with_from():
+    header, body = b"MIME-Version: 1.0\nContent-Type: text/xml\n\n", b"<a>\n>From x\n>>From y\n\nFrom z\nNote: n</a>"
+    assert read(DATED + b"\n" + header + body)[0] == {"in!/1/1.xml": b"<a>\nFrom x\n>From y\n\nFrom z\nNote: n</a>"}
+    assert read(header + body)[0] == {"in!/1.xml": body}
+
+
+@pytest.mark.parametrize("start", [b"\r\n", b"\xef\xbb\xbf", b"\xef\xbb\xbf \n\n"])
+@pytest.mark.parametrize(
+    "file",
+    [
+        lambda: b"--uuid:1\r\nContent-Type: application/xop+xml\r\n\r\n%s\r\n--uuid:1--" % INVOICE,
+        lambda: mail(i_xml=INVOICE).as_bytes(),
+        lambda: DATED + b"\n" + mail(i_xml=INVOICE).as_bytes(),
+        lambda: pdf(i_xml=INVOICE),
+        lambda: signed(INVOICE, Encoding.PEM),
+        lambda: base64.b64encode(signed(INVOICE)),
+    ],
+)
+def test_white_space_and_a_byte_order_mark_may_precede_a_wrapper(file, start):
+    assert list(read(start + file())[0].values()) == [INVOICE]
+
+
+@pytest.mark.parametrize("fields", [b"X-Spam-Report: " + b"a <br/>\n\t" * 700 + b"b\n", b"X-Label: inbox\n" * 200])
+def test_unknown_fields_may_come_first(fields):
+    assert read(fields + mail(i_xml=INVOICE).as_bytes()) == ({"in!/i.xml": INVOICE}, [])
+
+
+def test_a_log_whose_far_line_looks_like_a_field_is_no_mail():
+    assert list(read(b"INFO: <a/>\n" * 99 + b"Message-ID: 7\n", record="a")[0].values()) == [b"<a/>"] * 99
+
+
+@pytest.mark.parametrize("padding", range(3))
+@pytest.mark.parametrize("encoding", [Encoding.DER, Encoding.PEM])
+def test_a_signed_file_in_base64_twice_or_without_padding(encoding, padding):
+    once = base64.b64encode(signed(INVOICE, encoding) + b"\n" * padding).rstrip(b"=")
+    assert read(once)[0] == read(base64.encodebytes(once))[0] == {"in": INVOICE}
+
+
+def test_opaque_smime_around_one_part():
+    header = b"Content-Type: application/%s\r\nContent-Transfer-Encoding: base64\r\n\r\n"
+    file = signed(header % b"xml" + base64.encodebytes(INVOICE))
+    assert read(file) == ({"in!/1.xml": INVOICE}, [])
+    message = header % b"pkcs7-mime; smime-type=signed-data; name=smime.p7m" + base64.encodebytes(file)
+    assert read(message) == ({"in!/smime.p7m!/1.xml": INVOICE}, [])
+
+
+@pytest.mark.parametrize("is_listed", [False, True])
+@pytest.mark.parametrize("place", ["annotation", "associated file"])
+def test_a_file_elsewhere_in_a_pdf_is_read_once(place, is_listed):
+    writer, file = PdfWriter(), io.BytesIO()
+    writer.add_blank_page(100, 100)
+    specification = writer.add_attachment("i.xml", INVOICE).pdf_object.indirect_reference
+    if place == "annotation":
+        writer.add_annotation(0, {"/Subtype": "/FileAttachment", "/Rect": [0, 0, 9, 9], "/FS": specification})
+    else:
+        writer.root_object[NameObject("/AF")] = ArrayObject([specification])
+    if not is_listed:
+        del writer.root_object["/Names"]
+    writer.write(file)
+    assert read(file.getvalue()) == ({"in!/i.xml": INVOICE}, [])
+
+
+def test_an_attached_office_file_is_skipped():
+    openpyxl.Workbook().save(file := io.BytesIO())
+    workbook, manifest = file.getvalue(), {"mimetype": "a/b", "META-INF/manifest_xml": "<m/>"}
+    letter = zipped(content_xml="<c/>", styles_xml="<s/>", **manifest)
+    message = mail(i_pdf=pdf(i_xml=INVOICE, a_xlsx=workbook), b_odt=letter, c_zip=zipped(c_xlsx=workbook))
+    found, warnings = read(message.as_bytes())
+    assert found == {"in!/i.pdf!/i.xml": INVOICE}
+    assert ["it is an Office file" in each for each in warnings] == [True] * 3
+    assert "in!/xl/workbook.xml" in read(workbook)[0]
+    assert "in!/a.xlsx!/xl/workbook.xml" in read(zipped(a_xlsx=workbook))[0]
+    assert INVOICE in read(mail(a_asice=zipped(i_xml=INVOICE, **manifest)).as_bytes())[0].values()

@@ -305,6 +305,7 @@ def _zip(*members: bytes) -> bytes:
 def test_compressed_payloads_are_unpacked_within_the_limits(spark):
     plain = b"<a>1</a>"
     good = [plain, pa.compress(plain, "zstd", asbytes=True), _zip(plain)]
+    good += [b"\n" + plain, b"\r\n--x\r\nContent-Type: text/xml\r\n\r\n%s\r\n--x--" % plain]
     good += [module.compress(plain) for module in (gzip, bz2, lzma)]
     bad = {
         gzip.compress(plain)[:-9]: "source",

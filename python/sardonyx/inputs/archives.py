@@ -13,7 +13,7 @@ from typing import IO, Any, TypeAlias
 
 from sardonyx.errors import LimitError
 from sardonyx.inputs.compression import decompress
-from sardonyx.inputs.streams import CHUNK_BYTES, Budget, Stream, chunks, format_errors, unreadable
+from sardonyx.inputs.streams import CHUNK_BYTES, Budget, NoXmlError, Stream, chunks, format_errors, unreadable
 
 __all__ = ["Entry", "tar_entries", "zip_entries"]
 
@@ -24,16 +24,19 @@ _HEADER_BYTES = 1024 * 1024
 """The extended headers of one tar entry, which `tarfile` holds in memory."""
 _DIRECTORY_BYTES = 1024
 """Size of a zip's central directory, for each member that the limits allow."""
+_OPEN_DOCUMENT_PARTS = ("styles.xml", "meta.xml", "settings.xml")
 _ZIP_METHODS = {zipfile.ZIP_BZIP2: "bzip2", 93: "zstd", 95: "xz"}
 """Methods that `zipfile` lacks, or decompresses without bounding its memory."""
 
 
-def zip_entries(file: IO[bytes], budget: Budget) -> Iterator[Entry]:
-    """The entries of a seekable zip file; raises `DocumentError`."""
+def zip_entries(file: IO[bytes], budget: Budget, *, is_attached: bool = False) -> Iterator[Entry]:
+    """The entries of a seekable zip file; raises `DocumentError`, and `NoXmlError` for an attached Office file."""
     guarded: Any = _ZipFile(file, budget)
     with format_errors("zip"), zipfile.ZipFile(guarded) as archive:
         guarded.read = file.read  # the directory has been read
         entries = archive.infolist()
+        if is_attached and _is_office_file({entry.filename.replace("\\", "/") for entry in entries}):
+            raise NoXmlError("it is an Office file; to match its parts, read it as a file of its own")
         budget.members += len(entries)
         budget.check(sum(entry.file_size for entry in entries))
         for entry in entries:
@@ -47,6 +50,13 @@ def zip_entries(file: IO[bytes], budget: Budget) -> Iterator[Entry]:
                 yield path, None
             elif not path.endswith("/"):
                 yield path, Stream(budget.charge(_zip_content(archive, entry)))
+
+
+def _is_office_file(paths: set[str]) -> bool:
+    """Office Open XML or OpenDocument. Other formats have the same packaging around real documents, as ASiC does."""
+    if "[Content_Types].xml" in paths:
+        return any(path.startswith(("word/", "xl/", "ppt/", "visio/")) for path in paths)
+    return {"mimetype", "content.xml", "META-INF/manifest.xml"} <= paths and not paths.isdisjoint(_OPEN_DOCUMENT_PARTS)
 
 
 def _zip_content(archive: zipfile.ZipFile, entry: zipfile.ZipInfo) -> Iterator[bytes]:

@@ -16,14 +16,11 @@ from sardonyx.errors import DocumentError, LimitError
 from sardonyx.inputs.archives import Entry, tar_entries, zip_entries
 from sardonyx.inputs.compression import decompress
 from sardonyx.inputs.json_records import JSON_IS_OFF, begins_like_json
-from sardonyx.inputs.streams import Budget, Stream, chunks, unreadable
-from sardonyx.inputs.wrappers import MIME, PDF, PKCS7, NoXmlError, mime_entries, pdf_entries, signed_content
+from sardonyx.inputs.streams import HEAD_BYTES, Budget, NoXmlError, Stream, chunks, unreadable
+from sardonyx.inputs.wrappers import MIME, PDF, PKCS7, is_mime_entity, mime_entries, pdf_entries, signed_content
 from sardonyx.settings import Limits
 
 __all__ = ["HEAD_BYTES", "Member", "container_format", "unpack"]
-
-HEAD_BYTES = 512
-"""How many bytes `container_format` needs."""
 
 _SPOOL_BYTES = 16 * 1024 * 1024
 """A zip needs random access. Where its source has none, it is copied: up to this size to memory, else to disk."""
@@ -61,7 +58,7 @@ class _Unpacker:
 
     def members(self) -> Iterator[Member]:
         member = None
-        for member in self._unpack("", Stream(self._packed()), 0):
+        for member in self._unpack("", Stream(self._packed()), ()):
             yield member
         if member is None and self._skipped:
             formats = "XML or JSON" if self._budget.limits.json_documents else "XML"
@@ -75,9 +72,10 @@ class _Unpacker:
             self._budget.packed += len(data)
             yield data
 
-    def _unpack(self, suffix: str, content: Stream, depth: int) -> Iterator[Member]:
-        budget, head = self._budget, content.peek(HEAD_BYTES)
-        name = container_format(head)
+    def _unpack(self, suffix: str, content: Stream, around: tuple[str, ...]) -> Iterator[Member]:
+        """`around` has the formats that the content came out of, the outermost first."""
+        budget, head, depth = self._budget, content.peek(HEAD_BYTES), len(around)
+        name = MIME if around[-1:] == (PKCS7,) and is_mime_entity(head) else container_format(head)
         try:
             if name is None:
                 is_json = suffix.lower().endswith(_JSON_NAMES) or begins_like_json(head)
@@ -92,15 +90,15 @@ class _Unpacker:
                     f"{name} data is inside {depth} levels of compression and archives: raise limits.archive_depth"
                 )
             elif name in ("tar", "zip"):
-                entries = tar_entries(content, budget) if name == "tar" else self._zip(content, depth)
-                yield from self._archive(suffix, entries, depth + 1)
+                entries = tar_entries(content, budget) if name == "tar" else self._zip(content, around)
+                yield from self._archive(suffix, entries, (*around, name))
             elif name in (MIME, PDF):
                 entries = (mime_entries if name == MIME else pdf_entries)(content, budget)
-                yield from self._archive(suffix, entries, depth + 1)
+                yield from self._archive(suffix, entries, (*around, name))
             elif name == PKCS7:
-                yield from self._unpack(suffix, signed_content(content, budget), depth + 1)
+                yield from self._unpack(suffix, signed_content(content, budget), (*around, name))
             else:
-                yield from self._unpack(suffix, Stream(budget.charge(decompress(name, content))), depth + 1)
+                yield from self._unpack(suffix, Stream(budget.charge(decompress(name, content))), (*around, name))
         except NoXmlError as error:
             if suffix:
                 self._skip(suffix, str(error))
@@ -109,17 +107,17 @@ class _Unpacker:
         except DocumentError as error:
             yield _failed(suffix, error)
 
-    def _zip(self, content: Stream, depth: int) -> Iterator[Entry]:
-        if depth == 0 and self._file.seekable():
+    def _zip(self, content: Stream, around: tuple[str, ...]) -> Iterator[Entry]:
+        if not around and self._file.seekable():
             self._budget.packed = self._file.seek(0, os.SEEK_END)
             yield from zip_entries(self._file, self._budget)
             return
         with tempfile.SpooledTemporaryFile(_SPOOL_BYTES) as copy:
             for data in chunks(content.read):
                 copy.write(data)
-            yield from zip_entries(copy, self._budget)
+            yield from zip_entries(copy, self._budget, is_attached=MIME in around or PDF in around)
 
-    def _archive(self, suffix: str, entries: Iterable[Entry], depth: int) -> Iterator[Member]:
+    def _archive(self, suffix: str, entries: Iterable[Entry], around: tuple[str, ...]) -> Iterator[Member]:
         seen: Counter[bytes] = Counter()
         for path, content in entries:
             steps = [step for step in path[:_PATH_CHARACTERS].split("/") if step not in ("", ".")]
@@ -133,7 +131,7 @@ class _Unpacker:
             elif any(step == "__MACOSX" or (step.startswith(".") and step != "..") for step in steps):
                 self._skip(member, "it is hidden, or macOS metadata")
             else:
-                yield from self._unpack(member, content, depth)
+                yield from self._unpack(member, content, around)
             if self._budget.exceeded is not None:
                 raise self._budget.exceeded
 

@@ -8,6 +8,8 @@ import json
 import re
 from collections.abc import Callable, Iterator
 from contextlib import suppress
+from functools import reduce
+from itertools import chain
 from typing import IO, Any, NamedTuple
 from urllib.parse import quote
 
@@ -88,6 +90,7 @@ def extracted(
 ) -> Iterator[Extracted]:
     """The content of each message in a file, which is unpacked first: an object, an array of objects, or JSON Lines.
 
+    A step `*` of the path makes a message of each item of an array.
     `on_skip` gets the suffix of each message or member that is left out, and the reason.
 
     >>> import io
@@ -102,7 +105,7 @@ def extracted(
         except DocumentError as error:
             yield Extracted(member.suffix, None, error.with_traceback(None))
             continue
-        for place, text, message in _messages(data):
+        for place, text, message in chain.from_iterable(_batch(*each, extract) for each in _messages(data)):
             suffix = member.suffix + place
             try:
                 yield Extracted(suffix, text, *_content(message, extract, limit))
@@ -133,6 +136,30 @@ def _messages(data: bytes) -> Iterator[tuple[str, bytes, Any]]:
         yield "", data, whole
 
 
+def _batch(place: str, text: bytes, message: Any, extract: str) -> Iterator[tuple[str, bytes, Any]]:
+    """A message for each item that the steps `*` select. It has only that item, so it can be extracted again."""
+    steps = _steps(extract)
+    if "*" not in steps or isinstance(message, DocumentError):
+        yield place, text, message
+        return
+    number = 0
+    for number, each in enumerate(_narrowed(message, steps), 1):
+        yield (place, text, each) if each is message else (f"{place}!/{number}", json.dumps(each).encode(), each)
+    if not number:
+        yield place, text, _NoFileError(f"the array in {extract} is empty")
+
+
+def _narrowed(value: Any, steps: list[str]) -> Iterator[Any]:
+    """For each item that `*` selects, the objects that lead to it, with `*` as a key; else the value itself."""
+    if "*" not in steps or not isinstance(value, dict | list):
+        yield value
+    elif steps[0] == "*" and isinstance(value, list):
+        yield from ({"*": each} for item in value for each in _narrowed(item, steps[1:]))
+    else:
+        child = _child(value, steps[0])
+        yield from (value if each is child else {steps[0]: each} for each in _narrowed(child, steps[1:]))
+
+
 def _parsed(text: bytes) -> Any:
     try:
         return json.loads(text)
@@ -142,12 +169,13 @@ def _parsed(text: bytes) -> Any:
 
 def _content(message: Any, extract: str, limit: int) -> tuple[bytes | Link, str]:
     """The content and its name. Raises `DocumentError`, `_NoFileError`."""
-    if isinstance(message, DocumentError):
+    if isinstance(message, DocumentError | _NoFileError):
         raise message
     if extract in ANNOUNCEMENTS:
         return (_wis2 if extract == "wis2" else _sarracenia)(message, limit)
     if not (text := _text(message, extract)).strip():
-        raise unreadable(f"the message has no text in the field {extract}")
+        advice = "; each item of a top-level array is a message, so leave out /*" if extract.startswith("/*/") else ""
+        raise unreadable(f"the message has no text in the field {extract}{advice}")
     if _URL.fullmatch(text.strip()):
         return Link(text.strip()), ""
     return _from_base64(text) if _BASE64.fullmatch(text) else as_bytes(text), ""
@@ -223,13 +251,18 @@ def _name(file: str, published: str) -> str:
 
 def _at(value: Any, pointer: str) -> Any:
     """What a JSON Pointer (RFC 6901) selects; None if there is nothing."""
-    with suppress(LookupError, ValueError):
-        for step in pointer.split("/")[1:]:
-            if not isinstance(value, dict | list):
-                return None
-            value = value[int(step)] if isinstance(value, list) else value[step.replace("~1", "/").replace("~0", "~")]
-        return value
-    return None
+    return reduce(_child, _steps(pointer), value)
+
+
+def _steps(pointer: str) -> list[str]:
+    return [step.replace("~1", "/").replace("~0", "~") for step in pointer.split("/")[1:]]
+
+
+def _child(value: Any, step: str) -> Any:
+    if isinstance(value, list):
+        with suppress(IndexError, ValueError):
+            return value[int(step)]
+    return value.get(step) if isinstance(value, dict) else None
 
 
 def _text(value: Any, pointer: str) -> str:

@@ -10,11 +10,17 @@ from dataclasses import dataclass
 from sardonyx.errors import DocumentError, LimitError, MissingPayloadError
 from sardonyx.settings import Limits
 
-__all__ = ["CHUNK_BYTES", "Budget", "Stream", "chunks", "format_errors", "unreadable"]
+__all__ = ["CHUNK_BYTES", "HEAD_BYTES", "Budget", "NoXmlError", "Stream", "chunks", "format_errors", "unreadable"]
 
 CHUNK_BYTES = 64 * 1024
+HEAD_BYTES = 16 * 1024
+"""How many bytes `container_format` needs."""
 _RATIO_FLOOR_BYTES = 256 * 1024 * 1024
 """`Limits.unpacked_ratio` does not apply below this size."""
+
+
+class NoXmlError(Exception):
+    """A file is in order, but no XML can be taken from it. Inside an archive or a mail, such a file is skipped."""
 
 
 class Stream:
@@ -77,7 +83,7 @@ def format_errors(name: str) -> Iterator[None]:
         raise unreadable(f"the {name} data is truncated") from None
     except (NotImplementedError, ImportError) as error:
         raise unreadable(f"the {name} data cannot be read by this Python: {error}") from None
-    except (DocumentError, MemoryError):
+    except (DocumentError, MemoryError, NoXmlError):
         raise
     except Exception as error:  # besides their own errors, they raise `IndexError`, `struct.error` and many others
         if isinstance(error, OSError) and error.errno not in (None, errno.EINVAL):  # EINVAL: a seek to a corrupt offset

@@ -11,19 +11,27 @@ from email import message_from_bytes, policy
 from email.errors import CloseBoundaryNotFoundDefect
 from email.message import Message
 from functools import cache
+from typing import Any
 
+from sardonyx._core import container_format
 from sardonyx.errors import DocumentError, LimitError
 from sardonyx.inputs.archives import Entry
 from sardonyx.inputs.charsets import apply_charset
-from sardonyx.inputs.streams import Budget, Stream, format_errors, unreadable
+from sardonyx.inputs.streams import HEAD_BYTES, Budget, NoXmlError, Stream, format_errors, unreadable
 
-__all__ = ["MIME", "PDF", "PKCS7", "NoXmlError", "mime_entries", "pdf_entries", "signed_content"]
+__all__ = ["MIME", "PDF", "PKCS7", "is_mime_entity", "mime_entries", "pdf_entries", "signed_content"]
 
 MIME, PDF, PKCS7 = "MIME", "PDF", "PKCS #7"
 """The names that `container_format` gives these formats."""
 
 _logger = logging.getLogger("sardonyx")
-_MBOX_SEPARATOR = re.compile(rb"^From \S+ +\w{3} \w{3} +\d[^\n]*\n", re.MULTILINE)
+_LEADING_SPACE = re.compile(rb"(?:\xef\xbb\xbf)?\s*")
+_FROM_LINE = re.compile(rb"^From (?:(\S+ +\w{3} \w{3} +\d)[^\n]*\n|[^\n]*\n(?=[\w.-]+:))", re.MULTILINE)
+"""What may separate the mails of a mailbox. Its group is a sender with a date, which no sentence has."""
+_HEADER = re.compile(rb"(?:(?:[\w.-]+:|[ \t])[^\n]*\n)+")
+_ESCAPED_FROM = re.compile(rb"^>(>*From )", re.MULTILINE)
+_FIRST_FIELD = re.compile(rb"content-(?:type|transfer-encoding|disposition|id|description):", re.IGNORECASE)
+_BASE64_LAYERS = 3
 _XML_TEXT = re.compile(
     rb"(?:\xef\xbb\xbf)?\s*+(?:<\?xml|<(?!(?i:html)\b)([\w:.-]++)(?:(?:\s[^<>]*)?/>|[\s>].*</\1>)\s*\Z)", re.DOTALL
 )
@@ -31,8 +39,9 @@ _XML_TEXT = re.compile(
 _SIGNATURES = ("application/pkcs7-signature", "application/x-pkcs7-signature", "application/pgp-signature")
 
 
-class NoXmlError(Exception):
-    """A file is in order, but no XML can be taken from it. Inside an archive or a mail, such a file is skipped."""
+def is_mime_entity(head: bytes) -> bool:
+    """Whether signed content is a MIME part, as in S/MIME. Such a part need have no field of a mail."""
+    return _FIRST_FIELD.match(head) is not None
 
 
 def mime_entries(content: Stream, budget: Budget) -> Iterator[Entry]:
@@ -44,22 +53,44 @@ def mime_entries(content: Stream, budget: Budget) -> Iterator[Entry]:
     if data.startswith(b"--"):  # the header that names the boundary was part of an HTTP request
         data = b'Content-Type: multipart/related; boundary="%s"\r\n\r\n%s' % (data[2 : data.find(b"\n")].strip(), data)
     budget.check(members=data.count(b"\n--"))
-    is_mailbox = _MBOX_SEPARATOR.match(data) is not None
-    for number, mail in enumerate(_MBOX_SEPARATOR.split(data)[1:] if is_mailbox else [data], 1):
+    first = _FROM_LINE.match(data)
+    mails = [("", data)] if first is None else list(_mails(data, first))
+    for number, mail in mails:
         try:
             with format_errors(MIME):
                 parts = list(_parts(message_from_bytes(mail, policy=policy.default)))
         except DocumentError as error:
-            if not is_mailbox:
+            if not number and len(mails) == 1:
                 raise
             count += 1
-            yield str(number), Stream((), error)
+            yield number or "1", Stream((), error)
             continue
         for name, payload in parts:
             count += 1
-            yield f"{number}/{name}" if is_mailbox else name, _member(payload, budget)
+            yield f"{number}/{name}" if number else name, _member(payload, budget)
     if not count:
         raise NoXmlError("the mail or MIME message has neither an attachment nor an XML part")
+
+
+def _mails(mailbox: bytes, first: re.Match[bytes]) -> Iterator[tuple[str, bytes]]:
+    """The number and the text of each mail. Escaped lines are restored as in mboxrd.
+
+    The numbers keep the ids of version 0.3, which split only at a sender and a date. So the first mail has no number
+    if its separator lacks these; otherwise such mails after mail 7 are 7.2, 7.3 and so on.
+    """
+    start, number, major, minor = first.end(), "1" if first[1] else "", 1, 1
+    for line in _FROM_LINE.finditer(mailbox, start):
+        if line[1] or line[0].rstrip(b"- \r\n") == b"From" or _is_header(mailbox[line.end() : line.end() + HEAD_BYTES]):
+            yield number, _ESCAPED_FROM.sub(rb"\1", mailbox[start : line.start()])
+            major, minor = (major, minor + 1) if first[1] and not line[1] else (major + 1, 1)
+            start, number = line.end(), str(major) if minor == 1 else f"{major}.{minor}"
+    yield number, _ESCAPED_FROM.sub(rb"\1", mailbox[start:])
+
+
+def _is_header(head: bytes) -> bool:
+    """Whether a mail begins here. Some writers do not escape the sentences that begin with `From `."""
+    header = _HEADER.match(head)
+    return container_format(head) == MIME or (header is not None and any(map(is_mime_entity, header[0].splitlines())))
 
 
 def _parts(mail: Message) -> Iterator[tuple[str, bytes]]:
@@ -82,17 +113,58 @@ def pdf_entries(content: Stream, budget: Budget) -> Iterator[Entry]:
     data, count = _whole(PDF, content, budget), 0
     try:
         from pypdf import PasswordType, PdfReader
+        from pypdf.errors import DependencyError
     except ModuleNotFoundError:
         raise _missing("a PDF file, whose attachments are read with pypdf") from None
     with format_errors(PDF):
-        reader = PdfReader(io.BytesIO(data))
-        if reader.is_encrypted and reader.decrypt("") == PasswordType.NOT_DECRYPTED:
-            raise unreadable("the PDF file needs a password: decrypt it first")
-        for attachment in reader.attachment_list:
-            count += 1
-            yield str(attachment.alternative_name or attachment.name), _member(attachment.content, budget)
+        try:
+            reader = PdfReader(io.BytesIO(data))
+            if reader.is_encrypted and reader.decrypt("") == PasswordType.NOT_DECRYPTED:
+                raise unreadable("the PDF file needs a password: decrypt it first")
+            for name, payload in _attachments(reader):
+                count += 1
+                yield name, _member(payload, budget)
+        except DependencyError as error:
+            raise unreadable(f"the PDF file needs a library ({error}): pip install 'sardonyx[wrappers]'") from None
     if not count:
         raise NoXmlError("the PDF file has no attachment")
+
+
+def _attachments(reader: Any) -> Iterator[tuple[str, bytes]]:
+    """The files in the list of attachments, and then other embedded files. Invoices name one file in several places."""
+    seen = set()
+    for attachment in reader.attachment_list:
+        seen.add(payload := attachment.content)
+        yield str(attachment.alternative_name or attachment.name), payload
+    try:
+        for number, specification in enumerate(_file_specifications(reader), 1):
+            files = _value(specification, "/EF")
+            streams = [each for each in (_value(files, "/F"), _value(files, "/UF")) if hasattr(each, "get_data")]
+            if streams and (payload := streams[0].get_data()) not in seen:
+                seen.add(payload)
+                yield str(_value(specification, "/UF") or _value(specification, "/F") or number), payload
+    except Exception as error:
+        if not seen:
+            raise
+        _logger.warning("the attachments of a PDF file are read, but not those of its damaged pages: %s", error)
+
+
+def _file_specifications(reader: Any) -> Iterator[Any]:
+    """The associated files of the document and its pages, and the files of annotations."""
+    yield from _array(reader.root_object, "/AF")
+    for page in reader.pages:
+        yield from _array(page, "/AF")
+        yield from filter(None, (_value(annotation, "/FS") for annotation in _array(page, "/Annots")))
+
+
+def _value(dictionary: Any, key: str) -> Any:
+    """Unlike `get`, indexing resolves an indirect reference."""
+    return dictionary[key] if isinstance(dictionary, dict) and key in dictionary else None
+
+
+def _array(dictionary: Any, key: str) -> list[Any]:
+    found = _value(dictionary, key)
+    return [each.get_object() for each in found] if isinstance(found, list) else []
 
 
 def signed_content(content: Stream, budget: Budget) -> Stream:
@@ -103,7 +175,7 @@ def signed_content(content: Stream, budget: Budget) -> Stream:
     except ModuleNotFoundError:
         raise _missing("a PKCS #7 signed file, which is read with asn1crypto") from None
     with format_errors(PKCS7):
-        info = ContentInfo.load(data if data.startswith(b"\x30") else base64.b64decode(re.sub(rb"-----.*", b"", data)))
+        info = ContentInfo.load(_der(data))
         if info["content_type"].native != "signed_data":
             raise unreadable("the PKCS #7 data is encrypted, or is otherwise no signed file: decrypt it first")
         signed = info["content"]["encap_content_info"]["content"]
@@ -114,17 +186,25 @@ def signed_content(content: Stream, budget: Budget) -> Stream:
     return Stream(budget.charge([payload]))
 
 
+def _der(data: bytes) -> bytes:
+    """Some programs apply Base64 twice, or leave out its padding."""
+    for _ in range(_BASE64_LAYERS):
+        if not data.startswith(b"\x30"):
+            data = base64.b64decode(re.sub(rb"-----.*", b"", data) + b"==")
+    return data
+
+
 @cache
 def _say_that_signatures_are_not_verified() -> None:
     _logger.warning("the content of PKCS #7 signed files is read, but their signatures are not verified")
 
 
 def _whole(name: str, content: Stream, budget: Budget) -> bytes:
-    """These formats are read in memory."""
+    """These formats are read in memory, without a byte order mark or white space before them."""
     limit = budget.limits.document_bytes
     if len(data := content.read_fully(limit + 1)) > limit:
         raise LimitError(f"the {name} data has more than {limit:,} bytes: raise limits.document_bytes")
-    return data
+    return _LEADING_SPACE.sub(b"", data, count=1)
 
 
 def _member(payload: bytes, budget: Budget) -> Stream:

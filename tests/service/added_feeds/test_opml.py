@@ -87,3 +87,17 @@ def test_a_tenants_import_keeps_to_its_streams_and_its_quota(site, web):
     report = acme.ok("POST", "/v1/sources.opml", f"<opml>{text}</opml>")
     assert [each["reason"][:19] for each in report["refused"]] == ["you may not publish", "too many feeds: quo"]
     assert [each["stream"] for each in acme.get("/v1/sources")] == ["news", "news"]
+
+
+@pytest.mark.parametrize(
+    "comment",
+    [
+        '<outline isComment="true" xmlUrl="x"/>',
+        '<outline isComment="TRUE" xmlUrl="x"></outline>',
+        '<outline isComment="true" xmlUrl="x">',
+        '<outline text="<br/>" isComment="true"><outline><outline xmlUrl="x"/></outline><outline url="y"/></outline>',
+    ],
+)
+def test_comments_and_their_descendants_are_not_followed(comment):
+    file = f'<opml><body><outline xmlUrl="a"/>{comment}<outline isComment="false" xmlUrl="b"/></body></opml>'
+    assert [each.url for each in read_opml(file.encode())] == ["a", "b"]

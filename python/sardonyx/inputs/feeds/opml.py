@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import html
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import groupby
 from typing import NamedTuple
 from xml.sax.saxutils import quoteattr
@@ -22,6 +22,8 @@ __all__ = ["Outline", "read_opml", "write_opml"]
 
 _COMMENT = re.compile(r"<!--.*?(?:-->|\Z)", re.DOTALL)
 _OUTLINE = re.compile(r"<(?:\w++:)?outline\b", re.IGNORECASE)
+_OUTLINE_END = re.compile(r"</(?:\w++:)?outline\s*+>", re.IGNORECASE)
+_QUOTED = re.compile(r"""=\s*+(?:"[^"]*+"|'[^']*+')""")
 _NAMESPACE = "urn:sardonyx:opml"
 
 
@@ -40,6 +42,8 @@ class Outline(NamedTuple):
 def read_opml(payload: bytes, content_type: str | None = None) -> Iterator[Outline]:
     """The feeds of a file in their order, from folders of any depth. Raises `NotWellFormedError`.
 
+    An outline with `isComment="true"` is left out, and so are the outlines inside it.
+
     >>> file = b'<opml><body><outline text="News"><outline text="Q&A" xmlUrl="http://a.example/?a=1&copy=2"/></opml>'
     >>> [(each.title, each.url) for each in read_opml(file)]
     [('Q&A', 'http://a.example/?a=1&copy=2')]
@@ -51,13 +55,32 @@ def read_opml(payload: bytes, content_type: str | None = None) -> Iterator[Outli
         raise NotWellFormedError("the file is cut off: it ends before </opml>")
     head, *outlines = _OUTLINE.split(text)
     line = 1 + head.count("\n")
-    for outline in outlines:
-        given = attributes_of(outline)
+    commented = _commented(outlines)
+    for number, outline in enumerate(outlines):
+        given = {} if number in commented else attributes_of(outline)
         url = given.get("xmlurl") or given.get("url") or ""
         if url or given.get("type", "").lower() in ("rss", "atom") or given.get("htmlurl"):
             title = html.unescape(given.get("title") or given.get("text") or "")  # some writers escape it twice
             yield Outline(url, title or None, given.get("sardonyx:stream"), given.get("sardonyx:profile"), line)
         line += outline.count("\n")
+
+
+def _commented(outlines: Sequence[str]) -> set[int]:
+    """The positions of comments and their descendants. A comment without an end tag has no descendants."""
+    spans: list[range] = []
+    unclosed: list[tuple[int, bool]] = []
+    for number, outline in enumerate(outlines):
+        if is_comment := attributes_of(outline).get("iscomment", "").lower() == "true":
+            spans.append(range(number, number + 1))
+        if "/>" not in _QUOTED.sub("", outline).partition("<")[0]:
+            unclosed.append((number, is_comment))
+        for _ in _OUTLINE_END.findall(outline)[: len(unclosed)]:
+            start, is_comment = unclosed.pop()
+            if is_comment:
+                while spans and spans[-1].start >= start:
+                    spans.pop()
+                spans.append(range(start, number + 1))
+    return set().union(*spans)
 
 
 def _lines(text: str) -> str:

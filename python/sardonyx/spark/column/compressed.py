@@ -20,7 +20,10 @@ __all__ = ["only_document", "unpacked"]
 BATCH_BYTES = 16 * 1024 * 1024
 """Unpacked bytes after which a batch ends."""
 
-_STARTS_XML = np.isin(np.arange(256), list(b"< \t\r\n\0\xef\xfe\xff"))
+_STARTS_XML = np.isin(np.arange(256), list(b"<\0\xfe\xff"))
+_PADDING = np.isin(np.arange(256), list(b" \t\r\n\xef\xbb\xbf"))
+"""White space and a byte order mark, which may precede XML and wrappers alike."""
+_PADDING_BYTES = 16
 
 
 def unpacked(
@@ -62,13 +65,18 @@ def only_document(payload: bytes, reader: FileReader) -> bytes | DocumentError:
 
 
 def _packed_rows(payloads: pa.Array) -> set[int]:
-    """The rows that are compressed or archives. XML is ruled out by its first byte, without a call for each row."""
+    """The rows that are compressed or archives. XML is ruled out by its first bytes, without a call for each row."""
     is_large = pa.types.is_large_binary(payloads.type)
     if not (is_large or pa.types.is_binary(payloads.type)) or not payloads.total_values_length:
         return set()
     _, offset_buffer, buffer = payloads.buffers()
     ends = payloads.offset + len(payloads) + 1
     offsets: Any = np.frombuffer(offset_buffer, np.int64 if is_large else np.int32, ends)[payloads.offset :]
-    first_bytes = np.frombuffer(buffer, np.uint8).take(offsets[:-1], mode="clip")
+    data, starts = np.frombuffer(buffer, np.uint8), offsets[:-1].astype(np.int64)
+    for _ in range(_PADDING_BYTES):
+        first_bytes = data.take(starts, mode="clip")
+        if not (is_padded := _PADDING[first_bytes]).any():
+            break
+        starts += is_padded
     others = np.flatnonzero(~_STARTS_XML[first_bytes]).tolist()
     return {row for row in others if container_format((payloads[row].as_py() or b"")[:HEAD_BYTES])}

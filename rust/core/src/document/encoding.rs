@@ -85,7 +85,7 @@ pub(crate) fn detect(head: &[u8]) -> Result<Detected, DocumentError> {
     }
 }
 
-/// The format of compression, archive or wrapper that the first 512 bytes show, if any.
+/// The format of compression, archive or wrapper that the first 16 KiB show, if any.
 pub fn container_format(head: &[u8]) -> Option<&'static str> {
     match head {
         [b'<', ..] | [0, b'<', ..] | [0xFE, 0xFF, ..] | [0xFF, 0xFE, ..] => None,
