@@ -6,11 +6,13 @@ import json
 import os
 import re
 from contextlib import aclosing
+from dataclasses import replace
 
 import pytest
 
 from sardonyx import Subscription
 from sardonyx.errors import SettingsError
+from sardonyx.inputs.documents import FileReader
 from sardonyx.service import ServiceSettings
 from sardonyx.service.connectors.feed.source import FeedSettings
 from sardonyx.service.connectors.folder import FolderSettings
@@ -157,3 +159,37 @@ def test_the_log_tells_of_a_sources_dead_letters_at_growing_intervals(tmp_path, 
 def test_a_setting_of_the_broker_outside_the_broker_says_where_it_belongs():
     with pytest.raises(SettingsError, match=r"did you mean broker\.limits\.json_documents\?"):
         ServiceSettings(limits={"json_documents": True})
+
+
+DOCTYPE = b"<!DOCTYPE payload [<!ATTLIST situation n CDATA #REQUIRED>]>"
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_records_that_are_stored_with_their_whole_doctype_do_not_notify_again(tmp_path, kind, monkeypatch):
+    def payloads():
+        items = FileReader.items
+        with monkeypatch.context() as patch:  # as version 0.3 reads
+            patch.setattr(
+                FileReader, "items", lambda reader, *given, **more: items(replace(reader, trims=False), *given, **more)
+            )
+            yield DOCTYPE + snapshot(0, ONE, TWO)
+        yield DOCTYPE + snapshot(1, ONE, THREE, TWO)
+        yield DOCTYPE + snapshot(2, THREE, TWO, ONE)
+
+    expected = [[DOCTYPE + ONE, DOCTYPE + TWO], [THREE], []]
+    assert deliver(tmp_path, kind, payloads(), record="situation") == (expected, [])
+
+
+def test_a_field_with_a_star_publishes_each_item(tmp_path):
+    batch = json.dumps({"Records": [{"body": each.decode()} for each in (ONE, TWO)]}).encode()
+    for kind in KINDS:
+        (tmp_path / kind).mkdir()
+        assert deliver(tmp_path / kind, kind, [batch], extract="/Records/*/body") == ([[ONE, TWO]], [])
+
+
+def test_an_uploaded_record_has_the_id_of_its_form_with_the_whole_doctype(client):
+    url, headers = "/v1/streams/s/documents", {"Content-Type": "application/xml"}
+    first = client.post(url, content=DOCTYPE + ONE, headers=headers).json()
+    again, new = client.post(f"{url}?record=situation", content=DOCTYPE + snapshot(0, ONE, TWO), headers=headers).json()
+    assert (again["document_id"], again["duplicate"], new["duplicate"]) == (first["document_id"], True, False)
+    assert client.post(url, content=DOCTYPE + TWO, headers=headers).json()["duplicate"]

@@ -20,6 +20,7 @@ from sardonyx.inputs.entities import Entities
 from sardonyx.inputs.extraction import Extracted, Link, check_extract, extracted
 from sardonyx.inputs.json_records import JSON_IS_OFF, begins_like_json, is_commented_json, json_records
 from sardonyx.inputs.streams import unreadable
+from sardonyx.inputs.trimmed import record_payloads, untrimmed
 from sardonyx.model import DeadLetter, Document
 from sardonyx.settings import Limits
 
@@ -58,6 +59,7 @@ def read_documents(
     declares entities that the documents use. With `limits.json_documents`, JSON is read too: `record` is then the key
     of an array, `item` for a top-level array, or `*` for JSON Lines. With `extract`, a JSON Pointer such as
     `/data/xml`, the file holds JSON messages, and that field of each is read as a file, from text or Base64.
+    A step `*`, as in `/Records/*/body`, takes each item of an array.
 
     Ids are `name` (by default the file's name without its folder, else `-`), then `!/path` for a member of an archive,
     then `#0`, `#1` and so on for records.
@@ -220,14 +222,16 @@ class FileReader:
             warn(f"{name!r} is skipped: it has no element {record!r}")
         elif count == 1 and has_objects:
             warn(f"{name!r} is one JSON array, which the record '*' leaves whole: to split it, use the record 'item'")
+        if count and splitter is not None and splitter.skipped_declaration:
+            warn(f"in {name!r}, malformed declarations of the DOCTYPE are skipped: {splitter.skipped_declaration}")
         if count and splitter is not None and splitter.skipped:
             advice = f"; it is {JSON_IS_OFF}" if is_json else ""
             warn(f"in {name!r}, what is not XML between the records is skipped: {splitter.skipped}{advice}")
 
     def _xml_records(self, splitter: _core.Splitter) -> Iterator[bytes | DocumentError]:
-        for batch in map(pa.record_batch, splitter):
-            for row, payload in enumerate(batch["payload"].to_pylist()):
-                yield _error(batch, row) if payload is None else self._declared(payload)
+        for batch, payloads in record_payloads(splitter, self._declared):
+            for row, payload in enumerate(payloads):
+                yield _error(batch, row) if payload is None else payload if self.trims else untrimmed(payload)
 
     def _declared(self, payload: bytes) -> bytes:
         if self.entities is None or self.limits.doctype == "forbid" or _core.is_json(payload):

@@ -10,13 +10,12 @@ from itertools import islice
 from typing import Any
 from urllib.parse import urljoin
 
-import pyarrow as pa
-
 from sardonyx import _core
 from sardonyx.errors import DocumentError, LimitError, NotWellFormedError, from_core
 from sardonyx.inputs.encoding import declared_encoding
 from sardonyx.inputs.parsed import PARSED
 from sardonyx.inputs.payloads import single
+from sardonyx.inputs.trimmed import record_payloads, untrimmed
 from sardonyx.model import Namespaces
 from sardonyx.settings import Limits
 
@@ -69,6 +68,7 @@ def split(
     [(b"<b xmlns:p='u'/>", 'x/'), (b'<c/>', '')]
     """
     limits = limits or Limits()
+    payload = untrimmed(payload)  # fragments are compared as bytes
     source = decode(payload).encode()
     room = _GROWTH * limits.document_bytes
     selection, parts = xpath if max_parts is None else f"({xpath})[position() <= {max_parts + 1}]", 0
@@ -135,11 +135,11 @@ def _blank(declaration: re.Match[bytes]) -> bytes:
 
 
 def _records(text: bytes, selection: str | Sequence[int], limits: Limits) -> Iterator[dict[str, Any]]:
-    for batch in _core.Splitter(io.BytesIO(text), selection, 256 * 1024, limits.for_core()):
-        for record in pa.record_batch(batch).to_pylist():
+    for batch, payloads in record_payloads(_core.Splitter(io.BytesIO(text), selection, 256 * 1024, limits.for_core())):
+        for record, payload in zip(batch.to_pylist(), payloads, strict=True):
             if record["kind"] is not None:
                 raise from_core(record["kind"], record)
-            yield record
+            yield record | {"payload": untrimmed(payload)}
 
 
 class _Bases:

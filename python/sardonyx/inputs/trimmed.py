@@ -6,10 +6,16 @@ So a trimmed payload can give that form, for hashing and comparing.
 
 from __future__ import annotations
 
+import io
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
+from itertools import islice
 from typing import TypeVar
 
 import pyarrow as pa
+
+from sardonyx import _core
+from sardonyx.errors import DocumentError
 
 __all__ = ["Trimmed", "forms", "record_payloads", "untrimmed"]
 
@@ -39,6 +45,10 @@ def forms(payload: bytes) -> Iterator[bytes]:
     yield payload
     if (whole := untrimmed(payload)) is not payload:
         yield whole
+    elif payload.startswith(b"<!DOCTYPE"):  # another process may have sent a record untrimmed
+        with suppress(DocumentError):
+            for _, records in islice(record_payloads(_core.Splitter(io.BytesIO(payload), "*", 1)), 1):
+                yield from (each for each in records if each and untrimmed(each) == payload)
 
 
 def record_payloads(

@@ -67,6 +67,8 @@ struct State {
     records: core::Splitter<PythonFile>,
     /// What ended the splitting, to be raised after the records before it were handed out.
     failed: Option<SplitterError>,
+    /// The last value of the column `doctype`.
+    doctype: Arc<[u8]>,
 }
 
 #[pymethods]
@@ -86,12 +88,21 @@ impl Splitter {
         };
         let raised = Arc::default();
         let records = core::Splitter::new(PythonFile { file, raised: Arc::clone(&raised) }, selection, limits.document);
-        Ok(Splitter { state: Mutex::new(State { records, failed: None }), batch_bytes, raised })
+        Ok(Splitter {
+            state: Mutex::new(State { records, failed: None, doctype: Arc::default() }),
+            batch_bytes,
+            raised,
+        })
     }
 
     #[getter]
     fn skipped(&self) -> Option<String> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner).records.skipped().map(String::from)
+    }
+
+    #[getter]
+    fn skipped_declaration(&self) -> Option<String> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner).records.skipped_declaration().map(String::from)
     }
 
     fn __iter__(this: PyRef<'_, Self>) -> PyRef<'_, Self> {
@@ -115,8 +126,9 @@ impl Splitter {
         let (mut ends, mut payloads) = (UInt64Builder::new(), BinaryBuilder::new());
         let (mut kinds, mut messages) = (StringBuilder::new(), StringBuilder::new());
         let (mut lines, mut bytes) = (UInt64Builder::new(), 0);
+        let (mut kept, mut doctypes) = (UInt64Builder::new(), BinaryBuilder::new());
         while bytes < self.batch_bytes {
-            let (number, offset) = match state.records.next() {
+            let (number, offset, trimmed) = match state.records.next() {
                 None => break,
                 Some(Ok(record)) => {
                     bytes += record.payload.len();
@@ -125,7 +137,7 @@ impl Splitter {
                     kinds.append_null();
                     messages.append_null();
                     lines.append_null();
-                    (record.number, record.offset)
+                    (record.number, record.offset, record.trimmed)
                 }
                 Some(Err(error)) => {
                     let Some(number) = error.number else {
@@ -140,11 +152,20 @@ impl Splitter {
                     lines.append_option(fields.line);
                     kinds.append_value(fields.kind);
                     messages.append_value(fields.message);
-                    (number, offset)
+                    (number, offset, None)
                 }
             };
             numbers.append_value(number - 1);
             offsets.append_value(offset);
+            kept.append_option(trimmed.as_ref().map(|trimmed| trimmed.kept_bytes as u64));
+            match trimmed.filter(|trimmed| !Arc::ptr_eq(&trimmed.doctype, &state.doctype)) {
+                Some(trimmed) => {
+                    bytes += trimmed.doctype.len();
+                    doctypes.append_value(&trimmed.doctype);
+                    state.doctype = trimmed.doctype;
+                }
+                None => doctypes.append_null(),
+            }
         }
         let columns: Vec<(&str, ArrayRef, bool)> = vec![
             ("record", Arc::new(numbers.finish()), false),
@@ -154,6 +175,8 @@ impl Splitter {
             ("kind", Arc::new(kinds.finish()), true),
             ("message", Arc::new(messages.finish()), true),
             ("line", Arc::new(lines.finish()), true),
+            ("kept", Arc::new(kept.finish()), true),
+            ("doctype", Arc::new(doctypes.finish()), true),
         ];
         let batch = RecordBatch::try_from_iter_with_nullable(columns)
             .map_err(|error| Failed::Python(PyValueError::new_err(error.to_string())))?;

@@ -52,6 +52,6 @@ pub use scopes::Scope;
 pub(crate) use serialize::own_declarations;
 pub use serialize::{Serializer, push_escaped_attribute, push_escaped_text, serialize};
 pub use simd::Backend;
-pub use splitter::{Record, Selection, Splitter, SplitterError, SplitterErrorKind};
+pub use splitter::{Record, Selection, Splitter, SplitterError, SplitterErrorKind, Trimmed};
 pub(crate) use tree::is_same;
 pub use tree::{Document, Name, NameParts, Node, NodeId, NodeKind, XML_URI, XMLNS_URI};

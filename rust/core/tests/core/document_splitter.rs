@@ -68,10 +68,10 @@ fn namespaces_of_ancestors_are_declared_again() {
 fn a_document_type_goes_along_where_it_matters() {
     let doctype = "<!DOCTYPE a [<!ENTITY e \"]>'\"><!-- ' ]> --><?p ]> ?>]>";
     let found = texts(&format!("{doctype}<a><r>&e;</r><r>&amp;&#65;</r></a>"), "r");
-    assert_eq!(found, [format!("{doctype}<r>&e;</r>"), "<r>&amp;&#65;</r>".into()]);
+    assert_eq!(found, ["<!DOCTYPE r [<!ENTITY e \"]>'\">]><r>&e;</r>", "<r>&amp;&#65;</r>"]);
     assert_eq!(picture(&parse(found[0].as_bytes(), &Limits::default()).unwrap()), r#"(r("]>'"))"#);
     let doctype = "<!DOCTYPE a SYSTEM 'x>' [<!ATTLIST r k CDATA 'd'>]>";
-    assert_eq!(texts(&format!("{doctype}<a><r/></a>"), "r"), [format!("{doctype}<r/>")]);
+    assert_eq!(texts(&format!("{doctype}<a><r/></a>"), "r"), ["<!DOCTYPE r [<!ATTLIST r k CDATA \"d\">]><r/>"]);
     let forbid = Limits { doctype: Doctype::Forbid, ..Limits::default() };
     let outcome: Vec<_> = Splitter::new("<!DOCTYPE a><a/>".as_bytes(), "r", forbid).collect();
     assert_eq!(outcome[0].as_ref().unwrap_err().kind, SplitterErrorKind::DoctypeForbidden);

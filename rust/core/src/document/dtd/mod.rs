@@ -9,7 +9,7 @@ mod subset;
 
 use hashbrown::HashMap;
 
-pub(super) use subset::parse;
+pub(super) use subset::{parse, parse_leniently};
 
 type Map<V> = HashMap<Box<str>, V, foldhash::fast::RandomState>;
 

@@ -11,6 +11,9 @@ use super::cursor::Cursor;
 use super::declarations::{self, AttributeType, Default};
 use super::{AttributeDeclaration, Dtd, Entity, Map};
 
+/// After so many malformed declarations, a subset is given up.
+const SKIPPED_DECLARATIONS: usize = 100;
+
 /// A text that is being read: the document itself, or a parameter entity in it.
 struct Piece<'a> {
     text: Text<'a>,
@@ -32,6 +35,8 @@ struct Subset<'s> {
     ignoring: bool,
     expansion: &'s mut Expansion,
     limits: &'s Limits,
+    /// The errors of the declarations that were skipped; `None` if the first error ends the reading.
+    skipped: Option<&'s mut Vec<DocumentError>>,
 }
 
 /// Reads the declaration that starts at byte `at` of the document; returns it and the offset after it.
@@ -41,6 +46,27 @@ pub(in super::super) fn parse(
     standalone: bool,
     limits: &Limits,
     expansion: &mut Expansion,
+) -> Result<(Dtd, usize), DocumentError> {
+    read(source, at, standalone, limits, expansion, None)
+}
+
+/// Reads a document type declaration without its malformed declarations; returns the first of their errors too.
+pub(in super::super) fn parse_leniently(
+    source: &str,
+    limits: &Limits,
+) -> Result<(Dtd, Option<DocumentError>), DocumentError> {
+    let mut skipped = Vec::new();
+    let (dtd, _) = read(source, 0, false, limits, &mut Expansion::new(limits, source.len()), Some(&mut skipped))?;
+    Ok((dtd, skipped.into_iter().next()))
+}
+
+fn read(
+    source: &str,
+    at: usize,
+    standalone: bool,
+    limits: &Limits,
+    expansion: &mut Expansion,
+    skipped: Option<&mut Vec<DocumentError>>,
 ) -> Result<(Dtd, usize), DocumentError> {
     if limits.doctype == Doctype::Forbid {
         let message = "a document type declaration found, which the setting doctype forbids";
@@ -56,7 +82,7 @@ pub(in super::super) fn parse(
         cursor.skip_space();
     }
     if cursor.take("[") {
-        let mut subset = Subset { dtd, parameters: Map::default(), ignoring: false, expansion, limits };
+        let mut subset = Subset { dtd, parameters: Map::default(), ignoring: false, expansion, limits, skipped };
         cursor.at = subset.read(source, cursor.at)?;
         dtd = subset.dtd;
     }
@@ -93,14 +119,32 @@ impl Subset<'_> {
                     piece.at = cursor.at;
                     self.enter(name, offset, &mut open)?;
                 }
-                Some(b'<') => {
-                    self.declaration(&mut cursor)?;
-                    piece.at = cursor.at;
+                next => {
+                    let start = cursor.at;
+                    let read = match next {
+                        Some(b'<') => self.declaration(&mut cursor),
+                        _ => Err(cursor.expected("a declaration or ']'")),
+                    };
+                    piece.at = read.map(|()| cursor.at).or_else(|error| self.skip(&cursor, start, error))?;
                 }
-                _ => return Err(cursor.expected("a declaration or ']'")),
             }
         }
         Err(DocumentError::malformed(at, "the internal subset is not closed: ']' expected"))
+    }
+
+    /// The offset after the malformed declaration that begins at `start`, or its error if it may not be skipped.
+    fn skip(&mut self, cursor: &Cursor<'_>, start: usize, error: DocumentError) -> Result<usize, DocumentError> {
+        let (read, from) = (&cursor.text[start..cursor.at], cursor.at.max(start + 1));
+        // A default value may refer to an entity that the setting `dtd` declares later.
+        let may_be_valid = read.starts_with("<!ATTLIST") && read.contains('&');
+        let is_malformed = error.kind == DocumentErrorKind::NotWellFormed && !may_be_valid;
+        match (&mut self.skipped, cursor.text.as_bytes().get(from..)) {
+            (Some(skipped), Some(rest)) if is_malformed && skipped.len() < SKIPPED_DECLARATIONS => {
+                skipped.push(error);
+                Ok(from + memchr::memchr2(b'<', b']', rest).unwrap_or(rest.len()))
+            }
+            _ => Err(error),
+        }
     }
 
     /// Opens a parameter entity, if its text is known.

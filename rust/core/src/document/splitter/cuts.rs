@@ -2,11 +2,10 @@
 
 use memchr::{memchr, memmem};
 
-use super::markup::{closes, raw_name, tag_end};
+use super::markup::{SECTIONS, closes, raw_name, tag_end};
 
 /// An end tag is compared with so many open elements at most.
 const SEARCHED_ELEMENTS: usize = 256;
-const SECTIONS: [(&[u8], &[u8]); 3] = [(b"<![CDATA[", b"]]>"), (b"<!--", b"-->"), (b"<?", b"?>")];
 
 /// A record without an end tag.
 #[derive(Clone, Copy)]

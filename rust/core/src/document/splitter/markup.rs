@@ -1,12 +1,13 @@
 //! Tags and document type declarations, as far as the splitter must understand them.
 
-use quick_xml::Reader;
-use quick_xml::errors::Error;
 use quick_xml::parser::{ElementParser, Parser};
 
 use super::super::attributes::{name_bytes, scan};
 use super::super::chars::{is_name_start, is_space, predefined};
 use super::super::error::DocumentError;
+
+/// How CDATA sections, comments and processing instructions begin and end.
+pub(super) const SECTIONS: [(&[u8], &[u8]); 3] = [(b"<![CDATA[", b"]]>"), (b"<!--", b"-->"), (b"<?", b"?>")];
 
 /// Offset after the `>` that ends the tag at the start of `bytes`; `>` between quotes does not. No tag has a second `<`,
 /// so a tag that is cut off ends before the next one, and without a `>`.
@@ -39,18 +40,37 @@ pub(super) fn name_of(tag: &[u8], opening: usize) -> Option<&str> {
     std::str::from_utf8(raw_name(tag, opening)).ok().filter(|name| name.starts_with(is_name_start))
 }
 
-/// Offset after the document type declaration at the start of `bytes`.
+/// Offset after the section at the start of `bytes`, or else after their first byte; `None` if a section is not closed.
+pub(super) fn section_end(bytes: &[u8]) -> Option<usize> {
+    let Some((opening, closing)) = SECTIONS.iter().find(|(opening, _)| bytes.starts_with(opening)) else {
+        return Some(1);
+    };
+    memchr::memmem::find(&bytes[opening.len()..], closing).map(|at| opening.len() + at + closing.len())
+}
+
+/// Offset after the document type declaration at the start of `bytes`, even if a declaration in it lacks its `>`.
 pub(super) fn doctype_end(bytes: &[u8]) -> Option<usize> {
-    let mut reader = Reader::from_reader(bytes);
-    match reader.read_event() {
-        // What is wrong in it matters to the records that it goes along with only.
-        Ok(_) | Err(Error::IllFormed(_)) => Some(reader.buffer_position() as usize),
-        Err(_) => None,
+    const WITH_LITERALS: [&[u8]; 3] = [b"<!ATTLIST", b"<!ENTITY", b"<!NOTATION"];
+    let (mut at, mut is_in_subset, mut has_literals) = (0, false, true);
+    loop {
+        let (rest, mut step) = (&bytes[at..], 1);
+        match *rest.first()? {
+            quote @ (b'"' | b'\'') if has_literals => step = memchr::memchr(quote, &rest[1..])? + 2,
+            b'>' if !is_in_subset => return Some(at + 1),
+            b'[' | b'>' => (is_in_subset, has_literals) = (true, false),
+            b']' if is_in_subset => return memchr::memchr(b'>', rest).map(|end| at + end + 1),
+            b'<' if is_in_subset => {
+                has_literals = WITH_LITERALS.iter().any(|keyword| rest.starts_with(keyword));
+                step = section_end(rest)?;
+            }
+            _ => {}
+        }
+        at += step;
     }
 }
 
 /// Whether a record may refer to entities of the document type declaration. References inside CDATA sections and
-/// comments count too: the declaration is then given without need, which does no harm.
+/// comments count too.
 pub(super) fn uses_entities(record: &[u8]) -> bool {
     memchr::memchr_iter(b'&', record).any(|at| {
         let body = &record[at + 1..];

@@ -2,17 +2,18 @@
 //!
 //! A record is a selected element, with everything in it; selected elements inside it are part of it.
 //! Its bytes stay as they are (decoded to UTF-8), with two additions that keep its meaning: namespace declarations of
-//! its ancestors that it lacks, and the document type declaration where the record may depend on it.
+//! its ancestors that it lacks, and the declarations of the internal subset that affect it.
 //!
 //! The source may be several documents of one encoding, each with or without a prolog. Between the records it need not
 //! be XML: a banner, the prefixes of a log and SGML without end tags are skipped. Records after a broken one are read.
 //!
-//! quick-xml finds the ends of tags and of the document type declaration and reads attributes, but its buffered reader
-//! is not used: it holds every event whole, so that a comment, text or CDATA section of any length would have to fit
+//! quick-xml finds the ends of tags, but its buffered reader is not used:
+//! it holds every event whole, so that a comment, text or CDATA section of any length would have to fit
 //! in memory (here they pass through in pieces, and a record above the limit is skipped), and it gives what stands
 //! inside the markup, not the bytes of the source.
 
 mod cuts;
+mod doctype;
 mod markup;
 mod record;
 mod selection;
@@ -23,7 +24,9 @@ use std::io::Read;
 use super::chars::is_space;
 use super::limits::{Doctype, Limits};
 use cuts::{Cut, cuts};
-use markup::{Declarations, TagEnd, closes, doctype_end, name_of, raw_name, tag_end, uses_entities};
+use doctype::DocumentType;
+pub use doctype::Trimmed;
+use markup::{Declarations, TagEnd, closes, doctype_end, name_of, raw_name, tag_end};
 use record::Open;
 pub use selection::Selection;
 use window::Window;
@@ -39,6 +42,8 @@ pub struct Record {
     pub end: u64,
     /// The document, in UTF-8 and without XML declaration.
     pub payload: Vec<u8>,
+    /// Set if it leaves out declarations.
+    pub trimmed: Option<Trimmed>,
 }
 
 /// The kind of a [`SplitterError`].
@@ -85,8 +90,8 @@ pub struct Splitter<R> {
     selection: Selection,
     limits: Limits,
     ancestors: Vec<Element>,
-    /// The document type declaration and whether it declares attributes.
-    doctype: Option<(Vec<u8>, bool)>,
+    doctype: Option<DocumentType>,
+    skipped_declaration: Option<String>,
     /// Set while the current document declares another encoding than the source has: only ASCII can be trusted.
     wrong_encoding: Option<SplitterError>,
     record: Option<Open>,
@@ -135,6 +140,7 @@ impl<R: Read> Splitter<R> {
             limits,
             ancestors: Vec::new(),
             doctype: None,
+            skipped_declaration: None,
             wrong_encoding: None,
             record: None,
             ready: None,
@@ -151,6 +157,11 @@ impl<R: Read> Splitter<R> {
     /// The first text or broken markup that was skipped between the records so far, with its line.
     pub fn skipped(&self) -> Option<&str> {
         self.skipped.as_deref()
+    }
+
+    /// The line and the error of the first malformed declaration that was skipped in an internal subset so far.
+    pub fn skipped_declaration(&self) -> Option<&str> {
+        self.skipped_declaration.as_deref()
     }
 
     fn fault(&mut self, kind: SplitterErrorKind, message: impl Into<String>) -> SplitterError {
@@ -374,9 +385,12 @@ impl<R: Read> Splitter<R> {
             return Err(self.fault(SplitterErrorKind::DoctypeForbidden, message));
         }
         let end = self.whole(doctype_end, "the document type declaration")?;
-        let text = self.window.rest()[..end].to_vec();
-        let attributes = memchr::memmem::find(&text, b"<!ATTLIST").is_some();
-        self.doctype = Some((text, attributes));
+        let doctype = DocumentType::read(&self.window.rest()[..end], &self.limits);
+        if let Some(fault) = doctype.fault.as_ref().filter(|_| self.skipped_declaration.is_none()) {
+            let lines = memchr::memchr_iter(b'\n', &self.window.rest()[..fault.offset.min(end)]).count() as u64;
+            self.skipped_declaration = Some(format!("first in line {}: {}", self.window.line() + lines, fault.message));
+        }
+        self.doctype = Some(doctype);
         self.take(end);
         Ok(())
     }
@@ -476,12 +490,8 @@ impl<R: Read> Splitter<R> {
 
     fn finish_record(&mut self) {
         let Some(mut record) = self.record.take() else { return };
-        if !record.dropped
-            && let Some((doctype, attributes)) = &self.doctype
-            && (*attributes || uses_entities(&record.payload))
-        {
-            record.payload.splice(..0, doctype.iter().copied());
-        }
+        let doctype = self.doctype.as_ref().filter(|_| !record.dropped);
+        let trimmed = doctype.and_then(|doctype| doctype.declare(&record.name, &mut record.payload));
         let (Open { number, offset, .. }, limit) = (&record, self.limits.document_bytes);
         self.ready = Some(if record.dropped || record.payload.len() > limit {
             let message = format!("record {number} has more bytes than the setting document_bytes allows, {limit}");
@@ -492,7 +502,7 @@ impl<R: Read> Splitter<R> {
             let message = format!("the record has bytes that are not well-formed {}", self.window.encoding());
             Err(record.error(SplitterErrorKind::Encoding, message))
         } else {
-            Ok(Record { number: *number, offset: *offset, end: self.window.offset(), payload: record.payload })
+            Ok(Record { number: *number, offset: *offset, end: self.window.offset(), payload: record.payload, trimmed })
         });
     }
 }
