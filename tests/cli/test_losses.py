@@ -115,3 +115,13 @@ def test_options_given_twice(option: str) -> None:
     result = sardonyx("match", "-s", "q.txt", option, "depth=1", option, "depth=9", "in")
     assert result.exit_code == codes.FAILED
     assert "'depth' is given twice" in result.stderr
+
+
+def test_subscriptions_whose_stream_no_document_has() -> None:
+    pair = "shop/a->a[n->x] JOIN{x=y,INF} post/b->b[n->y] PUBLISH pairs"
+    rows = [("/a", "xpath", "shop"), ("/a", "xquery", "bank"), (pair, "xscl", None), ("/*", "xpath", "pairs")]
+    keys = ("subscription_id", "query", "language", "stream")
+    Path("s.json").write_text(json.dumps([dict(zip(keys, (str(n), *row), strict=True)) for n, row in enumerate(rows)]))
+    unseen = "no document has the stream 'bank' (1 subscription) or 'post' (1 subscription)"
+    assert f"{unseen} or 'shop' (2 subscriptions), and" in match("-s", "s.json", "in")[1]
+    assert f"{unseen}, and" in match("-s", "s.json", "--stream", "shop", "in")[1]

@@ -28,6 +28,7 @@ from sardonyx.joins.session import Joined
 from sardonyx.model import DeadLetter, Document
 from sardonyx.reports import MatchResult, omitted_nodes
 from sardonyx.settings import MatcherName
+from sardonyx.subscriptions.streams import StreamTally
 from sardonyx.subscriptions.unreadable import CUT_SHORT, UnreadableTally
 
 _BATCH_DOCUMENTS = 256
@@ -171,6 +172,7 @@ def match(
         now = arrival or datetime.now(UTC)
         tally = None if fields is None else FieldTally(fields, "--namespace or --ignore-namespaces")
         match_batch = functools.partial(_match, population.broker, fields, tally, nodes, now, unreadable)
+        streams = StreamTally("--stream")
         done = found = letters = parsed = 0
 
         def report(outcomes: list[Outcome]) -> None:
@@ -187,6 +189,7 @@ def match(
         with common.progress("documents", len(names) if is_one_each else None) as advance:
             for batch in _batches(unwrapped(read_all(names, stream, reader), profile, reader)):
                 outcomes = match_batch(batch)
+                streams.add(each.stream for each in batch if isinstance(each, Document))
                 for document, outcome in zip(batch, outcomes, strict=True):
                     if outcome.letters and isinstance(document, Document):
                         outcome.letters[:] = [with_hints(letter, reader) for letter in outcome.letters]
@@ -201,6 +204,8 @@ def match(
         for warning in () if joiner is None else filter(None, (joiner.made_up_times(), joiner.still_open())):
             common.warn(warning)
         _warn_of(unreadable)
+        for warning in streams.warnings(dict(population.broker.index.input_streams()), is_complete=True):
+            common.warn(warning)
         for warning in () if tally is None else tally.warnings(is_complete=True):
             common.warn(warning)
     context.exit(codes.of(found if sources else parsed, letters + len(population.report.refused)))

@@ -25,6 +25,7 @@ from sardonyx.settings import Limits
 from sardonyx.spark.accumulators import logging_on_driver
 from sardonyx.spark.column.population import Population, given_limits, prepare
 from sardonyx.spark.column.shipping import ShippedIndex
+from sardonyx.spark.column.streams import input_streams, warn_without_stream
 from sardonyx.spark.column.task import ColumnTask, MatchTask, WrappedTask
 from sardonyx.spark.column.udf import column_function, sql_function
 from sardonyx.spark.schemas import MATCHES, REASON
@@ -121,19 +122,32 @@ class Matcher:
         fields: Fields | None = None,
         tallies_fields: bool = True,
     ) -> Column:
-        task = self._task(SparkSession.active(), profile, fields, tallies_fields)
+        if stream is None:
+            warn_without_stream(self.generation)
+        task = self._task(SparkSession.active(), profile, fields, tallies_fields, tallies_fields and stream is not None)
         arguments = (as_column(payload), as_text(document_id), as_text(stream), as_microseconds(arrival))
         column: Column = column_function(task)(*arguments)
         return column
 
     def _task(
-        self, spark: SparkSession, profile: Mapping[str, Any] | None, fields: Fields | None, tallies_fields: bool
+        self,
+        spark: SparkSession,
+        profile: Mapping[str, Any] | None,
+        fields: Fields | None,
+        tallies_fields: bool,
+        tallies_streams: bool,
     ) -> ColumnTask:
-        """The driver logs the documents that a `profile` does not recognise, and the fields that no document has."""
+        """The driver logs the documents that a `profile` does not recognise, and unseen fields and streams."""
+        streams = input_streams(self.generation) if tallies_streams else {}
         task = MatchTask(
-            self.index.reference(spark), ids=self._ids, profile=profile, fields=fields, tallies_fields=tallies_fields
+            self.index.reference(spark),
+            ids=self._ids,
+            profile=profile,
+            fields=fields,
+            tallies_fields=tallies_fields,
+            streams=streams,
         )
-        warns = profile is not None or (fields is not None and tallies_fields)
+        warns = profile is not None or (fields is not None and tallies_fields) or streams
         return WrappedTask(logging_on_driver(task, spark), task.kind) if warns else task
 
     def register(self, name: str, spark: SparkSession | None = None, *, fields: GivenFields = None) -> None:
@@ -148,7 +162,8 @@ class Matcher:
             spark.sql("SELECT id, inline(m.notifications) FROM (SELECT id, matches(payload, id) AS m FROM orders)")
         """
         session = spark or SparkSession.active()
-        session.udf.register(name, sql_function(self._task(session, None, given_fields(fields), tallies_fields=True)))
+        task = self._task(session, None, given_fields(fields), tallies_fields=True, tallies_streams=True)
+        session.udf.register(name, sql_function(task))
 
 
 def as_column(given: str | Column | None) -> Column:

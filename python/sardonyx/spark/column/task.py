@@ -23,6 +23,7 @@ from sardonyx.spark.column.answers import Tables, answers, with_errors
 from sardonyx.spark.column.large_rows import warn_of_large_rows
 from sardonyx.spark.schemas import MATCHES, WITNESSES, arrow_type, matches_type
 from sardonyx.spark.worker import OUTPUT_BYTES, ROW_BYTES, IndexReference, as_type, row_bytes, spans, structs
+from sardonyx.subscriptions.streams import StreamTally
 
 __all__ = ["ColumnTask", "MatchTask", "WitnessTask", "WrappedTask", "notification_columns"]
 
@@ -73,6 +74,8 @@ class MatchTask:
     fields: Fields | None = None
     tallies_fields: bool = False
     """Whether the fields that are in no document of a task are logged."""
+    streams: Mapping[str, int] = field(default_factory=dict)
+    """The streams that subscriptions read. They are logged if no document of a task has any."""
 
     @property
     def kind(self) -> StructType:
@@ -89,9 +92,12 @@ class MatchTask:
 
         reader, members = None if self.fields is None else self.fields._reader, list(arrow_type(self.kind))
         tally = FieldTally(self.fields) if self.fields is not None and self.tallies_fields else None
+        seen = StreamTally("the argument stream", "of a task")
 
         def ask(documents: pa.RecordBatch) -> Tables:
             payloads, streams, arrivals = map(documents.column, ("payload", "stream", "arrival"))
+            if self.streams:
+                seen.add(name if name in self.streams else None for name in streams.unique().to_pylist())
             routing = None if check is None else check.index
             matches, errors, *others = index.match_batch(
                 payloads, streams, routing=routing, arrivals_us=arrivals, fields=reader
@@ -117,7 +123,7 @@ class MatchTask:
                 start += len(values)
         if check is not None:
             check.warn()
-        for warning in () if tally is None else tally.warnings():
+        for warning in (*(() if tally is None else tally.warnings()), *seen.warnings(self.streams)):
             _LOG.warning("%s", warning)
 
     def _values(self, documents: pa.RecordBatch, matches: pa.RecordBatch, errors: pa.RecordBatch) -> Iterator[pa.Array]:

@@ -25,6 +25,7 @@ from sardonyx.notification_ids import IdRule, NotificationIds
 from sardonyx.settings import JoinSettings, Limits
 from sardonyx.spark.column.population import given_joins, given_limits, prepare
 from sardonyx.spark.column.shipping import ShippedIndex
+from sardonyx.spark.column.streams import warn_without_stream
 from sardonyx.spark.column.task import WitnessTask
 from sardonyx.spark.column.udf import column_function
 from sardonyx.spark.joins import JoinsOn, check_joins_on
@@ -94,6 +95,8 @@ def join(
     population = prepare(subscriptions, limits=limits, dtd=dtd)
     if not population.generation.joins:
         warnings.warn("there is no join among the subscriptions", stacklevel=compat.caller_level())
+    if stream is None:
+        warn_without_stream(population.generation)
     if timestamp is None and not joins.timestamps:
         warnings.warn(
             "no timestamp is given: all documents get the same event time, now",

@@ -2,25 +2,33 @@
 
 from __future__ import annotations
 
+import json
 import logging
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
+from typing import Any
 
 from pyspark.sql import Column, SparkSession
 from pyspark.sql import functions as sf
 
 from sardonyx.fields import Fields, FieldTally
+from sardonyx.generations import Generation
 from sardonyx.spark.column.functions import quoted
+from sardonyx.spark.column.streams import input_streams
 from sardonyx.spark.inputs.listing import FILE_SOURCES
 from sardonyx.spark.pipeline.location import is_read_by
 from sardonyx.spark.pipeline.settings import FILE_FORMATS, PipelineSettings
+from sardonyx.subscriptions.streams import StreamTally
 
-__all__ = ["SHARED_TIMES", "FieldAdvice", "JoinAdvice", "lossy_options"]
+__all__ = ["SHARED_TIMES", "FieldAdvice", "JoinAdvice", "StreamAdvice", "lossy_options"]
 
 SHARED_TIMES = "sardonyx_shared_times"
 """The name of the metric of `JoinAdvice.metrics`."""
 
 _SEEN = "sardonyx_seen_"
 """Begins the names of the metrics of `FieldAdvice.metrics`."""
+
+_STREAMS = "sardonyx_streams"
+"""The name of the metric of `StreamAdvice.metrics`."""
 
 _LOSSY_OPTIONS = {
     ("ignoreCorruptFiles", "true"): "the rest of a file that cannot be read",
@@ -87,6 +95,32 @@ class FieldAdvice:
         """Log the unseen fields, after a batch or at the end of the run."""
         for warning in self._tally.warnings(is_complete=is_complete) if self._tally else ():
             _LOG.warning("%s", warning)
+
+
+class StreamAdvice:
+    """Names the streams that subscriptions read, but that no document of a run has. Not thread-safe."""
+
+    def __init__(self, settings: PipelineSettings) -> None:
+        self._tally = StreamTally("source.stream (--stream) or source.stream_column")
+        self._is_complete = settings.checkpoint is None or settings.source.stream_column is None
+        self._read: Mapping[str, int] = {}
+
+    def metrics(self, generation: Generation) -> list[Column]:
+        """What to observe of the documents of the next batch, for `check`."""
+        self._read = input_streams(generation)
+        if not self._read:
+            return []
+        # One literal for all names, since each takes a call to the JVM.
+        names = sf.from_json(sf.lit(json.dumps(list(self._read))), "array<string>")
+        return [sf.to_json(sf.array_intersect(sf.collect_set("stream"), names)).alias(_STREAMS)]
+
+    def check(self, counts: dict[str, Any]) -> None:
+        """Take the `metrics` out of the counts of a batch, and log the unseen streams."""
+        seen = json.loads(counts.pop(_STREAMS, "[]"))
+        if counts["documents"]:
+            self._tally.add([None, *seen])
+            for warning in self._tally.warnings(self._read, is_complete=self._is_complete):
+                _LOG.warning("%s", warning)
 
 
 class JoinAdvice:

@@ -31,7 +31,7 @@ from sardonyx.spark.column.population import local_dtd, prepare
 from sardonyx.spark.joins.batch import join, only_of_joins
 from sardonyx.spark.joins.buckets.stream import STATE_STORE
 from sardonyx.spark.joins.deadlines import OPEN_DEADLINES
-from sardonyx.spark.pipeline.advice import SHARED_TIMES, FieldAdvice, JoinAdvice, lossy_options
+from sardonyx.spark.pipeline.advice import SHARED_TIMES, FieldAdvice, JoinAdvice, StreamAdvice, lossy_options
 from sardonyx.spark.pipeline.location import source_files
 from sardonyx.spark.pipeline.reading import source_documents
 from sardonyx.spark.pipeline.rows import result_rows
@@ -228,8 +228,8 @@ def _run_once(
                 until=settings.until,
             )
         )
-    unseen = FieldAdvice(fields)
-    metrics = [*_metrics(settings, hooks), *unseen.metrics()]
+    unseen, streams = FieldAdvice(fields), StreamAdvice(settings)
+    metrics = [*_metrics(settings, hooks), *unseen.metrics(), *streams.metrics(population.generation)]
     results = _observed_results(matched, joined, counts, metrics, advice, settings)
 
     def write() -> None:
@@ -242,6 +242,7 @@ def _run_once(
     report = _report(0, matches, counts, joined, started, {}, advice, sink)
     if joined is not None and "due" in joined.columns:
         report.counts[OPEN_DEADLINES] = joined.schema["due"].metadata[OPEN_DEADLINES]
+    streams.check(report.counts)
     unseen.count(report.counts)
     unseen.warn(is_complete=True)
     hooks.count(report, joined)
@@ -355,15 +356,16 @@ def _run_stream(
 ) -> None:
     started, busy, advice = time.monotonic(), threading.Lock(), JoinAdvice(settings)
     fields = settings.typed_fields()
-    metrics, unseen = _metrics(settings, hooks), FieldAdvice(fields)
+    metrics, unseen, streams = _metrics(settings, hooks), FieldAdvice(fields), StreamAdvice(settings)
 
     def handle(matched: DataFrame, joined: DataFrame | None, batch_id: int) -> None:
-        counts = Observation()
-        results = _observed_results(matched, joined, counts, [*metrics, *unseen.metrics()], advice, settings)
         assert each.matcher is not None
+        counts, observed = Observation(), [*metrics, *unseen.metrics(), *streams.metrics(each.matcher.generation)]
+        results = _observed_results(matched, joined, counts, observed, advice, settings)
         sink.write(results, batch_id, each.matcher)
         _ensure_observed(results, counts)
         report = _report(batch_id, each.matcher, counts, joined, started, dict(each.join_stats), advice, sink)
+        streams.check(report.counts)
         unseen.count(report.counts)
         unseen.warn(is_complete=False)
         hooks.count(report, joined)

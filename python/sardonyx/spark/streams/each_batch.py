@@ -131,7 +131,7 @@ class EachBatch:
     _profile: Mapping[str, Any] | None = None
     """The fields of a pipeline's profile, for `Matcher._column`."""
     _tallies_fields = True
-    """False for a pipeline, which looks for unseen fields in whole batches."""
+    """False for a pipeline, which looks for unseen fields and streams in whole batches."""
 
     def __init__(
         self,

@@ -11,6 +11,7 @@ mod register;
 mod saved;
 mod screening;
 mod searches;
+mod streams;
 mod unindexed;
 mod warnings;
 
