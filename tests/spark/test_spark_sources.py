@@ -179,3 +179,27 @@ def test_an_empty_table_is_reported(spark):
     spark.sql("SELECT 'a' AS subscription_id, '/a' AS query LIMIT 0").createOrReplaceTempView("emptied")
     with pytest.warns(UserWarning, match="the table emptied is empty"):
         assert len(matcher("table:emptied")) == 0
+
+
+@pytest.mark.parametrize("form", ["table", "same frame", "counted", "cached"])
+def test_a_function_sees_the_files_that_another_program_adds(spark, tmp_path, caplog, form):
+    def subscribe(name: str) -> None:
+        drop(tmp_path / "table", f"{name}.json", f'{{"subscription_id": "{name}", "query": "/a"}}')
+
+    def rules():
+        frame = first if form == "same frame" else spark.table("rules").where("query IS NOT NULL")
+        return frame.count() if form == "counted" else version, frame
+
+    subscribe("a")
+    version, first = 1, spark.catalog.createTable("rules", str(tmp_path / "table"), "json")
+    try:
+        if form == "cached":
+            first.cache()
+        followed = FollowedSubscriptions(rules, tmp_path / "state", Limits())
+        assert matched(followed) == ["a"]
+        subscribe("b")
+        version = 2
+        assert matched(followed) == (["a"] if form == "cached" else ["a", "b"])
+        assert ("the function rules returned a new version with the same" in caplog.text) == (form == "cached")
+    finally:
+        spark.sql("DROP TABLE rules")

@@ -35,6 +35,7 @@ __all__ = [
     "from_arrow",
     "in_session",
     "is_connect",
+    "relisted",
     "require_classic",
     "to_arrow",
     "try_timestamp",
@@ -97,6 +98,14 @@ def to_arrow(frame: DataFrame) -> pa.Table:
         return frame.toArrow()
     batches = frame._collect_as_arrow()  # type: ignore[operator]
     return pa.Table.from_batches(batches) if batches else to_arrow_schema(frame.schema).empty_table()
+
+
+def relisted(frame: DataFrame) -> DataFrame:
+    """A DataFrame over the files that its tables have now; Spark lists them only once. Spark Connect cannot do this."""
+    if is_connect(frame.sparkSession):
+        return frame
+    frame._jdf.queryExecution().analyzed().refresh()
+    return frame.select("*")  # a DataFrame that has run keeps its scan
 
 
 def from_arrow(spark: SparkSession, table: pa.Table, schema: StructType) -> DataFrame:

@@ -71,6 +71,7 @@ class FollowedSubscriptions:
         """The source's version that was last published."""
         self._missing: pa.Array | None = None
         """The ids that the last change removed."""
+        self._was_unchanged = False
         self.owned = isinstance(source, Source)
         """Whether `directory` is the stream's own, and so its to clean."""
         if dtd is not None and not self.owned:
@@ -89,8 +90,9 @@ class FollowedSubscriptions:
         try:
             version = self._source.poll()
             if self._taken is None or version != self._taken[0]:
-                self._taken = None  # a failure may come after the pointer has moved
+                before, self._taken = self._taken, None  # a failure may come after the pointer has moved
                 self._taken = self._take(self._source, version)
+                self._check_change(self._source, before is not None and before[1] == self._taken[1])
             return self._taken[1], None
         except (SardonyxError, OSError) as error:
             if not is_published(self.directory):
@@ -106,6 +108,16 @@ class FollowedSubscriptions:
 
     def _current(self) -> Population:
         return self.population(current(self.directory))
+
+    def _check_change(self, source: Source, is_unchanged: bool) -> None:
+        """Warn if a new version brought nothing new; once for a series of such versions."""
+        if source.has_stated_version and is_unchanged and not self._was_unchanged:
+            _LOG.warning(
+                "%s returned a new version with the same subscriptions. If they have changed, Spark has read a cached "
+                "table: call spark.catalog.refreshTable in the function, or follow 'table:NAME'",
+                source.name,
+            )
+        self._was_unchanged = is_unchanged
 
     def _take(self, source: Source, version: object) -> tuple[object, Population]:
         digest = source.digest(self._settings, self._defaults)

@@ -46,6 +46,8 @@ class Source(ABC):
     """For messages; without credentials."""
     is_store = False
     """Whether subscriptions change only by `register` and `unregister`, so that an empty source is no accident."""
+    has_stated_version = False
+    """Whether the user states the version, which may then be ahead of the subscriptions that are read."""
 
     @abstractmethod
     def poll(self) -> object:

@@ -5,10 +5,11 @@ from __future__ import annotations
 import math
 import re
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any
 from urllib.parse import unquote
 
+from pyspark.errors import PySparkException
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as sf
 
@@ -16,7 +17,7 @@ from sardonyx.broker import Broker
 from sardonyx.errors import SardonyxError, SettingsError, SubscriptionFileError
 from sardonyx.settings import BrokerSettings
 from sardonyx.spark.hadoop import HadoopPath
-from sardonyx.spark.portability import to_arrow
+from sardonyx.spark.portability import Py4JError, relisted, to_arrow
 from sardonyx.spark.subscriptions.source import Built, Source, writer_in
 from sardonyx.subscriptions.tabular import Defaults
 from sardonyx.system.locations import redacted
@@ -42,6 +43,8 @@ def registered(version: object, subscriptions: Any, settings: BrokerSettings, de
 class FunctionSource(Source):
     """A function that returns a version and the subscriptions, which are read only if the version is new."""
 
+    has_stated_version = True
+
     def __init__(self, function: Callable[[], Any]) -> None:
         self._function = function
         self._last: tuple[object, Any] = (None, ())
@@ -49,6 +52,9 @@ class FunctionSource(Source):
 
     def poll(self) -> object:
         with _reading(self.name):
+            # The function may compute its version from the same table, or may have moved on from deleted files.
+            with suppress(Py4JError, PySparkException):
+                _current(self._last[1])
             found = self._function()
         if not isinstance(found, tuple) or len(found) != 2:
             raise SettingsError(f"{self.name} must return (version, subscriptions), not a {type(found).__name__}")
@@ -57,7 +63,11 @@ class FunctionSource(Source):
 
     def build(self, settings: BrokerSettings, defaults: Defaults | None) -> Built:
         with _reading(self.name):
-            return registered(*self._last, settings, defaults)
+            return registered(self._last[0], _current(self._last[1]), settings, defaults)
+
+
+def _current(subscriptions: Any) -> Any:
+    return relisted(subscriptions) if hasattr(subscriptions, "sparkSession") else subscriptions
 
 
 class TableSource(Source):
