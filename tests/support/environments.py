@@ -63,7 +63,9 @@ class Environment:
     @contextmanager
     def running(self, arguments: str) -> Iterator[subprocess.Popen[str]]:
         """A command of `sardonyx`, which is killed at the end."""
-        command, variables = ["sardonyx", *arguments.split()], self._variables | {"PYTHONUNBUFFERED": "1"}
+        # For EHLO, smtplib would ask DNS.
+        program = "import socket; socket.getfqdn = lambda: 'client.example.org'; from sardonyx.cli import main; main()"
+        command, variables = ["python", "-c", program, *arguments.split()], self._variables | {"PYTHONUNBUFFERED": "1"}
         with subprocess.Popen(command, cwd=self.folder, env=variables, stdout=subprocess.PIPE, text=True) as process:
             try:
                 yield process
