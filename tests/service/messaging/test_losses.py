@@ -116,7 +116,7 @@ def test_packets_that_come_on_the_next_connection_are_no_loss(tmp_path, monkeypa
         async with following(tmp_path, queue.source()) as service:
             await caught_up(service)
             queue.put(bodies)  # it blocks the service
-            await soon(lambda: len(documents(service)) >= len(bodies))
+            await soon(lambda: any(each.number >= len(bodies) for each in service.documents(limit=1)))
             assert sorted(await drained(service, queue)) == sorted(bodies)
             await soon(lambda: not warnings(service))
             assert not has_lost(service)
@@ -125,6 +125,7 @@ def test_packets_that_come_on_the_next_connection_are_no_loss(tmp_path, monkeypa
         asyncio.run(run(Queue(broker, "mqtt")))
         assert "Outgoing messages are being dropped" in broker.log.read_text()
     assert "retrying" not in caplog.text
+    assert "duplicates dropped" not in caplog.text
 
 
 @pytest.mark.parametrize(

@@ -234,6 +234,7 @@ def test_a_stream_without_a_saved_offset_is_read_from_the_time_of_the_upgrade(ra
         await put(queue, A, B)
         async with following(tmp_path, queue.source()) as service:
             assert await drained(service, queue) == [A, B]
+            assert "no offset was saved" in warnings(service)
 
     asyncio.run(run())
 

@@ -193,7 +193,8 @@ class MqttLink(Link):
     def _tick(self) -> None:
         if self._is_paused:
             self._client.excuse_silence()
-        elif self._client.pings and self.gaps.is_counting:
+        elif self._client.pings and self.gaps.is_counting and not self._skipped:
+            # Only once all is acknowledged: a slow store would get the same messages on each connection.
             self._silent_ticks += 1
             if self._silent_ticks > (_MOSQUITTO_TICKS if self._seems_mosquitto else _UNANSWERED_TICKS):
                 self.fail("the broker has not answered a ping", ReconnectError)
@@ -296,7 +297,7 @@ class MqttLink(Link):
 
     def _on_message(self, _client: Client, _data: Any, message: MQTTMessage) -> None:
         if self._may_ask_version and message.topic == _UPTIME_TOPIC:
-            self._check_uptime(message.payload)
+            self._check_uptime(bytes(message.payload))
             return
         if is_version := self._may_ask_version and message.topic == _VERSION_TOPIC:
             self.gaps.is_mosquitto = message.payload.startswith(b"mosquitto")

@@ -6,7 +6,7 @@ import json
 import secrets
 from collections import deque
 from datetime import UTC, datetime
-from typing import Literal
+from typing import Any, Literal
 
 from sardonyx.service.publishing.identity import fingerprint
 
@@ -21,8 +21,12 @@ class StreamOffset:
 
     def __init__(self, saved: str = "", read_at: datetime | None = None) -> None:
         """`saved` is a result of `to_save`. `read_at` is when a release that saved no offset had last read."""
-        new = (secrets.token_hex(4), read_at and int(read_at.timestamp()), None)
-        self._token, self._since, self._last = json.loads(saved) if saved else new
+        new = (secrets.token_hex(4), None if read_at is None else int(read_at.timestamp()), None)
+        fields: Any = json.loads(saved) if saved else new
+        self._token: str = fields[0]
+        self._since: int | None = fields[1]
+        self._last: Any = fields[2]
+        """The offset and the fingerprint of the last stored message."""
         self._caught_up_at = self._since
         self._unstored: deque[list[int | str]] = deque()
         self.is_unverified = False

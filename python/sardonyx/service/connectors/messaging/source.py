@@ -115,6 +115,9 @@ class BrokerSource(Source):
             if is_expected and link.is_new_session:
                 self._lose("session", _NEW_SESSION)
         self._has_lost |= self._was_subscribed and not link.is_durable
+        if link.is_stream and self._was_subscribed and not self._is_stream:
+            text = "no offset was saved, so the last messages that were read from the stream may be published twice"
+            self._losses.report("overlap", text, asked_at)
         self._was_subscribed, self._is_stream, self._link_warnings = True, link.is_stream, link.warnings
         self._offset.begin(asked_at)
         self._sessions.opened(link)
