@@ -67,6 +67,7 @@ def test_examples(page: Path) -> None:
         names = {**vars(sardonyx), **vars(pytest.importorskip("sardonyx.store")), "timedelta": timedelta}
     if page.name == "relational-api.md":
         names = {**vars(pytest.importorskip("sardonyx.store")), **vars(pytest.importorskip("sardonyx.relational"))}
+        names["Document"] = sardonyx.Document
     if page.name == "routing-api.md":
         names = {**vars(sardonyx), **vars(sardonyx.routing), "pa": pa}
     if page.name == "workloads.md":
