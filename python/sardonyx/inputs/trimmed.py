@@ -40,8 +40,8 @@ def untrimmed(payload: _Payload) -> _Payload | bytes:
     return declare(doctype + element)
 
 
-def forms(payload: bytes) -> Iterator[bytes]:
-    """The bytes that a store may hold for a payload."""
+def forms(payload: bytes) -> Iterator[object]:
+    """The bytes that a store may hold for a payload, to compare with."""
     yield payload
     if (whole := untrimmed(payload)) is not payload:
         yield whole
@@ -64,6 +64,7 @@ def record_payloads(
                 zip(batch["kept"].to_pylist(), batch["doctype"].to_pylist(), strict=True)
             ):
                 if kept is not None:
-                    doctype, payloads[row] = new or doctype, Trimmed(payloads[row])
-                    payloads[row].origin = doctype, given[row][kept:], declare
+                    doctype, record = new or doctype, Trimmed(payloads[row])
+                    record.origin = doctype, given[row][kept:], declare
+                    payloads[row] = record
         yield batch, payloads
