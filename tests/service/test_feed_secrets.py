@@ -8,6 +8,7 @@ from contextlib import aclosing
 import pytest
 
 from sardonyx.service.accounts.sources import preview
+from sardonyx.service.connectors.feed.numbered import NumberedSettings
 from sardonyx.service.contracts import SourceSettings
 from sardonyx.service.sources.masking import Secrets
 from tests.service.conftest import make
@@ -75,6 +76,25 @@ def test_a_masked_link_in_a_dead_letter_can_be_retried(tmp_path):
         site.put("/alert", ALERT)
         assert (await service.replay(service.dead_letters()[0].number)).refused is None
         assert (site.queries[-1], is_stored(service)) == (QUERY[1:], False)
+
+    run(tmp_path, test, None)
+
+
+@pytest.mark.parametrize("record", [None, "note"])
+@pytest.mark.parametrize("is_linked", [False, True], ids=["numbered", "extract"])
+def test_a_compressed_file_is_masked(tmp_path, is_linked, record):
+    async def test(service, _, site):
+        site.put("/1", gzip.compress(ALERT.encode()))
+        site.put("/json", json.dumps({"url": f"{site.url}/1{QUERY}"}))
+        source = (
+            SourceSettings(feed=f"{site.url}/json{QUERY}", extract="/url", link_prefixes=[site.url], record=record)
+            if is_linked
+            else NumberedSettings(numbered=f"{site.url}/{{n}}{QUERY}", first=1, record=record)
+        )
+        await Poller(service, "s", source).look()
+        (only,) = stored(service)
+        assert b">***</note>" in service.document(only.number).payload
+        assert not is_stored(service)
 
     run(tmp_path, test, None)
 

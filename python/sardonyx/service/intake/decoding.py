@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass
 
 from sardonyx.errors import DocumentError
@@ -35,6 +35,8 @@ class Decoder:
     """None: except in `event_streams`."""
     event_streams: Collection[str | None] = ()
     """With None if the source's own stream is among them."""
+    mask: Callable[[bytes], bytes] | None = None
+    """Hides the source's secrets in what `portions` unpacks."""
     _warned_at: float = float("-inf")
 
     def is_needed(self, messages: Sequence[Message | Document]) -> bool:
@@ -81,7 +83,10 @@ class Decoder:
             return
         named = message._replace(name=message.name or content_id(message.payload or b""))
         for item in contents(named, self.reader, self.warn):
-            yield self.part(named, item)
+            if self.mask is not None and isinstance(item.payload, bytes):
+                yield self.part(named, item._replace(payload=self.mask(item.payload)))
+            else:
+                yield self.part(named, item)
 
     def warn(self, warning: str) -> None:
         """Log what is skipped, without repeating it for every message."""

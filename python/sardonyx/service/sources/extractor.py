@@ -21,7 +21,7 @@ from sardonyx.service.sources.context import Shared
 from sardonyx.service.sources.fetching import REQUESTS_PER_HOST, FetchError
 from sardonyx.service.sources.health import printable
 from sardonyx.service.sources.links import Downloader, OnRetry
-from sardonyx.service.sources.masking import Secrets
+from sardonyx.service.sources.masking import secrets_of
 
 __all__ = ["Extractor"]
 
@@ -43,7 +43,7 @@ class Extractor:
         assert source.extract is not None
         self._extract, self._decoder = source.extract, decoder
         self._limits, self._downloader = shared.settings.broker.limits, Downloader(shared, source)
-        self._secrets = own if isinstance(own := getattr(source, "secrets", None), Secrets) else Secrets()
+        self._secrets = secrets_of(source)
         self.expects_duplicates = source.extract in ANNOUNCEMENTS
         """Several servers announce each file."""
         self._stored: OrderedDict[_File, None] = OrderedDict()

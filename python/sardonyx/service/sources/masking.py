@@ -13,7 +13,7 @@ from xml.sax.saxutils import escape
 from sardonyx.inputs.containers import HEAD_BYTES, container_format
 from sardonyx.inputs.feeds.links import split_credentials, tokens_of
 
-__all__ = ["Secrets"]
+__all__ = ["Secrets", "secrets_of"]
 
 _Payload = TypeVar("_Payload", bound=bytes | str)
 _MASK = "***"
@@ -73,6 +73,11 @@ class Secrets:
     def unmask(self, url: str) -> str:
         """A link from a dead letter with its query's tokens back in place, so that it can be retried."""
         return re.sub(r"(?<=[?&])([\w-]+)=\*\*\*", lambda it: f"{it[1]}={self._tokens.get(it[1], _MASK)}", url)
+
+
+def secrets_of(settings: object) -> Secrets:
+    """The secrets of a source; empty unless its settings name some."""
+    return own if isinstance(own := getattr(settings, "secrets", None), Secrets) else Secrets()
 
 
 def _header_secrets(headers: Mapping[str, str]) -> Iterator[str]:

@@ -17,6 +17,7 @@ from sardonyx.service.publishing.outages import Progress
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.service.sources.context import Shared, Tenancy
 from sardonyx.service.sources.extractor import Extractor
+from sardonyx.service.sources.masking import secrets_of
 from sardonyx.service.sources.runner import Runner
 from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.db.fence import DisplacedError
@@ -60,6 +61,7 @@ class Supervisor:
         """
         workers = None if source.poll_seconds is None else self._workers["" if tenancy else source.connector]
         decoder, extractor = self.shared.intake.decoder(name, stream, source), None
+        decoder.mask = secrets_of(source).mask
         if source.extract is not None:
             extractor = Extractor(self.shared, source, decoder)
         own = None if source.is_decoded_by_connector and extractor is None else decoder
