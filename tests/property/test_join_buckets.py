@@ -1,5 +1,6 @@
 """Joins in hash buckets give the rows of one `Broker`, with bounded work and state."""
 
+import hashlib
 import shutil
 from collections import Counter
 from dataclasses import replace
@@ -15,6 +16,7 @@ from sardonyx.spark.joins import rows
 from sardonyx.spark.joins.buckets import segments, task
 from sardonyx.spark.joins.buckets.batches import RETAINED_BATCHES, BatchLog
 from sardonyx.spark.joins.buckets.results import hot_key_warning
+from sardonyx.spark.joins.state import JoinEngine
 from sardonyx.system.storage import LocalFolder
 from tests.property.profiles import PAIRS, SEED, shortened
 from tests.support.drivers import join_runs
@@ -262,6 +264,34 @@ def test_explain_names_joins_that_are_not_spread():
     assert {name for name, explanation in found.items() if explanation.serial is None} == {"plain", "long chain"}
     assert "one task in tables and streams, because no compared value" in str(found["turning chain"])
     assert found["unread"].serial.startswith("one task in streams")
+
+
+@pytest.mark.parametrize(
+    ("query", "has_index", "warning"),
+    [
+        (f"(: new :) {FOREVER}", True, None),
+        (FOREVER.replace("INF", "1 h"), True, "start with an empty state: 1, such as 'j'"),
+        (f"(: new :) {FOREVER}", False, "may start empty"),
+    ],
+)
+def test_an_edit_after_a_plan_without_meanings_keeps_the_state_or_warns(tmp_path, caplog, query, has_index, warning):
+    broker, generations, folder = Broker(), {}, LocalFolder(tmp_path / "sardonyx-buckets")
+    for number, text in enumerate((FOREVER, query)):
+        broker.register("j", text, language="xscl")
+        generations[number] = publish_generation(broker, tmp_path / "generations")
+    settings = {"cost_limit": Limits().cost_limit, **JoinSettings().for_core()}
+    log = BatchLog(LocalFolder(tmp_path), settings, False, (generations if has_index else {}).get)
+    first = log.record(0, b"", generations[0], 4)
+    old = log.plan(first["plan"])[:-16]  # as release 0.3.0 wrote it
+    folder.write(name := f"plan-{hashlib.sha256(old).hexdigest()[:32]}.bin", old)
+    folder.write_json("batch-0.json", first | {"plan": name})
+    new = log.plan(log.record(1, b"", generations[1], 4)["plan"])
+    since = slice(40, 48)  # the version from which the plan's only join has its state
+    assert (new[since] == old[since]) == (warning is None)
+    assert warning in caplog.text if warning else not caplog.text
+    caplog.clear()
+    JoinEngine(generations[0], JoinSettings().for_core(), Limits()).moved(generations[1], JoinSettings().for_core())
+    assert ("start with an empty state" in caplog.text) == (FOREVER not in query)  # on the driver
 
 
 def test_the_batch_log_replays_stays_small_and_notices_losses(tmp_path):

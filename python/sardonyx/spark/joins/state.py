@@ -17,6 +17,7 @@ power cut may take back the last commits of Spark, which it does not force to th
 from __future__ import annotations
 
 import json
+import logging
 import re
 from collections import Counter
 from collections.abc import Mapping
@@ -29,6 +30,7 @@ import pyarrow as pa
 from sardonyx import _core
 from sardonyx.errors import GenerationError, IndexFormatError, JoinStateError
 from sardonyx.generations import Generation, pinned
+from sardonyx.joins.restarts import dropped_state_warnings
 from sardonyx.settings import JoinSettings, Limits
 from sardonyx.system.storage import Folder, Location, open_folder
 
@@ -39,6 +41,7 @@ KEPT_STATES = 2
 SNAPSHOT_BATCHES = 10
 """Batches after which the state is written: after a crash at most so many are joined again."""
 
+_LOG = logging.getLogger("sardonyx")
 _WITNESSES = pa.schema(
     [
         ("document", pa.uint32()),
@@ -102,7 +105,9 @@ class JoinEngine:
 
     def restore(self, saved: bytes) -> None:
         """Go on with what `save` gave, with this generation or another; raises `IndexFormatError`."""
-        self._state.restore(self.index, saved)
+        changed, _ = self._state.restore(self.index, saved)
+        for warning in dropped_state_warnings(changed, ()):
+            _LOG.warning("%s", warning)
 
     def moved(self, generation: Generation, settings: Mapping[str, Any]) -> JoinEngine:
         """The same state with another generation or other settings; this engine if they are the same."""

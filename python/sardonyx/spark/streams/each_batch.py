@@ -7,6 +7,7 @@ import os
 import time
 from collections.abc import Callable, Iterator, Mapping
 from datetime import datetime
+from functools import partial
 from typing import Any
 
 from pyspark.sql import Column, DataFrame, SparkSession
@@ -14,7 +15,7 @@ from pyspark.sql import functions as sf
 from pyspark.sql.streaming.readwriter import DataStreamWriter
 
 from sardonyx.fields import Fields, GivenFields, given_fields
-from sardonyx.generations import Generation, clean, pin, pinned_arrival, unpin
+from sardonyx.generations import Generation, clean, pin, pinned, pinned_arrival, unpin
 from sardonyx.notification_ids import IdRule, NotificationIds, chosen_rule
 from sardonyx.settings import JoinSettings, Limits
 from sardonyx.spark.column.functions import Matcher, as_timestamp
@@ -180,7 +181,8 @@ class EachBatch:
         self._rule = chosen_rule(notification_ids)
         self._joins: BatchJoins | BucketJoins | None = None
         if joins is not None and self.checkpoint.joins_on == "executors":
-            self._joins = BucketJoins(self._home, joins, limits, NotificationIds(self._rule), allow_state_loss)
+            earlier = partial(pinned, self._followed.directory, self._home)
+            self._joins = BucketJoins(self._home, joins, limits, NotificationIds(self._rule), allow_state_loss, earlier)
         elif joins is not None:
             self._joins = BatchJoins(self._followed.directory, self._home, joins, limits, self._rule)
         self._column: tuple[tuple[Matcher, SparkSession], Column] | None = None

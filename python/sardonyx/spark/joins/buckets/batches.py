@@ -13,12 +13,14 @@ from __future__ import annotations
 import hashlib
 import logging
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from contextlib import suppress
 from typing import Any
 
 from sardonyx import _core
-from sardonyx.errors import JoinStateError
+from sardonyx.errors import JoinStateError, SardonyxError
 from sardonyx.generations import Generation
+from sardonyx.joins.restarts import dropped_state_warnings
 from sardonyx.system.storage import Folder
 
 __all__ = ["RETAINED_BATCHES", "BatchLog"]
@@ -32,7 +34,15 @@ _LOG = logging.getLogger("sardonyx")
 class BatchLog:
     """The records of one stream. Methods raise `JoinStateError` for missing or damaged files. Not thread-safe."""
 
-    def __init__(self, checkpoint: Folder, settings: Mapping[str, Any], allow_state_loss: bool) -> None:
+    def __init__(
+        self,
+        checkpoint: Folder,
+        settings: Mapping[str, Any],
+        allow_state_loss: bool,
+        pinned: Callable[[int], Generation | None] = lambda _: None,
+    ) -> None:
+        """`pinned` gives the generation of an earlier batch."""
+        self._pinned = pinned
         self._folder = checkpoint / "sardonyx-buckets"
         self._settings = dict(settings)
         self._allow_state_loss = allow_state_loss
@@ -77,13 +87,32 @@ class BatchLog:
     def _next_plan(self, former: str | None, generation: Generation, batch_id: int) -> tuple[str, list[str]]:
         """The name of the plan for a generation, and the joins that it moves to the serial bucket."""
         index = _core.Index.load(generation.path, verify=False)
-        plan = _core.JoinPlan(index, None if former is None else self.plan(former), may_change=True, lost=batch_id)
+        saved = None if former is None else self.plan(former)
+        earlier = None if saved is None else self._index_of(batch_id - 1)
+        if earlier is not None:
+            # Plans of release 0.3.0 and earlier know a join only by its text. Planning again adds the meanings.
+            saved = _core.JoinPlan(earlier, saved, may_change=True).saved
+        plan = _core.JoinPlan(index, saved, may_change=True, lost=batch_id)
+        if earlier is not None:
+            empty = _core.JoinState(**self._settings)
+            changed, _ = empty.restore(index, empty.save(earlier))
+            for warning in dropped_state_warnings(changed, ()):
+                _LOG.warning("batch %s: %s", batch_id, warning)
         if new := [(name, reason) for name, reason in plan.serial if name not in self._serial]:
             _LOG.warning("joins that run in one task: %s; the first, %r, because %s", len(new), *new[0])
         self._serial = {name for name, _ in plan.serial}
         if (name := _plan_name(plan.saved)) != former:
             self._folder.write(name, plan.saved)
         return name, plan.moved
+
+    def _index_of(self, batch_id: int) -> _core.Index | None:
+        """The index of an earlier batch; None, with a warning, if that index is lost."""
+        recorded = (self._read(batch_id) or {}).get("content_hash")
+        with suppress(SardonyxError, OSError):
+            if (generation := self._pinned(batch_id)) is not None and generation.content_hash == recorded:
+                return _core.Index.load(generation.path, verify=False)
+        _LOG.warning("the index of batch %s cannot be read: joins that were edited since may start empty", batch_id)
+        return None
 
     def _read(self, batch_id: int) -> dict[str, Any] | None:
         try:

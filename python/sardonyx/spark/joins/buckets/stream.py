@@ -10,7 +10,7 @@ import importlib
 import logging
 import time
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
@@ -19,6 +19,7 @@ from pyspark.sql import Column, DataFrame, SparkSession
 
 from sardonyx import _core
 from sardonyx.errors import MissingExtraError, SettingsError
+from sardonyx.generations import Generation
 from sardonyx.joins.small_times import SmallTimes
 from sardonyx.notification_ids import NotificationIds
 from sardonyx.settings import JoinSettings, Limits
@@ -65,11 +66,17 @@ class BucketJoins:
     """The joins of one stream; a batch that Spark repeats gives the same again. Not thread-safe."""
 
     def __init__(
-        self, checkpoint: Folder, settings: JoinSettings, limits: Limits, ids: NotificationIds, allow_state_loss: bool
+        self,
+        checkpoint: Folder,
+        settings: JoinSettings,
+        limits: Limits,
+        ids: NotificationIds,
+        allow_state_loss: bool,
+        pinned: Callable[[int], Generation | None],
     ) -> None:
         core = {"cost_limit": limits.cost_limit, **settings.for_core()}
         _core.JoinState(**core)  # reports a mistake here, and not in a worker
-        self._log = BatchLog(checkpoint, core, allow_state_loss)
+        self._log = BatchLog(checkpoint, core, allow_state_loss, pinned)
         self._small_times = SmallTimes()
         self._times = EventTimes(checkpoint, core["lateness_us"])
         self._has_column = False
