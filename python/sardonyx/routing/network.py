@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 from collections import Counter, deque
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
@@ -14,6 +13,7 @@ import pyarrow as pa
 
 from sardonyx.broker import Broker
 from sardonyx.inputs import payloads
+from sardonyx.inputs.encoding import as_bytes
 from sardonyx.kafka.records import Received, Record
 from sardonyx.model import DeadLetter, Document, Notification, Subscription
 from sardonyx.reports import RegisterReport
@@ -28,9 +28,6 @@ from sardonyx.settings import BrokerSettings
 from sardonyx.subscriptions import tabular
 
 __all__ = ["Delivery", "Network"]
-
-_ENCODING = re.compile(r"""^(<\?xml\b[^>]*?)\s+encoding\s*=\s*("[^"]*"|'[^']*')""")
-"""The part of an XML declaration that is wrong once the text is written in another encoding."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -196,5 +193,4 @@ def _values(records: Iterable[Record], topic: str) -> list[dict[str, Any]]:
 
 def _bytes(document: Document) -> bytes | None:
     """The payload as bytes; text no longer says in which encoding it once was."""
-    payload = document.payload
-    return _ENCODING.sub(r"\1", payload).encode() if isinstance(payload, str) else payload
+    return None if document.payload is None else as_bytes(document.payload)
