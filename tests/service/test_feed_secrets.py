@@ -123,3 +123,9 @@ def test_spellings_of_secrets_are_masked_and_words_are_not(text, masked):
     assert secrets.mask(text) == masked
     for codec in ("utf-8", "utf-16"):
         assert secrets.mask(text.encode(codec)) == masked.encode(codec)
+
+
+def test_names_in_a_key_or_a_cookie_stay_data():
+    secrets = Secrets(["http://host/?key=station-10384"], {"Cookie": "tz=Europe/Berlin; session=abcdefgh-ijkl"})
+    text = "station-10384 Europe/Berlin ?key=station-10384 abcdefgh-ijkl"
+    assert secrets.mask(text) == "station-10384 Europe/Berlin ?key=*** ***"

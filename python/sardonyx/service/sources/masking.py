@@ -20,6 +20,7 @@ _MASK = "***"
 _LONG = 12
 """A shorter secret may be an ordinary word, and is masked only where it has its place in a URL."""
 _SECRET_HEADER = re.compile(r"(authorization|auth|key|password|secret|token)$", re.IGNORECASE)
+_SECRET_COOKIE = re.compile(r"auth|key|login|pass|secret|sess|sid|token", re.IGNORECASE)
 _UTF16 = {codecs.BOM_UTF16_LE: "utf-16-le", codecs.BOM_UTF16_BE: "utf-16-be"}
 
 
@@ -37,7 +38,7 @@ class Secrets:
         for url in urls:
             for name, value in tokens_of(url):
                 self._tokens[name] = value
-                is_word = len(value) < _LONG or (name.lower() == "key" and not re.search(r"\d", value))
+                is_word = len(value) < _LONG or (name.lower() == "key" and not _looks_random(value))
                 found.append((f"{name}=", value, r"(?![\w-])") if is_word else ("", value, ""))
             user, _, password = (split_credentials(url)[1] or "").partition(":")
             if password:
@@ -80,10 +81,16 @@ def secrets_of(settings: object) -> Secrets:
     return own if isinstance(own := getattr(settings, "secrets", None), Secrets) else Secrets()
 
 
+def _looks_random(value: str) -> bool:
+    """Tells a token from a name that documents may hold as data, such as `station-10384` or `Europe/Berlin`."""
+    return re.search(r"\d", value) is not None and (value.isalnum() or len(value) >= 2 * _LONG)
+
+
 def _header_secrets(headers: Mapping[str, str]) -> Iterator[str]:
     for name, value in headers.items():
         if name.lower() == "cookie":
-            yield from (each.partition("=")[2].strip() for each in value.split(";"))
+            cookies = (each.strip().partition("=") for each in value.split(";"))
+            yield from (text for own, _, text in cookies if _SECRET_COOKIE.search(own) or _looks_random(text))
         elif _SECRET_HEADER.search(name):
             yield from value.split()[-1:]  # without a scheme such as Bearer
 

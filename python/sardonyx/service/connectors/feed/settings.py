@@ -56,7 +56,8 @@ class PolledSettings(SourceSettings, frozen=True):
     @property
     def secrets(self) -> Secrets:
         """What is masked in the source's documents and errors."""
-        return Secrets([getattr(self, self.connector)], self.headers) if self.mask_secrets else Secrets()
+        urls = filter(None, (getattr(self, self.connector), getattr(self, "state", None)))
+        return Secrets(urls, self.headers) if self.mask_secrets else Secrets()
 
     def fetcher(self, pool: FeedPool, url: str, tenant: str = "") -> Fetcher:
         """Fetches a URL, and what that leads to, for the operator or the tenant with a prefix."""
