@@ -291,3 +291,13 @@ def test_an_attached_office_file_is_skipped():
     assert "in!/xl/workbook.xml" in read(workbook)[0]
     assert "in!/a.xlsx!/xl/workbook.xml" in read(zipped(a_xlsx=workbook))[0]
     assert INVOICE in read(mail(a_asice=zipped(i_xml=INVOICE, **manifest)).as_bytes())[0].values()
+
+
+def test_a_sentence_inside_a_multipart_mail_begins_no_mail():
+    quoting = mail(a_xml=INVOICE).as_bytes().replace(b"Please", b"From our supplier:\nDate: today\nSubject: x\n", 1)
+    assert read(b"From a@example.org Mon Jan  1 00:00:00 2024\n" + quoting) == ({"in!/1/a.xml": INVOICE}, [])
+
+
+@pytest.mark.parametrize("start", [b"INFO: starting a part\n" * 40 + b"From: x\nTo: y\nBody: ", b"\nMessage-ID: 1\n"])
+def test_a_log_with_the_fields_of_mail_stays_a_log(start):
+    assert read(start + b"<a>1</a>\n", record="a")[0] == {"in#0": b"<a>1</a>"}

@@ -29,6 +29,7 @@ _LEADING_SPACE = re.compile(rb"(?:\xef\xbb\xbf)?\s*")
 _FROM_LINE = re.compile(rb"^From (?:(\S+ +\w{3} \w{3} +\d)[^\n]*\n|[^\n]*\n(?=[\w.-]+:))", re.MULTILINE)
 """What may separate the mails of a mailbox. Its group is a sender with a date, which no sentence has."""
 _HEADER = re.compile(rb"(?:(?:[\w.-]+:|[ \t])[^\n]*\n)+")
+_BOUNDARY = re.compile(rb'boundary="?([^";\r\n]+)', re.IGNORECASE)
 _ESCAPED_FROM = re.compile(rb"^>(>*From )", re.MULTILINE)
 _FIRST_FIELD = re.compile(rb"content-(?:type|transfer-encoding|disposition|id|description):", re.IGNORECASE)
 _BASE64_LAYERS = 3
@@ -80,11 +81,23 @@ def _mails(mailbox: bytes, first: re.Match[bytes]) -> Iterator[tuple[str, bytes]
     """
     start, number, major, minor = first.end(), "1" if first[1] else "", 1, 1
     for line in _FROM_LINE.finditer(mailbox, start):
-        if line[1] or line[0].rstrip(b"- \r\n") == b"From" or _is_header(mailbox[line.end() : line.end() + HEAD_BYTES]):
+        is_certain = line[1] or line[0].rstrip(b"- \r\n") == b"From"
+        head = mailbox[line.end() : line.end() + HEAD_BYTES]
+        if is_certain or (_is_header(head) and line.start() > _multipart_end(mailbox, start)):
             yield number, _ESCAPED_FROM.sub(rb"\1", mailbox[start : line.start()])
             major, minor = (major, minor + 1) if first[1] and not line[1] else (major + 1, 1)
             start, number = line.end(), str(major) if minor == 1 else f"{major}.{minor}"
     yield number, _ESCAPED_FROM.sub(rb"\1", mailbox[start:])
+
+
+def _multipart_end(mailbox: bytes, start: int) -> int:
+    """The offset of the closing boundary of the mail at `start`; -1 if it has none."""
+    header = _HEADER.match(mailbox, start)
+    if header is None or (boundary := _BOUNDARY.search(header[0])) is None:
+        return -1
+    end = mailbox.find(b"\n--%b--" % boundary[1], header.end())
+    # Some senders use one boundary for all mails, so that a truncated mail would seem to end with the next.
+    return -1 if end < 0 or mailbox.find(boundary[0], header.end(), end) >= 0 else end
 
 
 def _is_header(head: bytes) -> bool:

@@ -17,7 +17,7 @@ const COMMON_FIELDS: [&str; 4] = ["date", "from", "subject", "to"];
 const OWN_TYPES: [&[u8]; 3] = [b"multipart/", b"application/pkcs7-mime", b"application/x-pkcs7-mime"];
 /// So many bytes are looked at: spam filters put long reports before the usual fields.
 const HEAD_BYTES: usize = 16 << 10;
-/// A field within so many bytes shows a mail even after a line that holds XML.
+/// A field within so many bytes shows a mail even after a line of a log.
 const NEAR_BYTES: usize = 512;
 
 /// The format that the first bytes show, if any. A byte order mark and white space may precede the text formats.
@@ -57,10 +57,10 @@ fn is_mime(head: &[u8], follows_space: bool) -> bool {
     let is_body = head.split(|byte| *byte == b'\n').next().is_some_and(is_boundary);
     let is_mailbox = head.starts_with(b"From ");
     let lines = head.split_inclusive(|byte| *byte == b'\n').skip(usize::from(is_body || is_mailbox));
-    let (mut common, mut read, mut has_xml) = (0_u8, 0, false);
+    let (mut common, mut read, mut has_log_line) = (0_u8, 0, false);
     for line in lines.take_while(|line| !line.trim_ascii().is_empty()) {
         // Each line of a log may begin with a word and a colon, and some far line with the name of a field.
-        if has_xml && read >= NEAR_BYTES {
+        if has_log_line && read >= NEAR_BYTES {
             return false;
         }
         read += line.len();
@@ -73,14 +73,17 @@ fn is_mime(head: &[u8], follows_space: bool) -> bool {
             return false;
         }
         // The address in `List-Help: <https://example.org/>` is no tag.
-        has_xml |= !name.contains(&b'-') && value.windows(2).any(|pair| pair == b"</" || pair == b"/>");
+        has_log_line |= !name.contains(&b'-') && value.windows(2).any(|pair| pair == b"</" || pair == b"/>");
+        has_log_line |= colon > "BCC".len() && line[..colon].iter().all(u8::is_ascii_uppercase);
         common |= COMMON_FIELDS.iter().position(|field| field.as_bytes() == name).map_or(0, |at| 1 << at);
         let is_part =
             if is_body { name.starts_with(b"content-") } else { OWN_TYPES.iter().any(|kind| value.starts_with(kind)) };
         // The lines of a log may begin with `Received:` too.
         let is_trace = name == b"received" && [&b"from "[..], b"by ", b"("].iter().any(|word| value.starts_with(word));
         let is_own = is_trace || OWN_FIELDS.iter().any(|field| field.as_bytes() == name);
-        if is_part || is_own || (common.count_ones() > 1 && (is_mailbox || !follows_space)) {
+        // A log of messages may have these fields too.
+        let is_likely = name == b"message-id" || common.count_ones() > 1;
+        if is_part || (is_own && name != b"message-id") || (is_likely && (is_mailbox || !follows_space)) {
             return true;
         }
     }
