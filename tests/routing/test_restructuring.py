@@ -13,6 +13,7 @@ import pytest
 
 from sardonyx import Broker, BrokerSettings, Document, Limits, Subscription
 from sardonyx.routing import Interests, Network, parts
+from sardonyx.routing.table_versions import TableVersion
 from tests.routing.hops import Journey, told_by, travel
 
 CHAIN = [("paris", "london"), ("london", "oslo")]
@@ -160,17 +161,14 @@ def test_a_remainder_query_may_be_longer_than_a_site_allows() -> None:
     ],
 )
 def test_a_subscription_that_changes_on_the_way(reached: str, query: str, is_answered: bool) -> None:
-    """It gets its right result or a dead letter."""
+    """It gets the new result if the steps are enough for that, and otherwise the old."""
     network, one = Network(CHAIN, aggregate=True), Broker()
-    network.register("oslo", Subscription("s", of(1), language="xquery"))
+    network.register("oslo", former := Subscription("s", of(1), language="xquery"))
     changed = Subscription("s", query, language="xquery", notify_empty=query.startswith("<"))
-    one.register(changed)
+    one.register(changed if is_answered else former)
     journey = travel(network, "paris", orders(), lambda site: site == reached and network.register("oslo", changed))
     assert journey.steps("london") == 2
-    if is_answered:
-        assert journey.told == told_by(one, [orders()])
-    else:
-        assert [json.loads(value)["error"]["kind"] for value in journey.told] == ["evaluation"]
+    assert journey.told == told_by(one, [orders()])
 
 
 def _announcing(change: Any) -> tuple[Journey, Broker]:
@@ -228,5 +226,7 @@ def test_explain_says_what_links_carry() -> None:
         ("oslo", "projected", ()),
         ("rome", "whole", ()),
     ]
-    sent = {site: len(one.value) + len(dict(one.headers).get("parts", b"")) for site, one in journey.links.items()}
+    sent = {site: len(one.value) for site, one in journey.links.items()}
+    for site in ("london", "oslo"):
+        sent[site] += len(replace(journey.part(site), table=TableVersion()).header())
     assert {one.link: one.size_bytes for one in said} == sent

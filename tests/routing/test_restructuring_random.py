@@ -152,6 +152,10 @@ class World:
         return "\n".join(f"{name}: {self.one[name].query}" for name in self.one)
 
 
+def subscribers(told: Counter[bytes]) -> set[str]:
+    return {json.loads(value)["subscription_id"] for value in told}
+
+
 def tally(journey: Journey) -> Counter[str]:
     found = Counter(told=journey.told.total())
     for site, origin in journey.origins.items():
@@ -185,7 +189,7 @@ def test_as_one_broker(count: int, family: type[Family], monkeypatch: pytest.Mon
 
 @rounds(15, 500)
 @pytest.mark.parametrize("family", [Family, Constructing])
-def test_subscriptions_that_change_on_the_way_get_no_wrong_result(
+def test_subscriptions_that_change_on_the_way_get_the_result_of_one_version(
     count: int, family: type[Family], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(router, "part_of", at_any_size)
@@ -198,14 +202,21 @@ def test_subscriptions_that_change_on_the_way_get_no_wrong_result(
             world.changed.clear()
             document, root = world.document(), world.pick.of(world.sites)
             right = told_by(world.one, [document])
+            always = subscribers(right)
 
             def change(
-                _: str, world: World = world, document: Document = document, right: Counter[bytes] = right
+                _: str,
+                world: World = world,
+                document: Document = document,
+                right: Counter[bytes] = right,
+                always: set[str] = always,
             ) -> None:
                 world.register()
-                right |= told_by(world.one, [document])
+                right |= (now := told_by(world.one, [document]))
+                always &= subscribers(now)
 
             journey = travel(world.network, root, document, change)
+            assert always <= subscribers(journey.told & right), (number, root, document, world.shown())
             for letter in map(json.loads, journey.told - right):
                 assert "changed after" in letter.get("error", {}).get("message", ""), (number, letter, world.shown())
                 assert letter["subscription_id"] in world.changed & {

@@ -1,4 +1,4 @@
-"""A subscription that changes while a projection is on its way hears that it has missed the document."""
+"""A transformation that changes while a projection is on its way gives the old result or the new."""
 
 from __future__ import annotations
 
@@ -8,10 +8,15 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from sardonyx import Subscription
-from sardonyx.routing import Network
-from tests.routing.hops import Journey, travel
+from sardonyx import Broker, Subscription
+from sardonyx.routing import Interests, Network, Router, Sites, versions
+from sardonyx.routing.records import Arrival
+from sardonyx.routing.table_versions import Position
+from sardonyx.subscriptions import tabular
+from tests.routing.hops import Journey, told_by, travel
 from tests.routing.test_restructuring import CHAIN, of, orders
+
+NAME = '<name xmlns:u="urn:unused">c1</name>'
 
 
 def _transformation(query: str, name: str = "s") -> Subscription:
@@ -34,25 +39,104 @@ def _missed(journey: Journey) -> list[str]:
     return [said["subscription_id"] for said in letters]
 
 
-@pytest.mark.parametrize("name", ["s", "new"])
 @pytest.mark.parametrize("result", ["<r>{$o/note}</r>", "($o/name, $o/note)", "$o", "count($o/line)", "<r>{/}</r>"])
-def test_the_projection_proves_an_interest(name: str, result: str) -> None:
-    assert _missed(_overtaken(_network(), _transformation(of(1, result), name))) == [name]
+def test_the_projection_proves_an_interest(result: str) -> None:
+    assert _missed(_overtaken(_network(), _transformation(of(1, result), "new"))) == ["new"]
+
+
+def _results(journey: Journey) -> list[tuple[str, str]]:
+    told = map(json.loads, journey.told.elements())
+    return sorted((said["subscription_id"], said.get("result") or said["error"]["message"]) for said in told)
+
+
+@pytest.mark.parametrize("aggregate", [False, True])
+@pytest.mark.parametrize("before", ["london", "oslo"])
+@pytest.mark.parametrize(("former", "result"), [("$o/name", NAME), ("sum($o/line/price)", "31")])
+@pytest.mark.parametrize(
+    "changed",
+    [*map(_transformation, (of(1, "$o/note"), of(2, "$o/name"), "/orders[.//sku]")), Subscription("s", "//note")],
+    ids=["return", "where", "whole", "filter"],
+)
+def test_the_former_version_answers(changed, former, result, before, aggregate):
+    network = Network(CHAIN, aggregate=aggregate)
+    network.register("oslo", _transformation(of(1, former)))
+    journey = travel(network, "paris", orders(), lambda site: site == before and network.register("oslo", changed))
+    assert _results(journey) == [("s", result)]
+    assert travel(network, "paris", orders()).told == told_by(network.routers["oslo"].broker, [orders()])
+
+
+def test_a_subscription_that_now_reads_another_stream_gets_no_former_result():
+    assert _results(_overtaken(_network(), replace(_transformation(of(1, "$o/note")), stream="other"))) == []
+
+
+def test_an_unrelated_registration_does_not_compile_the_former_versions_again():
+    network = _network()
+    network.register("oslo", _transformation(of(1, "$o/note")))
+    router, start = network.routers["oslo"], [Position(0, 0)]
+    compiled = router.versions.history().candidates(start, router.broker.settings)
+    network.register("oslo", "unrelated", "/invoice")
+    assert router.versions.history().candidates(start, router.broker.settings) is compiled
+
+
+def test_the_new_version_answers_if_the_projection_is_enough() -> None:
+    assert _results(_overtaken(_network(), _transformation(of(1, "string($o/name)")))) == [("s", "c1")]
 
 
 @pytest.mark.parametrize(
-    "changed",
-    [_transformation(of(1, "$o/note")), _transformation(of(2, "$o/name")), Subscription("s", "//note")],
-    ids=["return", "where", "filter"],
+    ("name", "field", "expected"),
+    [("s", "note", ("s", NAME)), ("t", "name", ("t", NAME)), ("t", "note", ("s", "the subscription wanted"))],
+    ids=["added again", "renamed", "renamed and edited"],
 )
-def test_the_former_version_had_an_interest(changed: Subscription, caplog: pytest.LogCaptureFixture) -> None:
+def test_removed_and_registered(name, field, expected):
     network = _network()
+
+    def change(site):
+        if site == "london":
+            network.unregister("oslo", "s")
+            network.register_many({"oslo": [_transformation(of(1, f"$o/{field}"), name)]})
+
+    ((told, text),) = _results(travel(network, "paris", orders(), change))
+    assert told == expected[0] and text.startswith(expected[1])
+
+
+@pytest.mark.parametrize("bound", ["MOST_BYTES", "KEPT_S"])
+def test_a_forgotten_version_is_a_dead_letter(monkeypatch, bound):
+    monkeypatch.setattr(versions, bound, -1)
+    network = _network()
+    ((name, text),) = _results(_overtaken(network, _transformation(of(1, "$o/note"))))
+    assert name is None and "no longer kept" in text
     assert travel(network, "paris", orders()).subscribers() == ["s"]
-    assert not _overtaken(network, changed).told
-    later = travel(network, "paris", orders())
-    assert later.subscribers() == ["s"] and not _missed(later)
-    (warning,) = caplog.messages
-    assert "'s' have changed, and may have missed the documents '1'" in warning
+
+
+def test_a_transit_site_filters_projections_that_were_made_after_the_edit() -> None:
+    network = _network()
+    network.register("london", _transformation(of(1, "$o/name"), "twin"))
+    network.register("oslo", "s", "/invoice")
+    assert list(travel(network, "paris", orders()).links) == ["london"]
+
+
+@pytest.mark.parametrize("options", [{}, {"aggregate": True}, {"most_queries": 1}])
+def test_projection_can_be_turned_off(options):
+    network = Network(CHAIN, projection=False, **options)
+    network.register("oslo", _transformation(of(1)))
+    assert travel(network, "paris", orders()).links["oslo"].value == orders().payload
+
+
+def test_routers_of_a_program_without_watermarks() -> None:
+    paris, oslo = (Router(site, Sites([("paris", "oslo")]), Broker()) for site in ("paris", "oslo"))
+    oslo.broker.register(former := _transformation(of(1, "$o/name")))
+    paris.learn(Interests.of("oslo", 1, tabular.table_of([former])))
+    (record,) = paris.route([Arrival(orders())])
+
+    def results(arrival):
+        document = replace(orders(), payload=record.value, arrival=arrival)
+        records = oslo.route([Arrival(document, "paris", None, dict(record.headers)["parts"].decode())])
+        return [json.loads(one.value)["result"] for one in records]
+
+    assert results(now := datetime.now(UTC)) == [NAME]
+    oslo.broker.register("s", "/invoice")
+    assert results(now) == [NAME]
+    assert results(now + timedelta(days=1)) == []
 
 
 @pytest.mark.parametrize(
@@ -88,4 +172,4 @@ def test_a_former_version_does_not_count_for_later_documents(caplog: pytest.LogC
     later = replace(orders(), arrival=datetime.now(UTC) + timedelta(days=1))
     assert travel(network, "paris", later).subscribers() == ["twin"]
     assert not caplog.messages
-    assert travel(network, "paris", orders()).subscribers() == ["twin"], "a mere suspicion is no dead letter"
+    assert travel(network, "paris", orders()).subscribers() == ["twin"], "the table version counts, not the time"

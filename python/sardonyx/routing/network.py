@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import json
+import time
 from collections import Counter, deque
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Any
@@ -19,11 +21,13 @@ from sardonyx.model import DeadLetter, Document, Notification, Subscription
 from sardonyx.reports import RegisterReport
 from sardonyx.routing.capping import aggregator_of
 from sardonyx.routing.entries import for_site
-from sardonyx.routing.interests import CappedQueries, Change, Interests
+from sardonyx.routing.heartbeats import Watermark
+from sardonyx.routing.interests import CappedQueries, Change, Interests, unprojected
 from sardonyx.routing.records import Arrival, arrivals
 from sardonyx.routing.router import Router
 from sardonyx.routing.sharded_router import ShardedRouter
 from sardonyx.routing.sites import Sites
+from sardonyx.routing.versions import Registered, Versions, held_version
 from sardonyx.settings import BrokerSettings
 from sardonyx.subscriptions import tabular
 
@@ -45,8 +49,9 @@ class Delivery:
 class Network:
     """A network of sites in one process, without Kafka, with content-based routing between them.
 
-    `links` are as for `Sites`, and `settings` apply to every site's broker. `most_queries`, `aggregate` and `shards`
-    are as in a site's settings. Raises `SettingsError`; methods raise `KeyError` for an unknown site. Not thread-safe.
+    `links` are as for `Sites`, and `settings` apply to every site's broker. `most_queries`, `aggregate`, `shards` and
+    `projection` are as in a site's settings. Raises `SettingsError`; methods raise `KeyError` for an unknown site. Not
+    thread-safe.
 
     >>> network = Network([("paris", "london"), ("london", "oslo")])
     >>> network.register("oslo", "severe", "/alert[severity = 'Severe']")
@@ -67,6 +72,7 @@ class Network:
         *,
         aggregate: bool = False,
         shards: int | None = None,
+        projection: bool = True,
     ) -> None:
         """`links` as `Sites` takes them; `settings` are those of every site's broker. Raises `SettingsError`.
 
@@ -84,6 +90,12 @@ class Network:
         """With `aggregate`, the bytes of the table entries that each site has read of each neighbour."""
         self._sharded = {site: ShardedRouter(router, shards) for site, router in self.routers.items() if shards}
         self._capped = {site: CappedQueries(most_queries) for site in self.routers if most_queries is not None}
+        self._projection = projection
+        self._offsets: Counter[str] = Counter()
+        """How many registrations and removals each site has had."""
+        self._watermarks: dict[str, Watermark] = {}
+        for router in self.routers.values():
+            router.versions, router.watermarks = Versions(), self._watermarks
         self._generations: Counter[str] = Counter()
         self._aggregators = {
             site: aggregator_of(site, self.sites, router.broker.settings.limits, most_queries)
@@ -97,7 +109,8 @@ class Network:
         """Register a subscription at a site, as `Broker.register` does; the other sites learn of it at once."""
         if not isinstance(subscription, Subscription) and query is not None:
             subscription = Subscription(subscription, query, **fields)
-        self._router(site).broker.register(subscription)
+        with self._editing(site, [subscription.subscription_id] if isinstance(subscription, Subscription) else []):
+            self._router(site).broker.register(subscription)
         if isinstance(subscription, Subscription):
             self._announce(site, pa.Table.from_pylist([tabular.row_of(subscription)], schema=tabular.SCHEMA))
             self._propagate([site])
@@ -107,7 +120,8 @@ class Network:
         reports = {}
         for site, given in subscriptions.items():
             broker, own = self._router(site).broker, list(given)
-            reports[site] = broker.register_many(own)
+            with self._editing(site, [each.subscription_id for each in own]):
+                reports[site] = broker.register_many(own)
             held = (broker[name] for name in dict.fromkeys(each.subscription_id for each in own) if name in broker)
             self._announce(site, pa.Table.from_pylist(list(map(tabular.row_of, held)), schema=tabular.SCHEMA))
         self._propagate(subscriptions)
@@ -116,7 +130,8 @@ class Network:
     def unregister(self, site: str, subscription_ids: str | Iterable[str]) -> list[str]:
         """Remove subscriptions of a site; returns the ids that were not there."""
         names = [subscription_ids] if isinstance(subscription_ids, str) else list(subscription_ids)
-        missing = self._router(site).broker.unregister(names)
+        with self._editing(site, names):
+            missing = self._router(site).broker.unregister(names)
         self._announce(site, tabular.SCHEMA.empty_table(), [name for name in names if name not in missing])
         self._propagate([site])
         return missing
@@ -159,9 +174,22 @@ class Network:
             raise KeyError(f"there is no site {site!r}; the sites are {', '.join(self.routers)}")
         return self.routers[site]
 
+    @contextmanager
+    def _editing(self, site: str, names: list[str]) -> Iterator[None]:
+        """Tell the router of a site how these subscriptions change meanwhile."""
+        router = self._router(site)
+        former = {name: held_version(router.broker, name) for name in names}
+        yield
+        for name, before in former.items():
+            at = Watermark(time.time(), self._offsets[site])
+            router.versions.note(Registered(at, name, held_version(router.broker, name)), before)
+            self._offsets[site] += 1
+
     def _announce(self, site: str, subscriptions: pa.Table, withdrawn: Iterable[str] = ()) -> None:
         self._generations[site] += 1
         change = Change.of(site, self._generations[site], subscriptions, withdrawn)
+        if not self._projection:
+            change = replace(change, queries=unprojected(change.queries))
         news: Change | Interests = change
         if site in self._capped:
             news = Interests(site, change.generation, self._capped[site].change(change.queries, change.withdrawn))
@@ -185,6 +213,8 @@ class Network:
                 self._aggregators[other].learn(site, own)
                 self.announced_bytes[other, site] += size
                 waiting[other] = None
+        now = time.time()
+        self._watermarks.update((site, Watermark(now, self._offsets[site])) for site in self.routers)
 
 
 def _values(records: Iterable[Record], topic: str) -> list[dict[str, Any]]:
