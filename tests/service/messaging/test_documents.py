@@ -50,10 +50,11 @@ def test_a_source_reads_back_the_bytes_and_the_ids_whatever_the_size(queue, tmp_
         source = queue.create().source(assume_durable=True)
         async with following(tmp_path, source, channels={"c": queue.channel(body="document")}) as service:
             await subscribe(service, xpath="/a")
-            await service.publish_many([Document(name, body, "in") for name, body in sent.items()])
+            await service.publish_many([Document(name, body, "in", NOW) for name, body in sent.items()])
             await soon(lambda: len(documents(service)) == len(sent))
             assert payloads(service) == list(sent.values())
             assert [each.document_id for each in documents(service)] == [each.replace("\t", "%09") for each in sent]
+            assert {each.timestamp == NOW for each in documents(service)} == {queue.protocol != "stomp"}
             assert (warnings(service), service.dead_letters()) == ("", [])
 
     asyncio.run(run())
@@ -70,7 +71,7 @@ def test_the_headers_of_documents_results_and_tests(rabbitmq, opened):
             await subscribe(service, xpath="/json", xquery="for $t in /t return <u>{string($t)}</u>", xscl=join)
             assert (await endpoints.test(service, "e")).is_taken
             for name, body in sent.items():
-                await service.publish(Document(name, body, "in"))
+                await service.publish(Document(name, body, "in", NOW if name == "j" else None))
             await soon(lambda: service.endpoint("e").waiting == 0)
             return sorted(service.notifications(), key=lambda each: each.number)
 
@@ -79,7 +80,7 @@ def test_the_headers_of_documents_results_and_tests(rabbitmq, opened):
         (_, test, notice), *messages = [channel.basic_get(queue.name, auto_ack=True) for _ in range(4)]
     assert (test.headers, notice.startswith(b'<notice kind="test" at=')) == ({"type": "test"}, True)
     expected = [
-        (sent["j"], "application/json", {"type": "document", "document-id": "j"}),
+        (sent["j"], "application/json", {"type": "document", "document-id": "j", "timestamp": NOW.isoformat()}),
         ("<u>é</u>", "application/xml", {"type": "result", "source-document-id": "t"}),
         (logged[2].result, "application/xml", {"type": "result", "source-document-id": "p"}),
     ]

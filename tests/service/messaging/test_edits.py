@@ -1,15 +1,18 @@
 """No upgrade or edit of a source abandons what its broker has kept."""
 
 import asyncio
+import re
+from datetime import UTC, datetime
 
 import pytest
 
 from sardonyx.service.connectors.messaging import inbox, source
+from sardonyx.service.connectors.messaging.mqtt import MqttLink
 from sardonyx.service.connectors.messaging.settings import default_client_id
 from sardonyx.store import sources
 from tests.service.conftest import make, soon
 from tests.service.messaging.conftest import caught_up, drained, following, has_lost, payloads, put, warnings
-from tests.support.queues import Queue, mqtt_client, stomp_send
+from tests.support.queues import Queue, mqtt_client, rabbitmq_channel, stomp_send
 
 pytestmark = pytest.mark.slow
 
@@ -152,5 +155,149 @@ def test_a_durable_stomp_subscription_moves_to_another_port_and_is_named_if_it_i
         for edit, left in ((topic | {"client_id": "me"}, "the subscription sardonyx"), ({}, "stomp:")):
             async with following(tmp_path, queue.source(**edit)) as service:
                 assert f"what the broker has kept for {left}" in warnings(service)
+
+    asyncio.run(run())
+
+
+@pytest.mark.parametrize("edit", [{"client_id": "staging"}, {}, {"topic": "another"}])
+def test_the_session_of_an_earlier_client_id_is_left_to_its_other_client(mosquitto, tmp_path, edit):
+    queue = Queue(mosquitto, "mqtt")
+
+    async def run():
+        await started(tmp_path, queue.source(client_id=queue.name))
+        await put(queue, A)
+        for _ in range(2):
+            async with following(tmp_path, queue.source(**edit)) as service:
+                await caught_up(service)
+                assert not payloads(service)
+                (warning,) = service.sources()[0].warnings
+                assert f"kept for the client_id {queue.name} is not read" in warning
+
+    asyncio.run(run())
+    queue.put([B])
+    assert queue.take(2) == [A, B]
+
+
+def test_an_earlier_topic_of_an_mqtt_session_is_logged(rabbitmq, tmp_path, caplog):
+    old, new = Queue(rabbitmq, "mqtt").create(to_take=True), Queue(rabbitmq, "mqtt")
+
+    async def run():
+        async with following(tmp_path, new.source(client_id=old.name)) as service:
+            await drained(service, new)
+            assert not warnings(service)
+            await put(old, A)
+            assert await drained(service, old) == [A]
+            await soon(lambda: "choose another client_id" in warnings(service))
+
+    asyncio.run(run())
+    assert caplog.text.count("choose another client_id") == 1
+
+
+def test_a_message_during_the_switch_of_topics_is_reported(topics, tmp_path, monkeypatch):
+    (north, _, both), leave = topics, MqttLink.leave_topics
+
+    def leave_under_traffic(link):
+        north.put([A, B])
+        return leave(link)
+
+    async def run():
+        await started(tmp_path, north.source())
+        async with following(tmp_path, both.source()) as service:
+            await caught_up(service)
+            assert "while the subscription was replaced" in warnings(service)
+
+    monkeypatch.setattr(MqttLink, "leave_topics", leave_under_traffic)
+    asyncio.run(run())
+
+
+def test_a_refusal_to_unsubscribe_is_reported(mosquitto, tmp_path, monkeypatch):
+    old, new, feed = Queue(mosquitto, "mqtt"), Queue(mosquitto, "mqtt"), MqttLink._feed
+    unsuback_reason = re.compile(rb"(?<=\xb0\x04..\x00)\x00", re.DOTALL)
+    monkeypatch.setattr(MqttLink, "_feed", lambda link, data: feed(link, unsuback_reason.sub(b"\x87", data)))
+
+    async def run():
+        await started(tmp_path, old.source())
+        async with following(tmp_path, new.source()) as service:
+            await caught_up(service)
+            (warning,) = service.sources()[0].warnings
+            assert f"subscription to {old.name} (Not authorized)" in warning
+
+    asyncio.run(run())
+
+
+@pytest.mark.parametrize(
+    ("earlier", "stream", "path", "inherits"),
+    [
+        ("amqp091:HOST/acme/q", "acme", "/globex", False),
+        ("amqp091:HOST/acme/q", "s", "/globex", False),
+        ("amqp091:HOST/acme/q", "s", "", False),
+        ("amqp091:HOST/q", "s", "/acme", False),
+        ("amqp10:HOST/vhost:acme//queues/q", "s", "/acme", True),
+        ("stomp:HOST//queue/q", "s", "/%2F", True),
+    ],
+)
+def test_only_a_source_in_the_same_virtual_host_takes_over(rabbitmq, tmp_path, earlier, stream, path, inherits):
+    host, before = f"127.0.0.1:{rabbitmq.ports['amqp091']}", make(tmp_path)
+    key = (earlier.replace("HOST", host), stream)
+    sources.load(before.store, *key)
+    sources.save(before.store, *key, {"failures": 0}, {"subscribed": "yes", "client": "earlier"}, ())
+
+    async def run():
+        await before.close()
+        edited = Queue(rabbitmq, "amqp091", "q").source(amqp091=f"amqp://{host}{path}")
+        async with following(tmp_path, edited, connects=False) as service:
+            await soon(lambda: any(each.error for each in service.sources()))
+            _, marks = sources.load(service.store, f"amqp091:{host}{path}/q", "s")
+            assert (marks.get("client") == "earlier") == inherits
+            assert ("is not read" in marks.get("losses", "")) == (stream == "s" and not inherits)
+
+    asyncio.run(run())
+
+
+def on_another_host(queue, **settings):
+    return queue.source(**{queue.protocol: queue.source()[queue.protocol].replace("127.0.0.1", "localhost")} | settings)
+
+
+@pytest.mark.parametrize("is_same_stream", [True, False])
+def test_on_another_host_an_offset_counts_only_with_its_fingerprint(rabbitmq, tmp_path, is_same_stream):
+    arguments = {"x-queue-type": "stream"}
+    queue = Queue(rabbitmq, "amqp10").create(arguments=arguments)
+
+    async def run():
+        async with following(tmp_path, queue.source()) as service:
+            await put(queue, A)
+            await drained(service, queue)
+            await drained(service, queue)
+            name = service.sources()[0].source_id
+        if not is_same_stream:  # a stream whose history begins after the stored offset
+            with rabbitmq_channel(rabbitmq) as channel:
+                channel.queue_delete(queue.name)
+            queue.create(arguments=arguments | {"x-max-length-bytes": 5000, "x-stream-max-segment-size-bytes": 1000})
+            for _ in range(12):
+                await put(queue, b"<old>%s</old>" % (b"x" * 2000))
+            await asyncio.sleep(1)  # a start time has whole seconds
+            stopped = make(tmp_path)
+            sources.save(stopped.store, name, "s", {"checked_at": datetime.now(UTC)}, {}, ())
+            await stopped.close()
+        await put(queue, B)
+        async with following(tmp_path, on_another_host(queue)) as service:
+            assert await drained(service, queue) == [A, B]
+            assert f"kept for {name} is not read" in warnings(service)
+            assert ("lacks the last message" in warnings(service), has_lost(service)) == (not is_same_stream, False)
+
+    asyncio.run(run())
+
+
+def test_another_host_inherits_no_loss_and_need_not_have_the_queue(rabbitmq, tmp_path):
+    queue = Queue(rabbitmq, "stomp")
+
+    async def run():
+        for each, is_lost in ((queue.source(), False), (queue.source(), True), (on_another_host(queue), False)):
+            async with following(tmp_path, each) as service:
+                told = warnings(service)
+                assert (has_lost(service), "has not kept" in told) == (is_lost, is_lost)
+            with rabbitmq_channel(rabbitmq) as channel:
+                channel.queue_delete(queue.name)
+        assert "if the new host is another broker" in told
 
     asyncio.run(run())

@@ -93,7 +93,7 @@ def test_the_sources_get_what_is_sent_while_the_service_is_stopped(blocks, broke
 
     async def run(folder, source, destination):
         async with following(folder, source) as service:
-            assert not warnings(service)
+            assert "auto-delete-queues" in warnings(service) if broker.name == "Artemis" else not warnings(service)
         stomp_send(broker, destination, *bodies)
         async with following(folder, source) as service:
             await soon(lambda: payloads(service) == bodies)

@@ -9,6 +9,7 @@ from fastapi.testclient import TestClient
 
 from sardonyx.service import create_app
 from sardonyx.service.connectors.messaging.offsets import StreamOffset
+from sardonyx.service.connectors.messaging.source import BrokerSource
 from sardonyx.store import sources
 from tests.service.conftest import listening, make, soon
 from tests.service.messaging.conftest import (
@@ -22,7 +23,7 @@ from tests.service.messaging.conftest import (
     warnings,
 )
 from tests.support.queues import Queue, rabbitmq_channel, stomp_send
-from tests.support.servers.message_brokers import Classic
+from tests.support.servers.message_brokers import Mosquitto
 
 pytestmark = pytest.mark.slow
 
@@ -44,6 +45,7 @@ WAYS_TO_A_QUEUE = [
     ("stomp", {"destination": "/amq/queue/NAME"}),
 ]
 ANYCAST, RABBITMQ_DURABLE = {"subscription-type": "ANYCAST"}, {"durable": "true", "auto-delete": "false"}
+ASSUMED = {"assume_durable": True}
 
 
 def stomp(destination, outcome, **settings):
@@ -73,11 +75,14 @@ DESTINATIONS = {
     "artemis": [
         ("mqtt", {}, None, KEPT),
         ("mqtt", {"topic": "$share/group/NAME"}, None, KEPT),
-        ("amqp10", {}, "NAME", KEPT),
-        ("amqp10", {"address": "NAME::NAME"}, "NAME", KEPT),
-        stomp("/queue/NAME", KEPT),
+        ("amqp10", {}, "NAME", DOUBTED),
+        ("amqp10", ASSUMED, "NAME", KEPT),
+        ("amqp10", {"address": "NAME::NAME", **ASSUMED}, "NAME", KEPT),
+        stomp("/queue/NAME", DOUBTED),
+        stomp("/queue/NAME", KEPT, **ASSUMED),
         stomp("NAME", DOUBTED),
-        stomp("NAME", KEPT, headers=ANYCAST),
+        stomp("NAME", DOUBTED, headers=ANYCAST),
+        stomp("NAME", KEPT, headers=ANYCAST, **ASSUMED),
         stomp("NAME::NAME", DOUBTED),
         stomp("NAME::NAME", DOUBTED, headers=ANYCAST),
         stomp("/topic/NAME", LOST),
@@ -87,7 +92,7 @@ DESTINATIONS = {
         ("amqp10", {}, "/queue/NAME", KEPT),
         ("amqp10", {"address": "queue://NAME"}, "/queue/NAME", KEPT),
         ("amqp10", {"address": "topic://NAME"}, "/topic/NAME", LOST),
-        ("mqtt", {"version": "3.1.1"}, "/topic/NAME", KEPT),
+        ("mqtt", {"version": "3.1.1", **ASSUMED}, "/topic/NAME", KEPT),
         stomp("/queue/NAME", KEPT),
         stomp("NAME", KEPT),
         stomp("/topic/NAME", LOST, headers={"selector": "JMSPriority >= 0"}),
@@ -106,10 +111,6 @@ def assert_kept_or_warned(folder, cases):
     """A case is a queue, its source's settings, where to publish, and the warning. Each has a stream of its own."""
     streams = {str(at): {"sources": [source_of(queue, settings)]} for at, (queue, settings, *_) in enumerate(cases)}
     kept = {name: case for name, case in zip(streams, cases, strict=True) if case[-1] == KEPT}
-    # ActiveMQ Classic never says that it has an MQTT session.
-    always_new = {
-        name for name, (each, *_) in kept.items() if isinstance(each.broker, Classic) and each.protocol == "mqtt"
-    }
 
     def publish(*bodies):
         for queue, _, destination, _ in kept.values():
@@ -137,7 +138,7 @@ def assert_kept_or_warned(folder, cases):
                     await soon(lambda: all(sent[-1] in each for each in stored(service).values()))
                 await caught_up(service)
                 assert stored(service) == dict.fromkeys(kept, sent)
-                assert {each.stream for each in service.stages.supervisor.progress() if each.loss} == always_new
+                assert not has_lost(service)
 
     asyncio.run(run())
 
@@ -289,3 +290,53 @@ def test_a_changed_routing_key_replaces_its_binding_and_a_wildcard_needs_a_topic
                 assert await drained(service, queue) == expected
 
     asyncio.run(run())
+
+
+def test_a_changed_routing_key_leaves_the_binding_of_an_operators_queue(rabbitmq, tmp_path):
+    queue = Queue(rabbitmq, "amqp091").create()
+    with rabbitmq_channel(rabbitmq) as channel:
+        channel.queue_bind(queue.name, "amq.topic", queue.name)
+
+    async def run():
+        for count, key in enumerate((queue.name, "edited", "edited"), 1):
+            async with following(tmp_path, queue.source(exchange="amq.topic", routing_key=key)) as service:
+                stomp_send(rabbitmq, f"/topic/{queue.name}", A)
+                assert await drained(service, queue) == [A] * count
+                assert (f"earlier binding {queue.name}" in warnings(service), has_lost(service)) == (count > 1, False)
+
+    asyncio.run(run())
+
+
+@pytest.mark.parametrize(("start", "expected"), [("first", [A, B]), ("offset=1", [B])])
+def test_the_configured_start_counts_until_an_offset_is_stored(rabbitmq, tmp_path, monkeypatch, start, expected):
+    queue = Queue(rabbitmq, "amqp10").create(arguments=STREAM)
+    queue.put([A, B])
+    source = Queue(rabbitmq, "stomp", queue.name).source(headers={"x-stream-offset": start})
+    monkeypatch.setattr("sardonyx.service.connectors.messaging.offsets._SKEW_SECONDS", -60)  # the messages are old
+
+    async def run():
+        with monkeypatch.context() as patch:
+            patch.setattr(BrokerSource, "_receive", lambda *_: None)
+            async with following(tmp_path, source) as service:
+                assert not payloads(service)
+        for _ in range(2):
+            async with following(tmp_path, source) as service:
+                assert await drained(service, queue) == expected
+
+    asyncio.run(run())
+
+
+@pytest.mark.parametrize(
+    ("assumes", "starts", "text"), [(False, 1, "set assume_durable"), (True, 2, "has not kept the session")]
+)
+def test_a_lost_session_of_mqtt_3_is_certain_once_the_broker_has_reported_a_session(tmp_path, assumes, starts, text):
+    async def state(source):
+        async with following(tmp_path, source) as service:
+            return has_lost(service), text in warnings(service)
+
+    with Mosquitto(tmp_path / "broker") as broker:
+        source = Queue(broker, "mqtt").source(version="3.1.1", assume_durable=assumes)
+        assert {asyncio.run(state(source)) for _ in range(starts)} == {(False, False)}
+        broker.kill()
+        broker.start()
+        assert asyncio.run(state(source)) == (True, True)

@@ -11,8 +11,7 @@ from urllib.parse import quote
 from pydantic import Field
 
 from sardonyx._core import is_json
-from sardonyx.service.contracts.transports import Outcome, OutgoingMessage
-from sardonyx.store.records import StoredNotification
+from sardonyx.service.contracts.transports import LogEntry, Outcome, OutgoingMessage
 
 __all__ = ["DELETED", "Body", "Record", "records_of"]
 
@@ -48,17 +47,19 @@ def records_of(message: OutgoingMessage, *, sends_documents: bool) -> list[Recor
         headers = {"type": "notification" if shown else message.kind}
         return [Record(json, name, _JSON, headers) for json, name in zip(message.records, ids, strict=True)]
     if shown:
-        return list(map(_document, takewhile(lambda each: each.result is not None or each.payload, shown)))
+        whole = takewhile(lambda each: each.shown.result is not None or each.shown.payload, message.notifications)
+        return list(map(_document, whole))
     gap = f' up-to="{message.up_to}"' if message.kind == "gap" else ""
     notice = f'<notice kind="{message.kind}" at="{message.created_at.isoformat()}"{gap}/>'
     return [Record(notice.encode(), uuid.uuid4().hex, _XML, {"type": message.kind})]
 
 
-def _document(notification: StoredNotification) -> Record:
+def _document(entry: LogEntry) -> Record:
     """A source obeys the headers `document-id` and `stream`, and is to choose its own stream.
 
     A result is a document of its own: under a shared id, two equal results would be taken for a repeat.
     """
+    notification = entry.shown
     headers = {
         "notification-id": notification.notification_id,
         "notification-number": str(notification.number),
@@ -69,6 +70,7 @@ def _document(notification: StoredNotification) -> Record:
         body = bytes(notification.payload or b"")
         content_type = _JSON if is_json(body) else _XML
         headers |= {"type": "document", "document-id": notification.document_id}
+        headers["timestamp"] = entry.timestamp.isoformat() if entry.timestamp else None
     else:
         body, content_type = notification.result.encode(), _XML
         headers |= {"type": "result", "document-id": notification.notification_id}

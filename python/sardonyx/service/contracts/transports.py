@@ -49,6 +49,8 @@ class LogEntry(Protocol):
 
     number: int
     """Its position in the log."""
+    timestamp: datetime | None
+    """The time of its document, if the document has a time and the notification has its payload."""
 
     @property
     def shown(self) -> StoredNotification:

@@ -8,6 +8,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from collections.abc import Set as AbstractSet
 from contextlib import suppress
+from datetime import datetime
 from functools import cached_property, partial
 from typing import Any
 
@@ -48,9 +49,11 @@ _log = logging.getLogger("sardonyx")
 class Entry:
     """A notification with its place in the log, and as JSON, which all who are told share."""
 
-    def __init__(self, notification: StoredNotification, prefix: str = "", size: int = 0) -> None:
+    def __init__(
+        self, notification: StoredNotification, prefix: str = "", size: int = 0, timestamp: datetime | None = None
+    ) -> None:
         """`prefix` is that of the tenant who reads it, and `size` what it counts in a `Buffer`."""
-        self.size = size
+        self.size, self.timestamp = size, timestamp
         self.notification = notification
         self.number = notification.number
         self._prefix = prefix
@@ -62,7 +65,7 @@ class Entry:
 
     def read_by(self, prefix: str) -> Entry:
         """The entry for the tenant of a prefix, or else for the operator."""
-        return Entry(self.notification, prefix, self.size) if prefix else self
+        return Entry(self.notification, prefix, self.size, self.timestamp) if prefix else self
 
     @cached_property
     def json(self) -> bytes:
@@ -440,4 +443,5 @@ def _lacks_body(entry: Entry) -> bool:
 
 
 def _entries(page: Page) -> list[Entry]:
-    return [Entry(each, size=size) for each, size in zip(page.notifications, page.sizes, strict=True)]
+    sized = zip(page.notifications, page.sizes, strict=True)
+    return [Entry(each, size=size, timestamp=page.timestamps.get(each.number)) for each, size in sized]

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
+from datetime import datetime
 from itertools import groupby
 from typing import Any
 
@@ -43,7 +44,10 @@ NOTIFICATIONS = sa.select(
 """The query for `read_page`, to which callers add conditions, an order and a limit."""
 
 _DOCUMENTS = sa.select(
-    _document.number, _document.stream, *_sized(_document.payload, sa.func.length(_document.payload))
+    _document.number,
+    _document.stream,
+    _document.timestamp,
+    *_sized(_document.payload, sa.func.length(_document.payload)),
 ).where(_document.number.in_(_KEYS))
 _DERIVED = sa.select(
     _derived.document_id, _derived.stream, *_sized(_derived.payload, sa.func.length(_derived.payload))
@@ -70,6 +74,8 @@ class Page:
     """If the page ends at its budget: the size of the notification that did not fit. Otherwise 0."""
     deleted_up_to: int = 0
     """Set by readers of the log: the highest number that retention had deleted when the page was read."""
+    timestamps: dict[int, datetime] = field(default_factory=dict)
+    """By notification number, the time of each document whose payload is included."""
 
 
 @dataclass(slots=True)
@@ -80,6 +86,7 @@ class _Content:
     key: Any
     size: int
     value: Any = None
+    timestamp: datetime | None = None
 
 
 def read_page(
@@ -131,6 +138,8 @@ def read_page(
         about = (row.number, ids.issued(row, stream), number, row.document_id, stream, row.subscription_id)
         text, data = result.value if result else None, payload.value if payload else None
         page.notifications.append(StoredNotification(*about, row.endpoint, text, row.notified_at, data, said))
+        if payload and payload.timestamp:
+            page.timestamps[row.number] = payload.timestamp
     return page
 
 
@@ -157,8 +166,8 @@ def _documents(
     """Stream and payload, once for each document of the rows and `others`: by number, or the id of a derived one."""
     numbers = others.union(row.document for row in rows)
     found: dict[int | str, tuple[str | None, _Content | None]] = {
-        number: (stream or None, _Content("document", number, size, inline) if size <= payload_bytes else None)
-        for number, stream, size, inline in select_among(connection, _DOCUMENTS, numbers)
+        number: (stream or None, _Content("document", number, size, inline, at) if size <= payload_bytes else None)
+        for number, stream, at, size, inline in select_among(connection, _DOCUMENTS, numbers)
     }
     if has_extras(connection):
         names = {row.document_id for row in rows if row.document is None}

@@ -156,7 +156,7 @@ class Amqp091Link(Link):
         if refusal and "ACCESS_REFUSED" not in refusal:
             if self._settings.exchange is not None:
                 await self._require(Channel.queue_declare, queue, durable=True)
-                self.is_new_session = True
+                self.is_new_session = self.notes["created"] = True
             return
         # This changes no existing queue, and a refusal names the first property that differs.
         refusal = await self._try(Channel.queue_declare, queue, durable=True)
@@ -170,15 +170,23 @@ class Amqp091Link(Link):
         if exchange is None:  # an earlier binding stays: it may be the queue's only one
             return
         await self._require(Channel.queue_bind, queue, exchange, key)
-        earlier = self.notes.get("binding", [exchange, key])
-        if earlier != [exchange, key] and (refusal := await self._try(Channel.queue_unbind, queue, *earlier)):
-            self.warnings["binding"] = f"the earlier binding {earlier[1]} cannot be removed, so remove it: {refusal}"
+        if (earlier := self.notes.get("binding", [exchange, key])) != [exchange, key]:
+            await self._unbind(queue, *earlier)
         self.notes["binding"] = [exchange, key]
         if {"#", "*"}.intersection(key.split(".")) and (
             exchange == "amq.direct"
             or "current is 'direct'" in await self._try(Channel.exchange_declare, exchange, "topic", durable=True)
         ):
             self.warnings["key"] = f"the key {key} has no wildcards on the direct exchange {exchange}; set routing_key"
+
+    async def _unbind(self, queue: str, exchange: str, key: str) -> None:
+        """The broker does not say whether a binding is new, so on an operator's queue it may be the operator's."""
+        reason = "the service may not have created it"
+        if self.notes.get("created"):
+            reason = await self._try(Channel.queue_unbind, queue, exchange, key)
+        if reason:
+            binding = f"the earlier binding {key} to the exchange {exchange}"
+            self.on_notice(binding, f"{binding} stays ({reason}); to stop its messages, remove it on the broker")
 
     def _consume(self, channel: Channel, arguments: Any, callback: Callable[[Any], None]) -> None:
         queue = self._settings.queue

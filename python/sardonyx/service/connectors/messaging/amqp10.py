@@ -16,6 +16,7 @@ from sardonyx.service.connectors.messaging.address import Address
 from sardonyx.service.connectors.messaging.amqp10_management import QueueQuery
 from sardonyx.service.connectors.messaging.headers import headers_of
 from sardonyx.service.connectors.messaging.link import (
+    ARTEMIS_REMEDY,
     HEARTBEAT_SECONDS,
     PREFETCH,
     Delivery,
@@ -133,8 +134,10 @@ class Amqp10Link(Link):
         address, told = self._settings.address, self._connection.remote_properties or {}
         product, queue = str(told.get("product", "")).lower(), rabbitmq.queue_in(address)
         if "artemis" in product:
-            return  # it obeys the capability `queue`
-        if address.startswith(("topic://", "temp-topic://", "temp-queue://")) or (self._is_rabbitmq and queue is None):
+            self._doubt_durability(ARTEMIS_REMEDY)
+        elif address.startswith(("topic://", "temp-topic://", "temp-queue://")) or (
+            self._is_rabbitmq and queue is None
+        ):
             self._not_durable("the broker keeps nothing for a topic or exchange; read a queue that gets its messages")
         elif self._is_rabbitmq and queue and not str(told.get("version")).startswith("3."):
             await self._check_queue(queue)

@@ -23,6 +23,7 @@ from sardonyx.service.contracts.sources import SourceError, SourceSettings
 from sardonyx.system.redaction import redact
 
 __all__ = [
+    "ARTEMIS_REMEDY",
     "HEARTBEAT_SECONDS",
     "PREFETCH",
     "Delivery",
@@ -38,6 +39,8 @@ __all__ = [
 PREFETCH = 1000
 """The most unacknowledged messages that a source asks a queue for."""
 HEARTBEAT_SECONDS = 30
+ARTEMIS_REMEDY = "define the queue in broker.xml or set auto-delete-queues to false there, and set assume_durable"
+"""By default Artemis deletes an unused, empty queue that a client has created. A publisher may then create a topic."""
 _CONNECT_SECONDS = 20.0
 _CLOSE_SECONDS = 2.0
 _TICK_SECONDS = 1.0
@@ -103,6 +106,8 @@ class Link(asyncio.Protocol, ABC):
         """The most messages that may await their confirmation."""
         self.is_new_session = False
         """Whether the broker should keep the subscription between connections, but had none."""
+        self.reports_sessions = True
+        """Whether `is_new_session` can be trusted."""
         self.is_durable = True
         """Whether the subscription is of a kind for which the broker keeps messages between connections."""
         self.gaps = Gaps()
@@ -111,10 +116,14 @@ class Link(asyncio.Protocol, ABC):
         """What the operator should know about the subscription, by kind."""
         self.on_loss: Callable[[str, str], None] = lambda *_: None
         """Gets the kind and the text of a report that messages may be lost."""
+        self.on_notice: Callable[[str, str], None] = lambda *_: None
+        """Gets the kind and the text of another report that must outlast the connection."""
         self.notes: dict[str, Any] = {}
         """What a source's links remember of the broker, also over a restart. It must fit JSON."""
         self.start: int | datetime | None = None
         """The offset or time at which to begin, if the queue is a stream. None for the next message."""
+        self.has_fixed_start = False
+        """Whether the settings name a start in the stream that is the same for each connection."""
         self.is_stream = False
         self.earlier_topics: Sequence[str] = ()
         """The other topics of an MQTT session. They are read in place of the source's topic until `leave_topics`."""

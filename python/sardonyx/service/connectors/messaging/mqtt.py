@@ -129,6 +129,8 @@ class MqttLink(Link):
         self._own_requests: set[int | None] = set()
         """The packet ids of subscriptions to the broker's own topics."""
         self._left_topics: Sequence[str] = ()
+        self._leaving_id: int | None = None
+        self._is_switching = False
         self._version_reply: Reply | None = None
         self._silent_ticks = 0
         self._skipped: deque[list[int]] = deque()
@@ -146,7 +148,7 @@ class MqttLink(Link):
         client.username_pw_set(address.username, address.password)
         client.on_connect, client.on_disconnect = self._on_connect, self._on_disconnect
         client.on_subscribe, client.on_message = self._on_subscribe, self._on_message
-        client.on_unsubscribe = lambda _client, _data, packet_id, *_: self._answer(packet_id)
+        client.on_unsubscribe = self._on_unsubscribe
         client.on_publish, client.on_too_large = self._on_publish, self._on_too_large
 
     async def _log_in(self) -> None:
@@ -174,7 +176,9 @@ class MqttLink(Link):
         self.warnings.pop("edit", None)
         if not self.is_retiring:
             self._ask_for_topic()
-        return self._expect(self._client.unsubscribe(list(self.earlier_topics))[1])
+            self._is_switching = True
+        self._leaving_id = self._client.unsubscribe(list(self.earlier_topics))[1]
+        return self._expect(self._leaving_id)
 
     def _ask_for_topic(self) -> None:
         if self._is_version_5:
@@ -259,6 +263,9 @@ class MqttLink(Link):
     def _check_session(self, told: Any) -> None:
         if self.is_new_session:
             self.gaps.restart()
+        else:
+            self.notes["resumed"] = True
+        self.reports_sessions = self._is_version_5 or "resumed" in self.notes
         if (seconds := getattr(told, "SessionExpiryInterval", _SESSION_SECONDS)) < _SHORT_SESSION_SECONDS:
             reason = f"the broker keeps a session for only {seconds} s; raise its limit on session expiry"
             self._not_durable(reason)
@@ -295,6 +302,15 @@ class MqttLink(Link):
             self._not_durable("the broker grants only QoS 0; allow QoS 1 there")
         self._answer("subscription")
 
+    def _on_unsubscribe(self, _client: Client, _data: Any, packet_id: int, reasons: list[ReasonCode], _: Any) -> None:
+        if packet_id == self._leaving_id:
+            self._leaving_id = None
+            for topic, reason in zip(self._left_topics, reasons, strict=False):  # version 3.1.1 gives no reasons
+                if reason.is_failure:
+                    text = f"the broker refuses to end the subscription to {topic}"
+                    self.on_notice(text, f"{text} ({reason}); to stop its messages, remove it on the broker")
+        self._answer(packet_id)
+
     def _on_message(self, _client: Client, _data: Any, message: MQTTMessage) -> None:
         if self._may_ask_version and message.topic == _UPTIME_TOPIC:
             self._check_uptime(bytes(message.payload))
@@ -313,6 +329,13 @@ class MqttLink(Link):
             return
         if message.qos:
             self._skipped.append([])
+        if self._is_switching and self.earlier_topics and not message.retain:
+            self._is_switching = False
+            self.on_notice(
+                "switch",
+                "messages arrived while the subscription was replaced, so those of that instant may be published "
+                "twice, or on Artemis be lost; pause the publishers for an edit of the topic",
+            )
         if self._settings.client_id is not None and "topic" not in self.warnings and not self.earlier_topics:
             self._check_topic(message.topic)
         headers = headers_of(

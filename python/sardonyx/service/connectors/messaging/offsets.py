@@ -21,19 +21,21 @@ class StreamOffset:
 
     def __init__(self, saved: str = "", read_at: datetime | None = None) -> None:
         """`saved` is a result of `to_save`. `read_at` is when a release that saved no offset had last read."""
-        new = (secrets.token_hex(4), None if read_at is None else int(read_at.timestamp()), None)
+        new = (secrets.token_hex(4), None if read_at is None else int(read_at.timestamp()), None, None)
         fields: Any = json.loads(saved) if saved else new
         self._token: str = fields[0]
         self._since: int | None = fields[1]
         self._last: Any = fields[2]
         """The offset and the fingerprint of the last stored message."""
+        self.moved_at: int | None = fields[3]
+        """When the earlier host was last read, until a fingerprint shows that the new host has the same stream."""
         self._caught_up_at = self._since
         self._unstored: deque[list[int | str]] = deque()
         self.is_unverified = False
         """Whether the last stored message is still to come again on this connection."""
 
     def connect(self) -> int | datetime | None:
-        """Where a connection begins: at an offset, at a time, or for a new source at the next message."""
+        """Where a connection begins: at an offset, at a time, or for a new source where its settings say."""
         self._unstored.clear()
         self.is_unverified = self._last is not None
         if self._last is not None:
@@ -45,6 +47,13 @@ class StreamOffset:
         if self._since is None:
             self._since = self._caught_up_at = int(now.timestamp()) - _SKEW_SECONDS
 
+    def move(self, read_at: datetime) -> None:
+        """Note a change of host. The history of another stream is not to be published."""
+        if self._last is not None:
+            self.moved_at = int(read_at.timestamp())
+        elif self._since is not None:
+            self._since = max(self._since, int(read_at.timestamp()) - _SKEW_SECONDS)
+
     def catch_up(self, now: datetime) -> None:
         """Note that no message waits."""
         self._caught_up_at = int(now.timestamp()) - _SKEW_SECONDS
@@ -52,15 +61,21 @@ class StreamOffset:
     def verify(self, offset: int, payload: bytes | str) -> Literal["stored", "next", "truncated", "replaced"]:
         """What a message says of the stream. Only the first of a connection can be anything but the `next`."""
         is_first, self.is_unverified = self.is_unverified, False
-        if not is_first or offset == self._last[0] + 1:
+        if not is_first:
             return "next"
-        if offset > self._last[0]:
-            return "truncated"
-        return "stored" if self._last == [offset, fingerprint(payload)] else "replaced"
+        if self._last == [offset, fingerprint(payload)]:
+            self.moved_at = None
+            return "stored"
+        if self.moved_at is not None or offset <= self._last[0]:
+            return "replaced"
+        return "next" if offset == self._last[0] + 1 else "truncated"
 
     def forget(self) -> None:
         """The offset belongs to another stream, so the next connection begins when the source last caught up."""
-        self._last = None
+        if self.moved_at is not None:
+            self._since = self._caught_up_at = self.moved_at
+            self._token = secrets.token_hex(4)
+        self._last = self.moved_at = None
 
     def name(self, offset: int, payload: bytes | str) -> str:
         """Take a new message; returns a name that is the same each time it is read."""
@@ -74,4 +89,4 @@ class StreamOffset:
 
     def to_save(self) -> str:
         """The position after the stored messages."""
-        return json.dumps([self._token, self._since, self._last])
+        return json.dumps([self._token, self._since, self._last, self.moved_at])

@@ -2,7 +2,8 @@
 
 A broker may delete a subscription's waiting messages with it, as Artemis does, and may deliver a message once for each
 subscription that matches. So a session is read to its end first, and then its subscriptions are replaced in one step.
-Other sessions, of merged sources or of an earlier `client_id`, are emptied after that.
+Other sessions with default ids, as of merged sources, are emptied after that. The session of an earlier `client_id` is
+left alone: another client may have that id.
 """
 
 from __future__ import annotations
@@ -21,13 +22,20 @@ _ATTEMPTS = 3
 class Sessions:
     """The sessions of one source. For one event loop."""
 
-    def __init__(self, client_id: str, topic: str | None = None, saved: str = "", taken: Collection[str] = ()) -> None:
-        """`topic` is None for other protocols. `saved` is from `to_save`. Other connections have the ids `taken`."""
+    def __init__(
+        self, client_id: str, topic: str | None = None, saved: str = "", taken: Collection[str] = (),
+        *, is_configured: bool = False,
+    ) -> None:  # fmt: skip
+        """`topic` is None for other protocols. `saved` is from `to_save`. Other connections have the ids `taken`.
+
+        `is_configured` says that the settings name `client_id`.
+        """
         self._own = self._current = client_id
         self._topic = topic
         known = json.loads(saved or "{}")
         self._is_own_new = bool(known) and client_id not in known
-        self._topics: dict[str, list[str]] = {name: topics for name, topics in known.items() if name not in taken}
+        self._topics: dict[str, list[str]] = {name: known[name]["topics"] for name in known if name not in taken}
+        self._is_configured = {name: known[name]["configured"] for name in known} | {client_id: is_configured}
         self._leaving: Reply | None = None
         self._is_subscribed, self._failures = False, 0
         self.has_changed = False
@@ -55,7 +63,11 @@ class Sessions:
         return link.is_retiring or not self._is_own_new
 
     def opened(self, link: Link) -> None:
-        """Note that a link is open."""
+        """Note that a link is open, and report the sessions that are left alone."""
+        for name in [name for name in self._topics if name != self._own and self._is_configured[name]]:
+            del self._topics[name]
+            text = f"what the broker has kept for the client_id {name} is not read; for that, undo the edit"
+            link.on_loss(f"session {name}", text)
         if not link.earlier_topics:
             self._finish()
 
@@ -79,8 +91,9 @@ class Sessions:
         return self._current
 
     def to_save(self) -> str:
-        """The topics by client id."""
-        return json.dumps(self._topics) if self._topics else ""
+        """The mark `SESSIONS`."""
+        known = {name: {"topics": each, "configured": self._is_configured[name]} for name, each in self._topics.items()}
+        return json.dumps(known) if known else ""
 
     def _next(self) -> str:
         return next((name for name in self._topics if self._is_subscribed and name != self._own), self._own)

@@ -245,7 +245,8 @@ class MqttSourceSettings(BrokerSourceSettings, _Mqtt, frozen=True):
 
     def _sessions(self, context: Any, client_id: str, /) -> Sessions:
         taken = {each.client_id or "" for each in _mqtt_connections(context.shared.settings)} - {client_id}
-        return Sessions(client_id, self.topic, context.marks.get(marks.SESSIONS, ""), taken)
+        saved = context.marks.get(marks.SESSIONS, "")
+        return Sessions(client_id, self.topic, saved, taken, is_configured=self.client_id is not None)
 
 
 class MqttChannelSettings(BrokerChannelSettings, _Mqtt, frozen=True):

@@ -41,6 +41,14 @@ _NEW_SESSION = (
     "the broker has not kept the session or queue, so messages that were published since the last connection are "
     "lost; check the broker's persistence, and its expiry of sessions and queues"
 )
+_UNREPORTED_SESSION = (
+    "the broker does not say that it has kept the session, so messages may be lost; check its persistence. ActiveMQ "
+    "Classic keeps sessions without saying so: for that broker, set assume_durable"
+)
+_OTHER_STREAM = (
+    "the stream on the new host lacks the last message that was read, so only messages are read that were published "
+    "after the earlier host was last read"
+)
 _TRUNCATED = "the broker has deleted messages of the stream before they were read; raise the stream's retention"
 _REPLACED = (
     "the broker's stream no longer has the last message that was read, so messages may be lost; reading goes on from "
@@ -61,6 +69,7 @@ class BrokerSource(Source):
         self.other_streams = self._named.names if settings.obey_stream_header else ()
         self._saved = saved = dict(context.marks)
         self._was_subscribed, self._is_stream = marks.SUBSCRIBED in saved, marks.OFFSET in saved
+        self._has_moved = marks.MOVED in saved
         read_at = memory.succeeded_at if memory.failures else memory.checked_at
         self._offset = StreamOffset(saved.get(marks.OFFSET, ""), read_at if self._was_subscribed else None)
         self._redeliveries = Redeliveries(saved.get(marks.UNCONFIRMED, ""))
@@ -102,7 +111,7 @@ class BrokerSource(Source):
 
     async def _open(self, link: Link, inbox: Inbox) -> None:
         link.on_delivery, link.on_end, link.on_loss = partial(self._receive, link, inbox), inbox.wake, self._lose
-        link.notes, link.start = self._notes, self._offset.connect()
+        link.on_notice, link.notes, link.start = self._report, self._notes, self._offset.connect()
         is_expected, asked_at = self._sessions.prepare(link) and self._was_subscribed, self._now()
         self._redeliveries.connect()
         if self._sessions.has_changed:
@@ -112,14 +121,19 @@ class BrokerSource(Source):
         try:
             await link.open()
         finally:  # the next connection would find the new session
-            if is_expected and link.is_new_session:
-                self._lose("session", _NEW_SESSION)
+            if is_expected and link.is_new_session and not self._has_moved:
+                if link.reports_sessions:
+                    self._lose("session", _NEW_SESSION)
+                elif not self._settings.assume_durable:
+                    self._lose("session", _UNREPORTED_SESSION)
+        self._has_moved = False
         self._has_lost |= self._was_subscribed and not link.is_durable
         if link.is_stream and self._was_subscribed and not self._is_stream:
             text = "no offset was saved, so the last messages that were read from the stream may be published twice"
             self._losses.report("overlap", text, asked_at)
         self._was_subscribed, self._is_stream, self._link_warnings = True, link.is_stream, link.warnings
-        self._offset.begin(asked_at)
+        if not link.has_fixed_start:
+            self._offset.begin(asked_at)
         self._sessions.opened(link)
         if link.is_retiring and not link.is_new_session:
             text = "messages of the seconds in which an earlier session was emptied may be published twice"
@@ -191,8 +205,11 @@ class BrokerSource(Source):
             inbox.put(self._message(delivery), delivery.tag)
 
     def _read_by_time(self, link: Link) -> None:
+        if self._offset.moved_at is None:
+            self._lose("stream", _REPLACED)
+        else:
+            self._report("stream", _OTHER_STREAM)
         self._offset.forget()
-        self._lose("stream", _REPLACED)
         link.fail(_REPLACED, ReconnectError)
 
     def _message(self, delivery: Delivery) -> Message:
@@ -234,6 +251,7 @@ class BrokerSource(Source):
         current = {
             marks.UNCONFIRMED: names,
             marks.SUBSCRIBED: "yes" if self._was_subscribed else "",
+            marks.MOVED: "yes" if self._has_moved else "",
             marks.OFFSET: self._offset.to_save() if self._is_stream else "",
             marks.MISSING: self._gaps.to_save(),
             marks.LOSSES: self._losses.to_save(),
@@ -251,6 +269,9 @@ class BrokerSource(Source):
 
     def _lose(self, kind: str, text: str) -> None:
         self._has_lost = True
+        self._report(kind, text)
+
+    def _report(self, kind: str, text: str) -> None:
         self._losses.report(kind, text, self._now())
 
     def _report_counts(self) -> None:

@@ -16,6 +16,7 @@ from sardonyx.service.connectors.messaging import rabbitmq
 from sardonyx.service.connectors.messaging.address import Address
 from sardonyx.service.connectors.messaging.headers import headers_of
 from sardonyx.service.connectors.messaging.link import (
+    ARTEMIS_REMEDY,
     HEARTBEAT_SECONDS,
     PREFETCH,
     Delivery,
@@ -175,7 +176,8 @@ class StompLink(Link):
         elif self.is_stream and self.start is not None:
             headers[rabbitmq.STREAM_OFFSET] = f"offset={self.start}"
         elif self.is_stream:
-            headers.setdefault(rabbitmq.STREAM_OFFSET, "next")
+            start = headers.setdefault(rabbitmq.STREAM_OFFSET, "next")
+            self.has_fixed_start = start.startswith(("first", "offset=", "timestamp="))
         elif self._attempt == "declared" and "true" in (headers.get("auto-delete"), headers.get("exclusive")):
             self._not_durable(rabbitmq.AUTO_DELETE)
         elif self._attempt == "declared" and headers.get("durable") == "false":
@@ -191,7 +193,7 @@ class StompLink(Link):
         if self._broker == "Artemis" and "::" in destination:
             self._doubt_durability("read a fully qualified queue over AMQP 1.0")
         elif kind == "ANYCAST":
-            return
+            self._doubt_durability(ARTEMIS_REMEDY)
         elif destination.startswith(("/exchange/", "/temp-", "/remote-temp-", "/reply-queue/")):
             self._not_durable("the broker keeps nothing for an exchange or a temporary destination; read a queue")
         elif self._broker == "RabbitMQ":
@@ -281,7 +283,8 @@ class StompLink(Link):
             "destination-type": "ANYCAST",  # or Artemis may take a new destination for a topic
             **self._settings.headers,
             "persistent": "true",
-            **record.headers,
+            # STOMP brokers take the header `timestamp` for their own, which is a number.
+            **{name: value for name, value in record.headers.items() if name != "timestamp"},
             "amqp-message-id": record.message_id,
             "receipt": (receipt := next(self._receipts)),
         }

@@ -7,10 +7,10 @@ from __future__ import annotations
 
 import json
 import logging
-import re
 import secrets
+from datetime import datetime
 from typing import NamedTuple
-from urllib.parse import urlsplit
+from urllib.parse import unquote, urlsplit
 
 from sardonyx.service.connectors.messaging import marks
 from sardonyx.service.connectors.messaging.losses import Losses
@@ -93,19 +93,34 @@ def _changed_marks(shared: Shared, configured: dict[_Key, BrokerSourceSettings])
         left.setdefault(marks.CLIENT, default_client_id(shared.service_id, old.stream, old.name))
         changed[heir] = own = new[heir]
         earlier = json.loads(own.get(marks.SESSIONS) or "{}")
+        read_at = row.succeeded_at if row.failures else row.checked_at
+        if old.protocol != "mqtt":
+            left.setdefault(marks.OFFSET, StreamOffset(read_at=read_at).to_save())
         if not earlier:
-            own |= left
+            own |= left if old.host == heir.host else _for_another_host(left, read_at)
+        if old.host != heir.host:
+            text = f"if the new host is another broker, what the broker has kept for {old.name} is not read"
+            _report(shared, own, f"{text}; for that, undo the edit")
         if old.protocol == "mqtt":
             # Release 0.3.0 saved no sessions.
             explicit = None if earlier else configured[heir].client_id
-            own[marks.SESSIONS] = json.dumps(earlier | (sessions or {explicit or left[marks.CLIENT]: [old.origin]}))
+            assumed = {explicit or left[marks.CLIENT]: {"topics": [old.origin], "configured": bool(explicit)}}
+            own[marks.SESSIONS] = json.dumps(earlier | (sessions or assumed))
             if len(heirs) > len(gone):
                 _report(shared, own, f"messages of the seconds in which {old.name} was split up may be published twice")
-        elif marks.OFFSET not in own:
-            own[marks.OFFSET] = StreamOffset(read_at=row.succeeded_at if row.failures else row.checked_at).to_save()
         # If the old source is added again, it must not share the session.
         changed[old] = {marks.CLIENT: default_client_id(secrets.token_hex())}
     return changed | {key: own for key, own in new.items() if own}
+
+
+def _for_another_host(left: dict[str, str], read_at: datetime | None) -> dict[str, str]:
+    """The marks that do no harm if the host is another broker, rather than another name or node of the same."""
+    kept = {key: mark for key, mark in left.items() if key not in (marks.LINK, marks.LOSSES, marks.MISSING)}
+    if marks.OFFSET in kept and read_at is not None:
+        offset = StreamOffset(kept[marks.OFFSET])
+        offset.move(read_at)
+        kept[marks.OFFSET] = offset.to_save()
+    return kept | {marks.MOVED: "yes"}
 
 
 def _may_inherit(old: _Key, new: _Key, settings: BrokerSourceSettings, *, is_taken: bool) -> bool:
@@ -113,9 +128,15 @@ def _may_inherit(old: _Key, new: _Key, settings: BrokerSourceSettings, *, is_tak
     if "mqtt" in (old.protocol, new.protocol):
         is_moved = not is_taken and (old.host, old.origin) == (new.host, new.origin)
         return old.protocol == new.protocol and (old.stream == new.stream or is_moved)
-    origins = (old.origin, re.sub("^[^/]+/", "", old.origin))  # with and without a virtual host
-    is_same_queue = (queue_in(settings.origin) or settings.origin) in {queue_in(each) or each for each in origins}
+    path, _, rest = old.origin.partition("/")  # a source's name does not show whether it has a virtual host
+    readings = [_queue("", old.origin), *([_queue(path, rest)] if path else [])]
+    is_same_queue = _queue(urlsplit(settings.url).path[1:], settings.origin) in readings
     return is_same_queue and not is_taken and (old.stream == new.stream or old.host == new.host)
+
+
+def _queue(path: str, origin: str) -> tuple[str, str]:
+    """The virtual host and the queue or topic, spelled alike for all protocols."""
+    return unquote(path).removeprefix("vhost:") or "/", queue_in(origin) or origin
 
 
 def _likeness(old: _Key, new: _Key) -> tuple[int, ...]:
