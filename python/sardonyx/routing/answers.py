@@ -139,7 +139,9 @@ class _Overtaken(NamedTuple):
             edits = self.candidates.edits(name := version.subscription_id, self.position)
             if version != newest_fitting(edits, self.fits):
                 continue
-            if edits[0].after is not None:
+            if (present := edits[0].after) is not None:
+                if present.stream not in (None, self.document.stream):
+                    continue  # the present version's answer is known without the document: nothing
                 said[name] = replace(answer, subscription_id=name) if isinstance(answer, DeadLetter) else answer
             elif self.history.may_have_successor(self.position, self.fits):
                 said[name] = _letter(_RENAMED, self.document, name)

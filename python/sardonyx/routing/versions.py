@@ -9,6 +9,7 @@ import threading
 import time
 from collections import deque
 from collections.abc import Iterable
+from dataclasses import replace
 from itertools import islice
 from typing import NamedTuple
 
@@ -55,6 +56,8 @@ class Versions:
             """The ids of the transformations of other shards."""
             self._bytes = self._complete_from = self._noted_to = 0
             self._end: int | None = None
+            self._former: History | None = None
+            """The last snapshot, whose compiled candidates hold while the edits stay the same."""
             self._history = None
 
     def __contains__(self, name: str) -> bool:
@@ -103,7 +106,9 @@ class Versions:
         with self._lock:
             if self._history is None:
                 edits = tuple(edit for edit in self._edits if self._end is None or edit.at.offset < self._end)
-                self._history = History(edits, tuple(self._recent) if edits else (), self._complete_from)
+                recent, former = tuple(self._recent) if edits else (), self._former
+                base = former if former is not None and former.edits == edits else History(edits, (), 0)
+                self._history = self._former = replace(base, recent=recent, complete_from=self._complete_from)
             return self._history
 
     def watch(self, broker: Broker, answering: Iterable[Subscription]) -> None:
