@@ -173,6 +173,8 @@ list-soak: ## list the parts of `make soak`, each of at most 30 minutes on two i
 $(SOAK_MARKED): soak-%: install
 	JDK_JAVA_OPTIONS='$(SHORT_JVM)' $(PYTEST) -m soak --soak-part $* -o faulthandler_timeout=0 $(RECORDED)
 
+# Esper chooses its own garbage collector, and a JVM refuses two.
+soak-core soak-joins soak-extras: SHORT_JVM :=
 soak-wheel: wheel
 soak-service-kills: pgbouncer
 soak-service-memory: export SARDONYX_SOAK_SECONDS ?= 1500
