@@ -78,6 +78,27 @@ def test_an_unrelated_registration_does_not_compile_the_former_versions_again():
     assert router.versions.history().candidates(start, router.broker.settings) is compiled
 
 
+def test_a_transit_site_whose_clock_is_behind_forwards_an_earlier_projection():
+    network = _network()
+
+    def change(site):
+        if site == "london":
+            network.register("oslo", _transformation(of(2, "$o/note")))
+            network.routers["london"].table.withdrawn_at["oslo"] -= 3600
+
+    assert _results(travel(network, "paris", orders(), change)) == [("s", NAME)]
+
+
+def test_a_transit_worker_that_lags_behind_the_sender_forwards_a_later_projection():
+    network, lagging = Network(CHAIN, aggregate=True), Network(CHAIN, aggregate=True)
+    for each in (network, lagging):
+        each.register("oslo", "s", "//note")
+    network.register("oslo", _transformation(of(1, "$o/name")))
+    network.routers["london"] = lagging.routers["london"]
+    network.routers["paris"].watermarks = lagging.routers["paris"].watermarks  # the next heartbeat is on its way
+    assert _results(travel(network, "paris", orders())) == [("s", NAME)]
+
+
 def test_the_new_version_answers_if_the_projection_is_enough() -> None:
     assert _results(_overtaken(_network(), _transformation(of(1, "string($o/name)")))) == [("s", "c1")]
 

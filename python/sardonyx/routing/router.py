@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
-from datetime import datetime
-from functools import cache, partial
+from functools import cache
 from itertools import groupby
 from pathlib import Path
 
@@ -193,8 +192,9 @@ class Router:
         [('link.london', b'1')]
         """
         records: list[Record] = []
-        version_for = cache(partial(TableVersion.of, self.watermarks))
+        watermarks = self.watermarks  # from before the table is asked, and its withdrawals from afterwards
         for in_part, run in groupby(arrivals, lambda arrival: bool(arrival.parts)):
+            version_for = cache(lambda sites: TableVersion.of(watermarks, self.table.withdrawn_at, sites))
             records += (self._pass_on if in_part else self._route_whole)(list(run), version_for)
         return records
 
@@ -284,7 +284,7 @@ class Router:
             undecided = {
                 neighbour
                 for neighbour, sites in behind.items()
-                if name in unread or self._is_for_other_table(part, arrival.document.arrival, sites, version_for(sites))
+                if name in unread or self._is_for_other_table(part, sites, version_for(sites))
             }
             for hop in self._onward(root, part, [*wanted_by, *self._stale_ids()], undecided):
                 assert isinstance(payload, bytes), "it has been matched"
@@ -296,12 +296,15 @@ class Router:
                 records.append(Record(f"link.{hop.neighbour}", name.encode(), value, headers))
         return [*records, *map(notification, news), *map(refusal, letters)]
 
-    def _is_for_other_table(
-        self, part: Part, arrival: datetime | None, sites: frozenset[str], own: TableVersion
-    ) -> bool:
+    def _is_for_other_table(self, part: Part, sites: frozenset[str], own: TableVersion) -> bool:
         """Whether a part may have been made for a query of these sites that this table no longer has, or not yet."""
-        made_at, withdrawn_at = part.table.time_for(arrival), self.table.withdrawn_at
-        return any(made_at < withdrawn_at.get(site, made_at) for site in sites) or part.table.is_ahead_of(own)
+        made_for, withdrawn_at = part.table, self.table.withdrawn_at
+        if made_for.is_unsettled or made_for.is_ahead_of(own):
+            return True
+        if not (withdrawals := [withdrawn_at[site] for site in sites if site in withdrawn_at]):
+            return False
+        # Offsets hold whatever the clocks say; the time covers a withdrawal whose watermark has not come yet.
+        return made_for.time is None or own.is_ahead_of(made_for) or made_for.time < max(withdrawals)
 
     def _onward(self, root: str, part: Part, wanted_by: Sequence[str], undecided: set[str]) -> Iterator[Hop]:
         """The links that take a part: those to the sites that it names, and, if it is for this link, who wants it.

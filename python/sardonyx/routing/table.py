@@ -25,7 +25,8 @@ from sardonyx.routing.sites import Sites
 
 __all__ = ["Hop", "RoutingTable", "by_target"]
 
-_FOR_PARTS = f"{IN_PARTS}\n"
+_PLACEHOLDERS = ("\n", f"\n{entries.SILENT_KEY}")
+"""End the ids of the queries that stand for everything, until a target's own are known."""
 _ROOTS = ":"
 """In the target of a link, begins a hexadecimal bit set of `Sites.bit`: only documents of these roots count."""
 
@@ -49,7 +50,7 @@ class RoutingTable:
         self.needs: dict[str, frozenset[str]] = {}
         """By target, what its transformations need."""
         self.withdrawn_at: dict[str, float] = {}
-        """By site or neighbour, when a query for projections last left the table, in seconds since 1970."""
+        """By site or neighbour, when a query last left the table, in seconds since 1970."""
         self._starts: dict[str, dict[str, str]] = {}
         """By neighbour and key, the start of an entry's id, unless it is just the link's target."""
 
@@ -98,7 +99,7 @@ class RoutingTable:
 
     def _note_withdrawals(self, sites: Iterable[str], ids: Iterable[str]) -> None:
         """Call it before the queries with these ids are removed or replaced."""
-        if any(_FOR_PARTS in name and name in self.wanted for name in ids):
+        if any(not name.endswith(_PLACEHOLDERS) and name in self.wanted for name in ids):
             self.withdrawn_at = self.withdrawn_at | dict.fromkeys(sites, time.time())
 
     def _replace(self, former: list[str], queries: pa.Table) -> None:

@@ -34,32 +34,37 @@ class TableVersion(NamedTuple):
     """The earliest `Watermark.time` of the sites behind the link; None if a site had none."""
     offsets: tuple[tuple[str, int], ...] = ()
     """The `Watermark.offset` of each of these sites."""
+    is_unsettled: bool = False
+    """Whether a query had left the tables after these watermarks. The next site may not have its successor yet."""
 
     @classmethod
-    def of(cls, watermarks: Mapping[str, Watermark], sites: Collection[str]) -> TableVersion:
-        """The version of a table with these watermarks, for the link to `sites`."""
+    def of(
+        cls, watermarks: Mapping[str, Watermark], withdrawn_at: Mapping[str, float], sites: Collection[str]
+    ) -> TableVersion:
+        """The version of a table with these watermarks and `RoutingTable.withdrawn_at`, for the link to `sites`."""
         known = {site: watermarks[site] for site in sorted(sites) if site in watermarks}
         earliest = min(mark.time for mark in known.values()) if len(known) == len(sites) else None
-        return cls(earliest, tuple((site, mark.offset) for site, mark in known.items()))
+        is_unsettled = earliest is not None and any(earliest < withdrawn_at.get(site, earliest) for site in sites)
+        return cls(earliest, tuple((site, mark.offset) for site, mark in known.items()), is_unsettled)
 
     @classmethod
     def from_json(cls, value: object) -> TableVersion:
         """The inverse of `to_json`; any other value is an unknown version."""
         match value:
-            case [float() | None as earliest, dict(offsets)] if all(type(one) is int for one in offsets.values()):
-                return cls(earliest, tuple(offsets.items()))
+            case [float() | None as earliest, dict(offsets), *more] if all(type(it) is int for it in offsets.values()):
+                return cls(earliest, tuple(offsets.items()), more[:1] == [True])
         return cls()
 
     def to_json(self) -> list[object]:
         """For the header `parts`."""
-        return [None if self.time is None else float(self.time), dict(self.offsets)]
+        return [None if self.time is None else float(self.time), dict(self.offsets), *[True] * self.is_unsettled]
 
     def shared_with(self, other: TableVersion) -> TableVersion:
         """What both versions include: the version of a document that both tables have projected."""
         earliest = None if self.time is None or other.time is None else min(self.time, other.time)
         theirs = dict(other.offsets)
         shared = tuple((site, min(offset, theirs[site])) for site, offset in self.offsets if site in theirs)
-        return TableVersion(earliest, shared)
+        return TableVersion(earliest, shared, self.is_unsettled or other.is_unsettled)
 
     def is_ahead_of(self, other: TableVersion) -> bool:
         """Whether this version has a higher offset of any site."""
