@@ -230,11 +230,12 @@ def test_a_prefilter_continues_and_its_replayed_batch_notifies_once(
 def test_the_release_can_read_what_is_written(cluster: tuple[str, kafka.Line], tmp_path: Path) -> None:
     """On the release's topics, the same input leads to its records and offset metadata, with three headers more.
 
-    The release takes heartbeats for parts of an unknown site, and ignores them.
+    The release takes heartbeats for parts of an unknown site, and ignores them, as it does `table` in `parts`.
     """
     sites = Sites(tmp_path, cluster[0], scenario.LINKS, make="")
     for name, topic in saved(sites)["topics"].items():
-        sites.admin.create(name, config={"cleanup.policy": topic["cleanup.policy"]})
+        lag = {"min.compaction.lag.ms": "604800000"} if name.endswith(".registrations") else {}  # for projections
+        sites.admin.create(name, config={"cleanup.policy": topic["cleanup.policy"], **lag})
     paris, oslo = sites.settings["paris"], sites.settings["oslo"]
     scenario.register(sites.settings)
     with sites.running():
@@ -248,6 +249,9 @@ def test_the_release_can_read_what_is_written(cluster: tuple[str, kafka.Line], t
             new = [one for one in new if not (one["key"].startswith("!") and one["key"].endswith("/0"))]
         for record in (*old, *new):
             del record["offset"]
+            if "parts" in record["headers"]:
+                record["headers"]["parts"] = json.loads(record["headers"]["parts"])
+                record["headers"]["parts"].pop("table", None)
             if name.endswith(".registrations"):
                 record["value"] = record["value"] and json.loads(record["value"])
             if name.endswith(".interests") and "/" not in record["key"]:

@@ -151,7 +151,7 @@ def test_a_topic_that_cannot_be_checked_is_written_with_a_warning(
         ({"kafka": "main", "topic": "{recipient}"}, "needs a topic"),
         ({"kafka": "main"}, "needs a topic"),
         ({"topic": "t"}, "channels.bus: none of its keys .* names a connector; .* kafka"),
-        ({"kafka": "main", "topic": "t", "url": "ntfy://s3cret@host/a"}, "only tenants and topic go with kafka"),
+        ({"kafka": "main", "topic": "t", "url": "ntfy://s3cret@host/a"}, "only tenants, topic and body go with kafka"),
     ],
 )
 def test_wrong_channels_are_refused(tmp_path: Path, channel: dict[str, str], said: str) -> None:
