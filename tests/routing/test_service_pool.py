@@ -41,7 +41,7 @@ def test_a_stalled_topic_holds_one_writer_and_keeps_its_order(monkeypatch: pytes
         channels.context.identity = "id"
 
         def send(tenant: str, value: bytes) -> asyncio.Task[Attempt]:
-            entries = [SimpleNamespace(number=1, json=value)]
+            entries = [SimpleNamespace(number=1, json=value, shown=SimpleNamespace(notification_id="n"))]
             message = OutgoingMessage("notifications", Endpoint(f"@{tenant}:out"), Clock().now(), entries)
             return asyncio.create_task(channels.find("bus", tenant).send(message))
 

@@ -10,7 +10,7 @@ from tests.support.databases import empty_database, sql
 
 def test_each_endpoint_of_a_channel_gets_its_own_link_secret(server):
     url = empty_database(server)
-    sql(url, unpacked("postgresql.sql").decode())
+    sql(url, unpacked("9a070ee", "postgresql.sql").decode())
     insert = f'INSERT INTO "{SCHEMA}".endpoint (endpoint_id, url, secret, cursor, channel)'
     sql(url, f"{insert} VALUES ('ana', '', '', 0, 'mail'), ('bo', '', '', 0, 'mail'), ('hook', '', '', 0, NULL)")
     with Store(url, schema=SCHEMA) as store:
