@@ -27,7 +27,7 @@ __all__ = [
     "MessageReader",
     "Reading",
     "header_texts",
-    "part_of",
+    "with_suffix",
 ]
 
 LONGEST_NAME = 1000
@@ -188,7 +188,7 @@ class MessageReader:
             content_type=headers.get("content-type"), content_encoding=headers.get("content-encoding"),
             is_known_by_content=is_by_key,
         )  # fmt: skip
-        return Reading(part_of(message, _escaped(headers.get(PART, ""))), arrival or sent, tuple(ignored))
+        return Reading(with_suffix(message, _escaped(headers.get(PART, ""))), arrival or sent, tuple(ignored))
 
 
 QUEUES = MessageReader(obeys_stream=False, refuses_unreadable_time=False, empty_fault="the message has no body")
@@ -209,7 +209,7 @@ def header_texts(headers: Iterable[tuple[str, bytes | str | None]] | None) -> di
     return texts
 
 
-def part_of(whole: Message, suffix: str) -> Message:
+def with_suffix(whole: Message, suffix: str) -> Message:
     """A message that is named as the member or record with an `Item.suffix`; its payload stays."""
     if not suffix:
         return whole

@@ -11,7 +11,7 @@ from sardonyx.errors import DocumentError
 from sardonyx.inputs.bodies import contents, is_plain
 from sardonyx.inputs.documents import FileReader, Item
 from sardonyx.inputs.encoding import as_bytes
-from sardonyx.inputs.messages import part_of
+from sardonyx.inputs.messages import with_suffix
 from sardonyx.model import DeadLetter, Document
 from sardonyx.service.contracts.messages import Message
 from sardonyx.service.publishing.identity import content_id
@@ -43,7 +43,7 @@ class Decoder:
         """Whether any of the messages may not be a document as it is. Does not block."""
         # Finding the entities that a message uses reads all of it, so that is left to `portions`.
         entities = self.reader.entities
-        return bool(entities and entities.texts) or any(map(self._is_packed, messages))
+        return bool(entities and entities.texts) or any(map(self._needs_decoding, messages))
 
     def portions(self, messages: Sequence[Message | Document]) -> Iterator[list[Message | Document]]:
         """The messages in their order, each replaced by its members and records; a bounded size at a time."""
@@ -60,7 +60,7 @@ class Decoder:
 
     def part(self, whole: Message, item: Item) -> Message:
         """A member or a record of a message or a file."""
-        part = part_of(whole, item.suffix)
+        part = with_suffix(whole, item.suffix)
         if isinstance(item.payload, DocumentError):
             return part._replace(payload=None if item.suffix else whole.payload, fault=DeadLetter.of(item.payload))
         skips = self.skips_repeated_records
@@ -69,7 +69,8 @@ class Decoder:
             return part._replace(payload=item.payload, idempotency_key=retry_key, is_known_by_content=skips is None)
         return part._replace(payload=item.payload)
 
-    def _is_packed(self, message: Message | Document) -> bool:
+    def _needs_decoding(self, message: Message | Document) -> bool:
+        """Whether a message is split into records, is packed, or has a charset or a content encoding."""
         if not isinstance(message, Message) or message.fault is not None or not message.payload:
             return False
         return self.reader.record is not None or not is_plain(message)
@@ -78,7 +79,7 @@ class Decoder:
         return message.fault is None and self.reader.lacks_declarations(as_bytes(message.payload or b""))
 
     def _parts(self, message: Message | Document) -> Iterator[Message | Document]:
-        if isinstance(message, Document) or not (self._is_packed(message) or self._lacks_declarations(message)):
+        if isinstance(message, Document) or not (self._needs_decoding(message) or self._lacks_declarations(message)):
             yield message
             return
         named = message._replace(name=message.name or content_id(message.payload or b""))

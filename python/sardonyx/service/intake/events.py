@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import secrets
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime, timedelta
 
 from sardonyx.model import DeadLetter, Document
@@ -15,7 +15,7 @@ from sardonyx.store import sources
 from sardonyx.store.lookup import Lookup
 from sardonyx.store.reading.queries import Queries
 
-__all__ = ["LOST_EVENT", "Events", "event_name"]
+__all__ = ["LOST_EVENT", "Events", "event_name", "numbered"]
 
 LOST_EVENT = (
     "the document equals an earlier document and was dropped as a duplicate, but a join reads it. If equal messages "
@@ -31,6 +31,18 @@ _REPORT_INTERVAL = timedelta(days=1)
 def event_name(payload: bytes | str = b"", retry_key: str | None = None) -> str:
     """The id of an event that has none. Only a retry, which has the same key and payload, gets that id again."""
     return secrets.token_hex(16) if retry_key is None else content_id(f"{retry_key}\n{content_id(payload)}")
+
+
+def numbered(names: Iterable[str]) -> Iterator[str]:
+    """Tells equal events of one message or response apart.
+
+    >>> list(numbered("abaa"))
+    ['a', 'b', 'a~2', 'a~3']
+    """
+    counts = Counter[str]()
+    for name in names:
+        counts[name] += 1
+        yield name if counts[name] == 1 else f"{name}~{counts[name]}"
 
 
 class Events:

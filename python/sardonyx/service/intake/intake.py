@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from functools import cached_property
@@ -23,7 +22,7 @@ from sardonyx.service.contracts.sources import SourceSettings
 from sardonyx.service.intake.decoding import Decoder
 from sardonyx.service.intake.deduplication import new_documents, not_published_whole
 from sardonyx.service.intake.envelopes import EnvelopeMatcher
-from sardonyx.service.intake.events import Events
+from sardonyx.service.intake.events import Events, numbered
 from sardonyx.service.intake.repeats import Repeats
 from sardonyx.service.publishing.identity import Incoming, causal_order, content_id, fingerprint, shortened, was_wrapped
 from sardonyx.service.publishing.references import References
@@ -77,12 +76,12 @@ class Intake:
         matches = self._envelopes.matches(stream, payload, contents) if contents[0].was_wrapped else {}
         may_be_stored = policy.finds_retries or (policy == MESSAGES and not given)
         former_id = name if may_be_stored and handling == "read" else None
-        documents, counts = list[Document](), Counter[str]()
-        for position, each in enumerate(contents):
-            own, is_stated = _id(each, position, name, bool(given), policy)
-            if stream in self.events.streams and not is_stated:  # an envelope may hold equal events
-                counts[own] += 1
-                own += f"~{counts[own]}" if counts[own] > 1 else ""
+        ids = [_id(each, position, name, bool(given), policy) for position, each in enumerate(contents)]
+        if len(ids) > 1 and stream in self.events.streams:  # an envelope may hold equal events
+            distinct = numbered([own for own, is_stated in ids if not is_stated])
+            ids = [(own if is_stated else next(distinct), is_stated) for own, is_stated in ids]
+        documents = list[Document]()
+        for each, (own, is_stated) in zip(contents, ids, strict=True):
             time = each.facts.timestamp if policy.uses_stated_time else message.timestamp
             documents.append(
                 Incoming(own, each.payload, stream, time, each.facts, is_stated, matches, each.was_wrapped, former_id)

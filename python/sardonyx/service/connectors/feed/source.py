@@ -5,8 +5,7 @@ from __future__ import annotations
 import asyncio
 import io
 import logging
-from collections import Counter
-from collections.abc import AsyncGenerator, Iterable, Iterator, Mapping, Sequence
+from collections.abc import AsyncGenerator, Mapping, Sequence
 from contextlib import aclosing, suppress
 from dataclasses import replace
 from datetime import datetime, timedelta
@@ -29,6 +28,7 @@ from sardonyx.service.connectors.feed.upgrade import published_before, warn_of_o
 from sardonyx.service.contracts.backoff import Backoff, retry_after
 from sardonyx.service.contracts.messages import ENTRIES, FILES, Message
 from sardonyx.service.contracts.sources import Batch, Source, SourceError
+from sardonyx.service.intake.events import numbered
 from sardonyx.service.publishing.identity import fingerprint, shortened
 from sardonyx.service.sources.context import Context
 from sardonyx.service.sources.fetching import ACCEPT_XML, REQUESTS_PER_HOST, FeedPool, FetchError, Response
@@ -184,7 +184,7 @@ class FeedSource(Source):
         if self._repeats_records and not contents.entries:
             records = {f"{self._id}#{key}": each.payload for key, each in contents.documents.items()}
             if self._has_events:
-                keys = zip(_numbered(contents.keys), contents.keys, strict=True)
+                keys = zip(numbered(contents.keys), contents.keys, strict=True)
                 records = {f"{self._id}#{name}": contents.documents[key].payload for name, key in keys}
             return self._whole(fingerprint(response.payload), records)
         return self._parts(contents, known, response.url)
@@ -201,7 +201,7 @@ class FeedSource(Source):
             if isinstance(each.content, DocumentError) and not (each.suffix and each.message):
                 raise each.content
         if self._has_events:  # the rest of a message, or its place, may be all that tells two events apart
-            return dict(zip(_numbered(fingerprint(each.message or b"") for each in found), found, strict=True))
+            return dict(zip(numbered(fingerprint(each.message or b"") for each in found), found, strict=True))
         return {fingerprint(it.content if isinstance(it.content, bytes) else it.message or b""): it for it in found}
 
     async def _messages(self, found: Mapping[str, Extracted]) -> AsyncGenerator[Batch, None]:
@@ -406,11 +406,3 @@ def _by_date(entries: _Entries) -> _Entries:
 def _oldest_first(documents: list[Document]) -> list[Document]:
     """An archive has no order of its own, and a cancellation must follow its alert."""
     return sorted(documents, key=lambda each: each.timestamp.timestamp() if each.timestamp else float("inf"))
-
-
-def _numbered(keys: Iterable[str]) -> Iterator[str]:
-    """Keys with `~2`, `~3` and so on for their later occurrences."""
-    counts = Counter[str]()
-    for key in keys:
-        counts[key] += 1
-        yield key if counts[key] == 1 else f"{key}~{counts[key]}"
