@@ -124,13 +124,10 @@ def test_the_metrics_and_settings_that_the_pages_name_exist(tmp_path: Path) -> N
     assert named
     assert named <= set(re.findall(r"^sardonyx_\w+", asyncio.run(scrape()), re.MULTILINE))
 
-    limits = manual.read(
-        "reference/limits.md",
-        "Limits of the service",
-        "Limits of sources and profiles",
-        "Limits of mail, chat and push",
-    )
-    settings = set(re.findall(r"`((?:broker|limits|webhooks)\.[\w.]+)`", limits))
+    in_the_service = manual.read("reference/limits.md", "Deadlines in the service", "The service")
+    elsewhere = manual.read("reference/limits.md", "Every way to run", "Deadlines on Spark", "Spark", "Sites")
+    settings = set(re.findall(r"`((?:broker|limits|webhooks)\.[\w.]+)`", in_the_service))
+    settings |= {f"broker.{name}" for name in re.findall(r"`((?:joins|limits)\.[\w.]+)`", elsewhere)}
     assert len(settings) > 5
     for name in settings:
         value: Any = ServiceSettings()
