@@ -54,16 +54,31 @@ def cli_page() -> str:
 def settings_page() -> str:
     """docs/reference/settings.md."""
     parts = [f"# Settings\n\n{NOTE}\n{SETTINGS}"]
-    for cls in (Limits, BrokerSettings, XPushSettings, JoinSettings):
-        parts.append(f"## {cls.__name__}\n\n{(cls.__doc__ or '').splitlines()[0]}\n")
-        parts.append("| setting | default | unit | meaning |\n|---|---|---|---|")
-        parts += [f"| `{name}` | {default} | {unit} | {doc} |" for name, default, unit, doc in described(cls)]
-        parts.append("")
-    parts += list(pipeline_settings())
-    return "\n".join(parts)
+    for cls in (Limits, JoinSettings, BrokerSettings):
+        parts += class_section(cls)
+    return "\n".join([*parts, *pipeline_settings(), *class_section(XPushSettings)])
+
+
+def class_section(cls: type[Settings]) -> Iterator[str]:
+    """The heading and the table of a class of settings of the broker."""
+    yield f"## {cls.__name__}\n\n{(cls.__doc__ or '').splitlines()[0]}\n"
+    yield "| setting | default | unit | meaning |\n|---|---|---|---|"
+    yield from (f"| `{name}` | {default} | {unit} | {doc} |" for name, default, unit, doc in described(cls))
+    yield ""
 
 
 SETTINGS = """\
+Most programs need only these settings. The service has [further settings](service-settings.md).
+
+| to | set |
+|---|---|
+| accept larger documents, or JSON | [`limits.document_bytes`, `limits.json_documents`](#limits) |
+| allow more work or output for one document | [`limits.cost_limit`, `limits.output_bytes`](#limits) |
+| join by the documents' own times | [`joins.timestamps` and `joins.lateness`](#joinsettings) |
+| give joins more memory | [`joins.state_bytes`](#joinsettings) |
+| run a Spark job without code | [`source`, `subscriptions`, `sink` and `checkpoint`](#pipelines) |
+| describe a site | [`site`, `links` and `clusters`](#sites) |
+
 Settings are frozen objects, given once. There are several places for them:
 
 | where | how |
@@ -95,7 +110,7 @@ def described(cls: type[Settings]) -> Iterator[tuple[str, str, str, str]]:
             case bool():
                 default, unit = "on" if value else "off", "on or off"
             case int():
-                default, unit = f"{value:,}", ""
+                default, unit = f"{value:,}{binary_size(name, value)}", ""
             case timedelta():
                 default, unit = f"{value.total_seconds():,.0f} s", "time"
             case Settings():
@@ -104,6 +119,15 @@ def described(cls: type[Settings]) -> Iterator[tuple[str, str, str, str]]:
                 default, unit = str(value), " or ".join(get_args(item.annotation))
         extra = item.json_schema_extra
         yield name, default, str(extra["unit"]) if isinstance(extra, dict) else unit, item.description or ""
+
+
+def binary_size(name: str, value: object) -> str:
+    """For a setting of bytes, a suffix such as " (64 MiB)"; empty if no binary unit divides the value."""
+    if "bytes" in name and isinstance(value, int):
+        for unit, size in (("GiB", 2**30), ("MiB", 2**20), ("KiB", 2**10)):
+            if value and value % size == 0:
+                return f" ({value // size} {unit})"
+    return ""
 
 
 def settings_schema() -> str:
@@ -160,6 +184,8 @@ def service_settings_page() -> str:
                 for inner in settings_in(item.annotation)
                 if inner is not BrokerSettings
             )
+    parts.append("## Connections to message brokers\n\nThe same for channels and sources.\n")
+    parts += [SETTINGS_HEADER, *connection_rows(), ""]
     return "\n".join(parts)
 
 
@@ -171,22 +197,34 @@ def settings_in(annotation: Any) -> Iterator[type[Settings]]:
         yield from settings_in(inner)
 
 
+def connection_rows() -> list[str]:
+    """The rows of the settings that all sources and channels of message brokers have."""
+    from sardonyx.service.connectors.messaging.settings import _Connection
+
+    return list(setting_rows(_Connection))
+
+
 def connector_tables(base: Any) -> Iterator[str]:
     """The settings of the built-in connectors of sources or of channels; a shared setting is printed once."""
+    from sardonyx.service.connectors.messaging.settings import _Connection
     from sardonyx.service.contracts import registry
 
     loaded = {name: registry.load(base.entry_point_group, name) for name in registry.names(base.entry_point_group)}
     connectors = {name: cls for name, cls in loaded.items() if cls.__module__.startswith("sardonyx.")}
+    brokers = [name for name, cls in connectors.items() if issubclass(cls, _Connection)]
     users: dict[str, list[str]] = {}
     for name, cls in connectors.items():
         for row in setting_rows(cls):
-            users.setdefault(row, []).append(name)
+            if name not in brokers or row not in connection_rows():
+                users.setdefault(row, []).append(name)
     groups: dict[tuple[str, ...], list[str]] = {}
     for row, names in users.items():
         groups.setdefault(tuple(names), []).append(row)
     yield f"One key selects the connector: {alternatives(*connectors)}."
+    yield f"With {alternatives(*brokers)}, the [settings of the connection](#connections-to-message-brokers) apply too."
     yield "Other packages can [add connectors](../guides/connectors.md).\n"
-    for group in sorted(groups, key=len, reverse=True):
+    order = list(connectors)
+    for group in sorted(groups, key=lambda names: (order.index(names[0]), -len(names))):
         yield f"With {'any connector' if len(group) == len(connectors) else alternatives(*group)}:\n"
         yield from (SETTINGS_HEADER, *groups[group], "")
 
@@ -200,7 +238,7 @@ def alternatives(*names: str) -> str:
 HTTP_API = """\
 Send an [API key](../guides/tenants.md#create-api-keys) with the route's scope as `Authorization: Bearer KEY`.
 Every `GET` route also takes `HEAD`, and request bodies may have the `Content-Encoding` `gzip` or `deflate`. Errors are
-[ProblemDetails](#problemdetails) (RFC 9457); see also the [limits](limits.md#limits-of-the-service).
+[ProblemDetails](#problemdetails) (RFC 9457); see also the [limits](limits.md#fixed-limits).
 `GET /v1/openapi.json` returns this reference as OpenAPI.
 """
 
@@ -275,7 +313,7 @@ def setting_rows(cls: type[Settings], prefix: str = "") -> Iterator[str]:
         value = None if item.is_required() else item.get_default(call_default_factory=True)
         default = "required" if item.is_required() else f"`{type(value).__name__}()`"
         if not item.is_required() and not isinstance(value, Settings):
-            default = "" if value in (None, {}, ()) else str(value)
+            default = "" if value in (None, {}, ()) else f"{value}{binary_size(name, value)}"
         yield f"| `{prefix}{item.alias or name}` | {default} | {item.description} |"
 
 

@@ -182,7 +182,8 @@ class Limits(Settings, OldLimits, frozen=True):
         64 * 1024 * 1024,
         "bytes",
         "Size of one document. Its tree takes a few times as much memory. The string-values of all its elements "
-        "together may have 64 times as many bytes.",
+        "together may have 64 times as many bytes. It also limits a mail, a PDF file, a signed file and a feed's "
+        "response, which are read whole. The body of a POST to the service may be twice as large.",
         most=2**31 - 1,
     )
     depth: Whole = _count(1024, "levels", "Nesting depth of elements.", most=65_534)
@@ -250,7 +251,8 @@ class Limits(Settings, OldLimits, frozen=True):
         "the same size again. A result that many subscriptions share counts once, and the first notification of a "
         "subscription is free. If the results are longer, the subscriptions with the longest ones are undecided: they "
         "fail on this document with `cost_limit`, and all others are evaluated. It also limits the nodes of "
-        "`match(nodes=True)`.",
+        "`match(nodes=True)`. On Spark, one document's row holds 128 MiB of results, with each copy counted, or this "
+        "size if it is larger, up to 1 GiB.",
     )
     unpacked_bytes: Whole = _count(
         16 * 1024**3, "bytes", "What one compressed file or archive may decompress to, with all that is nested in it."
@@ -332,7 +334,8 @@ class JoinSettings(Settings, OldJoinSettings, frozen=True):
         1024 * 1024 * 1024,
         "bytes",
         "Memory for the join state. A document that does not fit is refused with "
-        "`state_limit`; nothing is dropped silently.",
+        "`state_limit`; nothing is dropped silently. If the joins of all tenants of a service together need more, the "
+        "largest join of the tenant with the most state is suspended.",
     )
     memory_bytes: Whole = _count(
         64 * 1024 * 1024,
@@ -382,7 +385,8 @@ class BrokerSettings(Settings, OldBrokerSettings, frozen=True):
         None,
         "The DTD that most documents follow: a file, or text. It makes transformations and the matcher `xpush` faster, "
         "and changes no result: documents that do not follow it are still matched. A saved index keeps it. "
-        "Commands and folder sources also take the entities of files from it.",
+        "Commands and the service's sources also take entities from it, except a feed without `record`. A `Broker` "
+        "and HTTP publishing do not, and default attributes are never added.",
     )
     xpush: XPushSettings = _part(XPushSettings, "Options of the matcher `xpush`: see `XPushSettings`.")
     joins: JoinSettings = _part(JoinSettings, "Lateness and memory of joins: see `JoinSettings`.")

@@ -17,7 +17,13 @@ _MIB = 2**20
 class Quotas(Settings, frozen=True):
     """What one tenant may use. The operator's own keys and subscriptions have no quotas."""
 
-    subscriptions: int = Field(default=10_000, ge=0, le=10**9, description="Subscriptions, suspended ones included.")
+    subscriptions: int = Field(
+        default=10_000,
+        ge=0,
+        le=10**9,
+        description="Subscriptions, suspended ones included. An import may have twice as many rows plus 1,000, and "
+        "2 KiB for each subscription, or 8 MiB if that is more.",
+    )
     endpoints: int = Field(default=100, ge=0, le=10**9, description="Endpoints.")
     feeds: int = Field(
         default=0,
@@ -68,14 +74,15 @@ class Quotas(Settings, frozen=True):
         ge=0,
         le=2**50,
         description="The size of its subscriptions and endpoints. A query counts 32 times its text, for its compiled "
-        "form. One subscription or draft may take an eighth.",
+        "form, so the default holds 10,000 queries of about 150 characters. One subscription or draft may take an "
+        "eighth.",
     )
     notification_bytes_per_day: int = Field(
         default=512 * _MIB,
         ge=1,
         le=2**50,
         description="Stored notifications with their results, dead letters, and the keys and suppressed repeats of "
-        "`once_per`; a burst may use a day's worth.",
+        "`once_per`; a burst may use a day's worth. A notification counts as its result and its ids, plus 200 bytes.",
     )
     buffered_bytes: int = Field(
         default=16 * _MIB,

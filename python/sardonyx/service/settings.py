@@ -78,14 +78,24 @@ class RequestLimits(Settings, frozen=True):
         default=50_000, ge=1, description="Documents in one request: JSON lines, archive members or envelope contents."
     )
     body_bytes: int = Field(default=8 * 2**20, ge=1024, description="Size of a JSON or form body.")
-    import_bytes: int = Field(default=4 * 2**30, ge=1, description="Size of an uploaded file of subscriptions.")
+    import_bytes: int = Field(
+        default=4 * 2**30,
+        ge=1,
+        description="Size of an uploaded file of subscriptions. An import needs up to four times its unpacked size in "
+        "the temporary folder.",
+    )
     import_unpacked_bytes: int = Field(
         default=2**30, ge=1, description="Size of an import after decompression and expansion of shared values."
     )
     import_ratio: int = Field(
         default=200, ge=1, description="The maximum compression ratio of an import that unpacks to more than 32 MiB."
     )
-    import_rows: int = Field(default=5_000_000, ge=1, description="Rows of an import; in CSV and JSON lines, lines.")
+    import_rows: int = Field(
+        default=5_000_000,
+        ge=1,
+        description="Rows of an import; in CSV and JSON lines, lines. Nothing else bounds the memory of the imported "
+        "subscriptions, so lower it on a small machine.",
+    )
     import_refusals: int = Field(
         default=250_000, ge=0, description="Invalid or duplicate rows of an import; beyond it, nothing is registered."
     )
@@ -182,7 +192,8 @@ class ServiceSettings(Settings, frozen=True, serialize_by_alias=True, validate_b
     public_url: Annotated[str, AfterValidator(_public_url)] | None = Field(
         default=None,
         description="The URL that users see behind a reverse proxy, such as `https://example.org/alerts`. Links, "
-        "redirects and the session cookie follow it. By default they follow each request.",
+        "redirects and the session cookie follow it. By default they follow each request. The proxy should forward "
+        "the path unchanged: nginx merges the slashes in ids when it strips a path.",
     )
     time_zone: Annotated[str, AfterValidator(lambda name: str(zone_named(name)))] = Field(
         default="UTC", description="The IANA time zone that an endpoint's digests and quiet hours get if it names none."

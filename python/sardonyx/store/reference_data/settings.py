@@ -20,5 +20,11 @@ class LookupSettings(Settings, frozen=True):
     database: str | None = Field(
         default=None, repr=False, description="A SQLite file or a PostgreSQL URL. By default the store's database."
     )
-    timeout_seconds: float = Field(default=2.0, ge=0.001, le=3600, description="How long one query may take.")
+    timeout_seconds: float = Field(
+        default=2.0,
+        ge=0.001,
+        le=3600,
+        description="How long one query may take. After a timeout, the service pauses the look-up for five times as "
+        "long, and documents that need it get dead letters.",
+    )
     tenants: tuple[str, ...] = Field(default=(), description="The tenants that may use it, and so read any value.")
