@@ -163,7 +163,7 @@ def fields(documents):
 @pytest.mark.timeout(900)
 def test_the_prefilter_changes_nothing(admin, tmp_path):
     one = "<r>Zürich</r>".encode()
-    batch = gzip.compress("<all><r n='1'>Zürich</r><r n='2'>Zürich</r></all>".encode("latin-1"))
+    dump = "<all><r n='1'>Zürich</r><r n='2'>Zürich</r></all>".encode("latin-1")
     repeats = [
         *[(one, {"document-id": "retried"}, None), (one, {"idempotency-key": "7"}, None), (one, {}, b"key")] * 2,
         *[(one, {"stream": "doors"}, b"door-1"), (one, {"stream": "doors", "idempotency-key": "8"}, b"door-1")] * 2,
@@ -171,7 +171,8 @@ def test_the_prefilter_changes_nothing(admin, tmp_path):
         (None, {}, b"deleted"),
     ]
     given = [{"document-id": "b", "stream": "other", "timestamp": TIME}, {"idempotency-key": "9"}, {}]
-    batches = [(batch, LATIN | each, None) for each in given * 2]
+    batches = [(gzip.compress(dump), LATIN | each, None) for each in given * 2]
+    batches.append((zipped({"a.xml": dump}), LATIN, None))
     incompressible = one + b"<!--%b-->" % random.Random(1).randbytes(2**20 + 99).hex().encode()
     others = [(one, {"stream": "unread"}, None), (one, {}, b"customer"), (incompressible, {}, None)]
     sources = {
@@ -193,7 +194,7 @@ def test_the_prefilter_changes_nothing(admin, tmp_path):
     }.items():
         documents, kinds = outcome(tmp_path / f"direct-{name}", admin, sources[name][0], **source)
         assert (fields(behind[name][0]), set(behind[name][1])) == (fields(documents), set(kinds)), name
-    assert [len(behind[name][0]) for name in ("repeats", "records")] == [7, 8]
+    assert [len(behind[name][0]) for name in ("repeats", "records")] == [7, 10]
     documents, kinds = behind["others"]
     assert ([each.document_id for each in documents], kinds) == ([f"{sources['others'][0]}-0-1"], ["limit"])
     assert log.count("Set source.key_is_id") == 1

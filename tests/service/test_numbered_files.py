@@ -212,3 +212,14 @@ def test_the_items_of_a_json_feed_are_atom_entries(tmp_path):
         assert "the JSON Feed is not valid JSON" in service.sources()[0].error
 
     run(tmp_path, test, "atom")
+
+
+def test_the_charset_of_the_response_counts(tmp_path):
+    async def test():
+        async with serving() as site, following(tmp_path, site.url + "/{n}", first=1) as (poll, service):
+            body = "<change><node n='1'>Zürich</node></change>".encode("latin-1")
+            site.put("/1", body, Content_Type="text/xml; charset=ISO-8859-1")
+            assert await poll() == ([1], None)
+            assert service.document(stored(service)[0].number).payload.decode() == "<node n='1'>Zürich</node>"
+
+    asyncio.run(test())

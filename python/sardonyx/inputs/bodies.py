@@ -39,7 +39,8 @@ def is_plain(message: Message) -> bool:
 def decoded(message: Message, limits: Limits) -> Message:
     """A message whose payload reads correctly without `content_type` and `content_encoding`, or that has a fault.
 
-    The payload may still be compressed in a format that is recognised by its content. Thread-safe.
+    The payload may still be packed in a format that is recognised by its content. Only then does a `content_type`
+    remain, for `FileReader.items`. Thread-safe.
 
     >>> sent = Message(zlib.compress("<é/>".encode("latin-1")), content_encoding="deflate, ISO-8859-1")
     >>> decoded(sent, Limits()).payload.decode()
@@ -60,8 +61,8 @@ def decoded(message: Message, limits: Limits) -> Message:
         if first is not None and not first.suffix and isinstance(first.payload, bytes):
             body = first.payload
     if content_type and not is_packed(body):
-        body = apply_charset(body, content_type, trust_document=True)
-    return message._replace(payload=body, content_type=None, content_encoding=None)
+        body, content_type = apply_charset(body, content_type, trust_document=True), None
+    return message._replace(payload=body, content_type=content_type, content_encoding=None)
 
 
 def contents(message: Message, reader: FileReader, on_skip: Callable[[str], None] | None = None) -> Iterator[Item]:
@@ -73,11 +74,8 @@ def contents(message: Message, reader: FileReader, on_skip: Callable[[str], None
     elif reader.record is None and not is_packed(body) and not reader.lacks_declarations(body):
         yield Item("", None, body)
     else:
-        for item in reader.items(body, message.place or message.name, on_skip):
-            if item.member and item.record is None and isinstance(item.payload, bytes):
-                yield item._replace(payload=apply_charset(item.payload, message.content_type, trust_document=True))
-            else:
-                yield item
+        content_type = plain.content_type if is_packed(body) else None
+        yield from reader.items(body, message.place or message.name, on_skip, content_type)
 
 
 @lru_cache(maxsize=64)

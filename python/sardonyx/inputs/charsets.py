@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import codecs
 import re
+from collections.abc import Iterator
 from contextlib import suppress
 from email.message import Message
 from functools import lru_cache
 
 from sardonyx._core import is_json
+from sardonyx.errors import DocumentError
 from sardonyx.inputs.encoding import declared_encoding
+from sardonyx.inputs.streams import Stream, chunks
 
-__all__ = ["apply_charset", "codec_of", "header_codec", "own_codec", "to_utf8"]
+__all__ = ["apply_charset", "codec_of", "dump_codec", "header_codec", "own_codec", "recoded", "to_utf8"]
 
 _MARKS = {
     codecs.BOM_UTF32_LE: "utf-32",
@@ -102,20 +105,68 @@ def apply_charset(payload: bytes, content_type: str | None, *, trust_document: b
     >>> apply_charset("<a>Köln</a>".encode(), "text/xml; charset=ISO-8859-1").decode()
     '<a>Köln</a>'
     """
-    codec = header_codec(content_type)
-    if codec is None or payload.startswith(tuple(_MARKS)):
+    codec, own = _rivals(payload, content_type)
+    if codec is None or (text := _decoded(payload, codec)) is None:
         return payload
-    own = own_codec(payload)
-    if (codec == own and not payload.startswith(tuple(_WIDE_STARTS))) or (text := _decoded(payload, codec)) is None:
-        return payload
-    own_text = None if codec == own else _decoded(payload, own)
-    is_weak = codec == "iso8859-1" or ((trust_document or own == "utf-8") and not codec.startswith(("utf", "iso2022")))
-    return payload if own_text == text or (own_text is not None and is_weak) else to_utf8(text)
+    own_text = _decoded(payload, own)
+    is_kept = own_text == text or (own_text is not None and _is_weak(codec, own, trust_document))
+    return payload if is_kept else to_utf8(text)
+
+
+def dump_codec(dump: Stream, content_type: str | None) -> str | None:
+    """The codec that `apply_charset` with `trust_document` would apply to a stream of any size, which this consumes.
+
+    Damaged data is judged by what precedes the damage. Raises nothing.
+    """
+    codec, own = _rivals(head := dump.peek(_HEAD_BYTES), content_type)
+    fitting = {each: codecs.getincrementaldecoder(each)() for each in (codec, own) if each and _begins(head, each)}
+    with suppress(DocumentError):
+        while codec in fitting and (data := dump.read()):
+            for each, decoder in list(fitting.items()):
+                try:
+                    decoder.decode(data)
+                except UnicodeError:
+                    del fitting[each]
+    return None if codec not in fitting or (own in fitting and _is_weak(codec, own, trust_document=True)) else codec
+
+
+def recoded(dump: Stream, codec: str) -> Iterator[bytes]:
+    """The chunks of a stream in UTF-8, for the codec that `dump_codec` has found in the same bytes."""
+    decoder = codecs.getincrementaldecoder(codec)("replace")  # only the last character can be incomplete
+    yield to_utf8(decoder.decode(dump.read(len(dump.peek(_HEAD_BYTES)))))
+    for data in chunks(dump.read):
+        yield decoder.decode(data).encode("utf-8", "surrogatepass")
+    yield decoder.decode(b"", final=True).encode()
+
+
+def _rivals(head: bytes, content_type: str | None) -> tuple[str | None, str | None]:
+    """The codec of the header if it may change how a document is read, and the document's own if that is another."""
+    if (codec := header_codec(content_type)) is None or head.startswith(tuple(_MARKS)):
+        return None, None
+    if codec != (own := own_codec(head)):
+        return codec, own
+    return codec if head.startswith(tuple(_WIDE_STARTS)) else None, None
+
+
+def _is_weak(codec: str, own: str | None, trust_document: bool) -> bool:
+    """Whether the codec of a header yields to the document's own, if both fit."""
+    return codec == "iso8859-1" or ((trust_document or own == "utf-8") and not codec.startswith(("utf", "iso2022")))
+
+
+def _begins(head: bytes, codec: str) -> bool:
+    with suppress(UnicodeError):
+        return _is_document(codecs.getincrementaldecoder(codec)().decode(head))
+    return False
+
+
+def _is_document(text: str) -> bool:
+    """Almost anything decodes as UTF-16 or Latin-1."""
+    return ("<" in text or is_json(text)) and "\0" not in text[:8]
 
 
 def _decoded(payload: bytes, codec: str | None) -> str | None:
-    """None unless the bytes are valid and look like a document: almost anything decodes as UTF-16 or Latin-1."""
+    """None unless the bytes are valid and look like a document."""
     with suppress(UnicodeError):
-        if codec is not None and ("<" in (text := payload.decode(codec)) or is_json(text)) and "\0" not in text[:8]:
+        if codec is not None and _is_document(text := payload.decode(codec)):
             return text
     return None

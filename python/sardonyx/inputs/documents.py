@@ -15,11 +15,12 @@ import pyarrow as pa
 
 from sardonyx import _core
 from sardonyx.errors import DocumentError, LimitError, NotWellFormedError, SettingsError, from_core
+from sardonyx.inputs.charsets import apply_charset, dump_codec, header_codec, recoded
 from sardonyx.inputs.containers import HEAD_BYTES, Member, unpack
 from sardonyx.inputs.entities import Entities
 from sardonyx.inputs.extraction import Extracted, Link, check_extract, extracted
 from sardonyx.inputs.json_records import JSON_IS_OFF, begins_like_json, is_commented_json, json_records
-from sardonyx.inputs.streams import unreadable
+from sardonyx.inputs.streams import Stream, unreadable
 from sardonyx.inputs.trimmed import record_payloads, untrimmed
 from sardonyx.model import DeadLetter, Document
 from sardonyx.settings import Limits
@@ -147,9 +148,18 @@ class FileReader:
         except OSError as error:
             yield DeadLetter("source", str(error), name)
 
-    def items(self, source: Source, name: str, on_skip: Callable[[str], None] | None = None) -> Iterator[Item]:
-        """The same, with the parts of their ids; `name` is for messages. Raises `OSError`, for callers that retry."""
-        warn = on_skip or _logger.warning
+    def items(
+        self, source: Source, name: str, on_skip: Callable[[str], None] | None = None, content_type: str | None = None
+    ) -> Iterator[Item]:
+        """The same, with the parts of their ids; `name` is for messages. Raises `OSError`, for callers that retry.
+
+        If `source` is bytes, the charset of its `content_type` applies to what they unpack to, without `extract`.
+        """
+        warn, dump_codecs = on_skip or _logger.warning, {}
+        if isinstance(source, bytes) and self.record and not self.extract and header_codec(content_type):
+            # A dump may not fit into memory, and its last byte may decide, so it is unpacked twice.
+            members = unpack(io.BytesIO(source), self.limits, lambda *_: None)
+            dump_codecs = {each.suffix: dump_codec(each.content, content_type) for each in members}
 
         def skip(suffix: str, reason: str) -> None:
             warn(f"{name + suffix!r} is skipped: {reason}")
@@ -163,9 +173,11 @@ class FileReader:
                 return
             for member in unpack(file, self.limits, skip):
                 if self.record is None:
-                    yield Item(member.suffix, None, self._whole(member))
+                    yield Item(member.suffix, None, self._whole(member, content_type))
                 else:
-                    yield from self._records(member, self.record, name + member.suffix, warn)
+                    codec = dump_codecs.get(member.suffix)
+                    dump = replace(member, content=Stream(recoded(member.content, codec))) if codec else member
+                    yield from self._records(dump, self.record, name + member.suffix, warn)
 
     def lacks_declarations(self, payload: bytes) -> bool:
         """Whether a document uses entities of the DTD, so that `items` would change it."""
@@ -185,13 +197,15 @@ class FileReader:
             for item in replace(self, extract=None).items(content, name + suffix, warn):
                 yield item._replace(member=suffix + item.member)
 
-    def _whole(self, member: Member) -> bytes | DocumentError:
+    def _whole(self, member: Member, content_type: str | None) -> bytes | DocumentError:
         limit = self.limits.document_bytes
         try:
             payload = member.content.read_fully(limit + 1)
         except DocumentError as error:
             return error.with_traceback(None)  # its frames hold what was read
-        return LimitError(too_large(limit)) if len(payload) > limit else self._declared(payload)
+        if len(payload) > limit:
+            return LimitError(too_large(limit))
+        return self._declared(apply_charset(payload, content_type, trust_document=True))
 
     def _records(self, member: Member, record: str, name: str, warn: Callable[[str], None]) -> Iterator[Item]:
         is_json, splitter = begins_like_json(member.content.peek(HEAD_BYTES)), None

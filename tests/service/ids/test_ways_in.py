@@ -7,11 +7,17 @@ import zlib
 import pytest
 
 from sardonyx import Limits
-from sardonyx.inputs.bodies import decoded
+from sardonyx.inputs.bodies import contents, decoded
+from sardonyx.inputs.documents import FileReader
 from sardonyx.inputs.messages import QUEUES, header_texts
 from sardonyx.service.contracts import Message, SourceSettings
 from tests.service.conftest import client_of, make
 from tests.support.cases.messages import LATIN, assert_read_alike, cases_of, stored_by
+from tests.support.containers import zipped
+
+
+def in_zip(body):
+    return zipped({"a.xml": body})
 
 
 def test_over_http(tmp_path):
@@ -40,12 +46,38 @@ def test_through_the_reader_of_queues(tmp_path):
         runner.run(service.close())
 
 
-@pytest.mark.parametrize("pack", [bytes, gzip.compress])
+@pytest.mark.parametrize("pack", [bytes, gzip.compress, in_zip])
 def test_the_charset_of_records(client, pack):
     client.put("/v1/subscriptions/z", json={"query": "/r[. = 'Zürich']"}).raise_for_status()
     body = pack("<all><r>Zürich</r><r>Genève</r></all>".encode("latin-1"))
     results = client.post("/v1/streams/s/documents?record=r", content=body, headers=LATIN).json()
     assert [each["notifications"] for each in results] == [1, 0]
+
+
+@pytest.mark.parametrize("pack", [bytes, gzip.compress, in_zip])
+@pytest.mark.parametrize(
+    ("declared", "codec", "labels"),
+    [
+        ("UTF-8", "latin-1", {"content_type": "text/xml; charset=ISO-8859-1"}),
+        ("UTF-8", "cp850", {"content_encoding": "IBM850"}),
+        ("UTF-8", "utf-8", {"content_type": "text/xml; charset=ISO-8859-1"}),
+        ("ISO-8859-1", "utf-8", {"content_type": "text/xml; charset=utf-8"}),
+        ("ISO-8859-1", "latin-1", {"content_type": "text/xml; charset=utf-8"}),
+        ("ISO-8859-1", "latin-1", {"content_type": "text/xml; charset=KOI8-R"}),
+        ("UTF-8", "utf-16-le", {"content_type": "text/xml; charset=utf-16le"}),
+    ],
+)
+def test_the_charset_of_a_dump_above_the_limit_whose_last_record_decides(pack, declared, codec, labels):
+    records = ["<r>Bern</r>"] * 7000 + ["<r>Genève</r>"]
+    dump = f"<?xml version='1.0' encoding='{declared}'?><all>{''.join(records)}</all>".encode(codec)
+    found = contents(Message(pack(dump), **labels), FileReader("r", limits=Limits(document_bytes=1000)))
+    assert [each.payload for each in found] == [each.encode() for each in records]
+
+
+def test_a_truncated_dump_gives_its_first_records_in_the_charset():
+    dump = gzip.compress(f"<all>{'<r>Genève</r>' * 20_000}</all>".encode("latin-1"))[:-9]
+    *records, last = contents(Message(dump, content_type=LATIN["content-type"]), FileReader("r"))
+    assert ({each.payload for each in records}, last.payload.kind) == ({"<r>Genève</r>".encode()}, "source")
 
 
 @pytest.mark.parametrize(

@@ -14,7 +14,7 @@ from pyspark.sql import Column
 from pyspark.sql import functions as sf
 from pyspark.sql.types import BinaryType, LongType, StringType, StructType
 
-from sardonyx.inputs.bodies import decoded
+from sardonyx.inputs.bodies import decoded, is_packed
 from sardonyx.inputs.messages import CONTENT_HEADERS, MessageReader, Reading, header_texts
 from sardonyx.model import to_microseconds
 from sardonyx.settings import Limits
@@ -49,6 +49,7 @@ class ReadTask:
         .add("stream", StringType())
         .add("timestamp_us", LongType())
         .add("payload", BinaryType())
+        .add("content_type", StringType())
     )
 
     def column(self, headers: Column, key: Column, value: Column) -> Column:
@@ -79,10 +80,12 @@ class ReadTask:
                     _LOG.warning("a record is dated by Kafka's timestamp, because %s", ignored[0].message)
                     has_warned = True
                 # A value that cannot be decoded stays, so that matching reports it.
-                payload = value and decoded(message._replace(payload=value), self.limits).payload
-                payload = None if payload is value else payload
+                plain = decoded(message._replace(payload=value), self.limits) if value else message
+                payload = None if plain.payload is value else plain.payload
+                content_type = plain.content_type if plain.content_type and is_packed(plain.payload or b"") else None
                 timestamp_us = message.timestamp and to_microseconds(message.timestamp)
-                rows.append((message.document_id or message.name or None, message.stream, timestamp_us, payload))
+                name = message.document_id or message.name or None
+                rows.append((name, message.stream, timestamp_us, payload, content_type))
                 if (size := size + len(payload or b"")) >= BATCH_BYTES:
                     yield pa.array(rows, kind)
                     rows, size = [], 0

@@ -115,6 +115,8 @@ class SplitTask:
     content: str | None = None
     """A column that holds the files themselves, and is left out of the result. `path` then only names them."""
     trims: bool = True
+    content_type: str | None = None
+    """A column that has the content type of `content`."""
 
     def __call__(self, batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
         """The documents of all files of one task, in order."""
@@ -141,7 +143,8 @@ class SplitTask:
         if self.content is not None:
             if (content := file.files[self.content][file.row].as_py()) is None:
                 return [Item("", None, MissingPayloadError("the payload is null"))]
-            return reader.items(as_bytes(content), path or "")
+            content_type = self.content_type and file.files[self.content_type][file.row].as_py()
+            return reader.items(as_bytes(content), path or "", content_type=content_type)
         self._note_opened(path, None)
         if file.error is not None:
             return [reader.failure(unreadable(file.error))]

@@ -101,6 +101,7 @@ def _documents(
         documents = _select(found, **columns)
         if is_split:
             documents = _decoded(documents, settings).select(*columns, "error", *["suffix"] * ("headers" in columns))
+            documents = documents.drop("content_type")
     if source.profile is not None and not settings.prefilter:  # the service unwraps what it is handed
         documents = unwrapped(documents, Profile.load(source.profile), settings.limits)
     if source.timestamp and (
@@ -135,6 +136,8 @@ def _with_headers(
     stated = {"stream": sf.coalesce(named, read["stream"], sf.lit(source.stream))}
     if is_binary:
         stated["payload"] = sf.coalesce(read["payload"], columns["payload"])
+    if is_binary and source.record is not None:
+        stated["content_type"] = read["content_type"]
     if settings.prefilter:
         stated |= {"key": sf.col("key"), "headers": own}
     else:
@@ -165,7 +168,8 @@ def _decoded(messages: DataFrame, settings: PipelineSettings) -> DataFrame:
     if not isinstance(kind, BinaryType | StringType):
         raise SettingsError(f"source.payload must be binary or a string, but it is {kind.simpleString()}")
     reader, named = _reader(settings, messages.sparkSession), messages.withColumnRenamed("payload", "content")
-    found = document_rows(named, reader, "document_id", content="content", suffix="suffix")
+    label = "content_type" if "content_type" in named.columns else None
+    found = document_rows(named, reader, "document_id", content="content", content_type=label, suffix="suffix")
     return found.withColumn("document_id", sf.concat("document_id", "suffix"))
 
 

@@ -12,6 +12,8 @@ from pydantic import Field, model_validator
 
 from sardonyx import _core
 from sardonyx.errors import DocumentError, NotWellFormedError
+from sardonyx.inputs.bodies import is_packed
+from sardonyx.inputs.charsets import apply_charset
 from sardonyx.inputs.containers import HEAD_BYTES, container_format, unpack
 from sardonyx.inputs.extraction import ends_as_json
 from sardonyx.inputs.feeds.links import public_url
@@ -181,7 +183,9 @@ class NumberedSource(Source):
         if response is None or is_served_as_page(response):
             return None
         self._served_at = self._clock.now()
-        return response.payload
+        if is_packed(response.payload):
+            return response.payload
+        return await self._context.work(apply_charset, response.payload, response.headers.get("Content-Type"))
 
     def _damage(self, payload: bytes) -> str | None:
         """Why a file is incomplete or cannot be unpacked, as when it is only partly uploaded."""
