@@ -1,0 +1,22 @@
+"""The properties of time hold for the engine in process."""
+
+import pytest
+
+from tests.simulation.cases import check_mixes, check_switch, each_switch
+from tests.support.simulator.runners.engine import EngineRunner
+from tests.support.simulator.scenario import SWITCHES
+
+
+@pytest.mark.parametrize("switch", each_switch("engine", SWITCHES))
+def test_one_switch(switch):
+    check_switch(EngineRunner(), switch, range(3))
+
+
+def test_mixes():
+    check_mixes(EngineRunner(), range(20))
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("first", range(0, 10_000, 250))
+def test_many_mixes(first):
+    check_mixes(EngineRunner(), range(first, first + 250))

@@ -1,0 +1,62 @@
+"""The simulator keeps its own promises, and notices a runner that is wrong."""
+
+from dataclasses import replace
+
+import pytest
+
+from tests.support.simulator import delivery, scenario
+from tests.support.simulator.checking import PropertyError, check
+from tests.support.simulator.model import CLOCK_SKEW, Event, Input, Query, World
+from tests.support.simulator.oracle import Oracle
+from tests.support.simulator.runners.engine import EngineRunner
+
+
+def test_a_seed_gives_one_scenario():
+    assert scenario.generate(5, scenario.SWITCHES) == scenario.generate(5, scenario.SWITCHES)
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_inputs_are_in_order_and_report_true_progress(seed):
+    made = scenario.generate(seed, set(scenario.SWITCHES) - {"retries"})
+    unread, lateness = list(made.world.events), made.world.lateness
+    for batch in (step for step in delivery.steps(made) if isinstance(step, delivery.Batch)):
+        for event in batch.events:
+            assert event == next(each for each in unread if each.input == event.input)
+            assert event.written <= batch.second and event.input not in batch.failing
+            unread.remove(event)
+        for event in unread:
+            progress = batch.behind.get(event.input, batch.second + CLOCK_SKEW[event.stream])
+            assert progress is None or event.second >= progress - lateness
+    assert (unread, batch.behind) == ([], {})
+
+
+def absences(window, right, *events):
+    query = Query("absent", f"s/request[id->a] NOT FOLLOWED BY{{a = b, {window}}} s/{right}[id->b]")
+    written = [Event(f"{name}{at}", "s", "s", at, at, f"<{name}><id>1</id></{name}>") for name, at in events]
+    oracle = Oracle(World(0, (Input("s", ("s",)),), tuple(written), (query,)))
+    return sorted(answer.documents[0] for answer in oracle.answers()), len(oracle.decided_by_ties())
+
+
+def test_the_oracle_admits_ties_only_with_a_lower_bound():
+    tie, overtaken = (("request", 5), ("reply", 5)), (("reply", 3), ("request", 5))
+    assert absences("9 s", "reply", *tie) == (["request5"], 1)
+    assert absences("0 s TO 9 s", "reply", *tie) == ([], 0)
+    assert absences("0 s TO 9 s", "reply", *overtaken) == (["request5"], 0)
+    assert absences("-2 s TO 9 s", "reply", *overtaken) == ([], 0)
+    assert absences("-2 s TO 9 s", "request", ("request", 3), ("request", 5)) == (["request5"], 0)
+
+
+class LosesShipments(EngineRunner):
+    name = "faulty"
+
+    def run(self, made):
+        events = tuple(event for event in made.world.events if event.stream != "depot")
+        return super().run(replace(made, world=replace(made.world, events=events)))
+
+
+def test_a_failure_names_its_seed_and_a_small_case():
+    with pytest.raises(PropertyError, match="seed 3 fails on faulty") as raised:
+        check(scenario.generate(3, {"ties", "restarts"}), LosesShipments())
+    small = str(raised.value).partition("A small case on faulty")[2]
+    assert 1 <= small.count("written to") <= 3
+    assert "Restart" not in small

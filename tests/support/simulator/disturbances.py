@@ -1,0 +1,116 @@
+"""What can go wrong between the inputs and the joins, from a seed."""
+
+from dataclasses import dataclass
+from random import Random
+
+from tests.support.simulator import queries
+from tests.support.simulator.model import Query
+
+HOLD_TIMEOUT = 300
+
+
+@dataclass(frozen=True)
+class Batching:
+    """Inputs are polled every `interval` seconds, and a batch takes up to `size` events of each."""
+
+    interval: int
+    size: int
+
+
+@dataclass(frozen=True)
+class Backlog:
+    """From `start` until `end`, an input is read at a quarter of the speed at which it is written."""
+
+    input: str
+    start: int
+    end: int
+
+
+@dataclass(frozen=True)
+class Outage:
+    """From `start` until `end`, reading an input fails."""
+
+    input: str
+    start: int
+    end: int
+
+
+@dataclass(frozen=True)
+class Retry:
+    """The last events that were read from an input are delivered again."""
+
+    input: str
+    second: int
+    count: int
+
+
+@dataclass(frozen=True)
+class Restart:
+    """The runner stops, and goes on from what it has stored."""
+
+    second: int
+    is_crash: bool
+
+
+@dataclass(frozen=True)
+class Edit:
+    """A subscription that is not part of the world is registered or replaced, or else removed."""
+
+    second: int
+    query: Query
+    is_removal: bool = False
+
+
+def _span(random, world):
+    start = random.choice((0, random.randint(0, world.end // 2)))
+    return start, start + random.randint(world.end // 3, world.end) + 1
+
+
+def _input(random, world):
+    return random.choice([each.name for each in world.inputs] + ["shop", "depot"])
+
+
+def _batches(random, world):
+    return [Batching(random.choice((2, 7, 30)), random.choice((1, 3, 100)))]
+
+
+def _backlogs(random, world):
+    return [Backlog(_input(random, world), *_span(random, world)) for _ in range(random.randint(1, 2))]
+
+
+def _outages(random, world):
+    return [Outage(_input(random, world), *_span(random, world)) for _ in range(random.randint(1, 2))]
+
+
+def _long_outages(random, world):
+    return [Outage(random.choice(("shop", "depot")), world.end // 2, world.end + HOLD_TIMEOUT + 60)]
+
+
+def _retries(random, world):
+    return [Retry(_input(random, world), random.randint(0, world.end), random.randint(1, 4)) for _ in range(4)]
+
+
+def _restarts(random, world):
+    return [Restart(random.randint(0, world.end), random.random() < 0.5) for _ in range(random.randint(1, 2))]
+
+
+def _edits(random, world):
+    return [Edit(random.randint(0, world.end), queries.bystander(random), random.random() < 0.3) for _ in range(4)]
+
+
+DISTURBANCES = {
+    "batches": _batches,
+    "backlogs": _backlogs,
+    "outages": _outages,
+    "long_outages": _long_outages,
+    "retries": _retries,
+    "restarts": _restarts,
+    "edits": _edits,
+}
+
+
+def generate(seed, names, world):
+    """The disturbances of some kinds. Each kind has its own random numbers, so it does not depend on the others."""
+    return tuple(
+        each for name, make in DISTURBANCES.items() if name in names for each in make(Random(f"{name} {seed}"), world)
+    )

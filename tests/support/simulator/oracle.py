@@ -1,0 +1,124 @@
+"""The notifications of a world. The oracle sees all events at once, so it needs no watermark."""
+
+import re
+from collections import Counter
+from functools import cache
+from typing import NamedTuple
+
+from lxml import etree
+
+from tests.support.oracles import join_reader
+from tests.support.oracles.join_queries import Message, Subscription
+from tests.support.oracles.joins import Definition, Reading, canonical, value_of
+from tests.support.simulator.model import GRACE
+
+_US = 1_000_000
+_FOREVER_US = 10**18
+_LOWER_BOUND = re.compile(r"(-?\d+) s TO ")
+_COPY = re.compile(r"<copy>\{(.*)\}</copy>")
+_read = cache(join_reader.read)
+
+
+class Answer(NamedTuple):
+    """A notification without its id. A derived document appears as the subscription, documents and result behind it."""
+
+    query: str
+    kind: str
+    documents: tuple
+    result: str | None
+    due: int | None
+
+    def __str__(self):
+        due = "" if self.due is None else f" due at {self.due} s"
+        return f"{self.query}: {self.kind} of {self.documents}{due}: {self.result}"
+
+
+class Oracle:
+    def __init__(self, world):
+        self._world = world
+        self._definition = Definition(lateness_us=_FOREVER_US)
+        self._bounds = {}
+        for query in world.queries:
+            if query.language == "xscl":
+                plain = _LOWER_BOUND.sub("", query.text)
+                self._definition.register(Subscription(query.id, _read(plain), query.stream))
+                if bound := _LOWER_BOUND.search(query.text):
+                    self._bounds[query.id] = int(bound[1])
+        self._definition.publish(Message(each.id, each.stream, each.second * _US, each.xml) for each in world.events)
+        self._definition.advance(_FOREVER_US)
+        self._plain = self._definition.notifications()
+
+    def answers(self):
+        """How often each answer is notified."""
+        found = Counter(self._matches())
+        for registered in self._definition.registered:
+            found += self._joined(registered, self._bounds.get(registered.subscription.id))
+        return found
+
+    def decided_by_ties(self):
+        """The absences that a lower bound of minus `grace` would have prevented."""
+        found = set()
+        for registered in self._definition.registered:
+            if registered.subscription.query.is_absence and registered.subscription.id not in self._bounds:
+                found.update(self._joined(registered, None) - self._joined(registered, -GRACE))
+        return found
+
+    def _joined(self, registered, lower_bound):
+        name = registered.subscription.id
+        if lower_bound is None:
+            notifications = [each for each in self._plain if each.subscription_id == name]
+        else:
+            notifications = _BoundedReading(self._definition, registered, lower_bound * _US).notifications()
+        answers = [
+            Answer(name, each.kind, *each.signature[1:], None if each.kind == "match" else each.timestamp_us // _US)
+            for each in notifications
+        ]
+        return Counter({each._replace(documents=()) for each in answers} if reports_pauses(name) else answers)
+
+    def _matches(self):
+        """Filters, and transformations that copy the nodes of a path."""
+        for query in (each for each in self._world.queries if each.language != "xscl"):
+            copy = _COPY.fullmatch(query.text)
+            path = etree.XPath(copy[1] if copy else query.text)
+            for event in self._world.events:
+                if query.stream in (None, event.stream) and (nodes := path(etree.fromstring(event.xml))):
+                    content = "".join(etree.tostring(node, encoding="unicode") for node in nodes)
+                    yield Answer(query.id, "match", (event.id,), copy and canonical(f"<copy>{content}</copy>"), None)
+
+
+def reports_pauses(query_id):
+    """Whether both blocks of an absence select the same nodes and key.
+
+    One pause then notifies once. A hash decides which of the tied heartbeats it names, so answers name none.
+    """
+    return query_id.startswith("silent")
+
+
+class _BoundedReading(Reading):
+    """A join whose last window has a lower bound, which is included."""
+
+    def __init__(self, definition, registered, lower_us):
+        super().__init__(definition, registered)
+        self._lower_us = lower_us
+
+    def partners(self, number, left):
+        if number < len(self.query.operators):
+            return super().partners(number, left)
+        operator = self.query.operators[-1]
+        return [
+            (row, batch)
+            for batch, rows in self.heard[number]
+            if self._lower_us <= (gap_us := rows[0].message.timestamp_us - left.timestamp_us) <= operator.window_us
+            for row in rows
+            if self.plan.holds(operator, left.rows, row) and (gap_us > 0 or not self._is_left_too(number, row))
+        ]
+
+    def _is_left_too(self, number, right):
+        """Whether the document of a right witness also matches the left block, with the same key."""
+        equalities = self.query.operators[-1].equalities
+        return any(
+            all(value_of(each.left, row.nodes) == value_of(each.right, right.nodes) for each in equalities)
+            for _, rows in self.heard[number - 1]
+            for row in rows
+            if row.message == right.message
+        )

@@ -1,0 +1,64 @@
+"""What a runner reports, in one form for all runners."""
+
+from dataclasses import dataclass, field
+from datetime import datetime
+
+from tests.support.oracles.joins import canonical
+from tests.support.simulator.model import START
+from tests.support.simulator.oracle import Answer, reports_pauses
+
+
+@dataclass(frozen=True)
+class Notified:
+    id: str
+    query: str
+    kind: str
+    documents: tuple[str, ...]
+    result: str | None
+    due: datetime | None
+    is_uncertain: bool = False
+
+
+@dataclass
+class Outcome:
+    notifications: list[Notified] = field(default_factory=list)
+    """All that were notified until every window had ended."""
+    dead_letters: list[tuple[str, str]] = field(default_factory=list)
+    """The kind and the document of each."""
+    left_over: dict[str, int] = field(default_factory=dict)
+    """The counters of the state that are not zero after the closing events, as far as the runner shows them."""
+
+    def answers(self, world):
+        """The notifications of the world's subscriptions, each with its answer.
+
+        Filters and transformations may repeat a notification under its id, for a retry. That counts once.
+        """
+        by_id = {each.id: each for each in self.notifications}
+        is_join = {query.id: query.language == "xscl" for query in world.queries}
+        joined = [each for each in self.notifications if is_join.get(each.query)]
+        matched = [each for each in by_id.values() if is_join.get(each.query) is False]
+        return [(each, _answer(each, by_id)) for each in joined + matched]
+
+
+def left_over(stats):
+    """Of the counters of joins, those that show witnesses or deadlines in the state."""
+    names = ("join_deadlines", "join_state_units", "join_state_series_values")
+    return {name: stats[name] for name in names if stats.get(name)}
+
+
+def _answer(notified, by_id):
+    documents = [_origin(by_id[name], by_id) if name in by_id else name for name in notified.documents]
+    if notified.kind == "total":
+        documents.sort(key=repr)
+    return Answer(
+        notified.query,
+        notified.kind,
+        () if reports_pauses(notified.query) else tuple(documents),
+        notified.result and canonical(notified.result),
+        notified.due and (notified.due - START).total_seconds(),
+    )
+
+
+def _origin(notified, by_id):
+    answer = _answer(notified, by_id)
+    return answer.query, answer.documents, answer.result

@@ -1,0 +1,100 @@
+"""What every runner promises about time. Each check yields the violations that it finds."""
+
+from collections import Counter
+from dataclasses import replace
+from typing import NamedTuple
+
+from tests.support.simulator import delivery
+from tests.support.simulator.disturbances import HOLD_TIMEOUT, Outage
+from tests.support.simulator.model import CLOCK_SKEW
+from tests.support.simulator.oracle import Oracle
+
+
+class Violation(NamedTuple):
+    rule: str
+    detail: str
+
+    def __str__(self):
+        return f"{self.rule}: {self.detail}"
+
+
+def violations(scenario, runner):
+    """Play a scenario, and check all properties."""
+    run = _Run(scenario, runner)
+    checks = (_equals_the_sorted_whole, _is_independent, _admits_uncertainty, _drains)
+    return [violation for check in checks for violation in check(run)]
+
+
+class _Run:
+    """An outcome beside the oracle's answers, for the subscriptions whose answers are promised."""
+
+    def __init__(self, scenario, runner):
+        self.scenario, self.runner, world = scenario, runner, scenario.world
+        self.outcome, self.oracle = runner.run(scenario), Oracle(world)
+        self.queries = [query for query in world.queries if runner.has_clock or not _is_hurried(query, world)]
+        names = {query.id for query in self.queries}
+        self.found = [(each, answer) for each, answer in self.outcome.answers(world) if each.query in names]
+        self.expected = Counter({answer: n for answer, n in self.oracle.answers().items() if answer.query in names})
+        is_long = any(each.end - each.start > HOLD_TIMEOUT for each in scenario.all(Outage))
+        self.hold_has_ended = is_long and runner.has_clock
+        self.exact = {query.id for query in self.queries if not self.hold_has_ended or _outlasts_holds(query)}
+
+
+def _is_hurried(query, world):
+    """Without a clock, a document of a stream that is ahead fires the deadlines of the other streams."""
+    skew = CLOCK_SKEW["archive" if "archive/" in query.text else "shop"]
+    return query.waits and any(CLOCK_SKEW[stream] > skew for each in world.inputs for stream in each.streams)
+
+
+def _outlasts_holds(query):
+    """Filters need no hold, and a plain absence waits for a failing input however long it takes."""
+    is_absence = "NOT FOLLOWED" in query.text and "NEXT" not in query.text
+    return query.language != "xscl" or (is_absence and query.producer is None)
+
+
+def _equals_the_sorted_whole(run):
+    """Any batch size, backlog, outage or restart gives the notifications of the sorted whole."""
+    found = Counter(answer for _, answer in run.found)
+    for rule, answers in (("false notification", found - run.expected), ("missing notification", run.expected - found)):
+        yield from (Violation(rule, str(answer)) for answer in answers if answer.query in run.exact)
+    batches = [step for step in delivery.steps(run.scenario) if isinstance(step, delivery.Batch)]
+    deliveries = Counter(event.id for batch in batches for event in batch.events)
+    for kind, document in run.outcome.dead_letters:
+        # A duplicate behind the watermark is reported as late.
+        if kind != "late_document" or not (deliveries[document] > 1 or run.hold_has_ended):
+            yield Violation("dead letter", f"{kind} for {document}")
+
+
+def _is_independent(run):
+    """Other streams, subscriptions and tenants change nothing: alone and undisturbed, a join gives the same ids."""
+    joins = [query for query in run.queries if query.language == "xscl" and query.id in run.exact]
+    if not (joins and run.runner.is_fast):
+        return
+    world, query = run.scenario.world, joins[run.scenario.seed % len(joins)]
+    queries = tuple(each for each in world.queries if each.id in (query.id, query.producer))
+    text = " ".join(f" {each.text}".replace(" /", f" {each.stream or '*'}/") for each in queries)
+    events = tuple(event for event in world.events if f"{event.stream}/" in text or "*/" in text)
+    alone = replace(run.scenario, world=replace(world, queries=queries, events=events), disturbances=())
+    ids = {each.id: answer for each, answer in run.runner.run(alone).answers(world) if each.query == query.id}
+    for each, answer in run.found:
+        if answer in ids.values() and each.id not in ids:
+            yield Violation("id depends on others", str(answer))
+
+
+def _admits_uncertainty(run):
+    """Where the runner could know that a partner may be missing, it says so."""
+    tied = run.oracle.decided_by_ties() if "marked_ties" in run.scenario.switches else ()
+    for each, answer in run.found:
+        if not each.is_uncertain and answer in tied:
+            yield Violation("silent tie", str(answer))
+        if not each.is_uncertain and answer not in run.expected and answer.query not in run.exact:
+            yield Violation("certain past a failing input", str(answer))
+    lost = run.expected - Counter(answer for _, answer in run.found)
+    if run.hold_has_ended and not run.outcome.dead_letters:
+        yield from (Violation("silent loss", str(answer)) for answer in lost if answer.query not in run.exact)
+
+
+def _drains(run):
+    """Once all inputs are caught up, every deadline fires and the state shrinks to its windows."""
+    if run.outcome.left_over:
+        yield Violation("state is left over", str(run.outcome.left_over))

@@ -1,0 +1,97 @@
+"""The subscriptions of a world: every operator at once, with random windows, streams and owners."""
+
+import re
+from dataclasses import replace
+
+from tests.support.simulator.model import TENANTS, Query
+
+ORDER, SHIP = "shop/order[id->a][sum->s]", "depot/ship[id->b][sum->p]"
+PAYMENT, BEAT = "shop/payment[id->c][sum->v]", "hosts/beat[id->{}][sum->{}]"
+WINDOWS = (1, 3, 8, 20)
+
+
+def choose(random, features):
+    """The subscriptions of a world with some features."""
+
+    def window():
+        return f"{random.choice(WINDOWS)} s"
+
+    first_beat, second_beat = BEAT.format("a", "x"), BEAT.format("b", "y")
+    joins = {
+        "near": f"{ORDER} JOIN{{a = b, {window()}}} {SHIP}",
+        "shipped": f"{ORDER} FOLLOWED BY{{a = b, {window()}}} {SHIP}",
+        "underpaid": f"{ORDER} FOLLOWED BY{{a = c WHERE v < s, {window()}}} {PAYMENT}",
+        "first-shipment": f"{ORDER} NEXT{{a = b, {window()}}} {SHIP}",
+        "changed": f"{first_beat} NEXT{{a = b WHERE x != y, {window()}}} {second_beat}",
+        "unshipped": f"{ORDER} NOT FOLLOWED BY{{a = b, {window()}}} {SHIP}",
+        "unpaid": f"{ORDER} NOT FOLLOWED BY{{a = c WHERE v >= s, {window()}}} {PAYMENT}",
+        "silent": f"SELECT <r>{{string($a)}}</r> FROM {first_beat} NOT FOLLOWED BY{{a = b, {window()}}} {second_beat}",
+        "frequent": f"{SHIP} GROUP{{b, {window()}}} HAVING count() >= 2",
+        "spent": f"{PAYMENT} GROUP{{c, {window()}}} HAVING sum(v) > 6",
+        "settled": f"{ORDER} FOLLOWED BY{{a = b, {window()}}} {SHIP} JOIN{{b = c, {window()}}} {PAYMENT}",
+        "unsettled": f"{ORDER} NEXT{{a = b, {window()}}} {SHIP} NOT FOLLOWED BY{{b = c, {window()}}} {PAYMENT}",
+    }
+    if "lower_bounds" in features:
+        for name, bound in (("at-once", 0), ("overtaken", -random.choice(WINDOWS))):
+            joins[f"shipped-{name}"] = f"{ORDER} FOLLOWED BY{{a = b, {bound} s TO {window()}}} {SHIP}"
+            joins[f"unshipped-{name}"] = f"{ORDER} NOT FOLLOWED BY{{a = b, {bound} s TO {window()}}} {SHIP}"
+        joins["silent-at-once"] = joins["silent"].replace("a = b, ", "a = b, 0 s TO ")
+    if "slow_clock" in features:
+        for name in ("shipped", "unshipped", "spent"):
+            joins[f"archive-{name}"] = _with_stream(joins[name], "archive")
+    queries = [
+        Query("large", "/order[sum > 3]", "xpath", random.choice((None, "shop"))),
+        Query("ids", "<copy>{/ship[sum > 2]/id}</copy>", "xquery", "depot"),
+        *(Query(name, text) for name, text in joins.items()),
+    ]
+    if "tenants" in features:
+        queries = [_with_owner(query, random) for query in queries]
+    if "unnamed_streams" in features:
+        queries += _unnamed(joins, features)
+    if "derived_streams" in features:
+        queries += _derived(joins, window)
+    return tuple(queries)
+
+
+def bystander(random):
+    """A subscription that comes and goes. It may share blocks with the others, and its results are not checked."""
+    window = f"{random.choice((1, 8, 600))} s"
+    text = random.choice(
+        (
+            f"{ORDER} NOT FOLLOWED BY{{a = b, {window}}} {SHIP}",
+            f"{ORDER} JOIN{{a = b, {window}}} {SHIP}",
+            f"{PAYMENT} GROUP{{c, {window}}} HAVING count() >= 2",
+            f"/unheard[id->a] NOT FOLLOWED BY{{a = b, {window}}} /unheard[id->b]",
+        )
+    )
+    return Query(f"bystander-{random.randrange(2)}", text)
+
+
+def _with_stream(text, stream):
+    return re.sub(r"\b(shop|depot)/", f"{stream}/", text)
+
+
+def _with_owner(query, random):
+    if query.language != "xscl":
+        return query
+    return replace(query, tenant=random.choice((None, "globex") if "archive/" in query.text else (None, *TENANTS)))
+
+
+def _unnamed(joins, features):
+    """Blocks without a stream. A join of all streams needs their clocks to agree."""
+    queries = [Query("unpaid-in-shop", _with_stream(joins["unpaid"], ""), stream="shop")]
+    if not features & {"slow_clock", "fast_clock"}:
+        queries += [Query(f"{name}-anywhere", _with_stream(joins[name], "")) for name in ("near", "unshipped", "spent")]
+        queries.append(Query("shipped-from-anywhere", joins["shipped"].replace("depot/", "/")))
+    return queries
+
+
+def _derived(joins, window):
+    overdue, spender = "overdue/result[order/id->a]", "spenders/result[key->a]"
+    return [
+        Query("overdue", f"{joins['unshipped']} PUBLISH overdue"),
+        Query("shipped-late", f"{overdue} FOLLOWED BY{{a = b, {window()}}} {SHIP}", producer="overdue"),
+        Query("abandoned", f"{overdue} NOT FOLLOWED BY{{a = c, {window()}}} {PAYMENT}", producer="overdue"),
+        Query("spenders", f"{joins['spent']} PUBLISH spenders"),
+        Query("rewarded", f"{spender} NEXT{{a = b, {window()}}} {SHIP}", producer="spenders"),
+    ]

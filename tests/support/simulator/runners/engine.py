@@ -1,0 +1,103 @@
+"""The engine in process, through a `Broker`."""
+
+import tempfile
+from datetime import timedelta
+from pathlib import Path
+
+from sardonyx import Broker, BrokerSettings, JoinSettings
+from sardonyx.model import to_microseconds
+from tests.support.simulator import delivery
+from tests.support.simulator.disturbances import Edit, Restart
+from tests.support.simulator.model import HORIZON, moment
+from tests.support.simulator.outcome import Notified, Outcome, left_over
+
+
+class EngineRunner:
+    name, has_clock, is_fast, can_shrink = "engine", False, True, True
+
+    def run(self, scenario):
+        run = _Run(scenario)
+        for step in delivery.steps(scenario):
+            match step:
+                case Restart():
+                    run.restart()
+                case Edit():
+                    run.edit(step)
+                case _:
+                    run.publish(step)
+        return run.finish()
+
+
+class _Run:
+    def __init__(self, scenario):
+        self._world, self._outcome = scenario.world, Outcome()
+        self._is_together, self._advances = scenario.seed % 2 == 0, scenario.seed % 4 < 2
+        self._queries = {query.id: query for query in self._world.queries}
+        self._broker = self._new_broker()
+
+    def publish(self, batch):
+        # A batch that counts as a whole may list its inputs one after the other.
+        events = sorted(batch.events, key=lambda event: event.input) if self._is_together else batch.events
+        self._report_progress(batch.behind)
+        self._note(self._broker.publish_many([event.document for event in events], together=self._is_together))
+
+    def restart(self):
+        with tempfile.TemporaryDirectory() as folder:
+            self._broker.save_state(path := Path(folder, "joins.state"))
+            self._broker = self._new_broker()
+            self._broker.restore_state(path)
+
+    def edit(self, edit):
+        if self._queries.pop(edit.query.id, None):
+            self._broker.unregister(edit.query.id)
+        if not edit.is_removal:
+            self._queries[edit.query.id] = edit.query
+            self._broker.register_many([edit.query.subscription])
+
+    def finish(self):
+        """Either an advance or the closing events must fire all deadlines."""
+        end = self._world.end + HORIZON
+        if self._advances:
+            self._note(self._broker.advance(moment(end)))
+        notified = list(self._outcome.notifications)
+        self._broker.unregister(self._queries.keys() - {query.id for query in self._world.queries})
+        # The state of a removed join may stay until its window ends.
+        for second in (end, end + 1000):
+            self.publish(delivery.Batch(second, self._world.closing_events(second), {}))
+        if self._advances:
+            self._outcome.notifications = notified
+        self._outcome.left_over = left_over(self._broker.stats())
+        return self._outcome
+
+    def _new_broker(self):
+        joins = JoinSettings(lateness=timedelta(seconds=self._world.lateness))
+        broker = Broker(BrokerSettings(joins=joins, threads=1))
+        refused = broker.register_many([query.subscription for query in self._queries.values()]).refused
+        self._outcome.dead_letters += [(letter.kind, letter.subscription_id) for letter in refused]
+        return broker
+
+    def _report_progress(self, behind):
+        if not hasattr(getattr(self._broker, "joins", None), "report_progress"):
+            return
+        from sardonyx.joins.progress import InputProgress
+
+        self._broker.joins.report_progress(
+            [
+                InputProgress(
+                    each.streams[0] if len(each.streams) == 1 else None,
+                    None if behind[each.name] is None else to_microseconds(moment(behind[each.name])),
+                )
+                for each in self._world.inputs
+                if each.name in behind
+            ]
+        )
+
+    def _note(self, report):
+        self._outcome.dead_letters += [(letter.kind, letter.document_id) for letter in report.dead_letters]
+        self._outcome.notifications += map(_notified, report)
+
+
+def _notified(each):
+    """A `Notification` cannot say that it is uncertain."""
+    documents = each.documents or (each.document_id,)
+    return Notified(each.notification_id, each.subscription_id, each.kind, documents, each.result, each.due)
