@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
 from functools import lru_cache
+from typing import NamedTuple
 
 import sqlalchemy as sa
 
@@ -178,7 +179,15 @@ def _letter_row(letter: DeadLetter) -> dict[str, object]:
     return row | {"message": f"{letter.message[: LONGEST_MESSAGE - 1]}…" if is_long else letter.message}
 
 
-def quarantine(connection: sa.Connection, document: Document, letter: DeadLetter) -> int:
+class Origin(NamedTuple):
+    """How the payload of a dead letter is to be decoded: by which source, and with which headers."""
+
+    source_id: str | None = None
+    content_type: str | None = None
+    content_encoding: str | None = None
+
+
+def quarantine(connection: sa.Connection, document: Document, letter: DeadLetter, origin: Origin | None = None) -> int:
     """Write the dead letter of a document that is not stored, once however often it comes; returns its number."""
     table = tables.dead_letter
     payload = (
@@ -197,4 +206,5 @@ def quarantine(connection: sa.Connection, document: Document, letter: DeadLetter
         same = same.where(table.c.payload.is_not_distinct_from(sa.bindparam("payload")))
         if known := connection.scalar(same.limit(1), {"payload": payload}):
             return int(known)
-    return int(connection.execute(sa.insert(table).returning(table.c.number), row | {"payload": payload}).scalar_one())
+    row |= {"payload": payload, **(origin or Origin())._asdict()}
+    return int(connection.execute(sa.insert(table).returning(table.c.number), row).scalar_one())

@@ -10,9 +10,9 @@ import sqlalchemy as sa
 from sqlalchemy.dialects import postgresql, sqlite
 
 from sardonyx.model import DeadLetter, Document
-from sardonyx.store.documents import quarantine
+from sardonyx.store.documents import Origin, quarantine
 from sardonyx.store.store import Store
-from sardonyx.store.tables import document, source, source_item, subscription
+from sardonyx.store.tables import dead_letter, document, source, source_item, subscription
 
 # Built once: building a statement costs more than running it.
 _KEY: dict[str, Any] = {"source_id": sa.bindparam("name"), "stream": sa.bindparam("in_stream")}
@@ -95,11 +95,18 @@ def set_followed(store: Store, is_followed: Callable[[str, str], bool], now: dat
     return ended
 
 
-def quarantine_all(store: Store, refused: Iterable[tuple[Document, DeadLetter]]) -> None:
+def quarantine_all(store: Store, refused: Iterable[tuple[Document, DeadLetter, Origin]]) -> None:
     """Write dead letters that keep their documents; each once, however often it comes."""
     with store.writing() as connection:
-        for each, letter in refused:
-            quarantine(connection, each, letter)
+        for each in refused:
+            quarantine(connection, *each)
+
+
+def origin_of(store: Store, number: int) -> Origin:
+    """How to decode the payload of a dead letter."""
+    asked = sa.select(*(dead_letter.c[name] for name in Origin._fields)).where(dead_letter.c.number == number)
+    with store.reading() as connection:
+        return Origin(*connection.execute(asked).one_or_none() or ())
 
 
 def payloads(store: Store, stream: str, document_ids: Iterable[str]) -> list[bytes]:

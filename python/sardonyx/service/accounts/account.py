@@ -32,7 +32,7 @@ from sardonyx.service.accounts.imports import with_options
 from sardonyx.service.accounts.plain_words import misunderstanding
 from sardonyx.service.accounts.suppression import suppression
 from sardonyx.service.areas.geometry import read_area
-from sardonyx.service.contracts.messages import REPLAYS, Message
+from sardonyx.service.contracts.messages import REPLAYS
 from sardonyx.service.publishing.deadlines import largest_timestamp
 from sardonyx.service.publishing.identity import content_id
 from sardonyx.service.publishing.once import KeyReader
@@ -170,23 +170,28 @@ class Account(Queries):
         None if the letter is about neither. If it succeeds, the letter is gone. Raises `InvalidFieldError` if the
         subscription is a join, suspended or removed.
         """
-        known = await asyncio.to_thread(self.dead_letter_payload, dead_letter)
+        known = await asyncio.to_thread(retries.refused_message, self, dead_letter, self.settings.broker.limits)
         if known is None:
             published = await asyncio.to_thread(self._retry, dead_letter)
             self.stages.log.look()
             return published
-        name, stream, payload = known
+        (message, source_id), supervisor = known, self.stages.supervisor
+        # A name that the store cannot hold is not kept.
+        name, stream = message.name or content_id(message.payload or b""), message.stream
+        named = message._replace(document_id=name)
         letter = await asyncio.to_thread(self.dead_letter, dead_letter)
-        if letter is not None and (source := self.stages.supervisor.extracting(stream, letter.message)):
-            result = await source.extract_again(Message(payload, name or "", stream=stream))
-            if isinstance(result, DeadLetter):
-                generation = self._publishing.population.broker.generation
-                return Published(name, stream, generation, refused=result, dead_letter=dead_letter)
+        result: Published | DeadLetter | None = message.fault
+        if result is None and letter is not None and (source := supervisor.extracting(stream, letter.message)):
+            result = await source.publish_again(message, extracts=True)
+        elif result is None and (source := supervisor.unpacking(source_id, message)):
+            result = await source.publish_again(named, extracts=False)
+        if isinstance(result, DeadLetter):
+            generation = self._publishing.population.broker.generation
+            return Published(name, stream, generation, refused=result, dead_letter=dead_letter)
+        if result is not None:
             await asyncio.to_thread(self.discard, dead_letter)  # a refused document has its own dead letter
             return result
-        # A name that the store cannot hold is not kept.
-        message = Message(payload, document_id=name or content_id(payload))
-        (again,) = await asyncio.to_thread(self.stages.intake.documents, message, stream, REPLAYS)
+        (again,) = await asyncio.to_thread(self.stages.intake.documents, named, stream, REPLAYS)
         published = await self.publish(again)
         if published.refused is None:
             await asyncio.to_thread(self.discard, dead_letter)

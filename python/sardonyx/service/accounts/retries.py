@@ -1,10 +1,12 @@
-"""Matches a subscription again with a stored document on which it was undecided."""
+"""Retries of dead letters: the message that was refused, and a subscription that was undecided on a document."""
 
 from __future__ import annotations
 
 from dataclasses import replace
 
 from sardonyx.errors import InvalidFieldError
+from sardonyx.inputs.bodies import decoded
+from sardonyx.inputs.messages import Message
 from sardonyx.model import DeadLetter, Document
 from sardonyx.service.accounts.backtesting import alone
 from sardonyx.service.areas.parts import PartSelector
@@ -14,13 +16,24 @@ from sardonyx.service.publishing.recipients import Recipients
 from sardonyx.service.publishing.references import References, Streams
 from sardonyx.service.tenants.registry import Owner
 from sardonyx.service.tenants.storage import no_room, row_bytes
+from sardonyx.settings import Limits
 from sardonyx.store.lookup import Lookup
 from sardonyx.store.notifications import resolving
 from sardonyx.store.reading.queries import Queries
 from sardonyx.store.records import Published
 from sardonyx.store.sizes import size_of
+from sardonyx.store.sources import origin_of
 
-__all__ = ["retry"]
+__all__ = ["refused_message", "retry"]
+
+
+def refused_message(queries: Queries, number: int, limits: Limits) -> tuple[Message, str | None] | None:
+    """The message of a dead letter as `decoded` gives it, and the source that may unpack it; None if there is none."""
+    if (known := queries.dead_letter_payload(number)) is None:
+        return None
+    (name, stream, payload), origin = known, origin_of(queries.store, number)
+    labels = {"content_type": origin.content_type, "content_encoding": origin.content_encoding}
+    return decoded(Message(payload, name or "", stream=stream)._replace(**labels), limits), origin.source_id
 
 
 def retry(queries: Queries, owner: Owner, streams: Streams, number: int, generation: int) -> Published | None:

@@ -10,10 +10,12 @@ from fastapi import APIRouter, Form, HTTPException, Request
 from fastapi.responses import RedirectResponse, Response
 
 from sardonyx.errors import InvalidFieldError
+from sardonyx.inputs.encoding import as_bytes
 from sardonyx.model import DeadLetter, Document
 from sardonyx.service.access.rules import Caller
 from sardonyx.service.access.stored import download, turn_by_number
 from sardonyx.service.accounts.account import Account
+from sardonyx.service.accounts.retries import refused_message
 from sardonyx.service.console.rendering import HEADERS, Pages, place, route_class
 from sardonyx.service.console.source_text import Mark, as_text, attachment, lines
 from sardonyx.service.publishing.identity import content_id
@@ -108,8 +110,8 @@ def router(pages: Pages) -> APIRouter:
         letter = account.dead_letter(number)
         if letter is None:
             raise HTTPException(404, f"there is no dead letter {number}; it may have been retried or discarded")
-        known = account.dead_letter_payload(number)
-        text = "" if known is None else as_text(known[2])
+        known = refused_message(account, number, account.settings.broker.limits)
+        text = "" if known is None else as_text(as_bytes(known[0].payload))
         shown, left_out = lines(text, _fault(text, letter.line, letter.column))
         return pages(
             request,

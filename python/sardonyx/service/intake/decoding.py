@@ -8,7 +8,7 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass
 
 from sardonyx.errors import DocumentError
-from sardonyx.inputs.bodies import contents, is_plain
+from sardonyx.inputs.bodies import contents, decoded, is_plain
 from sardonyx.inputs.documents import FileReader, Item
 from sardonyx.inputs.encoding import as_bytes
 from sardonyx.inputs.messages import with_suffix
@@ -83,7 +83,10 @@ class Decoder:
             yield message
             return
         named = message._replace(name=message.name or content_id(message.payload or b""))
-        for item in contents(named, self.reader, self.warn):
+        if (plain := decoded(named, self.reader.limits)).fault is not None:
+            yield plain
+            return
+        for item in contents(plain, self.reader, self.warn):
             if self.mask is not None and isinstance(item.payload, bytes):
                 yield self.part(named, item._replace(payload=self.mask(item.payload)))
             else:

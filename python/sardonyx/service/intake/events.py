@@ -12,6 +12,7 @@ from sardonyx.service.contracts.messages import Message
 from sardonyx.service.publishing.identity import Incoming, content_id, fingerprint, has_stated_id
 from sardonyx.service.publishing.stage import Publishing
 from sardonyx.store import sources
+from sardonyx.store.documents import Origin
 from sardonyx.store.lookup import Lookup
 from sardonyx.store.reading.queries import Queries
 
@@ -110,6 +111,6 @@ class Events:
         now = self._publishing.clock.now()
         reason = _SHARED_ID if document.stream in self.streams else LOST_EVENT
         text = f"{reason}. This is reported once a day ({now:%Y-%m-%d})"
-        sources.quarantine_all(self._store, [(document, DeadLetter("duplicate", text, document.document_id))])
+        sources.quarantine_all(self._store, [(document, DeadLetter("duplicate", text, document.document_id), Origin())])
         self._reported_at[document.stream] = now
         self._publishing.population.streams.warn(document, "duplicate", reason)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
-from functools import cached_property
+from functools import cached_property, partial
 
 from sardonyx.errors import DocumentError, InvalidFieldError
 from sardonyx.inputs.documents import FileReader
@@ -30,7 +30,7 @@ from sardonyx.service.publishing.stage import Publishing
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.settings import Limits
 from sardonyx.store import Store, sources
-from sardonyx.store.documents import LONGEST_NAME, is_storable, refusal
+from sardonyx.store.documents import LONGEST_NAME, Origin, is_storable, refusal
 from sardonyx.store.lookup import Lookup
 from sardonyx.store.reading.queries import Queries
 from sardonyx.store.records import Published
@@ -38,8 +38,7 @@ from sardonyx.store.records import Published
 __all__ = ["Intake", "whole"]
 
 _AT_A_TIME = 100
-
-_Refused = tuple[Document, DeadLetter]
+_LABEL_CHARACTERS = 4096
 
 
 class Intake:
@@ -164,14 +163,27 @@ class Intake:
         publish to `stream`. After an error, the same messages can be published again.
         """
         self._publishing.tenants.require_open(stream)
-        if decoder is not None and decoder.is_needed(messages):
-            portions, duplicates = decoder.portions(messages), 0
-            while portion := await asyncio.to_thread(next, portions, None):
-                duplicates += await self.publish(
-                    portion, stream, policy, before=before, results=results, is_polled=is_polled, mark=mark
-                )
-            return duplicates
-        documents, refused, by_content = await asyncio.to_thread(self._read_all, messages, stream, policy, is_polled)
+        commit = partial(self._commit, stream, policy, decoder and decoder.source, before, results, is_polled, mark)
+        if decoder is None or not decoder.is_needed(messages):
+            return await commit(messages)
+        portions, duplicates = decoder.portions(messages), 0
+        while portion := await asyncio.to_thread(next, portions, None):
+            duplicates += await commit(portion)
+        return duplicates
+
+    async def _commit(
+        self,
+        stream: str | None,
+        policy: Policy,
+        source: str | None,
+        before: Callable[[Sequence[Document]], None] | None,
+        results: list[Published] | None,
+        is_polled: bool,
+        mark: Callable[[Sequence[Document]], list[Document]] | None,
+        messages: Sequence[Message | Document],
+    ) -> int:
+        """As `publish`, for messages that the decoder of a `source` has decoded, unless they have a fault."""
+        documents, faulty, by_content = await asyncio.to_thread(self._read_all, messages, stream, policy, is_polled)
         duplicates = len(documents)
         for start in range(0, len(documents), _AT_A_TIME):
             some = documents[start : start + _AT_A_TIME]
@@ -185,9 +197,9 @@ class Intake:
                 if results is not None:
                     results += published
                 duplicates -= len(new)
-        if refused:
+        if refused := [_refused(message, stream, letter, source) for message, letter in faulty]:
             await asyncio.to_thread(sources.quarantine_all, self._store, refused)
-            self._log_refusals((document.document_id, document.stream, letter) for document, letter in refused)
+            self._log_refusals((document.document_id, document.stream, letter) for document, letter, _ in refused)
         return duplicates
 
     def _log_refusals(self, letters: Iterable[tuple[str, str | None, DeadLetter]]) -> None:
@@ -205,19 +217,19 @@ class Intake:
 
     def _read_all(
         self, messages: Sequence[Message | Document], stream: str | None, policy: Policy, is_polled: bool
-    ) -> tuple[list[tuple[Document, int]], list[_Refused], set[int]]:
+    ) -> tuple[list[tuple[Document, int]], list[tuple[Message, DeadLetter]], set[int]]:
         """The documents, each with its `since` and after those that it refers to, and the refused messages.
 
         The set has the `id()` of each document whose message `is_known_by_content`.
         """
         by_content: set[int] = set()
         found: list[tuple[Document, int]] = []
-        refused: list[_Refused] = []
+        refused: list[tuple[Message, DeadLetter]] = []
         for message in messages:
             if isinstance(message, Document):
                 found.append((message, 0))
             elif letter := self._fault(message):
-                refused.append(_refused(message, stream, letter))
+                refused.append((message, letter))
             else:
                 documents = self.documents(message, stream, policy)
                 if policy.skips_stored_contents and message.payload:
@@ -286,11 +298,19 @@ def _id(content: Content, position: int, name: str, is_given: bool, policy: Poli
     return given, policy.lengthens_given_ids and stated is not None and given == own
 
 
-def _refused(message: Message, stream: str | None, letter: DeadLetter) -> _Refused:
+def _refused(
+    message: Message, stream: str | None, letter: DeadLetter, source: str | None
+) -> tuple[Document, DeadLetter, Origin]:
     """A dead letter with its document. If a field is invalid, the source's own name and stream take its place."""
+    labels = (each and _storable(each[:_LABEL_CHARACTERS]) for each in (message.content_type, message.content_encoding))
+    origin = Origin() if message.fault is None else Origin(source, *labels)
     if letter.kind == "invalid_field":
         message = Message(message.payload, message.name, place=message.place)
     document = Document(_name(message), message.payload, message.stream or stream, message.timestamp)
     text = f"{message.place}: {letter.message}" if message.place else letter.message
-    text = text.encode(errors="backslashreplace").decode().replace("\0", "\\x00")  # databases refuse these
-    return document, replace(letter, message=text, document_id=document.document_id)
+    return document, replace(letter, message=_storable(text), document_id=document.document_id), origin
+
+
+def _storable(text: str) -> str:
+    """Databases refuse NUL and lone surrogates."""
+    return text.encode(errors="backslashreplace").decode().replace("\0", "\\x00")

@@ -73,13 +73,13 @@ class Extractor:
                 self._stored.popitem(last=False)
 
     def _steps(self, whole: Message | Document) -> Iterator[_Step]:
-        if isinstance(whole, Document) or whole.fault is not None:
+        if isinstance(whole, Document):
             yield whole, None
             return
 
         whole = decoded(whole._replace(name=whole.name or content_id(as_bytes(whole.payload))), self._limits)
         if whole.fault is not None:
-            yield whole, None
+            yield self._failed(whole, whole.fault), None
             return
         # The content type is that of the JSON, and says nothing of the files.
         whole, payload = whole._replace(content_type=None, content_encoding=None), as_bytes(whole.payload)

@@ -13,6 +13,7 @@ from functools import partial
 from typing import Any, TypeVar
 
 from sardonyx.errors import InvalidFieldError
+from sardonyx.inputs.bodies import is_packed
 from sardonyx.model import DeadLetter, Document
 from sardonyx.service.contracts.backoff import Backoff
 from sardonyx.service.contracts.messages import FILES, MESSAGES, Message
@@ -58,6 +59,10 @@ async def _written(blocking: Callable[..., _T], *arguments: Any) -> _T:
         writing.add_done_callback(lambda done: done.cancelled() or done.exception())
         await asyncio.wait([writing], timeout=_CLOSE_SECONDS)
         raise
+
+
+def _faults(messages: Sequence[Message | Document]) -> list[DeadLetter]:
+    return [each.fault for each in messages if isinstance(each, Message) and each.fault is not None]
 
 
 class Runner:
@@ -209,14 +214,24 @@ class Runner:
             await _written(self._first_poll.end)
             self._first_poll = None
 
-    async def extract_again(self, message: Message) -> Published | DeadLetter:
-        """Publish what the JSON of a dead letter holds or links to. Returns the first result, or why there is none.
+    def unpacks(self, message: Message) -> bool:
+        """Whether it would unpack a message, or split it into records."""
+        decoder = self._decoder
+        return decoder is not None and (decoder.reader.record is not None or is_packed(message.payload or b""))
 
+    async def publish_again(self, message: Message, *, extracts: bool) -> Published | DeadLetter:
+        """Publish the documents in the message of a dead letter. Returns the first result, or why there is none.
+
+        If it `extracts`, the message is JSON that holds or links to files.
         Raises `InvalidFieldError` if nothing of it is new, and what `Intake.publish` raises.
         """
-        assert self.extractor is not None
-        files = [each async for portion in self.extractor.portions([message]) for each in portion]
-        if faults := [each.fault for each in files if isinstance(each, Message) and each.fault is not None]:
+        assert self._decoder is not None
+        files: list[Message | Document] = [message]
+        if extracts and self.extractor is not None:
+            files = [each async for portion in self.extractor.portions(files) for each in portion]
+        # Nothing is written while all of it fails, so that the dead letter does not multiply.
+        first = await asyncio.to_thread(next, self._decoder.portions(files), list[Message | Document]())
+        if faults := _faults(files) or (_faults(first) if len(_faults(first)) == len(first) else []):
             return faults[0]
         policy, results = MESSAGES if self.poll_seconds is None else FILES, list[Published]()
         await self._shared.intake.publish(files, self.stream, policy, decoder=self._decoder, results=results)

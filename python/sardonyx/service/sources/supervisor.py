@@ -11,6 +11,7 @@ from contextlib import aclosing
 from dataclasses import replace
 
 from sardonyx.service.clock import Clock
+from sardonyx.service.contracts.messages import Message
 from sardonyx.service.contracts.sources import SourceSettings
 from sardonyx.service.intake.intake import Intake
 from sardonyx.service.publishing.outages import Progress
@@ -105,7 +106,13 @@ class Supervisor:
     def extracting(self, stream: str | None, fault: str) -> Runner | None:
         """The source with `extract` that wrote a dead letter with this stream and text, if it is still followed."""
         named = [each for each in self.runners if each.extractor is not None and fault.startswith(f"{each.name}: ")]
-        return next((each for each in named if each.stream == stream), named[0] if named else None)
+        return _of_stream(named, stream)
+
+    def unpacking(self, name: str | None, message: Message) -> Runner | None:
+        """The source with a name, if it is still followed, and would unpack or split a message. Does not block."""
+        return _of_stream(
+            [each for each in self.runners if each.name == name and each.unpacks(message)], message.stream
+        )
 
     def faults(self) -> Iterator[str]:
         """What `/readyz` says of the sources."""
@@ -144,3 +151,8 @@ class Supervisor:
         for name, stream in ended:
             into = f" (stream {stream})" if stream else ""
             _logger.warning("%s%s is no longer followed, since the settings and options do not name it", name, into)
+
+
+def _of_stream(runners: Sequence[Runner], stream: str | None) -> Runner | None:
+    """A header may have named another stream than the source's."""
+    return next((each for each in runners if each.stream == stream), runners[0] if runners else None)
