@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from sardonyx.routing import Sites
-from sardonyx.routing.heartbeats import Heartbeat, Watermark
+from sardonyx.routing.heartbeats import Heartbeat, Watermark, outdated_sites
 from sardonyx.routing.kafka import SiteSettings
 from sardonyx.routing.kafka.admin.propagation import End, Propagation
 from sardonyx.routing.kafka.control.announcements import Announcements, state_key
@@ -38,6 +38,21 @@ def test_a_stopped_site_hides_exactly_the_sites_behind_it(seed):
         assert last[site].stale(site, sites, 41, 2) == {one for one in NAMES if stopped in sites.path(site, one)}
         expected = {one: 1 if stopped in (one, *sites.path(one, site)) else 2 for one in NAMES}
         assert last[site].acknowledged(site, sites) == expected
+
+
+@pytest.mark.parametrize("seed", range(30))
+def test_every_site_learns_of_an_outdated_site_and_of_its_upgrade(seed):
+    pick = random.Random(seed)
+    sites, old = Sites(random_links(pick)), pick.choice(NAMES)
+    last = dict.fromkeys(NAMES, Heartbeat(0, sites.fingerprint, outdated=()))
+    for running, expected in ((NAMES.replace(old, ""), (old,)), (NAMES, ())):
+        last[old] = Heartbeat(0, sites.fingerprint)
+        for site in running * len(NAMES):
+            heard = {name: last[name] for name in sites.neighbours[site]}
+            outdated = outdated_sites(site, sites, last[site].outdated or (), heard)
+            last[site] = Heartbeat.from_bytes(replace(last[site], outdated=outdated).to_bytes())
+        assert {last[site].outdated for site in running} == {expected}
+        assert {outdated_sites(site, sites, last[site].outdated, {}) for site in running} == {expected}, "an outage"
 
 
 def test_the_slowest_worker_counts():

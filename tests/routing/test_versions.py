@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections import Counter
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
@@ -143,21 +144,77 @@ def test_projection_can_be_turned_off(options):
     assert travel(network, "paris", orders()).links["oslo"].value == orders().payload
 
 
-def test_routers_of_a_program_without_watermarks() -> None:
-    paris, oslo = (Router(site, Sites([("paris", "oslo")]), Broker()) for site in ("paris", "oslo"))
-    oslo.broker.register(former := _transformation(of(1, "$o/name")))
-    paris.learn(Interests.of("oslo", 1, tabular.table_of([former])))
-    (record,) = paris.route([Arrival(orders())])
+class Pair:
+    """Two routers of a program, which name no table version, and a projection on its way from one to the other."""
 
-    def results(arrival):
-        document = replace(orders(), payload=record.value, arrival=arrival)
-        records = oslo.route([Arrival(document, "paris", None, dict(record.headers)["parts"].decode())])
-        return [json.loads(one.value)["result"] for one in records]
+    def __init__(self):
+        paris, self.oslo = (Router(site, Sites([("paris", "oslo")]), Broker()) for site in ("paris", "oslo"))
+        self.oslo.broker.register(former := _transformation(of(1, "$o/name")))
+        paris.learn(Interests.of("oslo", 1, tabular.table_of([former])))
+        (self.record,) = paris.route([Arrival(orders())])
 
-    assert results(now := datetime.now(UTC)) == [NAME]
-    oslo.broker.register("s", "/invoice")
-    assert results(now) == [NAME]
-    assert results(now + timedelta(days=1)) == []
+    def edit(self, subscription):
+        with self.oslo.editing(subscription.subscription_id):
+            self.oslo.broker.register(subscription)
+
+    def results(self, days_later=0):
+        arrival = datetime.now(UTC) + timedelta(days=days_later)
+        document = replace(orders(), payload=self.record.value, arrival=arrival)
+        records = self.oslo.route([Arrival(document, "paris", None, dict(self.record.headers)["parts"].decode())])
+        return _results(Journey(Counter(one.value for one in records)))
+
+
+def test_a_router_keeps_a_version_that_has_answered(caplog):
+    pair = Pair()
+    assert pair.results() == [("s", NAME)] and not caplog.messages
+    pair.oslo.broker.register("s", "/invoice")
+    assert pair.results() == [("s", NAME)]
+
+
+@pytest.mark.parametrize("is_saved", [False, True])
+@pytest.mark.parametrize("changed", [_transformation(of(2, "$o/note")), Subscription("s", "//note")])
+def test_a_router_keeps_a_version_that_has_not_answered_yet(changed, is_saved, tmp_path, caplog):
+    pair = Pair()
+    pair.edit(changed)
+    if is_saved:
+        pair.oslo.save(tmp_path)
+        pair.oslo = Router.load(tmp_path)
+    assert pair.results() == [("s", NAME)] and not caplog.messages
+
+
+@pytest.mark.parametrize("is_saved", [False, True])
+def test_a_router_warns_of_a_change_that_it_has_not_seen(is_saved, tmp_path, caplog):
+    pair = Pair()
+    pair.oslo.broker.register("s", "//note")
+    if is_saved:
+        pair.oslo.save(tmp_path)
+        pair.oslo = Router.load(tmp_path)
+    pair.results()
+    pair.results()
+    (warning,) = caplog.messages
+    assert "outside Router.editing" in warning and "document '1'" in warning
+
+
+def test_a_sender_without_table_versions_may_have_been_cut_off():
+    pair = Pair()
+    pair.edit(_transformation(of(1, "string($o/name)")))
+    assert pair.results(days_later=1) == [("s", "c1")]
+    pair = Pair()
+    pair.edit(Subscription("s", "//note"))
+    ((name, text),) = pair.results(days_later=1)
+    assert name == "s" and "may not have known of the change" in text
+    assert pair.results(days_later=8) == []
+    with pair.oslo.editing("s"):
+        pair.oslo.broker.unregister("s")
+    assert pair.results(days_later=1) == []
+
+
+def test_a_forgotten_version_is_a_dead_letter_without_a_table_version_too(monkeypatch):
+    monkeypatch.setattr(versions, "MOST_BYTES", -1)
+    pair = Pair()
+    pair.edit(Subscription("s", "//note"))
+    ((name, text),) = pair.results()
+    assert name is None and "no longer kept" in text
 
 
 @pytest.mark.parametrize(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Container
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -97,6 +98,7 @@ def subscribe(
                 common.warn(
                     f"no worker of {site} is running. Unless it runs on Spark, nobody is notified until one does"
                 )
+            _warn_of_edits(settings.at(site), broker)
         if broker.index.joins:
             joins = [name for name in broker if broker[name].language == "xscl"]
             common.warn(f"joins run only where the site runs on Spark (route run --spark): {', '.join(joins[:10])}")
@@ -108,6 +110,26 @@ def subscribe(
     deadline = time.monotonic() + timeout
     in_force = [_await(settings.at(site), deadline, wait) for site in registered if wait or timeout]
     context.exit(codes.FAILED if wait and not all(in_force) else codes.REFUSED if refused else codes.FOUND)
+
+
+def _warn_of_edits(settings: SiteSettings, names: Container[str]) -> None:
+    """A site asks for no projections while another one is outdated, but earlier projections may still wait there."""
+    from sardonyx.kafka.clients import KafkaException
+    from sardonyx.routing.kafka.admin.propagation import outdated_transit_sites
+    from sardonyx.routing.kafka.admin.state import edited_transformations
+
+    try:
+        outdated = outdated_transit_sites(settings)
+        edited = edited_transformations(settings, names) if outdated else []
+    except KafkaException as error:
+        common.warn(f"cannot tell which versions the sites beside {settings.site} run: {error.args[0].str()}")
+        return
+    if edited:
+        common.warn(
+            f"{common.counted(len(edited), 'transformation')} edited, such as {edited[0]!r}, while "
+            f"{', '.join(outdated)} may run a version before 0.4. If projections from before the upgrade of "
+            f"{settings.site} still wait to pass there, they may give no result: publish those documents again"
+        )
 
 
 def _await(settings: SiteSettings, deadline: float, is_strict: bool) -> bool:

@@ -5,7 +5,8 @@ the document, or were not known where the part was made. One whose steps have be
 whenever it would on the document, though not the same: its remainder query then gives the result.
 
 A transformation that was edited after the part was made answers in the version that `history` chooses. A new
-subscription gets a dead letter if the part proves its interest in the document.
+subscription gets a dead letter if the part proves its interest in the document. So does an edited one if only its
+former version can answer, and the part does not tell whether it was made for that version.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ from sardonyx.routing.history import Candidates, History, newest_fitting
 from sardonyx.routing.parts import Part, lines_of, read_needs
 from sardonyx.routing.restructuring import TEMPLATE, Template
 from sardonyx.routing.table_versions import Position
-from sardonyx.routing.versions import Versions, held_version
+from sardonyx.routing.versions import KEPT_S, Versions, held_version
 from sardonyx.settings import BrokerSettings, Limits
 from sardonyx.subscriptions import tabular
 
@@ -46,6 +47,10 @@ _RENAMED = (
     "the subscription wanted this document, but was removed while a projection of the document was on its way, and a "
     "subscription that was registered meanwhile may need parts that the projection lacks; if that is its replacement, "
     "publish the document again. An edit that keeps the id loses no result"
+)
+_UNKNOWN_VERSION = (
+    "the subscription was changed, and only its former version can answer on this projection of the document; the site "
+    "that made it may not have known of the change, so publish the document again for a result"
 )
 _FORGOTTEN = (
     "subscriptions were changed after another site had left out parts of this document, and their former versions are "
@@ -95,11 +100,12 @@ def answers(
     found, too_late, answering = _evaluate(broker, documents, parts)
     for row, name in too_late:
         found[row][name] = _letter(_TOO_LATE, documents[row], name)
-    versions.watch(broker, answering)
+    addressed = [one.document_id for one, part in zip(documents, parts, strict=True) if part.is_for(site)]
+    versions.watch(broker, answering, addressed)
     history = versions.history()  # after matching, so that it has every edit that the broker had
     positions = [part.table.position(site, one.arrival) for one, part in zip(documents, parts, strict=True)]
-    if rows := [row for row, position in enumerate(positions) if history.has_edits_since(position)]:
-        candidates = history.candidates([positions[row] for row in rows], broker.settings)
+    if rows := [row for row, position in enumerate(positions) if history.has_edits_since(_earliest(position))]:
+        candidates = history.candidates([_earliest(positions[row]) for row in rows], broker.settings)
         by_version, _, _ = _evaluate(candidates.broker, [documents[row] for row in rows], [parts[row] for row in rows])
         for row, said in zip(rows, by_version, strict=True):
             overtaken = _Overtaken(history, candidates, documents[row], parts[row], positions[row])
@@ -111,8 +117,13 @@ def answers(
     return _reported(broker, documents, found)
 
 
+def _earliest(position: Position) -> Position:
+    """A position without an offset is an estimate: the sender may have been cut off for long."""
+    return position if position.offset is not None else Position(position.time - KEPT_S, None)
+
+
 class _Overtaken(NamedTuple):
-    """A part that was made before some edits."""
+    """A part that was, or may have been, made before some edits."""
 
     history: History
     candidates: Candidates
@@ -136,12 +147,16 @@ class _Overtaken(NamedTuple):
                 said[None] = answer
                 continue
             version = self.candidates.versions[key]
-            edits = self.candidates.edits(name := version.subscription_id, self.position)
+            edits = self.candidates.edits(name := version.subscription_id, _earliest(self.position))
             if version != newest_fitting(edits, self.fits):
                 continue
-            if (present := edits[0].after) is not None:
-                if present.stream not in (None, self.document.stream):
-                    continue  # the present version's answer is known without the document: nothing
+            present = edits[0].after
+            if present is not None and present.stream not in (None, self.document.stream):
+                continue  # the present version's answer is known without the document: nothing
+            if version != newest_fitting(self.candidates.edits(name, self.position), self.fits):
+                if present not in (None, version):
+                    said[name] = _letter(_UNKNOWN_VERSION, self.document, name)
+            elif present is not None:
                 said[name] = replace(answer, subscription_id=name) if isinstance(answer, DeadLetter) else answer
             elif self.history.may_have_successor(self.position, self.fits):
                 said[name] = _letter(_RENAMED, self.document, name)

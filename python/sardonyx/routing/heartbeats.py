@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from sardonyx.routing.sites import Sites
 
-__all__ = ["INTERVAL_S", "UNKNOWN", "Heartbeat", "Watermark", "expiry"]
+__all__ = ["INTERVAL_S", "UNKNOWN", "Heartbeat", "Watermark", "expiry", "outdated_sites"]
 
 INTERVAL_S = 1.0
 """The time between the heartbeats of a site, unless it has news."""
@@ -56,6 +56,8 @@ class Heartbeat:
     """Of the sender's topic `registrations`."""
     on_spark: bool = False
     """Whether the site runs on Spark, so that its consumer group has no members."""
+    outdated: tuple[str, ...] | None = None
+    """On each path, the first site that runs a version before 0.4. None if the sender does, or is a worker."""
 
     def to_bytes(self) -> bytes:
         """As a record's value."""
@@ -69,7 +71,8 @@ class Heartbeat:
             marks = {site: Watermark(float(mark[0]), int(mark[1])) for site, mark in given["watermarks"].items()}
             lagging = {site: _numbers(offsets) for site, offsets in given["lagging"].items()}
             more = _numbers(given["generations"]), str(given["topic_id"]), given["on_spark"] is True
-            return cls(float(given["time"]), str(given["links"]), marks, lagging, *more)
+            outdated = None if given.get("outdated") is None else tuple(map(str, given["outdated"]))
+            return cls(float(given["time"]), str(given["links"]), marks, lagging, *more, outdated)
         except (ValueError, LookupError, TypeError, AttributeError, OverflowError, RecursionError):
             return None
 
@@ -140,6 +143,17 @@ class Heartbeat:
             if (mark := self.watermarks.get(other)) is None
             or now > expiry(mark.time, len(sites.path(site, other)), stale_after_seconds)
         )
+
+
+def outdated_sites(
+    site: str, sites: Sites, former: Iterable[str], neighbours: Mapping[str, Heartbeat]
+) -> tuple[str, ...]:
+    """`Heartbeat.outdated` of a site, given the heartbeats of its neighbours. Behind a silent one, `former` holds."""
+    found: set[str] = set()
+    for name, behind in sites.behind(site, site).items():
+        said = neighbours[name].outdated if name in neighbours else former
+        found |= {name} if said is None else behind.intersection(said)
+    return tuple(sorted(found))
 
 
 def _numbers(given: Mapping[str, int]) -> dict[str, int]:

@@ -67,12 +67,12 @@ class History:
     """The oldest first."""
     recent: tuple[tuple[Watermark, Subscription], ...]
     """The last `RECENT` registrations."""
-    complete_from: int
-    """Edits before this offset may be missing."""
+    gap: Watermark | None
+    """Edits up to this change may be missing."""
     _candidates: Candidates | None = None
 
     def __reduce__(self) -> tuple[type[History], tuple[object, ...]]:
-        return History, (self.edits, self.recent, self.complete_from)
+        return History, (self.edits, self.recent, self.gap)
 
     def has_edits_since(self, position: Position) -> bool:
         """Whether a projection for this position was made before an edit."""
@@ -80,7 +80,7 @@ class History:
 
     def has_gap_since(self, position: Position) -> bool:
         """Whether edits from a position on may be missing."""
-        return position.offset is not None and position.offset < self.complete_from
+        return self.gap is not None and not position.includes(self.gap)
 
     def candidates(self, positions: Sequence[Position], settings: BrokerSettings) -> Candidates:
         """The versions for projections at these positions, and maybe more."""

@@ -5,8 +5,7 @@ from __future__ import annotations
 import json
 import time
 from collections import Counter, deque
-from collections.abc import Iterable, Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Any
@@ -27,7 +26,7 @@ from sardonyx.routing.records import Arrival, arrivals
 from sardonyx.routing.router import Router
 from sardonyx.routing.sharded_router import ShardedRouter
 from sardonyx.routing.sites import Sites
-from sardonyx.routing.versions import Registered, Versions, held_version
+from sardonyx.routing.versions import Versions
 from sardonyx.settings import BrokerSettings
 from sardonyx.subscriptions import tabular
 
@@ -91,8 +90,6 @@ class Network:
         self._sharded = {site: ShardedRouter(router, shards) for site, router in self.routers.items() if shards}
         self._capped = {site: CappedQueries(most_queries) for site in self.routers if most_queries is not None}
         self._projection = projection
-        self._offsets: Counter[str] = Counter()
-        """How many registrations and removals each site has had."""
         self._watermarks: dict[str, Watermark] = {}
         for router in self.routers.values():
             router.versions, router.watermarks = Versions(), self._watermarks
@@ -109,8 +106,9 @@ class Network:
         """Register a subscription at a site, as `Broker.register` does; the other sites learn of it at once."""
         if not isinstance(subscription, Subscription) and query is not None:
             subscription = Subscription(subscription, query, **fields)
-        with self._editing(site, [subscription.subscription_id] if isinstance(subscription, Subscription) else []):
-            self._router(site).broker.register(subscription)
+        router = self._router(site)
+        with router.editing([subscription.subscription_id] if isinstance(subscription, Subscription) else []):
+            router.broker.register(subscription)
         if isinstance(subscription, Subscription):
             self._announce(site, pa.Table.from_pylist([tabular.row_of(subscription)], schema=tabular.SCHEMA))
             self._propagate([site])
@@ -120,7 +118,7 @@ class Network:
         reports = {}
         for site, given in subscriptions.items():
             broker, own = self._router(site).broker, list(given)
-            with self._editing(site, [each.subscription_id for each in own]):
+            with self._router(site).editing([each.subscription_id for each in own]):
                 reports[site] = broker.register_many(own)
             held = (broker[name] for name in dict.fromkeys(each.subscription_id for each in own) if name in broker)
             self._announce(site, pa.Table.from_pylist(list(map(tabular.row_of, held)), schema=tabular.SCHEMA))
@@ -130,7 +128,7 @@ class Network:
     def unregister(self, site: str, subscription_ids: str | Iterable[str]) -> list[str]:
         """Remove subscriptions of a site; returns the ids that were not there."""
         names = [subscription_ids] if isinstance(subscription_ids, str) else list(subscription_ids)
-        with self._editing(site, names):
+        with self._router(site).editing(names):
             missing = self._router(site).broker.unregister(names)
         self._announce(site, tabular.SCHEMA.empty_table(), [name for name in names if name not in missing])
         self._propagate([site])
@@ -174,17 +172,6 @@ class Network:
             raise KeyError(f"there is no site {site!r}; the sites are {', '.join(self.routers)}")
         return self.routers[site]
 
-    @contextmanager
-    def _editing(self, site: str, names: list[str]) -> Iterator[None]:
-        """Tell the router of a site how these subscriptions change meanwhile."""
-        router = self._router(site)
-        former = {name: held_version(router.broker, name) for name in names}
-        yield
-        for name, before in former.items():
-            at = Watermark(time.time(), self._offsets[site])
-            router.versions.note(Registered(at, name, held_version(router.broker, name)), before)
-            self._offsets[site] += 1
-
     def _announce(self, site: str, subscriptions: pa.Table, withdrawn: Iterable[str] = ()) -> None:
         self._generations[site] += 1
         change = Change.of(site, self._generations[site], subscriptions, withdrawn)
@@ -214,7 +201,7 @@ class Network:
                 self.announced_bytes[other, site] += size
                 waiting[other] = None
         now = time.time()
-        self._watermarks.update((site, Watermark(now, self._offsets[site])) for site in self.routers)
+        self._watermarks.update((site, Watermark(now, one.versions.offset)) for site, one in self.routers.items())
 
 
 def _values(records: Iterable[Record], topic: str) -> list[dict[str, Any]]:

@@ -141,6 +141,10 @@ class Part:
         fields = {"sites": sorted(self.sites), "needs": _joined(self.needs), **steps}
         return with_version(json.dumps(fields), self.table)
 
+    def is_for(self, site: str) -> bool:
+        """Whether subscriptions of a site may have asked for it."""
+        return site in self.sites or LINK + site in self.sites
+
     def has(self, line: str) -> bool:
         """Whether it has all that a line asks for."""
         return _token(line) in self.needs or (_CONDITION in line and _token(_ALL_ITEMS) in self.needs)

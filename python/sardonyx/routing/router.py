@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager
 from dataclasses import replace
 from functools import cache
 from itertools import groupby
@@ -75,7 +76,7 @@ class Router:
         """Sites whose newest subscriptions the table may lack: the links to them take every document, whole."""
         self.watermarks: Mapping[str, Watermark] = {}
         """The subscriptions of other sites that the table is known to include; projections name them."""
-        self.versions: Versions = WatchedVersions()
+        self.versions: Versions = WatchedVersions(broker)
         """The recent edits of the transformations in `broker`."""
 
     @property
@@ -117,7 +118,8 @@ class Router:
         links = sorted(map(list, self.sites.links))
         needs = {site: sorted(lines) for site, lines in self.needs.items()}
         known = {"generations": self.generations, "needs": needs, "withdrawn_at": self.table.withdrawn_at}
-        write_json(root / _STATE, {"site": self.site, "links": links, **known, **files})
+        versions = self.versions.saved(self.broker)
+        write_json(root / _STATE, {"site": self.site, "links": links, **known, "versions": versions, **files})
         for name in files:
             clean(root / name)
 
@@ -145,7 +147,21 @@ class Router:
         router._set(state["site"], sites, broker, wanted, state["generations"])
         router.needs = {site: frozenset(lines) for site, lines in state.get("needs", {}).items()}
         router.table.withdrawn_at = state.get("withdrawn_at", {})
+        router.versions = WatchedVersions(broker, state.get("versions"))
         return router
+
+    def editing(self, subscription_ids: str | Iterable[str]) -> AbstractContextManager[None]:
+        """A context in which to register, replace or remove these subscriptions of `broker`, and no others.
+
+        The router keeps their former versions for a week, also through `save`, so that a projection that was made for
+        one still gives its result. After a change outside this context, it logs a warning at the next projection.
+
+        >>> oslo = Router("oslo", Sites([("paris", "oslo")]), Broker())
+        >>> with oslo.editing("names"):
+        ...     oslo.broker.register("names", "for $order in /order return $order/name", language="xquery")
+        """
+        names = [subscription_ids] if isinstance(subscription_ids, str) else subscription_ids
+        return self.versions.editing(self.broker, names)
 
     def learn(self, news: Interests | Change) -> bool:
         """Apply another site's interests, or a change of them; returns False if they are stale.

@@ -14,6 +14,7 @@ from sardonyx.routing.planner import Planner
 from sardonyx.routing.records import Arrival
 from sardonyx.routing.router import Router
 from sardonyx.routing.shards import LANE, Handover, Tickets, forwarder, match_handed
+from sardonyx.routing.versions import Versions
 from sardonyx.subscriptions import tabular
 
 __all__ = ["ShardedRouter"]
@@ -62,4 +63,5 @@ class ShardedRouter:
         places, nothing = partitions.place(table), Broker(broker.settings)
         self._shards = [Router(site, self._router.sites, Broker(broker.settings), nothing) for _ in range(self._count)]
         for number, shard in enumerate(self._shards):
+            shard.versions = Versions()  # in a `Network`, no edit overtakes a document
             shard.broker.register_many(table.filter(pc.equal(places, number)), stored=True)

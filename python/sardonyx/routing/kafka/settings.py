@@ -88,7 +88,8 @@ class SiteSettings(Settings, frozen=True):
         default=None,
         description="Whether other sites may cut documents down to what this site's transformations read. False: its "
         "subscriptions get whole documents. None: true if the topic `registrations` keeps the former versions of "
-        "edited transformations, with a `min.compaction.lag.ms` of at least an hour.",
+        "edited transformations, with a `min.compaction.lag.ms` of at least an hour. While any site runs a version "
+        "before 0.4, they get whole documents in any case.",
     )
     stale_after_seconds: float | None = Field(
         default=5,

@@ -52,7 +52,7 @@ class LatestHistory:
             if self._broadcast is not None:
                 self._broadcast.destroy()
                 self._broadcast = None
-            if history.edits or history.complete_from:
+            if history.edits or history.gap:
                 self._broadcast = self._spark.sparkContext.broadcast(history)
             self._history = history
         return self._broadcast

@@ -95,6 +95,9 @@ def _outages(settings: SiteSettings, site: str, known: InterestsTopic, now: floa
         if site == settings.site and (announced is None or settings.has_links(announced.links)):  # else reported
             yield f"the workers of {site} run with other `links` than this file: restart them"
         return
+    if site == settings.site and heartbeat.outdated:
+        text = "transformations get whole documents until %s is known to run version 0.4 or later"
+        clients.LOG.warning(text, ", ".join(heartbeat.outdated))
     for other in stale_sites(settings, known, now, site):
         if settings.site not in (site, other):
             continue

@@ -15,7 +15,15 @@ from sardonyx.routing.kafka.admin.state import SHORT_S, SILENT_S, has_workers
 from sardonyx.routing.kafka.control.announcements import HEARTBEAT, state_key
 from sardonyx.routing.kafka.settings import SiteSettings
 
-__all__ = ["End", "HeartbeatReader", "Propagation", "registrations_end", "wait_in_force", "wait_until_safe"]
+__all__ = [
+    "End",
+    "HeartbeatReader",
+    "Propagation",
+    "outdated_transit_sites",
+    "registrations_end",
+    "wait_in_force",
+    "wait_until_safe",
+]
 
 POLL_S = 0.1
 _TAIL = 64
@@ -87,6 +95,20 @@ def registrations_end(settings: SiteSettings) -> End:
     """An offset after all that is registered at a site by now. Raises `KafkaException`."""
     asked, topic = clients.admin(settings.cluster()), settings.topic("registrations")
     return End(clients.topic_id(settings.cluster(), topic), clients.high_watermarks(asked, topic, [0])[0])
+
+
+def outdated_transit_sites(settings: SiteSettings) -> list[str]:
+    """The sites with several links among `Heartbeat.outdated` of a site. Raises `KafkaException`."""
+    neighbours = settings.sites.neighbours
+    transit = [site for site, others in neighbours.items() if len(others) > 1 and site != settings.site]
+    if not transit:
+        return []
+    with closing(clients.reader(settings.cluster(), settings.group)) as consumer:
+        clients.partitions(consumer, settings.topic("interests"))  # names a missing topic or ACL
+        heartbeat = HeartbeatReader(settings, consumer).latest()
+    if heartbeat is None:
+        return []
+    return [site for site in transit if heartbeat.outdated is None or site in heartbeat.outdated]
 
 
 def wait_in_force(

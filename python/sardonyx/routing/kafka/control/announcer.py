@@ -14,7 +14,7 @@ from dataclasses import replace
 from sardonyx.kafka import clients
 from sardonyx.kafka.clients import LOG, KafkaException
 from sardonyx.routing.changes import SubscriptionChanges
-from sardonyx.routing.heartbeats import Heartbeat, Watermark
+from sardonyx.routing.heartbeats import Heartbeat, Watermark, outdated_sites
 from sardonyx.routing.kafka.catalog import Catalog, TopicWatch
 from sardonyx.routing.kafka.control.announcements import Announcement
 from sardonyx.routing.kafka.control.demand import Demand
@@ -54,7 +54,8 @@ class Announcer:
         self.leads = False
         self.on_spark = False
         self.projection = True
-        """Whether the site accepts projections; set it before `run`."""
+        """Whether the site accepts projections while no other site is outdated; set it before `run`."""
+        self._outdated: tuple[str, ...] = ()
 
     def run(self, aggregates: bool) -> None:
         """Announce whenever this process leads, until it is stopped. With `aggregates` the site has `routes`."""
@@ -80,8 +81,9 @@ class Announcer:
             term = stack.enter_context(closing(_Term(settings, self._sites, self._catalog, aggregates)))
             term.adopt_links(self._progress)
             by_link, demand = term.by_link(), self._demand
-            if demand is None or by_link != (demand.aggregator is not None):
-                demand = self._demand = Demand(settings, self._sites, by_link, self.projection)
+            if demand is None or by_link != (demand.aggregator is not None) or not self._fits(demand, term):
+                demand = self._demand = Demand(settings, self._sites, by_link)
+                self._fits(demand, term)
             topic_id = self._catalog.describe(topics[0])[0]
             if topic_id != demand.topic_id:
                 demand.topic_id, demand.offset = topic_id, clients.OFFSET_BEGINNING
@@ -109,6 +111,26 @@ class Announcer:
                 if announced is not None:
                     term.announce(demand)
                     term.beat(announced, self._workers, topic_id, self.on_spark)
+                    self._report(term.outdated)
+                    if not self._fits(demand, term):
+                        return
+
+    def _fits(self, demand: Demand, term: _Term) -> bool:
+        """Make `demand` ask for the form of documents that is safe now; False if it has to be built again for that.
+
+        After an edit, an outdated site drops the projections that wait there, and its own name no table version.
+        """
+        return demand.ask_for(projection=self.projection and not term.outdated)
+
+    def _report(self, outdated: tuple[str, ...]) -> None:
+        site = self._settings.site
+        if self.projection and outdated != self._outdated:
+            if outdated:
+                text = "%s: its transformations get whole documents until %s is known to run version 0.4 or later"
+                LOG.warning(text, site, ", ".join(outdated))
+            else:
+                LOG.info("%s: its transformations get projections again", site)
+        self._outdated = outdated
 
     def _is_loaded(self, offset: int) -> bool:
         """Whether all live workers have applied `registrations` before an offset."""
@@ -135,6 +157,11 @@ class _Term:
         last = self._known.heartbeat()
         # The copies outlive a term, and so do their watermarks.
         self._heartbeat = last if last and last.links == sites.fingerprint else Heartbeat(0, sites.fingerprint)
+        outdated = last.outdated if last else None if own else ()
+        self.outdated = settings.neighbours if outdated is None else outdated
+        """See `Heartbeat.outdated`. After an upgrade, each neighbour counts as outdated until it is heard."""
+        if last is None:  # an announcement without a heartbeat would look like that of an earlier release
+            self._write([], [self._empty_heartbeat()])
         self._pacer = Pacer()
         self._announced = Announcement(0, {}, {}, settings.sorted_links, settings.location, aggregates)
         # Announcements whose parts have expired or were deleted are written again in full: readers ignore them.
@@ -145,6 +172,10 @@ class _Term:
     def close(self) -> None:
         clients.concurrently(Neighbour.close, self._neighbours)
 
+    def _empty_heartbeat(self) -> tuple[bytes, bytes]:
+        """A record that vouches for no table."""
+        return heartbeat_record(Heartbeat(time.time(), self._sites.fingerprint, outdated=self.outdated))
+
     def adopt_links(self, progress: Callable[[], Progress]) -> None:
         """If the site's links have changed, drop the tables of the former trees, and tell the neighbours to do so."""
         if self._former is None:
@@ -153,7 +184,7 @@ class _Term:
             self._is_stale = True
             for name, copy in self._routes.tables.items():
                 self._write(self._routes.update(name, copy.replacing(ALL), 0), self._known.acknowledge(name, 0))
-            self._write([], [heartbeat_record(Heartbeat(time.time(), self._sites.fingerprint))])
+            self._write([], [self._empty_heartbeat()])
         if has_changed or self._former.unlinked is not None:
             neighbours, now = self._settings.neighbours, progress()
             unlinked = {link: ends for link, ends in now.positions.items() if link.partition(" ")[0] not in neighbours}
@@ -170,6 +201,7 @@ class _Term:
         def make() -> Heartbeat:
             site = self._settings.site
             heard = {one.name: last for one in self._neighbours if (last := one.heartbeat()) is not None}
+            older = {one.name: Heartbeat(0, "") for one in self._neighbours if one.has_no_heartbeat}
             return replace(
                 self._heartbeat,
                 time=round(time.time(), 3),
@@ -177,10 +209,11 @@ class _Term:
                 generations={name: copy.generation or 0 for name, copy in self._routes.tables.items()},
                 topic_id=topic_id,
                 on_spark=on_spark,
+                outdated=outdated_sites(site, self._sites, self.outdated, heard | older),
             ).merged(site, self._sites, heard, workers())
 
         if (heartbeat := self._pacer.due(make)) is not None:
-            self._heartbeat = heartbeat
+            self._heartbeat, self.outdated = heartbeat, heartbeat.outdated or ()
             self._write([], [heartbeat_record(heartbeat)])
 
     def by_link(self) -> bool:

@@ -70,6 +70,11 @@ class Neighbour:
         marks = {site: mark for site, mark in self._heartbeat.watermarks.items() if self.known.is_whole(site)}
         return replace(self._heartbeat, watermarks=marks)
 
+    @property
+    def has_no_heartbeat(self) -> bool:
+        """Whether it has announced itself without a heartbeat, as before version 0.3."""
+        return self._follower.is_current and self._heartbeat is None and self.name in self.known.by_site
+
     def changes(self, copy: SealedTable) -> tuple[Entries, int] | None:
         """What brings this site's copy of its table up to date, and the generation; None if there is no news."""
         table, announced = self.known.table, self.known.by_site.get(self.name)

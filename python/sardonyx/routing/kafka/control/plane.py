@@ -28,6 +28,7 @@ from sardonyx.routing.kafka.control.following import (
     AT_ONCE,
     POLL_S,
     follower,
+    mark_of,
     may_displace,
     note_edits,
     registrations,
@@ -232,7 +233,7 @@ class Control:
         note_edits(messages, self.subscriptions)
         for message in () if self._ready.is_set() else reversed(messages):
             if may_displace(message, self._lag_s):
-                self.subscriptions.versions.note_gap(clients.place_of(message)[2])
+                self.subscriptions.versions.note_gap(mark_of(message))
                 break
 
     def _learn(self) -> None:

@@ -209,7 +209,7 @@ class ShardIndex:
             if self._has_neighbours:
                 self.versions.note(change.record, before, is_own=change.subscription is not None)
                 if change.may_displace:
-                    self.versions.note_gap(change.offset)
+                    self.versions.note_gap(change.record.at)
             if before is not None or change.subscription is not None:
                 changed[name] = change.subscription
                 done.append(_Done(change, before, now))
