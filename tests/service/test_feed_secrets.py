@@ -6,12 +6,15 @@ import json
 from contextlib import aclosing
 
 import pytest
+from fastapi.testclient import TestClient
 
+from sardonyx.service import create_app
 from sardonyx.service.accounts.sources import preview
 from sardonyx.service.connectors.feed.numbered import NumberedSettings
 from sardonyx.service.contracts import SourceSettings
 from sardonyx.service.sources.masking import Secrets
 from tests.service.conftest import make
+from tests.support.containers import zipped
 from tests.support.feeds import Poller, atom, item, rss, run, serving, stored
 
 TOKEN = "made-up-token-1234"
@@ -46,6 +49,7 @@ def test_the_token_does_not_reach_the_store(tmp_path, body, profile, options, co
         await poller.look()
         await poller.look()
         assert (len(stored(service)), len(service.dead_letters())) == counts
+        assert service.sources()[0].repairs == "masked_secret"
         assert not is_stored(service)
 
     run(tmp_path, test, profile)
@@ -94,9 +98,49 @@ def test_a_compressed_file_is_masked(tmp_path, is_linked, record):
         await Poller(service, "s", source).look()
         (only,) = stored(service)
         assert b">***</note>" in service.document(only.number).payload
-        assert not is_stored(service)
+        assert (is_stored(service), service.sources()[0].repairs) == (False, "masked_secret")
 
     run(tmp_path, test, None)
+
+
+@pytest.mark.parametrize("record", [None, "note"])
+@pytest.mark.parametrize("is_numbered", [False, True])
+def test_the_names_of_members_and_the_warnings_are_masked(tmp_path, caplog, is_numbered, record):
+    async def test(service, _, site):
+        site.put("/1", zipped({f"{TOKEN}.txt": b"text", f"{TOKEN}.xml": b"<note/>"}))
+        source = (
+            NumberedSettings(numbered=f"{site.url}/{{n}}{QUERY}", first=1, record=record)
+            if is_numbered
+            else SourceSettings(feed=f"{site.url}/1{QUERY}", record=record)
+        )
+        await Poller(service, "s", source).look()
+        assert (len(stored(service)), is_stored(service)) == (1, False)
+
+    run(tmp_path, test, None)
+    assert ("***.txt' is skipped" in caplog.text, TOKEN in caplog.text) == (True, False)
+
+
+def test_masking_is_shown_beside_repairs_until_it_is_turned_off(tmp_path):
+    async def state(site, body, **options):
+        site.put("/feed", body)
+        source = {"feed": f"{site.url}/feed{QUERY}", **options}
+        service = make(tmp_path, streams={"s": {"sources": [source]}})
+        async with aclosing(service.stages.supervisor.shared):
+            await Poller(service, "s", SourceSettings(**source)).look()
+        console = TestClient(create_app(service))
+        console.get("/sign-in", params={"code": service.keys.sign_in_code()})
+        pages = [console.get(page).text for page in ("/", "/sources")]
+        await service.close()
+        return {("Not well-formed" in each, "repeats a password or token" in each) for each in pages}
+
+    async def test():
+        async with serving() as site:
+            assert await state(site, rss(item("1"))) == {(False, False)}
+            assert await state(site, rss(item("2", f"{TOKEN} & more"))) == {(True, True)}
+            assert await state(site, rss(item("1"))) == {(False, True)}
+            assert await state(site, FEED, mask_secrets=False) == {(False, False)}
+
+    asyncio.run(test())
 
 
 def test_a_preview_is_masked(tmp_path):
@@ -104,6 +148,7 @@ def test_a_preview_is_masked(tmp_path):
         site.put("/feed", FEED)
         found = (await preview(service, f"{site.url}/feed{QUERY}")).found
         assert (found.title, found.entries[0].title) == ("/feed?feed_token=***", "For ***")
+        assert found.repairs == ("masked_secret",)
 
     run(tmp_path, test)
 
@@ -121,8 +166,8 @@ def test_spellings_of_secrets_are_masked_and_words_are_not(text, masked):
     url = "http://ana:rain@host/?token=a%2Fb%26c%3D0123456789&key=thunderstorms"
     secrets = Secrets([url], {"Authorization": f"Bearer {TOKEN}", "Accept": "application/xml"})
     assert secrets.mask(text) == masked
-    for codec in ("utf-8", "utf-16"):
-        assert secrets.mask(text.encode(codec)) == masked.encode(codec)
+    for codec in ("utf-8", "utf-16", "utf-16-le", "utf-16-be", "utf-32"):
+        assert secrets.mask(f"<a>{text}".encode(codec)) == f"<a>{masked}".encode(codec)
 
 
 def test_names_in_a_key_or_a_cookie_stay_data():

@@ -76,7 +76,10 @@ class SourceStatus(Model):
     warnings: list[str] = Field(
         default=[], description="Why its status is `warning`, such as a destination that is not durable, or a loss."
     )
-    repairs: list[str] = Field(description="The kinds of faults that were repaired in the last response.")
+    repairs: list[str] = Field(
+        description="The kinds of faults that were repaired in the last response, and `masked_secret` once a secret "
+        "that the server repeats was replaced by `***`."
+    )
     withheld_count: int | None = Field(description="How many documents its first poll has stored without notifying.")
 
 
@@ -107,7 +110,7 @@ class FeedPreview(Model):
     stream: str | None = Field(description="The stream that it would be published to.")
     entry_count: int = Field(description="How many entries it has now.")
     entries: list[EntryExcerpt] = Field(description="The first five.")
-    repairs: list[str] = Field(description="The kinds of faults that had to be repaired.")
+    repairs: list[str] = Field(description="The kinds of faults that had to be repaired, and `masked_secret`.")
 
 
 class RefusedOutline(Model):

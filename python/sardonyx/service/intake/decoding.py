@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Callable, Collection, Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass, replace
+from typing import Protocol, TypeVar
 
 from sardonyx.errors import DocumentError
 from sardonyx.inputs.bodies import contents, decoded, is_plain
@@ -16,13 +17,25 @@ from sardonyx.model import DeadLetter, Document
 from sardonyx.service.contracts.messages import Message
 from sardonyx.service.publishing.identity import content_id
 
-__all__ = ["PORTION_BYTES", "Decoder", "size_of"]
+__all__ = ["PORTION_BYTES", "Decoder", "Mask", "size_of"]
 
 _logger = logging.getLogger("sardonyx")
 PORTION_BYTES = 16 * 1024 * 1024
 _DOCUMENT_BYTES = 4096
 """What a document counts beside its payload."""
 _WARNING_SECONDS = 60.0
+_Text = TypeVar("_Text", bound=bytes | str)
+
+
+class Mask(Protocol):
+    """Hides the secrets of a source."""
+
+    def __call__(self, payload: _Text, /) -> _Text:
+        """The same object if it has none."""
+
+
+def _unmasked(payload: _Text, /) -> _Text:
+    return payload
 
 
 @dataclass(slots=True)
@@ -35,8 +48,8 @@ class Decoder:
     """None: except in `event_streams`."""
     event_streams: Collection[str | None] = ()
     """With None if the source's own stream is among them."""
-    mask: Callable[[bytes], bytes] | None = None
-    """Hides the source's secrets in what `portions` unpacks."""
+    mask: Mask = _unmasked
+    """For what `portions` unpacks, with its names and faults, and for warnings."""
     _warned_at: float = float("-inf")
 
     def is_needed(self, messages: Sequence[Message | Document]) -> bool:
@@ -87,16 +100,17 @@ class Decoder:
             yield plain
             return
         for item in contents(plain, self.reader, self.warn):
-            if self.mask is not None and isinstance(item.payload, bytes):
-                yield self.part(named, item._replace(payload=self.mask(item.payload)))
-            else:
-                yield self.part(named, item)
+            payload = self.mask(item.payload) if isinstance(item.payload, bytes) else item.payload
+            part = self.part(named, Item(self.mask(item.member), item.record, payload))
+            yield (
+                part._replace(fault=replace(fault, message=self.mask(fault.message))) if (fault := part.fault) else part
+            )
 
     def warn(self, warning: str) -> None:
         """Log what is skipped, without repeating it for every message."""
         if time.monotonic() >= self._warned_at + _WARNING_SECONDS:
             self._warned_at = time.monotonic()
-            _logger.warning("%s: %s (logged at most once a minute)", self.source, warning)
+            _logger.warning("%s: %s (logged at most once a minute)", self.source, self.mask(warning))
 
 
 def size_of(payload: object) -> int:

@@ -13,6 +13,7 @@ from typing import Any, ParamSpec, TypeVar
 from sardonyx.service.clock import Clock
 from sardonyx.service.intake.intake import Intake
 from sardonyx.service.settings import ServiceSettings
+from sardonyx.service.sources.masking import Masker
 from sardonyx.service.sources.memory import Memory
 from sardonyx.service.tenants.throttle import Throttle
 from sardonyx.store.store import Store
@@ -85,6 +86,7 @@ class Context:
     """Held while the source parses or stores."""
     tenancy: Tenancy | None = None
     """None for a source of the operator."""
+    masker: Masker = field(default_factory=Masker)
 
     async def work(self, blocking: Callable[_P, _T], *args: _P.args, **kwargs: _P.kwargs) -> _T:
         """Call a blocking function as one of the workers."""

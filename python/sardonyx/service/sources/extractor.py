@@ -21,7 +21,7 @@ from sardonyx.service.sources.context import Shared
 from sardonyx.service.sources.fetching import REQUESTS_PER_HOST, FetchError
 from sardonyx.service.sources.health import printable
 from sardonyx.service.sources.links import Downloader, OnRetry
-from sardonyx.service.sources.masking import secrets_of
+from sardonyx.service.sources.masking import Masker
 
 __all__ = ["Extractor"]
 
@@ -39,11 +39,11 @@ class Extractor:
     retried through that source.
     """
 
-    def __init__(self, shared: Shared, source: SourceSettings, decoder: Decoder) -> None:
+    def __init__(self, shared: Shared, source: SourceSettings, decoder: Decoder, masker: Masker) -> None:
         assert source.extract is not None
         self._extract, self._decoder = source.extract, decoder
         self._limits, self._downloader = shared.settings.broker.limits, Downloader(shared, source)
-        self._secrets = secrets_of(source)
+        self._secrets, self._mask = masker.secrets, masker
         self.expects_duplicates = source.extract in ANNOUNCEMENTS
         """Several servers announce each file."""
         self._stored: OrderedDict[_File, None] = OrderedDict()
@@ -88,15 +88,15 @@ class Extractor:
             self._decoder.warn(f"{whole.name + suffix!r} is skipped: {reason}")
 
         for each in extracted(io.BytesIO(payload), self._extract, self._limits, skip):
-            message = self._decoder.part(whole, Item(each.suffix, None, each.message or payload))
+            message = self._decoder.part(whole, Item(self._mask(each.suffix), None, each.message or payload))
             if each.name:
-                message = message._replace(name=self._secrets.mask(each.name), since=0)
+                message = message._replace(name=self._mask(each.name), since=0)
             if isinstance(each.content, DocumentError):
                 yield self._failed(message, DeadLetter.of(each.content)), None
             elif isinstance(each.content, Link):
                 yield message, each.content._replace(url=self._secrets.unmask(each.content.url))
             else:
-                yield message._replace(payload=self._secrets.mask(each.content)), None
+                yield message._replace(payload=self._mask(each.content)), None
 
     async def _first(self, copies: Sequence[_Step], on_retry: OnRetry | None) -> list[Message | Document]:
         """The first copy of a file that arrives, or else the faults of all copies."""
@@ -119,7 +119,7 @@ class Extractor:
             return message
         try:
             if payload := await self._downloader.download(link, on_retry):
-                return message._replace(payload=await asyncio.to_thread(self._secrets.mask, payload))
+                return message._replace(payload=await asyncio.to_thread(self._mask, payload))
             reason = f"{link.url} is empty"
         except FetchError as error:
             reason = str(error)
@@ -127,9 +127,7 @@ class Extractor:
 
     def _failed(self, message: Message, letter: DeadLetter) -> Message:
         place = ": ".join(dict.fromkeys(filter(None, (self._decoder.source, message.place))))
-        return message._replace(
-            payload=message.payload and self._secrets.mask(message.payload), fault=letter, place=place
-        )
+        return message._replace(payload=message.payload and self._mask(message.payload), fault=letter, place=place)
 
 
 def _is_file(message: Message | Document) -> bool:

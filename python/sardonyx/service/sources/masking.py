@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import codecs
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
@@ -13,7 +12,10 @@ from xml.sax.saxutils import escape
 from sardonyx.inputs.containers import HEAD_BYTES, container_format
 from sardonyx.inputs.feeds.links import split_credentials, tokens_of
 
-__all__ = ["Secrets", "secrets_of"]
+__all__ = ["MASKED", "Masker", "Secrets", "secrets_of"]
+
+MASKED = "masked_secret"
+"""Stands among the repairs of a source whose server has repeated a secret."""
 
 _Payload = TypeVar("_Payload", bound=bytes | str)
 _MASK = "***"
@@ -21,7 +23,9 @@ _LONG = 12
 """A shorter secret may be an ordinary word, and is masked only where it has its place in a URL."""
 _SECRET_HEADER = re.compile(r"(authorization|auth|key|password|secret|token)$", re.IGNORECASE)
 _SECRET_COOKIE = re.compile(r"auth|key|login|pass|secret|sess|sid|token", re.IGNORECASE)
-_UTF16 = {codecs.BOM_UTF16_LE: "utf-16-le", codecs.BOM_UTF16_BE: "utf-16-be"}
+_WIDE_STARTS = {
+    start.encode(codec): codec for codec in ("utf-32-le", "utf-32-be", "utf-16-le", "utf-16-be") for start in "\ufeff<"
+}
 
 
 class Secrets:
@@ -56,9 +60,13 @@ class Secrets:
         pattern = "|".join(sorted(patterns, key=lambda each: -len(patterns[each])))
         self._in_text, self._in_bytes = re.compile(pattern, re.ASCII), re.compile(pattern.encode(errors="replace"))
 
+    def __bool__(self) -> bool:
+        """Whether there are any."""
+        return bool(self._in_text.pattern)
+
     def mask(self, payload: _Payload) -> _Payload:
         """A text or document with `***` in place of each secret. Archives and compressed files stay as they are."""
-        if not self._in_text.pattern:
+        if not self:
             return payload
         masked = self._in_text.sub(_MASK, payload) if isinstance(payload, str) else self._mask_bytes(payload)
         return payload if masked == payload else cast("_Payload", masked)
@@ -66,7 +74,7 @@ class Secrets:
     def _mask_bytes(self, payload: bytes) -> bytes:
         if container_format(payload[:HEAD_BYTES]) is not None:
             return payload
-        if codec := _UTF16.get(payload[:2]):
+        if codec := _WIDE_STARTS.get(payload[:4]) or _WIDE_STARTS.get(payload[:2]):
             with suppress(UnicodeError):
                 return self.mask(payload.decode(codec)).encode(codec)
         return self._in_bytes.sub(_MASK.encode(), payload)
@@ -74,6 +82,19 @@ class Secrets:
     def unmask(self, url: str) -> str:
         """A link from a dead letter with its query's tokens back in place, so that it can be retried."""
         return re.sub(r"(?<=[?&])([\w-]+)=\*\*\*", lambda it: f"{it[1]}={self._tokens.get(it[1], _MASK)}", url)
+
+
+class Masker:
+    """Masks what the server of one source has sent, and notes whether that has changed anything. Thread-safe."""
+
+    def __init__(self, secrets: Secrets | None = None) -> None:
+        self.secrets, self.has_masked = secrets or Secrets(), False
+
+    def __call__(self, payload: _Payload) -> _Payload:
+        """As `Secrets.mask`."""
+        if (masked := self.secrets.mask(payload)) is not payload:
+            self.has_masked = True
+        return masked
 
 
 def secrets_of(settings: object) -> Secrets:

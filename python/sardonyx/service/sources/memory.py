@@ -8,6 +8,7 @@ from datetime import datetime, timedelta
 from typing import Any
 
 from sardonyx.service.clock import Clock
+from sardonyx.service.sources.masking import MASKED
 from sardonyx.store import sources
 from sardonyx.store.store import Store
 
@@ -47,7 +48,11 @@ class Memory:
         self.checked_at: datetime | None = row.checked_at
         self.succeeded_at: datetime | None = row.succeeded_at
         """When the source had last been read without an error, when this was loaded."""
-        self.repairs: str | None = row.repairs
+        kinds = (row.repairs or "").split()
+        self.repairs = " ".join(each for each in kinds if each != MASKED) or None
+        """Those of the last response."""
+        self.has_masked = MASKED in kinds
+        """Whether a secret was masked in any response."""
         self.backlog_since: datetime | None = row.backlog_since
         """When a first poll began that does not notify, until it is complete."""
         has_partial_error = row.error is not None and not row.failures
@@ -97,7 +102,8 @@ class Memory:
         now = self._clock.now()
         self.failures = 0 if error is None or is_partial else self.failures + 1
         self.due_at = now + next_look
-        is_quiet = not self._unsaved and error is None and self._written == (None, self.repairs)
+        repairs = " ".join(filter(None, (self.repairs, MASKED if self.has_masked else None))) or None
+        is_quiet = not self._unsaved and error is None and self._written == (None, repairs)
         if is_quiet and self._written_at is not None and now - self._written_at < _QUIET:
             self.quiet_poll = (now, self.due_at)
             return
@@ -108,7 +114,7 @@ class Memory:
             "due_at": self.due_at,
             "failures": self.failures,
             "error": error,
-            "repairs": self.repairs,
+            "repairs": repairs,
         }
         if error is None:
             values["succeeded_at"] = now
@@ -121,4 +127,4 @@ class Memory:
         }
         sources.save(self._store, self.source_id, self.stream, values, changed, self._unsaved - changed.keys())
         self._unsaved, self.quiet_poll = set(), None
-        self._written_at, self._written = now, (error, self.repairs)
+        self._written_at, self._written = now, (error, repairs)

@@ -25,6 +25,7 @@ from sardonyx.service.sources.context import Context, Shared, Tenancy
 from sardonyx.service.sources.extractor import Extractor
 from sardonyx.service.sources.first_poll import FirstPoll
 from sardonyx.service.sources.health import Health, printable
+from sardonyx.service.sources.masking import Masker
 from sardonyx.service.sources.memory import Memory
 from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.details import Outage
@@ -84,6 +85,7 @@ class Runner:
         notifies_backlog: bool = True,
         is_added: bool = False,
         tenancy: Tenancy | None = None,
+        masker: Masker | None = None,
     ) -> None:
         """`name` and `stream` are its key in the store. `peer` and `poll_seconds` are those of `SourceSettings`.
 
@@ -95,7 +97,7 @@ class Runner:
         self.memory: Memory | None = None
         self._shared, self._make, self.poll_seconds = shared, make, poll_seconds
         self._workers, self._decoder = workers or nullcontext(), decoder
-        self.extractor = extractor
+        self.extractor, self._masker = extractor, masker or Masker()
         self._source: Source | None = None
         self.notifies_backlog, self._is_added, self._tenancy = notifies_backlog, is_added, tenancy
         self._first_poll: FirstPoll | None = None
@@ -131,12 +133,13 @@ class Runner:
             async with self._workers:
                 memory = await _written(Memory, shared.store, shared.clock, self.name, self.stream)
             self.memory = memory
+            self._masker.has_masked |= memory.has_masked and bool(self._masker.secrets)
             is_known = memory.has_had_backlog if self._is_added else memory.was_polled
             if memory.backlog_since is not None or not (self.notifies_backlog or is_known):
                 self._first_poll = FirstPoll(shared, memory)
                 if self.notifies_backlog:  # the setting was removed before the poll was complete
                     await self._end_first_poll()
-            self._source = self._make(Context(shared, memory, self._workers, self._tenancy))
+            self._source = self._make(Context(shared, memory, self._workers, self._tenancy, self._masker))
         except Exception as error:  # noqa: BLE001  it is shown, and must not end the source
             return await self._fail(error)
         if self.poll_seconds is None or not memory.failures or memory.due_at is None:
@@ -351,6 +354,7 @@ class Runner:
         self.health.note(error, is_partial=is_partial)
         try:
             if self.memory is not None:
+                self.memory.has_masked = self._masker.has_masked
                 async with self._workers:
                     await _written(partial(self.memory.keep, error, wait, is_partial=is_partial))
         except Exception as failure:  # noqa: BLE001  the store may be what failed

@@ -18,7 +18,7 @@ from sardonyx.service.publishing.outages import Progress
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.service.sources.context import Shared, Tenancy
 from sardonyx.service.sources.extractor import Extractor
-from sardonyx.service.sources.masking import secrets_of
+from sardonyx.service.sources.masking import Masker, secrets_of
 from sardonyx.service.sources.runner import Runner
 from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.db.fence import DisplacedError
@@ -62,14 +62,15 @@ class Supervisor:
         """
         workers = None if source.poll_seconds is None else self._workers["" if tenancy else source.connector]
         decoder, extractor = self.shared.intake.decoder(name, stream, source), None
-        decoder.mask = secrets_of(source).mask
+        decoder.mask = masker = Masker(secrets_of(source))
         if source.extract is not None:
-            extractor = Extractor(self.shared, source, decoder)
+            extractor = Extractor(self.shared, source, decoder, masker)
         own = None if source.is_decoded_by_connector and extractor is None else decoder
         make, interval = source.source, source.poll_seconds
         runner = Runner(
             self.shared, name, stream, make, source.peer, interval, workers, own, extractor,
             notifies_backlog=source.notify_backlog, is_inbound=tenancy is None, is_added=is_added, tenancy=tenancy,
+            masker=masker,
         )  # fmt: skip
         self.runners.append(runner)
         if self._group is not None:

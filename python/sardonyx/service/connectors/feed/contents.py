@@ -21,7 +21,6 @@ from sardonyx.service.intake.decoding import Decoder
 from sardonyx.service.publishing.identity import fingerprint, shortened, was_wrapped
 from sardonyx.service.sources.context import Context
 from sardonyx.service.sources.fetching import FetchError, Response
-from sardonyx.service.sources.masking import Secrets
 from sardonyx.settings import Limits
 
 __all__ = ["Contents", "ContentsReader", "is_served_as_page"]
@@ -53,11 +52,9 @@ class ContentsReader:
     Documents have their secrets masked; entries keep them, for their links. Fingerprints are those of the original.
     """
 
-    def __init__(
-        self, context: Context, decoder: Decoder, secrets: Secrets, *, repair: bool, ignore_counters: bool
-    ) -> None:
+    def __init__(self, context: Context, decoder: Decoder, *, repair: bool, ignore_counters: bool) -> None:
         self._intake = context.shared.intake
-        self._stream, self._mask = context.stream, secrets.mask
+        self._stream, self._mask = context.stream, context.masker
         self._repair, self._ignore_counters = repair, ignore_counters
         profile = self._intake.profile(self._stream)
         self.linked_format = profile.name if profile is not None and profile.feed is None else None
@@ -136,7 +133,7 @@ class ContentsReader:
                 raise _web_page(response)
             body = apply_charset(body, content_type)
         for member in self._files.items(body, name, self._warn):
-            suffix = member.suffix
+            suffix = self._mask(member.suffix)
             if member.record is not None and isinstance(member.payload, bytes):
                 suffix = f"#{fingerprint(member.payload)}"  # a record moves about in a snapshot
             try:

@@ -99,7 +99,7 @@ class NumberedSource(Source):
         self._fetcher = settings.fetcher(context.shared.pool(FeedPool), settings.url_of(0))
         self._failing: tuple[datetime, int] | None = None
         """Since when files are missing or broken, and the last number that was overdue by then."""
-        self._mask = settings.secrets.mask
+        self._mask = context.masker
         self._served_at: datetime | None = None
         """When the server last showed that it lets this source read a file."""
 
@@ -119,7 +119,8 @@ class NumberedSource(Source):
                 name = public_url(self._settings.url_of(number))
                 yield Batch(problem=f"no file was found yet: the server lacks {name}; check the URL and the number")
         except FetchError as error:
-            raise SourceError(self._mask(str(error)), retry_after(error.retry_after, self._clock.now())) from None
+            reason = self._mask.secrets.mask(str(error))
+            raise SourceError(reason, retry_after(error.retry_after, self._clock.now())) from None
 
     async def _newest(self) -> int | None:
         if (url := self._settings.state) is None:

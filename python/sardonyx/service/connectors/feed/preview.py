@@ -26,7 +26,7 @@ from sardonyx.profiles import Profile
 from sardonyx.service.connectors.feed.contents import is_served_as_page
 from sardonyx.service.sources.fetching import ACCEPT_XML, Fetcher, FetchError, Response, origin
 from sardonyx.service.sources.health import printable
-from sardonyx.service.sources.masking import Secrets
+from sardonyx.service.sources.masking import MASKED, Masker, Secrets
 from sardonyx.settings import Limits
 
 __all__ = ["TITLE_CHARACTERS", "Choice", "Excerpt", "Finding", "Previewer"]
@@ -127,17 +127,20 @@ class Previewer:
                 return None if is_served_as_page(response) else (self._document(response, secrets), [])
             own, rest = Profile.load(feed.format), feed.entries()
             first = list(islice(rest, _ENTRIES))
-            title = plain_text(evaluate(ParsedFeed(secrets.mask(feed.payload), self._limits).document, _TITLE))
-            excerpts = tuple(_excerpt(secrets.mask(each.payload), own) for each in first)
+            mask = Masker(secrets)
+            title = plain_text(evaluate(ParsedFeed(mask(feed.payload), self._limits).document, _TITLE))
+            excerpts = tuple(_excerpt(mask(each.payload), own) for each in first)
             count = len(first) + sum(1 for _ in rest)
         except DocumentError as error:
             if is_html(payload):
                 return None
             raise FetchError(f"{response.url} is neither a feed nor a web page: {error}") from None
-        return Finding(None, (), _cut(title, TITLE_CHARACTERS), own, True, count, excerpts, feed.repairs), first
+        repairs = (*feed.repairs, MASKED) if mask.has_masked else feed.repairs
+        return Finding(None, (), _cut(title, TITLE_CHARACTERS), own, True, count, excerpts, repairs), first
 
     def _document(self, response: Response, secrets: Secrets) -> Finding:
-        payload = secrets.mask(apply_charset(response.payload, response.headers.get("Content-Type")))
+        mask = Masker(secrets)
+        payload = mask(apply_charset(response.payload, response.headers.get("Content-Type")))
         if (profile := self._format_of(payload)) is None:
             return Finding(None)
         contents = profile.unwrap(payload) or [payload]
@@ -145,7 +148,8 @@ class Previewer:
             Excerpt(_cut(it.title, TITLE_CHARACTERS), _cut(" ".join(it.summary), _TEXT_CHARACTERS), it.timestamp)
             for it in map(profile.facts, contents[:_ENTRIES])
         )
-        return Finding(None, profile=profile, entry_count=len(contents), entries=excerpts)
+        repairs = (MASKED,) if mask.has_masked else ()
+        return Finding(None, profile=profile, entry_count=len(contents), entries=excerpts, repairs=repairs)
 
     def _format_of(self, payload: bytes | str) -> Profile | None:
         """The profile that recognises a document, or the contents of an envelope such as a feed's entry."""

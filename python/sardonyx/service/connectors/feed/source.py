@@ -130,10 +130,10 @@ class FeedSource(Source):
         self._id = self._memory.source_id.removeprefix(tenant)
         """Names its documents, whose readers must not learn of the tenant."""
         decoder = self._intake.decoder(self._name, context.stream, settings)
-        secrets = settings.secrets
-        self._warn, self._mask = decoder.warn, secrets.mask
+        decoder.mask = self._mask = context.masker
+        self._warn, self._mask_error = decoder.warn, context.masker.secrets.mask
         self._contents = ContentsReader(
-            context, decoder, secrets, repair=settings.repair, ignore_counters=settings.ignore_counters
+            context, decoder, repair=settings.repair, ignore_counters=settings.ignore_counters
         )
         self._losses = Losses(self._memory.source_id, self._stream, self._clock)
         self._retries: dict[str, _Retry] = {}
@@ -156,9 +156,9 @@ class FeedSource(Source):
             else:
                 steps, errors = self._messages(await self._work(self._parse_json, response, self._extract)), []
         except FetchError as failure:
-            raise SourceError(self._mask(str(failure)), self._retry_after(failure)) from None
+            raise SourceError(self._mask_error(str(failure)), self._retry_after(failure)) from None
         except DocumentError as failure:
-            raise SourceError(self._mask(f"the feed cannot be read: {failure}")) from None
+            raise SourceError(self._mask_error(f"the feed cannot be read: {failure}")) from None
         async with aclosing(steps):
             async for batch in steps:
                 yield batch
@@ -168,7 +168,8 @@ class FeedSource(Source):
             each if each and each.isprintable() and not errors else None for each in validators
         )
         if errors:
-            yield Batch(problem=self._mask(errors[0]) + (f" (and {len(errors) - 1} more)" if len(errors) > 1 else ""))
+            more = f" (and {len(errors) - 1} more)" if len(errors) > 1 else ""
+            yield Batch(problem=self._mask_error(errors[0]) + more)
 
     def _steps(self, response: Response, contents: Contents, known: set[str]) -> AsyncGenerator[Batch, None]:
         """The batches for what a response holds."""
@@ -342,7 +343,7 @@ class FeedSource(Source):
             yield Batch(documents, policy=FILES)
         self._retries = {key: retry for key, retry in self._retries.items() if key in failed}
         errors = {links[key]: failed[key] for key in failed if key in links}
-        marks.update(failing_marks(self._memory.items, errors, self._mask))
+        marks.update(failing_marks(self._memory.items, errors, self._mask_error))
         yield Batch(abandoned(self._memory.items, links.values()), policy=FILES)
 
     async def _linked(self, entry: Entry, target: _Target) -> list[Document] | str:
