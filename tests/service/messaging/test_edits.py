@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from sardonyx.service.connectors.messaging import inbox, source
+from sardonyx.service.connectors.messaging import inbox, mqtt, source
 from sardonyx.service.connectors.messaging.mqtt import MqttLink
 from sardonyx.service.connectors.messaging.settings import default_client_id
 from sardonyx.store import sources
@@ -193,10 +193,30 @@ def test_an_earlier_topic_of_an_mqtt_session_is_logged(rabbitmq, tmp_path, caplo
     assert caplog.text.count("choose another client_id") == 1
 
 
-def test_a_message_during_the_switch_of_topics_is_reported(topics, tmp_path, monkeypatch):
+@pytest.mark.parametrize("is_wider", [True, False])
+def test_messages_that_wait_on_the_broker_at_the_switch_of_topics_arrive_once(topics, tmp_path, monkeypatch, is_wider):
+    (north, south, both), ask = topics, MqttLink._ask_for_topic
+
+    def ask_under_traffic(link):
+        north.put([A, B, C])
+        return ask(link)
+
+    async def run():
+        await started(tmp_path, north.source())
+        monkeypatch.setattr(mqtt, "_WINDOW", 1)
+        monkeypatch.setattr(MqttLink, "_ask_for_topic", ask_under_traffic)
+        async with following(tmp_path, (both if is_wider else south).source()) as service:
+            await caught_up(service)
+            assert (await drained(service, south), warnings(service)) == ([A, B, C], "")
+
+    asyncio.run(run())
+
+
+def test_messages_that_both_subscriptions_get_are_reported_if_they_come_twice(topics, tmp_path, monkeypatch):
     (north, _, both), leave = topics, MqttLink.leave_topics
 
     def leave_under_traffic(link):
+        link._flush()
         north.put([A, B])
         return leave(link)
 
@@ -204,9 +224,30 @@ def test_a_message_during_the_switch_of_topics_is_reported(topics, tmp_path, mon
         await started(tmp_path, north.source())
         async with following(tmp_path, both.source()) as service:
             await caught_up(service)
-            assert "while the subscription was replaced" in warnings(service)
+            found = await drained(service, north)
+            assert (set(found), "while the subscription was replaced" in warnings(service)) == ({A, B}, len(found) > 2)
 
     monkeypatch.setattr(MqttLink, "leave_topics", leave_under_traffic)
+    asyncio.run(run())
+
+
+def test_a_stop_between_both_steps_of_an_edit_loses_nothing_and_leaves_no_subscription(topics, tmp_path, monkeypatch):
+    north, south, both = topics
+    east = Queue(north.broker, "mqtt", north.name.replace("north", "east"))
+
+    async def run():
+        await started(tmp_path, north.source())
+        with monkeypatch.context() as patch:
+            patch.setattr(MqttLink, "leave_topics", lambda link: link._expect("never"))
+            async with following(tmp_path, both.source()) as service:
+                key = (service.stages.supervisor.runners[0].name, "s")
+                await soon(lambda: both.name in sources.load(service.store, *key)[1].get("sessions", ""))
+        await put(south, A)
+        async with following(tmp_path, east.source()) as service:
+            await caught_up(service)
+            await put(south, B)
+            assert await drained(service, east) == [A]
+
     asyncio.run(run())
 
 

@@ -126,7 +126,11 @@ class Link(asyncio.Protocol, ABC):
         """Whether the settings name a start in the stream that is the same for each connection."""
         self.is_stream = False
         self.earlier_topics: Sequence[str] = ()
-        """The other topics of an MQTT session. They are read in place of the source's topic until `leave_topics`."""
+        """The other topics of an MQTT session. They are read in place of the source's topic until `add_topic`."""
+        self.has_topic = False
+        """Whether the session has the source's topic beside them."""
+        self.keeps_left_messages = False
+        """Whether the broker is known to deliver the waiting messages of a subscription that has ended."""
         self.is_retiring = False
         """Whether the session is only emptied, and never gets the source's topic."""
         self._loop = asyncio.get_running_loop()
@@ -175,8 +179,12 @@ class Link(asyncio.Protocol, ABC):
         """When no message waits: returns whether `gaps` is up to date, and otherwise asks the broker."""
         return True
 
+    def add_topic(self) -> Reply:
+        """Subscribe to the source's topic, beside `earlier_topics`."""
+        raise NotImplementedError
+
     def leave_topics(self) -> Reply:
-        """Replace the subscriptions to `earlier_topics`."""
+        """End the subscriptions to `earlier_topics`."""
         raise NotImplementedError
 
     async def open(self) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import time
 from collections import deque
 from collections.abc import Callable, Sequence
@@ -47,6 +48,10 @@ _UNANSWERED_TICKS, _MOSQUITTO_TICKS = 20, 5
 _NO_SUBSCRIBERS, _UNSPECIFIED, _PACKET_TOO_LARGE = 0x10, 0x80, 0x95
 _HEADER_BYTES = 10
 """The most that a packet adds to its topic, properties and payload."""
+_SENT_TWICE = (
+    "the broker may have sent messages for both the earlier topic and the new one while the subscription was replaced. "
+    "Those without an id are published twice; give messages ids, or pause the publishers for an edit of the topic"
+)
 
 
 class _Socket:
@@ -130,7 +135,8 @@ class MqttLink(Link):
         """The packet ids of subscriptions to the broker's own topics."""
         self._left_topics: Sequence[str] = ()
         self._leaving_id: int | None = None
-        self._is_switching = False
+        self._overlap: set[int] | None = set()
+        """Hashes of the messages that both the earlier topics and the new one match; None once a repeat is reported."""
         self._version_reply: Reply | None = None
         self._silent_ticks = 0
         self._skipped: deque[list[int]] = deque()
@@ -170,22 +176,23 @@ class MqttLink(Link):
             self._ask_for_topic()
             await self._wait_for_subscription()
 
+    def add_topic(self) -> Reply:
+        """Subscribe."""
+        self._left_topics = self.earlier_topics
+        return self._expect(self._ask_for_topic())
+
     def leave_topics(self) -> Reply:
-        """Subscribe and unsubscribe in one write, so that both subscriptions get hardly any message."""
+        """Unsubscribe."""
         self._left_topics = self.earlier_topics
         self.warnings.pop("edit", None)
-        if not self.is_retiring:
-            self._ask_for_topic()
-            self._is_switching = True
         self._leaving_id = self._client.unsubscribe(list(self.earlier_topics))[1]
         return self._expect(self._leaving_id)
 
-    def _ask_for_topic(self) -> None:
+    def _ask_for_topic(self) -> int | None:
         if self._is_version_5:
             options = SubscribeOptions(qos=1, retainHandling=SubscribeOptions.RETAIN_SEND_IF_NEW_SUB)
-            self._client.subscribe(self._settings.topic, options=options)
-        else:
-            self._client.subscribe(self._settings.topic, qos=1)
+            return self._client.subscribe(self._settings.topic, options=options)[1]
+        return self._client.subscribe(self._settings.topic, qos=1)[1]
 
     def _feed(self, data: bytes) -> None:
         unread = self._client.stream.unread
@@ -270,7 +277,7 @@ class MqttLink(Link):
             reason = f"the broker keeps a session for only {seconds} s; raise its limit on session expiry"
             self._not_durable(reason)
             self.is_durable = seconds > 0  # the next connection tells whether the session has expired
-        self._seems_mosquitto = getattr(told, "TopicAliasMaximum", 0) == _MOSQUITTO_ALIASES
+        self.keeps_left_messages = self._seems_mosquitto = getattr(told, "TopicAliasMaximum", 0) == _MOSQUITTO_ALIASES
         will_answer = self._seems_mosquitto and self.notes.get("uptime", True)
         self._may_ask_uptime = bool(self._may_ask_version and will_answer and not self._settings.assume_durable)
 
@@ -301,6 +308,7 @@ class MqttLink(Link):
         elif reasons[0].value == 0:
             self._not_durable("the broker grants only QoS 0; allow QoS 1 there")
         self._answer("subscription")
+        self._answer(packet_id)
 
     def _on_unsubscribe(self, _client: Client, _data: Any, packet_id: int, reasons: list[ReasonCode], _: Any) -> None:
         if packet_id == self._leaving_id:
@@ -329,13 +337,8 @@ class MqttLink(Link):
             return
         if message.qos:
             self._skipped.append([])
-        if self._is_switching and self.earlier_topics and not message.retain:
-            self._is_switching = False
-            self.on_notice(
-                "switch",
-                "messages arrived while the subscription was replaced, so those of that instant may be published "
-                "twice, or on Artemis be lost; pause the publishers for an edit of the topic",
-            )
+        if self.earlier_topics and self.has_topic and not message.retain:
+            self._check_overlap(message)
         if self._settings.client_id is not None and "topic" not in self.warnings and not self.earlier_topics:
             self._check_topic(message.topic)
         headers = headers_of(
@@ -355,6 +358,18 @@ class MqttLink(Link):
         if self._left_topics:
             return any(topic_matches_sub(each, retained.topic) for each in self._left_topics)
         return not (self._is_version_5 or self.is_new_session or retained.dup)
+
+    def _check_overlap(self, message: MQTTMessage) -> None:
+        """A broker may send a copy for each subscription, which nothing tells from an equal message."""
+        filters = (re.sub(r"^\$share/[^/]*/", "", each) for each in (self._settings.topic, *self.earlier_topics))
+        if self._overlap is None or sum(topic_matches_sub(each, message.topic) for each in filters) < 2:
+            return
+        content = hash((message.topic, bytes(message.payload)))
+        if content in self._overlap or len(self._overlap) >= RECENT:
+            self._overlap = None
+            self.on_notice("switch", _SENT_TWICE)
+        else:
+            self._overlap.add(content)
 
     def _check_topic(self, topic: str) -> None:
         """A session keeps its earlier subscriptions. Their messages are not dropped: brokers may rename topics."""

@@ -1,7 +1,8 @@
 """`Sessions`: brings what an MQTT broker keeps for a source in line with the source's settings, after an edit.
 
 A broker may delete a subscription's waiting messages with it, as Artemis does, and may deliver a message once for each
-subscription that matches. So a session is read to its end first, and then its subscriptions are replaced in one step.
+subscription that matches. So a session is read to its end first. Then it gets the new subscription, and is read to its
+end once more before the earlier subscriptions end: what they hold by then was published after the new one began.
 Other sessions with default ids, as of merged sources, are emptied after that. The session of an earlier `client_id` is
 left alone: another client may have that id.
 """
@@ -9,6 +10,7 @@ left alone: another client may have that id.
 from __future__ import annotations
 
 import json
+import time
 from collections.abc import Collection
 
 from sardonyx.service.connectors.messaging.link import Link, Reply
@@ -17,6 +19,8 @@ __all__ = ["Sessions"]
 
 _ATTEMPTS = 3
 """So often another session may fail, although the source's own session works, before it is given up."""
+_OVERLAP_SECONDS = 1.0
+"""The least time with both subscriptions: a broker may answer a request before it sends the messages that it had."""
 
 
 class Sessions:
@@ -37,6 +41,8 @@ class Sessions:
         self._topics: dict[str, list[str]] = {name: known[name]["topics"] for name in known if name not in taken}
         self._is_configured = {name: known[name]["configured"] for name in known} | {client_id: is_configured}
         self._leaving: Reply | None = None
+        self._leaves_at: float | None = None
+        """From when the earlier subscriptions may end; None until the link has asked for the source's topic."""
         self._is_subscribed, self._failures = False, 0
         self.has_changed = False
         """Whether the link is for another session than the previous link."""
@@ -53,13 +59,15 @@ class Sessions:
 
     def next_client_id(self) -> str:
         """Choose the session of the next link."""
-        self.has_changed, self._current, self._leaving = self.needs_another_link, self._next(), None
+        self.has_changed, self._current = self.needs_another_link, self._next()
+        self._leaving = self._leaves_at = None
         return self._current
 
     def prepare(self, link: Link) -> bool:
         """Tell a link what its session has; returns whether the broker should know that session."""
         link.is_retiring, topics = self._current != self._own, self._topics.get(self._current, [])
         link.earlier_topics = [each for each in topics if link.is_retiring or each != self._topic]
+        link.has_topic = not link.is_retiring and self._topic in topics
         return link.is_retiring or not self._is_own_new
 
     def opened(self, link: Link) -> None:
@@ -71,12 +79,15 @@ class Sessions:
         if not link.earlier_topics:
             self._finish()
 
-    def advance(self, link: Link, *, is_drained: bool) -> None:
-        """Take the next step, when the link's backlog is over."""
+    def advance(self, link: Link, stored_until: float, *, is_drained: bool) -> None:
+        """Take the next step, when the link's backlog is over, and what had arrived by a monotonic time is stored."""
         if not link.earlier_topics:
             return
+        if self._leaves_at is None and not link.is_retiring:
+            self._add_topic(link)
         if self._leaving is None:
-            self._leaving = link.leave_topics()
+            if link.keeps_left_messages or self._leaves_at is None or stored_until >= self._leaves_at:
+                self._leaving = link.leave_topics()
         elif self._leaving.done() and self._leaving.result() is None and (is_drained or not link.is_retiring):
             link.earlier_topics = ()
             self._finish()
@@ -94,6 +105,16 @@ class Sessions:
         """The mark `SESSIONS`."""
         known = {name: {"topics": each, "configured": self._is_configured[name]} for name, each in self._topics.items()}
         return json.dumps(known) if known else ""
+
+    def _add_topic(self, link: Link) -> None:
+        def begin_overlap(reply: Reply) -> None:
+            if reply.result() is None:
+                self._leaves_at = time.monotonic() + _OVERLAP_SECONDS
+
+        assert self._topic is not None
+        self._topics[self._own] = [*link.earlier_topics, self._topic]
+        self._leaves_at, link.has_topic = float("inf"), True
+        link.add_topic().add_done_callback(begin_overlap)
 
     def _next(self) -> str:
         return next((name for name in self._topics if self._is_subscribed and name != self._own), self._own)

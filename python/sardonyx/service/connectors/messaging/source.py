@@ -143,7 +143,7 @@ class BrokerSource(Source):
         """The batches of one connection. They end when the source needs a new connection."""
         full_at = time.monotonic()
         while not self._sessions.needs_another_link:
-            taken = await inbox.take()
+            asked_at, taken = time.monotonic(), await inbox.take()
             self._unstored = [each.message for each in taken]
             if inbox.is_caught_up:
                 self._redeliveries.catch_up()
@@ -162,7 +162,7 @@ class BrokerSource(Source):
             if is_settled and link.error is None:
                 if self._gaps.missing:
                     return
-                self._sessions.advance(link, is_drained=is_drained)
+                self._sessions.advance(link, asked_at, is_drained=is_drained)
 
     async def acknowledge(self, batch: Batch, /) -> None:
         """Let the broker delete the messages.
