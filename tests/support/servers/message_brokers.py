@@ -123,6 +123,7 @@ definitions.local.path = {folder}/definitions.json
 cluster_name = tests
 max_message_size = {message_bytes}
 mqtt.max_packet_size_authenticated = {message_bytes}
+mqtt.max_session_expiry_interval_seconds = 604800
 log.console = true
 log.console.use_colors = off
 log.file = false

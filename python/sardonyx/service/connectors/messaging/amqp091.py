@@ -27,6 +27,7 @@ from sardonyx.service.connectors.messaging.link import (
     LinkError,
     Reply,
     TooLargeError,
+    as_seconds,
     as_text,
 )
 
@@ -154,12 +155,16 @@ class Amqp091Link(Link):
     async def _check_queue(self, queue: str) -> None:
         refusal = await self._try(Channel.queue_declare, queue, passive=True)
         if refusal and "ACCESS_REFUSED" not in refusal:
+            self.is_new_session = rabbitmq.NO_QUEUE in refusal
             if self._settings.exchange is not None:
                 await self._require(Channel.queue_declare, queue, durable=True)
                 self.is_new_session = self.notes["created"] = True
             return
         # This changes no existing queue, and a refusal names the first property that differs.
         refusal = await self._try(Channel.queue_declare, queue, durable=True)
+        if "inequivalent arg 'x-queue-type'" in refusal and "quorum" in refusal.partition("current is")[2]:
+            refusal = await self._try(Channel.queue_declare, queue, durable=True, arguments={"x-queue-type": "quorum"})
+        self.lifetime = rabbitmq.lifetime_in(refusal)
         if weakness := rabbitmq.weakness_in(refusal):
             self._not_durable(weakness)
         elif refusal and "inequivalent arg" not in refusal:
@@ -254,7 +259,10 @@ class Amqp091Link(Link):
         given, message_id = properties.headers or {}, as_text(properties.message_id)
         headers = headers_of(given, properties.content_type, properties.content_encoding)
         offset = given.get(rabbitmq.STREAM_OFFSET) if self.is_stream else None
-        delivery = Delivery(body, method.delivery_tag, method.redelivered, message_id, headers=headers)
+        lifetime = as_seconds(properties.expiration)
+        delivery = Delivery(
+            body, method.delivery_tag, method.redelivered, message_id, headers=headers, lifetime=lifetime
+        )
         self._deliver(delivery._replace(offset=int(offset)) if isinstance(offset, int) else delivery)
 
     def _on_return(self, _channel: Channel, method: Any, properties: Any, _body: bytes) -> None:

@@ -24,13 +24,14 @@ from sardonyx.service.connectors.messaging.link import (
     LinkError,
     Reply,
     TooLargeError,
+    as_seconds,
     as_text,
 )
 
 __all__ = ["Amqp10Link", "read_message"]
 
 _HEADER, _ANNOTATIONS, _PROPERTIES, _APPLICATION_PROPERTIES, _DATA, _VALUE = 0x70, 0x72, 0x73, 0x74, 0x75, 0x77
-_FIRST_ACQUIRER, _DELIVERY_COUNT = 3, 4
+_TTL, _FIRST_ACQUIRER, _DELIVERY_COUNT = 2, 3, 4
 """Positions in the header."""
 _CONTENT_TYPE_AND_ENCODING = slice(6, 8)
 """Positions in the properties."""
@@ -80,6 +81,7 @@ def read_message(encoded: bytes, tag: int | None, *, states_first_acquirer: bool
     is_text = not chunks and isinstance(sections.get(_VALUE), str)
     headers = headers_of(given, *content, is_utf8=is_text)
     delivery = Delivery(encoded, tag, is_redelivered, sections.get(_PROPERTIES), headers=headers, offset=offset)
+    delivery = delivery._replace(lifetime=as_seconds(header.get(_TTL)))
     if chunks or is_text:
         return delivery._replace(payload=b"".join(chunks) if chunks else str(sections[_VALUE]))
     return delivery._replace(fault="the message has no body of text or bytes; this is the whole message")
@@ -150,10 +152,11 @@ class Amqp10Link(Link):
         await self._wait_for("query")
         self._query = None
         self.is_stream = query.properties.get("type") == "stream"
+        self.is_new_session = query.is_missing
+        self.lifetime = as_seconds((query.properties.get("arguments") or {}).get(rabbitmq.MESSAGE_TTL))
         if query.is_missing:
             # With other addresses, the broker creates the queue.
             if not self._settings.address.startswith(("/queues/", "/amq/queue/")):
-                self.is_new_session = True
                 self._not_durable(rabbitmq.TRANSIENT)
         elif not query.properties:
             self._doubt_durability()

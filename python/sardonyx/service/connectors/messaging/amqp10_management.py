@@ -10,6 +10,7 @@ import proton
 
 __all__ = ["QueueQuery"]
 
+_PROPERTIES = ("type", "durable", "auto_delete", "arguments")
 _NULL_BODY = b"\x00\x53\x77\x40"
 """RabbitMQ demands this section, which Proton leaves out."""
 
@@ -21,7 +22,7 @@ class QueueQuery:
         self.session, self._on_end = session, on_end
         self.is_missing = False
         self.properties: dict[str, Any] = {}
-        """`type`, `durable` and `auto_delete`; empty if the broker has not told."""
+        """`type`, `durable`, `auto_delete` and `arguments`; empty if the broker has not told."""
         self._sender, self._receiver = session.sender("management"), session.receiver("management")
         for link in (self._sender, self._receiver):
             link.source.address = link.target.address = "/management"
@@ -45,7 +46,7 @@ class QueueQuery:
                 response.recv(self._receiver)
                 self.is_missing = response.subject == "404"
                 if response.subject == "200":
-                    self.properties = {name: response.body.get(name) for name in ("type", "durable", "auto_delete")}
+                    self.properties = {name: response.body.get(name) for name in _PROPERTIES}
                 self.session.close()
             case proton.Event.LINK_REMOTE_CLOSE | proton.Event.LINK_REMOTE_DETACH:
                 self.session.close()

@@ -33,6 +33,7 @@ __all__ = [
     "Reply",
     "SeemsTooLargeError",
     "TooLargeError",
+    "as_seconds",
     "as_text",
 ]
 
@@ -82,6 +83,8 @@ class Delivery(NamedTuple):
     """The publisher's headers, with `content-type` and `content-encoding` from the protocol's own properties."""
     offset: int | None = None
     """Its place in a RabbitMQ stream."""
+    lifetime: float | None = None
+    """The seconds after which the broker would have discarded it."""
 
 
 class Link(asyncio.Protocol, ABC):
@@ -110,6 +113,8 @@ class Link(asyncio.Protocol, ABC):
         """Whether `is_new_session` can be trusted."""
         self.is_durable = True
         """Whether the subscription is of a kind for which the broker keeps messages between connections."""
+        self.lifetime: float | None = None
+        """The seconds after which the queue discards a message, if the broker has told."""
         self.gaps = Gaps()
         """For a protocol whose ids show dropped messages. A source gives all its links the same object."""
         self.warnings: dict[str, str] = {}
@@ -323,6 +328,12 @@ class Link(asyncio.Protocol, ABC):
         for key in list(self._replies):
             self._answer(key, error)
         self.on_end()
+
+
+def as_seconds(milliseconds: object) -> float | None:
+    """A whole number of milliseconds, also as text; None for anything else."""
+    text = str(int(milliseconds) if isinstance(milliseconds, int) else milliseconds)
+    return int(text) / 1000 if text.isdecimal() and len(text) < 20 else None
 
 
 def as_text(value: object) -> str | None:

@@ -277,6 +277,11 @@ class MqttLink(Link):
             reason = f"the broker keeps a session for only {seconds} s; raise its limit on session expiry"
             self._not_durable(reason)
             self.is_durable = seconds > 0  # the next connection tells whether the session has expired
+        elif seconds < _SESSION_SECONDS and not self._settings.assume_durable:
+            self.warnings["expiry"] = (
+                f"the broker keeps a session for only {seconds / 3600:.3g} h, so a longer stop of the service loses "
+                "messages; raise its limit on session expiry to 7 days, or set assume_durable to accept that"
+            )
         self.keeps_left_messages = self._seems_mosquitto = getattr(told, "TopicAliasMaximum", 0) == _MOSQUITTO_ALIASES
         will_answer = self._seems_mosquitto and self.notes.get("uptime", True)
         self._may_ask_uptime = bool(self._may_ask_version and will_answer and not self._settings.assume_durable)
@@ -351,7 +356,10 @@ class MqttLink(Link):
             # A retained message is a copy, which every new session gets.
             message_id = f"retained-{content_id(message.topic.encode() + bytes(1) + message.payload)}"
         tag, is_redelivered = message.mid if message.qos else None, True if message.dup else None  # Artemis omits DUP
-        self._deliver(Delivery(bytes(message.payload), tag, is_redelivered, message_id, headers=headers))
+        is_kept = message.qos and not message.retain
+        lifetime = getattr(message.properties, "MessageExpiryInterval", None) if is_kept else None
+        payload = bytes(message.payload)
+        self._deliver(Delivery(payload, tag, is_redelivered, message_id, headers=headers, lifetime=lifetime))
 
     def _has_had(self, retained: MQTTMessage) -> bool:
         """Retained messages come with each new subscription, and in version 3.1.1 at every connection."""

@@ -15,6 +15,7 @@ from typing import Any
 from sardonyx.inputs.messages import QUEUES, header_texts
 from sardonyx.model import DeadLetter
 from sardonyx.service.connectors.messaging import marks
+from sardonyx.service.connectors.messaging.expiry import Expiry
 from sardonyx.service.connectors.messaging.gaps import Gaps
 from sardonyx.service.connectors.messaging.inbox import Inbox
 from sardonyx.service.connectors.messaging.link import Delivery, Link, LinkError, ReconnectError, Reply
@@ -75,6 +76,7 @@ class BrokerSource(Source):
         self._redeliveries = Redeliveries(saved.get(marks.UNCONFIRMED, ""))
         self._gaps, self._losses = Gaps(saved.get(marks.MISSING, "")), Losses(saved.get(marks.LOSSES, ""))
         self._notes: dict[str, Any] = json.loads(saved.get(marks.LINK) or "{}")
+        self._expiry = Expiry(self._notes, read_at if self._was_subscribed else None)
         self._unstored: list[Message] = []
         self._link_warnings: dict[str, str] = {}
         self._ignored_headers: dict[str, str] = {}
@@ -126,6 +128,9 @@ class BrokerSource(Source):
                     self._lose("session", _NEW_SESSION)
                 elif not self._settings.assume_durable:
                     self._lose("session", _UNREPORTED_SESSION)
+        expired = self._expiry.connect(self._now(), link.lifetime)
+        if expired and not (link.is_stream or self._settings.assume_durable):
+            self._lose("expiry", expired)
         self._has_moved = False
         self._has_lost |= self._was_subscribed and not link.is_durable
         if link.is_stream and self._was_subscribed and not self._is_stream:
@@ -145,6 +150,7 @@ class BrokerSource(Source):
         while not self._sessions.needs_another_link:
             asked_at, taken = time.monotonic(), await inbox.take()
             self._unstored = [each.message for each in taken]
+            self._expiry.note_reading(self._now(), is_caught_up=inbox.is_caught_up)
             if inbox.is_caught_up:
                 self._redeliveries.catch_up()
                 if link.is_stream and self._offset.is_unverified:
@@ -188,6 +194,7 @@ class BrokerSource(Source):
 
     async def close(self) -> None:
         """Save exactly which messages will come again."""
+        self._expiry.close()
         with suppress(DisplacedError, *DATABASE_ERRORS):  # what was saved before the last commit is safe too
             await self._save(self._redeliveries.to_save_at_end())
 
@@ -202,6 +209,7 @@ class BrokerSource(Source):
         else:
             if verdict == "truncated":
                 self._lose("stream", _TRUNCATED)
+            self._expiry.note_lifetime(delivery.lifetime)
             inbox.put(self._message(delivery), delivery.tag)
 
     def _read_by_time(self, link: Link) -> None:

@@ -25,6 +25,7 @@ from sardonyx.service.connectors.messaging.link import (
     Reply,
     SeemsTooLargeError,
     TooLargeError,
+    as_seconds,
 )
 
 # Otherwise importing the library blocks on DNS, to look up the names of this machine.
@@ -136,13 +137,13 @@ class StompLink(Link):
         if self._broker != "RabbitMQ" or rabbitmq.queue_in(self._destination) is None:
             return False
         if self._attempt == "stream":
-            self.is_new_session = "NOT_FOUND - no queue" in refusal and not self._destination.startswith("/amq/queue/")
-            self._attempt = "declared"
-            return self.is_new_session or rabbitmq.NO_STREAM in refusal
+            self.is_new_session, self._attempt = rabbitmq.NO_QUEUE in refusal, "declared"
+            may_create = self.is_new_session and not self._destination.startswith("/amq/queue/")
+            return may_create or rabbitmq.NO_STREAM in refusal
         if self._attempt == "existing" or self.is_new_session:
             return False
         self._attempt = "existing"
-        self.is_durable = True
+        self.is_durable, self.lifetime = True, rabbitmq.lifetime_in(refusal)
         self.warnings.clear()
         if weakness := rabbitmq.weakness_in(refusal):
             self._not_durable(weakness)
@@ -244,8 +245,16 @@ class StompLink(Link):
         is_text = self._broker == "ActiveMQ" and "content-length" not in headers
         given = headers_of(given, *content, is_utf8=is_text or (self._broker == "Artemis" and _was_recoded(body)))
         delivery = Delivery(body, headers["ack"], is_redelivered, _lasting_id(headers), headers=given)
+        delivery = delivery._replace(lifetime=self._lifetime_in(headers))
         offset = headers.get(rabbitmq.STREAM_OFFSET, "") if self.is_stream else ""
         self._deliver(delivery._replace(offset=int(offset)) if offset.isdecimal() else delivery)
+
+    def _lifetime_in(self, headers: dict[str, str]) -> float | None:
+        """RabbitMQ gives a duration. Other brokers give the time of expiry, or 0 for none."""
+        if self._broker == "RabbitMQ":
+            return as_seconds(headers.get("expiration"))
+        expires = as_seconds(headers.get("expires"))
+        return max(round(expires - time.time()), 0) if expires else None
 
     def _on_connected(self, headers: dict[str, str]) -> None:
         self._broker = next((name for name in _BROKERS if name in headers.get("server", "")), "")
