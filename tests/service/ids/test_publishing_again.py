@@ -10,8 +10,9 @@ from fastapi.testclient import TestClient
 
 from sardonyx.inputs.messages import MessageReader
 from sardonyx.service import create_app
-from sardonyx.service.contracts import Batch, Source, SourceSettings
+from sardonyx.service.contracts import SourceSettings
 from tests.service.conftest import make
+from tests.service.ids.pushing import push
 from tests.support.cases.messages import LATIN, UTF8
 from tests.support.containers import zipped
 
@@ -20,20 +21,9 @@ DUMP = f"<all>{ONE}<r>Genève</r></all>"
 DEFLATED = {"content-encoding": "deflate, ISO-8859-1"}
 
 
-class Given(Source):
-    def __init__(self, message):
-        self._message = message
-
-    async def batches(self):
-        yield Batch([self._message])
-
-
 async def refuse(service, body, headers, **options):
     """The number of the dead letter that a record of a new source becomes."""
-    runner = service.stages.supervisor.add("queue", "s", SourceSettings(kafka="main", topic="t", **options))
-    runner._make = lambda _: Given(MessageReader().read(body, headers, "t-0-0").message)
-    await runner.open()
-    await runner.read()
+    await push(service, [MessageReader().read(body, headers, "t-0-0").message], **options)
     (letter,) = service.dead_letters()
     return letter.number
 

@@ -6,12 +6,13 @@ import zlib
 
 import pytest
 
-from sardonyx import Limits
+from sardonyx import Limits, Subscription
 from sardonyx.inputs.bodies import contents, decoded
 from sardonyx.inputs.documents import FileReader
-from sardonyx.inputs.messages import QUEUES, header_texts
+from sardonyx.inputs.messages import QUEUES, MessageReader, header_texts
 from sardonyx.service.contracts import Message, SourceSettings
 from tests.service.conftest import client_of, make
+from tests.service.ids.pushing import push
 from tests.support.cases.messages import LATIN, assert_read_alike, cases_of, stored_by
 from tests.support.containers import zipped
 
@@ -88,3 +89,45 @@ def test_what_cannot_be_inflated_keeps_its_bytes(body, text):
     message = decoded(Message(body, content_encoding="deflate"), Limits(document_bytes=1024))
     assert message.payload == body
     assert text in message.fault.message
+
+
+@pytest.mark.parametrize(
+    ("events", "skips", "count", "warnings"),
+    [(None, None, 2, 1), (True, None, 6, 0), (False, None, 2, 0), (None, True, 2, 0), (None, False, 6, 0)],
+)
+def test_a_pushed_source_shows_that_it_drops_records_until_the_settings_decide(
+    tmp_path, events, skips, count, warnings
+):
+    async def run():
+        service = make(tmp_path, streams={"s": {"events": events}})
+        messages = [Message(f"<all><door state='{at % 2}'/></all>", str(at)) for at in range(6)]
+        await push(service, messages, record="door", skip_repeated_records=skips)
+        assert (len(service.documents()), len(service.sources()[0].warnings)) == (count, warnings)
+        await service.close()
+
+    asyncio.run(run())
+
+
+@pytest.mark.parametrize("has_first_holder", [True, False], ids=["directly", "behind a prefilter"])
+def test_a_reused_key_notifies_each_wanted_content_once_without_its_first_holder(tmp_path, has_first_holder):
+    def records(*bodies):
+        return [MessageReader().read(each, {}, "", key=b"k").message for each in bodies]
+
+    async def run():
+        service = make(tmp_path)
+        service.register(Subscription("early", "/wanted"))
+        await push(service, records(*[b"<other/>"] * has_first_holder, *[b"<wanted/>", b"<wanted n='2'/>"] * 2))
+        service.register(Subscription("later", "/other"))
+        await push(service, records(*[b"<other/>", b"<wanted/>", b"<other n='2'/>"] * 2))
+        found = [(it.subscription_id, service.document(it.document).payload) for it in service.notifications()]
+        # A retry of the first holder is new only to a service that never got it.
+        assert sorted(found) == [
+            ("early", b"<wanted n='2'/>"),
+            ("early", b"<wanted/>"),
+            ("later", b"<other n='2'/>"),
+            *[("later", b"<other/>")] * (not has_first_holder),
+        ]
+        assert len({each.notification_id for each in service.notifications()}) == len(found)
+        await service.close()
+
+    asyncio.run(run())

@@ -49,7 +49,8 @@ class Health:
         self.is_answering = False
         """Whether it has brought documents, or ended a poll well, since its last error."""
         self.warnings: tuple[str, ...] = ()
-        """Those of the latest batch."""
+        """Those of the latest batch, and those of `warn`."""
+        self._lasting: tuple[str, ...] = ()
         self.started_at = clock.now()
         self._read_at: datetime | None = None
         """As `caught_up_at`, but it outlasts a failure."""
@@ -89,10 +90,17 @@ class Health:
 
     def note_warnings(self, warnings: Iterable[str]) -> None:
         """Replace the warnings, and log the new ones."""
-        earlier, self.warnings = self.warnings, tuple(map(printable, warnings))
+        earlier, self.warnings = self.warnings, (*map(printable, warnings), *self._lasting)
         for each in self.warnings:
             if each not in earlier:
                 _logger.warning("%s: %s", self.name, each)
+
+    def warn(self, warning: str) -> None:
+        """Show a warning until the service stops."""
+        if warning not in self._lasting:
+            earlier = [each for each in self.warnings if each not in self._lasting]
+            self._lasting += (warning,)
+            self.note_warnings(earlier)
 
     def note_caught_up(self, moment: datetime, *, has_problem: bool) -> None:
         """Note that all that the source had at a moment is published, or all but some entries."""

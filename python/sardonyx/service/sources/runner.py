@@ -296,6 +296,9 @@ class Runner:
         are_expected = self.poll_seconds is not None if skips is None else skips
         advice = _RECORDS_ADVICE if skips is None and source.duplicates_advice else source.duplicates_advice
         are_expected |= extractor is not None and extractor.expects_duplicates
+        is_undecided = skips is None and self._shared.settings.stream(self.stream).events is None
+        if duplicates and is_undecided and advice and not are_expected:
+            self.health.warn(f"records that equal earlier ones were dropped. If they are new events, {advice}")
         self.health.note_duplicates(duplicates, None if are_expected else advice)
 
     async def _commit(self, messages: Sequence[Message | Document], batch: Batch) -> int:
