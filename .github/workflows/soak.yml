@@ -37,6 +37,12 @@ jobs:
           - sites-spark
           - sites-releases
           - prefilter
+          - simulation
+          - simulation-service
+          - simulation-driver
+          - simulation-executors
+          - simulation-prefilter
+          - simulation-site
           - volume
           - parser
     steps:

@@ -4,37 +4,48 @@ from random import Random
 
 import pytest
 
-from tests.simulation.known_faults import KNOWN_FAULTS
+from tests.simulation.known_faults import EVERY_RUNNER, KNOWN_FAULTS
 from tests.support.simulator import scenario
 from tests.support.simulator.checking import PropertyError, check
 
-_OFTEN = {"ties": 0.8, "slow_clock": 0.25, "fast_clock": 0.15, "long_outages": 0.1}
+_SHARES = {"ties": 0.8, "slow_clock": 0.25, "fast_clock": 0.15, "long_outages": 0.1}
 """The share of mixes with a switch, if not half. Skewed clocks and long outages exempt some joins from the checks."""
+_COMPANIONS = {"long_outages": {"partitions", "busy_key"}}
+"""A wrong total or `NEXT` pair needs another input that goes on with the same stream and key."""
 
 
-def each_switch(runner_name, switches):
-    """Parameters for a test of single switches. A known fault must fail."""
-    faults = {switch: reason for (name, switch), reason in KNOWN_FAULTS.items() if name == runner_name}
+def known_fault(runner_name, switch):
+    return KNOWN_FAULTS.get((runner_name, switch)) or KNOWN_FAULTS.get((EVERY_RUNNER, switch))
+
+
+def each_switch(runner_name, switches=()):
+    """Parameters for a test of single switches: those given, and those of the runner's own rows, which must fail."""
+    own = [switch for name, switch in KNOWN_FAULTS if name == runner_name]
     return [
-        pytest.param(switch, marks=pytest.mark.xfail(reason=faults[switch], raises=PropertyError, strict=True))
-        if switch in faults
+        pytest.param(switch, marks=pytest.mark.xfail(reason=reason, raises=PropertyError, strict=True))
+        if (reason := known_fault(runner_name, switch))
         else switch
-        for switch in dict.fromkeys([*switches, *faults])
+        for switch in dict.fromkeys([*switches, *own])
     ]
 
 
 def check_switch(runner, switch, seeds, size=scenario.SIZE):
     """Play some seeds with one switch, in a world with ties."""
     for seed in seeds:
-        made = scenario.generate(seed, {"ties", switch}, size)
-        check(made, runner, shrinks=(runner.name, switch) not in KNOWN_FAULTS)
+        made = scenario.generate(seed, {"ties", switch, *_COMPANIONS.get(switch, ())}, size)
+        check(made, runner, shrinks=not known_fault(runner.name, switch))
+
+
+def check_together(runner, switches, seed, size=scenario.SIZE):
+    """Play a seed with those of some switches that the runner supports, and that have no known fault."""
+    chosen = {each for each in switches if each not in runner.unsupported and not known_fault(runner.name, each)}
+    check(scenario.generate(seed, chosen, size), runner)
 
 
 def check_mixes(runner, seeds, size=scenario.SIZE):
-    """Play each seed with a random choice of the switches that have no known fault."""
+    """Play each seed with a random choice of switches."""
     for seed in seeds:
         random = Random(f"switches {seed}")
-        chosen = [switch for switch in scenario.SWITCHES if random.random() < _OFTEN.get(switch, 0.5)]
-        check(
-            scenario.generate(seed, {each for each in chosen if (runner.name, each) not in KNOWN_FAULTS}, size), runner
+        check_together(
+            runner, [each for each in scenario.SWITCHES if random.random() < _SHARES.get(each, 0.5)], seed, size
         )

@@ -5,6 +5,7 @@ from pathlib import Path
 import pytest
 
 _VERSIONS = "tests/spark/test_spark_versions.py::test_other_versions"
+_ON_SPARK = "tests/simulation/test_spark.py::"
 
 PARTS = {
     "core": [""],
@@ -31,6 +32,12 @@ PARTS = {
     ],
     "sites-releases": ["tests/routing/test_kafka_beside_release", "tests/routing/test_restructuring_beside_release"],
     "prefilter": ["tests/routing/test_prefilter"],
+    "simulation": ["tests/simulation/"],
+    "simulation-service": ["tests/simulation/test_service.py"],
+    "simulation-driver": [f"{_ON_SPARK}test_on_the_driver"],
+    "simulation-executors": [f"{_ON_SPARK}test_on_the_executors"],
+    "simulation-prefilter": [f"{_ON_SPARK}test_through_the_prefilter"],
+    "simulation-site": [f"{_ON_SPARK}test_on_a_site"],
 }
 """Prefixes of test ids. The longest matching prefix decides, so `core` has the tests that no other part names."""
 

@@ -16,7 +16,8 @@ def check(scenario, runner, shrinks=True):
     """Raise `PropertyError` unless all properties hold."""
     if not (found := violations(scenario, runner)):
         return
-    command = f"python -m tests.support.simulator {runner.name} {scenario.seed} {' '.join(sorted(scenario.switches))}"
+    arguments = [runner.name, str(scenario.seed), *sorted(scenario.switches), f"--size {scenario.size}"]
+    command = f"python -m tests.support.simulator {' '.join(arguments)}"
     parts = [f"seed {scenario.seed} fails on {runner.name}: {command}", _listed(found)]
     if shrinks:
         parts.append(_small_case(scenario, runner, found[0].rule))

@@ -3,6 +3,7 @@
 The steps are computed, so a scenario stays valid when events or disturbances are removed from it.
 """
 
+from collections import Counter
 from dataclasses import dataclass
 
 from tests.support.simulator.disturbances import Backlog, Batching, Edit, Outage, Restart, Retry
@@ -41,6 +42,12 @@ def steps(scenario):
             yield reader.batch(second, events)
         if second % PROBE_SECONDS == 0 or second == last:
             yield reader.batch(second, ())
+
+
+def retried(scenario):
+    """The ids of the events that are delivered more than once."""
+    counts = Counter(event.id for step in steps(scenario) if isinstance(step, Batch) for event in step.events)
+    return {name for name, count in counts.items() if count > 1}
 
 
 class _Reader:

@@ -81,7 +81,9 @@ class World:
     def closing_events(self, second):
         """An event that matches nothing for each stream of each input, to move all watermarks to a true time."""
         return tuple(
-            Event(f"end-{each.name}-{stream}", each.name, stream, second + CLOCK_SKEW[stream], second, "<end/>")
+            Event(
+                f"end-{each.name}-{stream}-{second}", each.name, stream, second + CLOCK_SKEW[stream], second, "<end/>"
+            )
             for each in self.inputs
             for stream in each.streams
         )

@@ -28,9 +28,17 @@ class Answer(NamedTuple):
     result: str | None
     due: int | None
 
+    def with_last_document(self):
+        """As a runner shows it that names only the last of the joined documents."""
+        return self._replace(documents=_last(self.documents))
+
     def __str__(self):
         due = "" if self.due is None else f" due at {self.due} s"
         return f"{self.query}: {self.kind} of {self.documents}{due}: {self.result}"
+
+
+def _last(documents):
+    return tuple(each if isinstance(each, str) else (each[0], _last(each[1]), each[2]) for each in documents[-1:])
 
 
 class Oracle:

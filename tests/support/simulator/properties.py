@@ -34,10 +34,13 @@ class _Run:
         self.queries = [query for query in world.queries if runner.has_clock or not _is_hurried(query, world)]
         names = {query.id for query in self.queries}
         self.found = [(each, answer) for each, answer in self.outcome.answers(world) if each.query in names]
-        self.expected = Counter({answer: n for answer, n in self.oracle.answers().items() if answer.query in names})
+        self.expected = Counter(self.shown(each) for each in self.oracle.answers().elements() if each.query in names)
         is_long = any(each.end - each.start > HOLD_TIMEOUT for each in scenario.all(Outage))
         self.hold_has_ended = is_long and runner.has_clock
         self.exact = {query.id for query in self.queries if not self.hold_has_ended or _outlasts_holds(query)}
+
+    def shown(self, answer):
+        return answer if self.runner.names_all_documents else answer.with_last_document()
 
 
 def _is_hurried(query, world):
@@ -57,11 +60,10 @@ def _equals_the_sorted_whole(run):
     found = Counter(answer for _, answer in run.found)
     for rule, answers in (("false notification", found - run.expected), ("missing notification", run.expected - found)):
         yield from (Violation(rule, str(answer)) for answer in answers if answer.query in run.exact)
-    batches = [step for step in delivery.steps(run.scenario) if isinstance(step, delivery.Batch)]
-    deliveries = Counter(event.id for batch in batches for event in batch.events)
+    retried = delivery.retried(run.scenario)
     for kind, document in run.outcome.dead_letters:
         # A duplicate behind the watermark is reported as late.
-        if kind != "late_document" or not (deliveries[document] > 1 or run.hold_has_ended):
+        if kind != "late_document" or not (document in retried or run.hold_has_ended):
             yield Violation("dead letter", f"{kind} for {document}")
 
 
@@ -83,7 +85,7 @@ def _is_independent(run):
 
 def _admits_uncertainty(run):
     """Where the runner could know that a partner may be missing, it says so."""
-    tied = run.oracle.decided_by_ties() if "marked_ties" in run.scenario.switches else ()
+    tied = set(map(run.shown, run.oracle.decided_by_ties())) if "marked_ties" in run.scenario.switches else ()
     for each, answer in run.found:
         if not each.is_uncertain and answer in tied:
             yield Violation("silent tie", str(answer))

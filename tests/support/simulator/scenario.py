@@ -13,6 +13,7 @@ SIZE = 50
 class Scenario:
     seed: int
     switches: frozenset[str]
+    size: int
     world: World
     disturbances: tuple
 
@@ -38,4 +39,4 @@ def generate(seed, switches, size=SIZE):
     if unknown := switches.difference(SWITCHES):
         raise ValueError(f"unknown switches {sorted(unknown)}; there are {', '.join(SWITCHES)}")
     made = world.generate(seed, switches, size)
-    return Scenario(seed, switches, made, disturbances.generate(seed, switches, made))
+    return Scenario(seed, switches, size, made, disturbances.generate(seed, switches, made))

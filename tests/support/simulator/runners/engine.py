@@ -10,10 +10,12 @@ from tests.support.simulator import delivery
 from tests.support.simulator.disturbances import Edit, Restart
 from tests.support.simulator.model import HORIZON, moment
 from tests.support.simulator.outcome import Notified, Outcome, left_over
+from tests.support.simulator.runners.protocol import Runner
 
 
-class EngineRunner:
-    name, has_clock, is_fast, can_shrink = "engine", False, True, True
+class EngineRunner(Runner):
+    name = "engine"
+    is_fast = can_shrink = True
 
     def run(self, scenario):
         run = _Run(scenario)

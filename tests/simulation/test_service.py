@@ -1,0 +1,25 @@
+"""The properties of time hold for the service, with a simulated clock, sources and tenants."""
+
+import pytest
+
+from tests.simulation.cases import check_mixes, check_switch, each_switch
+from tests.support.simulator.disturbances import DISTURBANCES
+from tests.support.simulator.runners.service import ServiceRunner
+
+SMALL, SEED = 30, 6
+"""In the world of this size and seed, each known fault changes an answer."""
+
+
+@pytest.mark.parametrize("switch", each_switch("service", [*DISTURBANCES, "slow_clock", "fast_clock"]))
+def test_one_switch(switch):
+    check_switch(ServiceRunner(), switch, [SEED], SMALL)
+
+
+def test_mixes():
+    check_mixes(ServiceRunner(), range(3), SMALL)
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("first", range(0, 500, 20))
+def test_many_mixes(first):
+    check_mixes(ServiceRunner(), range(first, first + 20))

@@ -1,0 +1,62 @@
+"""The properties of time hold on Spark: in a pipeline, through the prefilter, and on a site."""
+
+import pytest
+
+from tests.simulation.cases import check_mixes, check_switch, check_together, each_switch
+from tests.support.simulator.runners import cluster
+from tests.support.simulator.runners.prefilter import PrefilterRunner
+from tests.support.simulator.runners.site import SiteRunner
+from tests.support.simulator.runners.spark import SparkRunner
+
+pytest.importorskip("pyspark")
+pytestmark = [pytest.mark.spark, pytest.mark.timeout(900)]
+
+SIZE, SEEDS = 30, 20
+
+
+@pytest.fixture(scope="module")
+def running():
+    with cluster.running() as started:
+        yield started
+
+
+def soak_cases(runner_name):
+    """The switches of the runner's known faults, and the seeds of its mixes."""
+    return pytest.mark.parametrize("case", [*each_switch(runner_name), *range(SEEDS)])
+
+
+def check_case(runner, case):
+    if isinstance(case, int):
+        check_mixes(runner, [case], SIZE)
+    else:
+        check_switch(runner, case, [0], SIZE)
+
+
+@pytest.mark.parametrize("joins_on", ["driver", "executors"])
+def test_a_small_scenario(running, joins_on):
+    switches = ("ties", "equal_events", "disorder", "partitions", "lower_bounds", "tied_pauses", "backlogs", "retries")
+    check_together(SparkRunner(running, joins_on), switches, 0, SIZE)
+
+
+@pytest.mark.soak
+@soak_cases("driver")
+def test_on_the_driver(running, case):
+    check_case(SparkRunner(running, "driver"), case)
+
+
+@pytest.mark.soak
+@soak_cases("executors")
+def test_on_the_executors(running, case):
+    check_case(SparkRunner(running, "executors"), case)
+
+
+@pytest.mark.soak
+@soak_cases("prefilter")
+def test_through_the_prefilter(running, case):
+    check_case(PrefilterRunner(running), case)
+
+
+@pytest.mark.soak
+@soak_cases("site")
+def test_on_a_site(running, case):
+    check_case(SiteRunner(running), case)

@@ -1,0 +1,65 @@
+"""A service in this process, with the tenants and subscriptions of a world."""
+
+from sardonyx.service import Service, ServiceSettings
+from sardonyx.service.accounts import tenants
+from sardonyx.store.scope import Tenant
+from tests.support.simulator.model import CLOCK_SKEW, GRACE, TENANTS
+from tests.support.simulator.outcome import Notified, Outcome
+
+_ALL = 1_000_000
+
+
+class Host:
+    def __init__(self, world, folder, clock):
+        self._world, self._folder = world, folder
+        self._owners = list(dict.fromkeys([None, *(query.tenant for query in world.queries)]))
+        self._refused = []
+        self._clock, self.service = clock, None
+
+    async def start(self, **settings):
+        """Start or restart the service. Returns the runners of its sources, which nothing reads yet."""
+        # Until a stream has had a document, only `timestamps` tells that it is dated, so that outages add no time.
+        dated = dict.fromkeys(CLOCK_SKEW, "/*/@at")
+        joins = {"lateness": f"{self._world.lateness} s", "grace": f"{GRACE} s", "timestamps": dated}
+        given = ServiceSettings(data=self._folder / "data", broker={"joins": joins, "threads": 1}, **settings)
+        self.service = Service(given, self._clock)
+        await self.service.start()
+        return self.service.stages.supervisor.runners
+
+    async def stop(self, is_crash=False):
+        """After a crash, the next service has only what was committed with the batches."""
+
+        async def save_nothing():
+            pass
+
+        service, self.service = self.service, None
+        if is_crash:
+            service.stages.publishing.close = save_nothing
+        if service is not None:
+            await service.close()
+
+    async def subscribe(self, others=()):
+        for owner in self._owners:
+            if owner is not None:
+                await tenants.put(self.service, Tenant(owner, TENANTS[owner]))
+            own = [query for query in (*self._world.queries, *others) if query.tenant == owner]
+            report = self.service.account(owner).register_many([query.subscription for query in own])
+            self._refused += [(letter.kind, letter.subscription_id) for letter in report.refused]
+
+    def outcome(self):
+        found = Outcome(dead_letters=list(self._refused))
+        for owner in self._owners:
+            account = self.service.account(owner)
+            own = {query.id for query in self._world.queries if query.tenant == owner}
+            found.notifications += [
+                _notified(each) for each in account.notifications(limit=_ALL) if each.subscription_id in own
+            ]
+            found.dead_letters += [(each.kind, each.document_id) for each in account.dead_letters(limit=_ALL)]
+        return found
+
+
+def _notified(stored):
+    details = stored.details
+    kind, due, outages = ("match", None, ()) if details is None else (details.kind, details.due, details.outages)
+    documents = (stored.document_id,)
+    return Notified(stored.notification_id, stored.subscription_id, kind, documents, stored.result, due, bool(outages))

@@ -1,0 +1,86 @@
+"""The service behind Spark's prefilter. Both run on the real clock, and the world is replayed to them."""
+
+import asyncio
+import tempfile
+import uuid
+from pathlib import Path
+
+from sardonyx.service.clock import Clock
+from tests.support.simulator.disturbances import Outage
+from tests.support.simulator.model import GRACE
+from tests.support.simulator.runners import records
+from tests.support.simulator.runners.hosting import Host
+from tests.support.simulator.runners.protocol import Runner
+from tests.support.simulator.runners.spark import run_pipeline
+from tests.support.simulator.runners.topics import Topics
+
+_STOPPED_SECONDS = GRACE + 15
+"""So long an outage stops the prefilter: long enough for the shorter windows to end."""
+_LAST_RUNS = 12
+
+
+class PrefilterRunner(Runner):
+    name = "prefilter"
+    has_clock = True
+    names_all_documents = False
+    unsupported = frozenset({"long_outages", "restarts", "edits"})
+
+    def __init__(self, cluster):
+        self._cluster = cluster
+
+    def run(self, scenario):
+        with tempfile.TemporaryDirectory() as folder:
+            return asyncio.run(_Run(self._cluster, scenario, Path(folder)).play())
+
+
+class _Run:
+    def __init__(self, cluster, scenario, folder):
+        self._cluster, self._scenario, self._folder = cluster, scenario, folder
+        self._host, self._topics = Host(scenario.world, folder, Clock()), Topics(cluster, scenario)
+        self._wanted = uuid.uuid4().hex
+        cluster.admin.create(self._wanted)
+
+    async def play(self):
+        streams = {"shop": {"sources": [{"kafka": "main", "topic": self._wanted, "group": self._wanted}]}}
+        (source,) = await self._host.start(streams=streams, kafka={"main": self._cluster.admin.cluster})
+        reading = asyncio.create_task(source.run())
+        try:
+            await self._host.subscribe(records.SENTINELS)
+            await self._replay()
+            return self._host.outcome()
+        finally:
+            reading.cancel()
+            await asyncio.wait([reading])
+            await self._host.stop()
+
+    async def _replay(self):
+        """An outage stops the prefilter in the middle of the world, whose second half then waits in Kafka."""
+        events = records.appended(self._scenario)
+        if self._scenario.all(Outage):
+            before = [event for event in events if event.written <= self._scenario.world.end // 2]
+            await self._catch_up(self._topics.append(before))
+            source = self._topics.append(events[len(before) :])
+            await asyncio.sleep(_STOPPED_SECONDS)
+        else:
+            source = self._topics.append(events)
+        for _ in range(_LAST_RUNS):
+            await self._catch_up(source)
+            await asyncio.sleep(3)
+            notified = [
+                (each.subscription_id, each.document_id) for each in self._host.service.notifications(limit=10**6)
+            ]
+            if records.is_complete(self._scenario, notified) and not self._host.service.deadlines().open:
+                return
+
+    async def _catch_up(self, source):
+        settings = {
+            "prefilter": True,
+            "source": source,
+            "subscriptions": f"sqlite:///{self._folder}/data/sardonyx.db",
+            "sink": {
+                "format": "kafka",
+                "options": {"kafka.bootstrap.servers": self._cluster.servers, "topic": self._wanted},
+            },
+            "checkpoint": str(self._folder / "state"),
+        }
+        await asyncio.to_thread(self._cluster.on_spark, run_pipeline, settings)

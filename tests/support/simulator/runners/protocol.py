@@ -1,0 +1,20 @@
+"""What the simulator knows about a way to run joins."""
+
+from typing import Protocol
+
+
+class Runner(Protocol):
+    name: str
+    has_clock = False
+    """Whether time passes without documents. If so holds can time out; if not, any document can fire deadlines."""
+    is_fast = False
+    """Whether a scenario takes milliseconds, so that a property may play a second one."""
+    can_shrink = False
+    """Whether a failure is worth playing dozens of times."""
+    names_all_documents = True
+    """Whether a notification names all joined documents, or only the last."""
+    unsupported = frozenset()
+    """The switches that it cannot play."""
+
+    def run(self, scenario):
+        """Play a scenario from an empty state until every window has ended, and return the `Outcome`."""

@@ -1,0 +1,110 @@
+"""The service with a simulated clock, one source for each input, and tenants."""
+
+import asyncio
+import tempfile
+from datetime import timedelta
+from pathlib import Path
+
+from tests.service.clock import SimulatedClock
+from tests.support.simulator import delivery
+from tests.support.simulator.disturbances import Edit, Restart
+from tests.support.simulator.model import GRACE, HORIZON, moment
+from tests.support.simulator.outcome import left_over
+from tests.support.simulator.runners.hosting import Host
+from tests.support.simulator.runners.protocol import Runner
+from tests.support.simulator.runners.sources import SimulatedSettings, SimulatedSource
+
+_TICK = timedelta(seconds=GRACE - 1)
+"""A longer gap between two looks at the deadlines counts as downtime."""
+
+
+class ServiceRunner(Runner):
+    name = "service"
+    has_clock = can_shrink = True
+    names_all_documents = False
+
+    def run(self, scenario):
+        with tempfile.TemporaryDirectory() as folder:
+            return asyncio.run(_Run(scenario, Path(folder)).play())
+
+
+class _Run:
+    def __init__(self, scenario, folder):
+        self._scenario, self._world, self._clock = scenario, scenario.world, SimulatedClock()
+        self._clock.move(moment(0) - self._clock.now())
+        self._host = Host(scenario.world, folder, self._clock)
+        self._sources, self._bystanders = {}, set()
+
+    async def play(self):
+        try:
+            await self._start()
+            await self._host.subscribe()
+            for step in delivery.steps(self._scenario):
+                await self._wait_until(step.second)
+                match step:
+                    case Restart():
+                        await self._stop(step.is_crash)
+                        await self._start()
+                    case Edit():
+                        self._edit(step.query, step.is_removal)
+                    case _:
+                        await self._read(step)
+            return await self._finish(step.second + HORIZON + 2 * GRACE)
+        finally:
+            await self._stop()
+
+    async def _start(self):
+        self._sources, streams = {each.name: SimulatedSource(each.streams) for each in self._world.inputs}, {}
+        for each in self._world.inputs:
+            settings = SimulatedSettings(label=each.name, made=self._sources[each.name])
+            streams.setdefault(each.streams[0], {"sources": []})["sources"].append(settings)
+        for runner in await self._host.start(streams=streams):
+            await runner.open()
+            self._sources[runner.name].runner = runner
+
+    async def _stop(self, is_crash=False):
+        for source in self._sources.values():
+            await source.interrupt()
+        await self._host.stop(is_crash)
+
+    def _edit(self, query, is_removal):
+        if not is_removal:
+            self._bystanders.add(query.id)
+            self._host.service.register_many([query.subscription])
+        elif query.id in self._bystanders:
+            self._bystanders.remove(query.id)
+            self._host.service.unregister(query.id)
+
+    async def _read(self, batch):
+        """Each source publishes its own part of a batch. An empty batch is a poll of all sources."""
+        for name, source in self._sources.items():
+            events = [event for event in batch.events if event.input == name]
+            if batch.events and not events:
+                continue
+            if name in batch.failing:
+                await source.fail()
+                continue
+            await source.deliver(events)
+            if name not in batch.behind:
+                await source.complete()
+
+    async def _wait_until(self, second, polls=False):
+        while (rest := moment(second) - self._clock.now()) > timedelta(0):
+            self._clock.move(min(rest, _TICK))
+            if polls:
+                await self._read(delivery.Batch(second, (), {}))
+            await self._host.service.fire_deadlines()
+
+    async def _finish(self, end):
+        """Time alone must fire all deadlines. Only documents move the watermark, which empties the state."""
+        await self._wait_until(end, polls=True)
+        outcome = self._host.outcome()
+        # The state of a bystander would stay for its longer window.
+        if not self._scenario.all(Edit):
+            for second in (end, end + GRACE):
+                await self._wait_until(second, polls=True)
+                await self._read(delivery.Batch(second, self._world.closing_events(second), {}))
+            # Only the operator's joins get documents that match nothing. A tenant's state keeps its last window.
+            if (joins := self._host.service.stages.publishing.deadlines.broker("")) is not None:
+                outcome.left_over = left_over(joins.stats())
+        return outcome

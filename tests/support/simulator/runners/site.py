@@ -1,0 +1,116 @@
+"""A site on Spark. Shipments are published at its neighbour, and reach it over a link; other inputs are partitions."""
+
+import tempfile
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from datetime import datetime
+from pathlib import Path
+from unittest import mock
+
+import yaml
+
+from sardonyx.routing.kafka import SiteSettings
+from sardonyx.routing.kafka.admin.status import status
+from tests.routing.kafka_sites import Sites, knows_all, until
+from tests.support.simulator.disturbances import Outage
+from tests.support.simulator.outcome import Notified, Outcome
+from tests.support.simulator.runners import records
+from tests.support.simulator.runners.protocol import Runner
+
+_REMOTE_INPUT = "depot"
+_SETTLING_SECONDS = 3
+
+
+class SiteRunner(Runner):
+    name = "site"
+    has_clock = True
+    unsupported = frozenset({"tenants", "long_outages", "restarts", "edits"})
+
+    def __init__(self, cluster):
+        self._cluster = cluster
+
+    def run(self, scenario):
+        with tempfile.TemporaryDirectory() as folder:
+            names = [each.name for each in scenario.world.inputs]
+            sites = Sites(Path(folder), self._cluster.servers, [("here", "there")], partitions=len(names))
+            given = yaml.safe_load(sites.files["here"].read_text())
+            sites.files["here"].write_text(
+                yaml.safe_dump(given | {"joins": {"lateness": f"{scenario.world.lateness} s"}})
+            )
+            sites.register("here", *(query.subscription for query in (*scenario.world.queries, *records.SENTINELS)))
+            self._replay(scenario, sites, names)
+            return _outcome(sites)
+
+    def _replay(self, scenario, sites, names):
+        """All events wait in Kafka when the site starts. In an outage, the neighbour forwards its own only later."""
+
+        def place(name):
+            return sites.settings["there" if name == _REMOTE_INPUT else "here"].topic("documents"), names.index(name)
+
+        def is_routed(site):
+            return status(sites.settings[site]).waiting == 0
+
+        def is_complete():
+            return records.is_complete(scenario, [(name, document) for document, name in sites.heard("here")])
+
+        with self._on_spark(sites), sites.running("there") as workers:
+            until(lambda: knows_all(workers["there"].router), "the neighbour knows what the site wants")
+        events = records.appended(scenario)
+        records.produce(self._cluster.servers, events, place)
+        if not scenario.all(Outage):
+            with sites.running("there"):
+                until(lambda: is_routed("there"), "the neighbour has forwarded all")
+        with self._on_spark(sites, records.batch_size(scenario, events)):
+            until(lambda: is_routed("here"), "the site has read its own partitions")
+            with sites.running("there"):
+                until(is_complete, "the site is past all events")
+                time.sleep(_SETTLING_SECONDS)
+
+    @contextmanager
+    def _on_spark(self, sites, batch_size=None):
+        self._cluster.on_spark(_start, sites.files["here"], sites.folder / "state", batch_size)
+        try:
+            yield
+        finally:
+            self._cluster.on_spark(_stop)
+
+
+_running = []
+"""In Spark's process: the site's runner, and the future of its `run`."""
+
+
+def _start(file, checkpoint, batch_size):
+    from sardonyx.spark.sites import runner
+
+    def run():
+        with mock.patch.object(runner, "AT_ONCE", batch_size or runner.AT_ONCE):
+            site.run()
+
+    site = runner.SparkRunner(SiteSettings.read(file), checkpoint, trigger_s=0.5)
+    _running.append((site, ThreadPoolExecutor(1).submit(run)))
+
+
+def _stop():
+    site, future = _running.pop()
+    site.stop()
+    future.result()
+
+
+def _outcome(sites):
+    letters = [(each["error"]["kind"], each["document_id"]) for each in sites.read("here", "dead-letters")]
+    return Outcome([_notified(each) for each in sites.read("here")], letters)
+
+
+def _notified(record):
+    """No field says that a notification is uncertain."""
+    documents, due = tuple(record["documents"] or [record["document_id"]]), record.get("due")
+    kind = record.get("kind", "match")
+    return Notified(
+        record["notification_id"],
+        record["subscription_id"],
+        kind,
+        documents,
+        record["result"],
+        due and datetime.fromisoformat(due),
+    )
