@@ -223,7 +223,24 @@ def test_the_documentation_site(alone, repository):
 
 
 @extras("bench")
-def test_a_benchmark_beside_other_engines(alone, repository):
+def test_the_other_engines_and_the_plots_of_the_benchmarks(alone, repository):
+    """Whole benchmarks take minutes each, so every package of the extra gets one small task."""
     (alone.folder / "benchmarks").symlink_to(repository / "benchmarks")
-    alone.run("python", "-m", "benchmarks", "--only", "stock", "--output", "figures")
-    assert any("mokaccino" in each.read_text() for each in (alone.folder / "figures").glob("*.json"))
+    program = f"""
+        from pathlib import Path
+        import zstandard
+        from benchmarks.measure import Figure, machine, write
+        from benchmarks.peers.mokaccino_percolator import MokaccinoPercolator
+        from benchmarks.peers.saxon_loop import SaxonLoop
+        from benchmarks.peers.xpath_loops import LOOPS
+        queries = ["/invoice", {QUERY!r}]
+        for match in (SaxonLoop(queries).match, *(loop(queries) for loop in LOOPS.values())):
+            print(*match({ORDER!r}))
+        percolator = MokaccinoPercolator(['/quote[name="B"]', '/quote[name="A"]'])
+        print(*percolator.match(percolator.fields(b"<quote><name>A</name></quote>")))
+        assert zstandard.decompress(zstandard.compress({ORDER!r})) == {ORDER!r}
+        write([Figure("orders", "one", 1.0, "s")], dict(), Path("figures"), machine())
+    """
+    assert alone.python(program).split() == ["1"] * 4
+    assert (alone.folder / "figures" / "orders.png").read_bytes().startswith(b"\x89PNG")
+    assert "mokaccino" in alone.run("python", "-m", "benchmarks", "--help")
