@@ -163,7 +163,8 @@ class Intake:
         publish to `stream`. After an error, the same messages can be published again.
         """
         self._publishing.tenants.require_open(stream)
-        commit = partial(self._commit, stream, policy, decoder and decoder.source, before, results, is_polled, mark)
+        source = None if decoder is None else decoder.source
+        commit = partial(self._commit, stream, policy, source, before, results, is_polled, mark)
         if decoder is None or not decoder.is_needed(messages):
             return await commit(messages)
         portions, duplicates = decoder.portions(messages), 0
