@@ -54,10 +54,10 @@ class _Run:
             await self._host.stop()
 
     async def _replay(self):
-        """An outage stops the prefilter in the middle of the world, whose second half then waits in Kafka."""
+        """An outage stops the prefilter after two thirds of the world, and the rest then waits in Kafka."""
         events = records.appended(self._scenario)
         if self._scenario.all(Outage):
-            before = [event for event in events if event.written <= self._scenario.world.end // 2]
+            before = [event for event in events if event.written <= self._scenario.world.end * 2 // 3]
             await self._catch_up(self._topics.append(before))
             source = self._topics.append(events[len(before) :])
             await asyncio.sleep(_STOPPED_SECONDS)
@@ -66,11 +66,14 @@ class _Run:
         for _ in range(_LAST_RUNS):
             await self._catch_up(source)
             await asyncio.sleep(3)
-            notified = [
-                (each.subscription_id, each.document_id) for each in self._host.service.notifications(limit=10**6)
-            ]
-            if records.is_complete(self._scenario, notified) and not self._host.service.deadlines().open:
+            if self._is_complete():
                 return
+
+    def _is_complete(self):
+        service = self._host.service
+        notified = [(each.subscription_id, each.document_id) for each in service.notifications(limit=10**6)]
+        letters = self._host.outcome().dead_letters
+        return records.is_complete(self._scenario, notified, letters) and not service.deadlines().open
 
     async def _catch_up(self, source):
         settings = {

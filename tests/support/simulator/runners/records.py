@@ -72,10 +72,9 @@ def produce(servers, events, place):
     assert producer.flush(60) == 0
 
 
-def is_complete(scenario, notified):
-    """Whether the sentinels are among some pairs of a subscription and a document."""
+def is_complete(scenario, notified, dead_letters):
+    """Whether the sentinels are among some pairs of a subscription and a document. A late one opens no deadline."""
     read, fired = SENTINELS
-    return {
-        (fired.id, "last"),
-        *((read.id, each.id) for each in scenario.world.closing_events(scenario.world.end + HORIZON)),
-    } <= set(notified)
+    closing = scenario.world.closing_events(scenario.world.end + HORIZON)
+    has_fired = (fired.id, "last") in notified or ("late_document", "last") in dead_letters
+    return has_fired and all((read.id, each.id) in notified for each in closing)

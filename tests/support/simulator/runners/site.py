@@ -40,7 +40,7 @@ class SiteRunner(Runner):
             )
             sites.register("here", *(query.subscription for query in (*scenario.world.queries, *records.SENTINELS)))
             self._replay(scenario, sites, names)
-            return _outcome(sites)
+            return Outcome([_notified(each) for each in sites.read("here")], _dead_letters(sites))
 
     def _replay(self, scenario, sites, names):
         """All events wait in Kafka when the site starts. In an outage, the neighbour forwards its own only later."""
@@ -52,7 +52,8 @@ class SiteRunner(Runner):
             return status(sites.settings[site]).waiting == 0
 
         def is_complete():
-            return records.is_complete(scenario, [(name, document) for document, name in sites.heard("here")])
+            notified = [(name, document) for document, name in sites.heard("here")]
+            return records.is_complete(scenario, notified, _dead_letters(sites))
 
         with self._on_spark(sites), sites.running("there") as workers:
             until(lambda: knows_all(workers["there"].router), "the neighbour knows what the site wants")
@@ -97,9 +98,8 @@ def _stop():
     future.result()
 
 
-def _outcome(sites):
-    letters = [(each["error"]["kind"], each["document_id"]) for each in sites.read("here", "dead-letters")]
-    return Outcome([_notified(each) for each in sites.read("here")], letters)
+def _dead_letters(sites):
+    return [(each["error"]["kind"], each["document_id"]) for each in sites.read("here", "dead-letters")]
 
 
 def _notified(record):
