@@ -19,7 +19,7 @@ from paho.mqtt.properties import Properties
 from proton.reactor import SenderOption
 from proton.utils import BlockingConnection
 
-from tests.support.servers.message_brokers import PASSWORD, USER, MessageBroker, RabbitMQ
+from tests.support.servers.message_brokers import PASSWORD, USER, Classic, MessageBroker, RabbitMQ
 
 SCHEMES = {"mqtt": "mqtt", "amqp10": "amqp", "amqp091": "amqp", "stomp": "stomp"}
 _PATIENCE_S = 120
@@ -44,12 +44,14 @@ def amqp10_connection(broker: MessageBroker) -> closing[Any]:
 @contextmanager
 def mqtt_client(broker: MessageBroker, session: str = "", on_message: Any = None) -> Iterator[paho.Client]:
     """A connected client, whose session the broker keeps if it has a name."""
-    client = paho.Client(paho.CallbackAPIVersion.VERSION2, session, protocol=paho.MQTTv5, reconnect_on_failure=False)
+    version = paho.MQTTv311 if isinstance(broker, Classic) else paho.MQTTv5
+    client = paho.Client(paho.CallbackAPIVersion.VERSION2, session, protocol=version, reconnect_on_failure=False)
     connected, properties = threading.Event(), Properties(PacketTypes.CONNECT)
     properties.SessionExpiryInterval = 3600 if session else 0
     client.username_pw_set(USER, PASSWORD)
     client.on_connect, client.on_message = lambda *_: connected.set(), on_message
-    client.connect("127.0.0.1", broker.ports["mqtt"], clean_start=not session, properties=properties)
+    options = {"clean_start": not session, "properties": properties} if version == paho.MQTTv5 else {}
+    client.connect("127.0.0.1", broker.ports["mqtt"], **options)
     client.loop_start()
     try:
         assert connected.wait(_PATIENCE_S)

@@ -71,6 +71,25 @@ def test_an_earlier_topic_ends_after_its_backlog_and_can_be_added_again(topics, 
     asyncio.run(run())
 
 
+@pytest.mark.soak
+@pytest.mark.parametrize("topic", ["#", "south"])
+def test_an_edit_on_activemq_classic_which_calls_every_session_new(classic, rabbitmq, tmp_path, topic):
+    parent, own = Queue(classic, "mqtt").name, {"version": "3.1.1", "assume_durable": True}
+    north, south, edited = (Queue(classic, "mqtt", f"{parent}/{each}") for each in ("north", "south", topic))
+
+    async def run():
+        await started(tmp_path, north.source(**own))
+        await put(north, *BACKLOG)
+        await started(tmp_path, edited.source(**own))
+        await put(north, A)
+        await put(south, B)
+        async with following(tmp_path, edited.source(**own)) as service:
+            assert await drained(service, south) == [*BACKLOG, *[A] * (topic == "#"), B]
+            assert (warnings(service), has_lost(service)) == ("", False)
+
+    asyncio.run(run())
+
+
 def test_merged_sources_and_a_new_client_id_get_all_backlogs(topics, tmp_path):
     north, south, both = topics
 

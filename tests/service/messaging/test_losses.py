@@ -68,14 +68,19 @@ def test_a_broker_that_grants_only_qos_0_is_not_durable(tmp_path):
 
 
 @slow
-def test_a_publisher_with_qos_0_is_reported(mosquitto, tmp_path):
+def test_a_publisher_with_qos_0_is_reported_and_makes_the_next_stop_a_loss(mosquitto, tmp_path):
+    queue = Queue(mosquitto, "mqtt")
+
     async def run():
-        async with following(tmp_path, (queue := Queue(mosquitto, "mqtt")).source()) as service:
+        async with following(tmp_path, queue.source()) as service:
             with mqtt_client(mosquitto) as client:
                 client.publish(queue.name, b"<a/>", qos=0)
                 await soon(lambda: "publish with QoS 1" in warnings(service))
+                assert not has_lost(service)
 
     asyncio.run(run())
+    runs = [read(tmp_path, queue) for _ in range(2)]
+    assert [(is_lost, "publish with QoS 1" in told) for _, is_lost, told in runs] == [(True, True), (False, True)]
 
 
 @slow

@@ -92,7 +92,7 @@ DESTINATIONS = {
         ("amqp10", {}, "/queue/NAME", KEPT),
         ("amqp10", {"address": "queue://NAME"}, "/queue/NAME", KEPT),
         ("amqp10", {"address": "topic://NAME"}, "/topic/NAME", LOST),
-        ("mqtt", {"version": "3.1.1", **ASSUMED}, "/topic/NAME", KEPT),
+        ("mqtt", {"version": "3.1.1", **ASSUMED}, None, KEPT),
         stomp("/queue/NAME", KEPT),
         stomp("NAME", KEPT),
         stomp("/topic/NAME", LOST, headers={"selector": "JMSPriority >= 0"}),
@@ -149,6 +149,23 @@ def assert_kept_or_warned(folder, cases):
 def test_every_kind_of_destination(name, request, rabbitmq, tmp_path):
     broker = request.getfixturevalue(name)
     assert_kept_or_warned(tmp_path, [(Queue(broker, protocol), *rest) for protocol, *rest in DESTINATIONS[name]])
+
+
+@pytest.mark.soak
+def test_classic_sends_other_protocols_messages_with_qos_0_and_the_source_says_so(classic, rabbitmq, tmp_path):
+    source = (queue := Queue(classic, "mqtt")).source(version="3.1.1", **ASSUMED)
+
+    async def state(*expected):
+        async with following(tmp_path, source) as service:
+            await soon(lambda: payloads(service) == list(expected))
+            await caught_up(service)
+            return has_lost(service), "read those over AMQP or STOMP" in warnings(service)
+
+    assert asyncio.run(state()) == (False, False)
+    stomp_send(classic, f"/topic/{queue.name}", A, A, B)
+    assert asyncio.run(state(A, A, B)) == (False, True)
+    stomp_send(classic, f"/topic/{queue.name}", C)
+    assert asyncio.run(state(A, A, B, C)) == (True, True)
 
 
 def test_every_kind_of_existing_queue_of_rabbitmq(rabbitmq, tmp_path):

@@ -48,6 +48,10 @@ _UNANSWERED_TICKS, _MOSQUITTO_TICKS = 20, 5
 _NO_SUBSCRIBERS, _UNSPECIFIED, _PACKET_TOO_LARGE = 0x10, 0x80, 0x95
 _HEADER_BYTES = 10
 """The most that a packet adds to its topic, properties and payload."""
+_QOS_0 = (
+    "the broker sends messages with QoS 0, and so does not wait until they are stored; publish with QoS 1. ActiveMQ "
+    "Classic does that with the persistent messages of other protocols: read those over AMQP or STOMP"
+)
 _SENT_TWICE = (
     "the broker may have sent messages for both the earlier topic and the new one while the subscription was replaced. "
     "Those without an id are published twice; give messages ids, or pause the publishers for an edit of the topic"
@@ -273,6 +277,8 @@ class MqttLink(Link):
         else:
             self.notes["resumed"] = True
         self.reports_sessions = self._is_version_5 or "resumed" in self.notes
+        if self.notes.pop("had_qos_0", False):
+            self.on_loss("qos", f"messages since the last connection may be lost, because {_QOS_0}")
         if (seconds := getattr(told, "SessionExpiryInterval", _SESSION_SECONDS)) < _SHORT_SESSION_SECONDS:
             reason = f"the broker keeps a session for only {seconds} s; raise its limit on session expiry"
             self._not_durable(reason)
@@ -332,8 +338,10 @@ class MqttLink(Link):
             self.gaps.is_mosquitto = message.payload.startswith(b"mosquitto")
         if message.qos:
             self.gaps.note(message.mid, is_repeat=bool(message.dup))
-        elif not (is_version or message.retain) and self.is_durable:
-            self._not_durable("the broker does not keep messages that are published with QoS 0; publish with QoS 1")
+        elif not (is_version or message.retain):
+            self.notes["had_qos_0"] = True
+            if "durability" not in self.warnings:
+                self.warnings["qos"] = f"the destination is not durable, so messages can be lost: {_QOS_0}"
         if is_version or (message.retain and self._has_had(message)):
             if message.qos and self._skipped:
                 self._skipped[-1].append(message.mid)
