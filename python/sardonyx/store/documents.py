@@ -180,11 +180,17 @@ def _letter_row(letter: DeadLetter) -> dict[str, object]:
 
 
 class Origin(NamedTuple):
-    """How the payload of a dead letter is to be decoded: by which source, and with which headers."""
+    """How the payload of a dead letter is to be published again: by which source, with which headers and time."""
 
     source_id: str | None = None
     content_type: str | None = None
     content_encoding: str | None = None
+    timestamp: datetime | None = None
+
+
+def storable_time(moment: datetime | None) -> datetime | None:
+    """None in place of a time that the store cannot hold."""
+    return None if refusal(Document("", None, None, moment)) else moment
 
 
 def quarantine(connection: sa.Connection, document: Document, letter: DeadLetter, origin: Origin | None = None) -> int:

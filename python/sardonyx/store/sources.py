@@ -102,8 +102,15 @@ def quarantine_all(store: Store, refused: Iterable[tuple[Document, DeadLetter, O
             quarantine(connection, *each)
 
 
+def date_letters(store: Store, times: Mapping[int, datetime]) -> None:
+    """Give dead letters, by number, the event times of their documents."""
+    with store.writing() as connection:
+        for number, moment in times.items():
+            connection.execute(sa.update(dead_letter).where(dead_letter.c.number == number).values(timestamp=moment))
+
+
 def origin_of(store: Store, number: int) -> Origin:
-    """How to decode the payload of a dead letter."""
+    """How to publish the payload of a dead letter again."""
     asked = sa.select(*(dead_letter.c[name] for name in Origin._fields)).where(dead_letter.c.number == number)
     with store.reading() as connection:
         return Origin(*connection.execute(asked).one_or_none() or ())

@@ -284,13 +284,15 @@ dead_letter = Table(
     Column("source_id", Text),
     Column("content_type", Text),
     Column("content_encoding", Text),
+    Column("timestamp", MOMENT),
     Index("sardonyx_dead_letter_kind", "kind", "refused_at"),
     sqlite_autoincrement=True,
 )
 """Documents that could not be processed, and subscriptions that could not be evaluated on one.
 
 The service does not store a document that it refuses: its id, stream and bytes are here. `endpoint` is one that refused
-a `notification`. If `payload` is a message that its source has not decoded, the last three columns say how to read it.
+a `notification`. If `payload` is a message that its source has not decoded, `source_id` and the two headers say how to
+read it. `timestamp` is the event time that the document came with.
 """
 
 former_subscription = Table(

@@ -4,20 +4,23 @@ import asyncio
 import gzip
 import json
 import zlib
+from datetime import UTC, datetime
 
 import pytest
 from fastapi.testclient import TestClient
 
+from sardonyx import Document, Subscription
 from sardonyx.inputs.messages import MessageReader
 from sardonyx.service import create_app
 from sardonyx.service.contracts import SourceSettings
-from tests.service.conftest import make
+from tests.service.conftest import client_of, make
 from tests.service.ids.pushing import push
 from tests.support.cases.messages import LATIN, UTF8
 from tests.support.containers import zipped
 
 ONE = "<r>Zürich</r>"
 DUMP = f"<all>{ONE}<r>Genève</r></all>"
+SENT = datetime(2020, 5, 4, 12, tzinfo=UTC)
 DEFLATED = {"content-encoding": "deflate, ISO-8859-1"}
 
 
@@ -88,3 +91,35 @@ def test_the_console_offers_the_decoded_text_for_correction(tmp_path):
         console.get("/sign-in", params={"code": service.keys.sign_in_code()})
         assert "Zürich" in console.get(f"/dead-letters/{number}").text
         runner.run(service.close())
+
+
+@pytest.mark.parametrize("record", [None, "r"])
+@pytest.mark.parametrize("is_deflated", [False, True])
+def test_the_event_time_stays(tmp_path, is_deflated, record):
+    body = f"<r>{'x' * 2000}</r>".encode()
+    headers = {"timestamp": SENT.isoformat()} | (DEFLATED if is_deflated else {})
+
+    async def test():
+        service = make(tmp_path, broker={"limits": {"document_bytes": 1024}})
+        number = await refuse(service, zlib.compress(body) if is_deflated else body, headers)
+        await service.close()
+        service = make(tmp_path)
+        service.stages.supervisor.add("queue", "s", SourceSettings(kafka="main", topic="t", record=record))
+        assert service.document((await service.replay(number)).number).timestamp == SENT
+        await service.close()
+
+    asyncio.run(test())
+
+
+@pytest.mark.parametrize("sent", [SENT, None])
+def test_a_correction_keeps_the_event_time_but_not_the_arrival(tmp_path, sent):
+    service = make(tmp_path)
+    service.register(Subscription("pairs", "//a->x FOLLOWED BY{x = y, 1 h} //b->y", language="xscl"))
+    with asyncio.Runner() as runner:
+        number = runner.run(service.publish(Document("1", "<a>", "s", sent))).dead_letter
+        refused_at = datetime.now(UTC)
+        runner.run(service.close())
+    with client_of(service := make(tmp_path)) as console:
+        console.post(f"/dead-letters/{number}", data={"do": "correct", "text": "<a/>"}).raise_for_status()
+        (stored,) = service.documents()
+        assert stored.timestamp == sent if sent else stored.timestamp > refused_at

@@ -154,7 +154,7 @@ class Account(Queries):
         """As `publish`, for several documents in one transaction."""
         for stream in {document.stream for document in documents}:
             self.require_publishing(stream)
-        published = await self._publishing.accept(documents)
+        published = await self.stages.intake.accept(documents)
         return published if self.scope.tenant is None else list(map(self._own, published))
 
     def _own(self, published: Published) -> Published:

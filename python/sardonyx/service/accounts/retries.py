@@ -33,7 +33,8 @@ def refused_message(queries: Queries, number: int, limits: Limits) -> tuple[Mess
         return None
     (name, stream, payload), origin = known, origin_of(queries.store, number)
     labels = {"content_type": origin.content_type, "content_encoding": origin.content_encoding}
-    return decoded(Message(payload, name or "", stream=stream)._replace(**labels), limits), origin.source_id
+    message = Message(payload, name or "", timestamp=origin.timestamp, stream=stream)
+    return decoded(message._replace(**labels), limits), origin.source_id
 
 
 def retry(queries: Queries, owner: Owner, streams: Streams, number: int, generation: int) -> Published | None:

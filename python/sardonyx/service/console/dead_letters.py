@@ -21,6 +21,7 @@ from sardonyx.service.console.source_text import Mark, as_text, attachment, line
 from sardonyx.service.publishing.identity import content_id
 from sardonyx.service.tenants.throttle import ThrottledError
 from sardonyx.store.records import Published, StoredLetter
+from sardonyx.store.sources import origin_of
 
 __all__ = ["router"]
 
@@ -141,7 +142,8 @@ def router(pages: Pages) -> APIRouter:
         known = await asyncio.to_thread(account.dead_letter_payload, number)
         if known is None:
             return None
-        answer = await account.publish(Document(known[0] or content_id(text), text, known[1]))
+        origin = await asyncio.to_thread(origin_of, account.store, number)
+        answer = await account.publish(Document(known[0] or content_id(text), text, known[1], origin.timestamp))
         gone = number if answer.refused is None else answer.dead_letter
         if gone is not None and (answer.refused is None or gone != number):
             await asyncio.to_thread(account.discard, gone)

@@ -30,7 +30,7 @@ from sardonyx.service.publishing.stage import Publishing
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.settings import Limits
 from sardonyx.store import Store, sources
-from sardonyx.store.documents import LONGEST_NAME, Origin, is_storable, refusal
+from sardonyx.store.documents import LONGEST_NAME, Origin, is_storable, refusal, storable_time
 from sardonyx.store.lookup import Lookup
 from sardonyx.store.reading.queries import Queries
 from sardonyx.store.records import Published
@@ -172,6 +172,21 @@ class Intake:
             duplicates += await commit(portion)
         return duplicates
 
+    async def accept(self, documents: Sequence[Document]) -> list[Published]:
+        """As `Publishing.accept`, and the dead letters of refused documents keep the event times.
+
+        Publishing itself cannot tell these from the arrival times that it gives to undated documents.
+        """
+        published = await self._publishing.accept(documents)
+        times = {
+            each.dead_letter: moment
+            for document, each in zip(documents, published, strict=True)
+            if each.dead_letter is not None and (moment := storable_time(document.timestamp))
+        }
+        if times:
+            await asyncio.to_thread(sources.date_letters, self._store, times)
+        return published
+
     async def _commit(
         self,
         stream: str | None,
@@ -193,7 +208,7 @@ class Intake:
                     new = await asyncio.to_thread(mark, new)
                 if before is not None:
                     await asyncio.to_thread(before, new)
-                published = await self._publishing.accept(new)
+                published = await self.accept(new)
                 self._log_refusals((each.document_id, each.stream, each.refused) for each in published if each.refused)
                 if results is not None:
                     results += published
@@ -304,7 +319,9 @@ def _refused(
 ) -> tuple[Document, DeadLetter, Origin]:
     """A dead letter with its document. If a field is invalid, the source's own name and stream take its place."""
     labels = (each and _storable(each[:_LABEL_CHARACTERS]) for each in (message.content_type, message.content_encoding))
-    origin = Origin() if message.fault is None else Origin(source, *labels)
+    content_type, content_encoding = labels
+    origin = Origin() if message.fault is None else Origin(source, content_type, content_encoding)
+    origin = origin._replace(timestamp=storable_time(message.timestamp))
     if letter.kind == "invalid_field":
         message = Message(message.payload, message.name, place=message.place)
     document = Document(_name(message), message.payload, message.stream or stream, message.timestamp)
