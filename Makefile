@@ -175,7 +175,7 @@ $(SOAK_MARKED): soak-%: install
 	JDK_JAVA_OPTIONS='$(SHORT_JVM)' $(PYTEST) -m soak --soak-part $* -o faulthandler_timeout=0 $(RECORDED)
 
 # Esper chooses its own garbage collector, and a JVM refuses two.
-soak-core soak-joins soak-extras: SHORT_JVM :=
+soak-core soak-joins: SHORT_JVM :=
 soak-wheel: wheel
 soak-service-kills: pgbouncer
 soak-service-memory: export SARDONYX_SOAK_SECONDS ?= 1500
@@ -229,7 +229,7 @@ bench: $(VENV)/.measuring ## the benchmarks at a size that takes minutes
 bench-full: $(VENV)/.measuring ## the benchmarks at full size (hours)
 	$(BIN)/python -m benchmarks --full
 
-figures: $(VENV)/.measuring ## measure what README says of speed and memory (about half an hour)
+figures: $(VENV)/.measuring ## measure the README's figures and the main comparisons of docs/benchmarks.md (about half an hour)
 	$(BIN)/python -m benchmarks --only mixed --only spark_fields --only queues --only events --only beside --only rules --only sites
 	$(BIN)/python -m benchmarks --full --only esper --only service --output benchmarks/results/full
 
