@@ -22,6 +22,7 @@ __all__ = [
     "JoinPlan",
     "JoinSegment",
     "JoinState",
+    "JoinTime",
     "Parser",
     "PathSet",
     "Projection",
@@ -246,7 +247,7 @@ class Index:
         """What a join asks; None for other ids. It parses the query again.
 
         `blocks` (the path of each root), `streams` (None: every stream), `operators` (`join`, `followed_by`, `next`,
-        `absence`), `window_us` (of the last operator or the total; None: INF), `having` and `reads_derived`.
+        `absence`), and what else `sardonyx.joins.outline.JoinOutline` has.
         """
     def join_meaning(self, subscription_id: str) -> bytes | None:
         """A hash of the compiled join, the same in every index of this release; None for other ids."""
@@ -509,6 +510,17 @@ class JoinSegment:
         """XXH3-128 of the content."""
 
 @final
+class JoinTime:
+    """The time of one bucket after a batch: its watermarks, how far its deadlines have fired, and what it needs."""
+
+    @property
+    def needed_from_us(self) -> int:
+        """No record that ends before this watermark is needed."""
+    @property
+    def watermark_us(self) -> int | None:
+        """The largest watermark."""
+
+@final
 class JoinPlan:
     """How the joins of an index are partitioned, after a `former` plan. `settings` are empty states. Thread-safe."""
 
@@ -522,10 +534,21 @@ class JoinPlan:
     @property
     def moved(self) -> list[str]:
         """Those that the former plan partitioned, and whose state the serial bucket needs."""
+    def time(
+        self,
+        lateness_us: int,
+        clock_us: int | None = None,
+        watermarks: bytes | None = None,
+        fired: Mapping[str, Any] | None = None,
+    ) -> JoinTime:
+        """The time of a bucket, from what `JoinBucket.finish` gave for the batch before."""
     def route(
         self, settings: JoinState, table: Any, buckets: int, arrival_us: int, parcel_bytes: int, undated: bool
-    ) -> tuple[int, list[bytes], Any]:
-        """Route the first rows of witnesses: how many, a parcel for each bucket and the serial one, and refusals."""
+    ) -> tuple[int, list[bytes], list[tuple[bytes, int, bytes]], Any]:
+        """Route the first rows of witnesses: how many, a parcel for each bucket and the serial one, clocks, refusals.
+
+        A clock has a key, a time and an entry. All parcels must get the entry with the largest time of each key.
+        """
     def bucket(
         self,
         settings: JoinState,
@@ -534,21 +557,22 @@ class JoinPlan:
         buckets: int,
         arrival_us: int,
         refuses_undated: bool,
-        clock_us: int | None,
+        time: JoinTime,
         segments: list[JoinSegment] | None,
-        fired: dict[str, int] | None,
+        inputs: Sequence[tuple[str | None, int | None, bool]],
         advance_us: int | None,
         void: bytes,
     ) -> JoinBucket:
         """Start a bucket on its concatenated parcels (uint8); `segments` is None for a table.
 
-        `clock_us`, `fired` and the sorted `void` marks are from the batch before, or from a first pass over the table.
+        `time` and the sorted `void` marks are from the batch before, or the marks from a first pass over the table.
+        `inputs` are those of `JoinState.report_progress`.
         """
-    def merge(self, segments: list[JoinSegment], is_serial: bool, watermark_us: int, void: bytes) -> Any:
+    def merge(self, segments: list[JoinSegment], is_serial: bool, time: JoinTime, void: bytes) -> Any:
         """One segment with what is still needed of these and has no `void` mark, if anything."""
-    def carry(self, settings: JoinState, segment: JoinSegment, moved: list[str], watermark_us: int, void: bytes) -> Any:
+    def carry(self, settings: JoinState, segment: JoinSegment, moved: list[str], time: JoinTime, void: bytes) -> Any:
         """A segment for the serial bucket with what the `moved` joins need of a hash bucket's, if anything."""
-    def live_share(self, segment: JoinSegment, is_serial: bool, watermark_us: int) -> float:
+    def live_share(self, segment: JoinSegment, is_serial: bool, time: JoinTime) -> float:
         """An estimate of the share that `merge` would keep."""
 
 @final
@@ -561,7 +585,7 @@ class JoinBucket:
         An outcome is what `JoinState.hear` gives, with the `marks` of each notification.
         """
     def finish(self) -> dict[str, Any]:
-        """The new `segment`, `clock_us`, `fired`, `hot_keys`, `void` and `tentative` marks, deadlines and counters."""
+        """The new `segment`, `clock_us`, `watermarks`, `fired`, `hot_keys`, `void` and `tentative` marks, counts."""
 
 def join_in_step(
     states: Sequence[tuple[JoinState, Index]],
@@ -586,7 +610,7 @@ def join_in_step(
 
 @final
 class JoinState:
-    """The state of joins: what was published and may still join.
+    """The state of joins: what was published and may still join. Only `sardonyx.joins` uses it.
 
     Where documents are given, `payloads` is an Arrow array of binary or string documents, `ids` of strings,
     `timestamps_us` of int64 (null: as the stream declares), `streams` of strings or null; `texts` are documents given
@@ -631,12 +655,7 @@ class JoinState:
         asked in the same parse, the key `matched` has its tables, only these report what cannot be parsed, and a
         document with a null id is not joined.
 
-        Keys: record batches `notifications` (`document`, `subscription_id`, `notification_id`, `document_ids`, `nodes`,
-        `timestamp_us`, `result`, `kind`, and `time_us`, the due time, which is null for matches), `derived`
-        (`document`, `stream`, `document_id`, `timestamp_us`, `payload`, and `budget`, which is equal for those that
-        share one) and `errors` (as `Index.match_batch`, and `document_id`), the number of `repetitions`, and the `view`
-        with which they were joined. For what a deadline causes, `document` is the one that moved the watermark, and an
-        error's `document_id` names the document that the deadline was about; otherwise it is null.
+        The keys are the fields of `sardonyx.joins.output.JoinOutput`.
         """
     def count(
         self,
@@ -678,13 +697,15 @@ class JoinState:
         `as_written` is for the witnesses of releases up to 0.2.0, which kept thresholds in the paths of blocks.
         """
     def advance(
-        self, index: Index, time_us: int, now_us: int, held: Sequence[str] | None = None, limit: int | None = None
+        self,
+        index: Index,
+        time_us: int,
+        now_us: int,
+        held: Sequence[str] | None = None,
+        limit: int | None = None,
+        stream_sets: Sequence[int] | None = None,
     ) -> dict[str, Any]:
-        """Fire what is due before a time, without moving the watermark. The answer is as of `publish`; `document` is 0.
-
-        Deadlines that read a `held` stream, every stream, or a stream derived from these stay open. No further deadline
-        fires once there are `limit` notifications, errors and derived documents.
-        """
+        """See `JoinEngine.advance`. The answer is as of `publish`."""
     def pause(
         self,
         index: Index,
@@ -695,23 +716,31 @@ class JoinState:
         read: Sequence[tuple[str | None, int | None]],
         documents_follow: bool,
     ) -> bool:
-        """Begin and end the pauses, which do not count towards the windows of absences; returns whether any changed.
-
-        `down` has starts and ends for all streams. `lasting` has the streams (None: all) that pause now, each with its
-        start; other pauses end at `now_us`. A document of a `dated` stream is a partner only within the plain window.
-
-        `read` has the streams with sources, each with its frontier: the time up to which these have been read (None:
-        as before). Absences wait for the frontiers, which move only for a deadline, or if `documents_follow`.
-        After the first call, late documents end absences too.
-        """
+        """See `JoinEngine.pause`; the last arguments are the fields of `sardonyx.joins.engine.Pause`."""
     def next_due_us(self, index: Index) -> int | None:
         """As `next_deadline_us`, but postponed by the pauses so far. Waits for documents that are being joined."""
     def pauses(self, stream: str | None) -> list[tuple[int, int]]:
         """The starts and ends of the pauses of a stream (None: of any), oldest first; none if it is `dated`."""
     def after_uptime(self, start_us: int, length_us: int) -> int:
         """The moment that is `length_us` after `start_us`, if the times that were `down` do not count."""
-    def due_before(self, time_us: int, most: int) -> int:
-        """How many deadlines are due before a time, counted up to `most`."""
+    def due_before(self, time_us: int, most: int, stream_sets: Sequence[int] | None = None) -> int:
+        """How many deadlines an advance would fire, counted up to `most`."""
+    def report_progress(self, index: Index, inputs: Sequence[tuple[str | None, int | None, bool]]) -> bool:
+        """See `JoinEngine.report_progress`; each input has the fields of `InputProgress`."""
+    def use_clock(self, has_clock: bool) -> None:
+        """See `JoinEngine.use_clock`."""
+    def stream_sets(self, index: Index) -> list[tuple[int, list[str | None], int | None, int | None, int | None, bool]]:
+        """The fields of each `sardonyx.joins.engine.StreamSet`."""
+    def timestamps(
+        self,
+        limits: Mapping[str, int | str],
+        payloads: Any,
+        ids: Any,
+        timestamps_us: Any,
+        streams: Any | None = None,
+        texts: Any | None = None,
+    ) -> dict[str, Any]:
+        """Read timestamps; nothing is kept. Keys: `timestamps` (`document`, `timestamp_us`) and `errors`."""
     def pending(self, index: Index, subscription_id: str, limit: int) -> tuple[int, list[tuple[list[str], int]]]:
         """How many things a subscription waits for, and the document ids and due times of the `limit` earliest."""
     @property
@@ -731,7 +760,7 @@ class JoinState:
         """Counters and sizes, all named `join_...`; docs/internals/joins.md describes each."""
     @property
     def watermark_us(self) -> int | None:
-        """The watermark; None before the first document."""
+        """The largest watermark; None before the first document."""
 
 def check(
     query: str,

@@ -33,8 +33,9 @@ from sardonyx.explanation import Explanation
 from sardonyx.fields import FieldTally, GivenFields, given_fields
 from sardonyx.inputs import payloads
 from sardonyx.inputs.element_graph import read_schema
+from sardonyx.joins.engine import JoinEngine
+from sardonyx.joins.reception import Reception, dated
 from sardonyx.joins.restarts import dropped_state_warnings
-from sardonyx.joins.session import JoinSession, dated
 from sardonyx.model import (
     DeadLetter,
     Document,
@@ -103,12 +104,12 @@ class Broker(OldBroker):
         self._index = index
         self._settings = settings
         self._refused: tuple[DeadLetter, ...] = ()
-        self._session = JoinSession(settings.joins, settings.limits.cost_limit)
+        self._joins = JoinEngine(index, settings.joins.for_core(), settings.limits.cost_limit)
         self.notification_ids = NotificationIds(settings.notification_ids)
         self._matcher: MatcherName = settings.matcher if matcher is None else matcher
         if self._matcher not in get_args(MatcherName):
             raise SettingsError(f"matcher is {matcher!r}; it must be one of {', '.join(get_args(MatcherName))}")
-        self._batches = Batches(index, self._session, self._matcher, settings.threads)
+        self._batches = Batches(self._joins, Reception(settings.joins), self._matcher, settings.threads)
 
     @classmethod
     def open(cls, *sources: Any, settings: BrokerSettings | None = None) -> Broker:
@@ -172,6 +173,11 @@ class Broker(OldBroker):
     def index(self) -> _core.Index:
         """The index itself, for code that takes it to other processes (`sardonyx.spark`)."""
         return self._index
+
+    @property
+    def joins(self) -> JoinEngine:
+        """The engine that holds the join state, for the runners of Sardonyx; it may change between releases."""
+        return self._joins
 
     @property
     def generation(self) -> int:
@@ -241,7 +247,7 @@ class Broker(OldBroker):
             raise TypeError("register(subscription_id, query): the query is missing")
         else:
             raise TypeError(f"{type(subscription).__name__} cannot be registered; a Subscription is needed")
-        for warning in registering.register_one(self._index, subscription, self._batches.has_joined, keep_state):
+        for warning in registering.register_one(self._index, subscription, self._joins.has_joined, keep_state):
             warn(warning, stacklevel=2)
 
     def register_many(
@@ -273,7 +279,7 @@ class Broker(OldBroker):
         """
         batches = batches_of(subscriptions, defaults, self._settings.register_rows)
         return registering.register_batches(
-            self._index, batches, stored, lambda: self._batches.has_joined, on_progress, keep_state
+            self._index, batches, stored, lambda: self._joins.has_joined, on_progress, keep_state
         )
 
     def unregister(self, subscription_ids: str | Iterable[str]) -> list[str]:
@@ -437,7 +443,7 @@ class Broker(OldBroker):
             document = replace(document, timestamp=timestamp)
         if stream is not None:
             document = replace(document, stream=stream)
-        if document.payload is not None and not self._batches.has_joined and not self._index.view().joins:
+        if document.payload is not None and not self._joins.has_joined and not self._index.view().joins:
             # Where nothing goes wrong there is nothing to report but the notifications.
             with suppress(SardonyxError):
                 found, name, ids = self.results(document), document.document_id, self.notification_ids
@@ -546,10 +552,10 @@ class Broker(OldBroker):
             given = [] if document is None else [document, *others]
             joined = self._index.explain_join(subscription, dated(given))
             hints = unreadable.hints(self._index, subscription, given)
-            pending = self._session.state.pending(self._index, subscription, _SHOWN_DEADLINES)
+            pending = self._joins.pending(subscription, _SHOWN_DEADLINES)
             explanation = Explanation.of_join(known, joined, hints + unindexed)._with_pending(*pending)
             del joined["serial"], joined["serial_in_tables"]
-            return explanation._with({**joined, "state": self._session.state.stats()})
+            return explanation._with({**joined, "state": self._joins.stats()})
         if others or document is None:
             count = len(others) + (document is not None)
             raise TypeError(f"subscription {subscription!r} is not a join, so it needs one document, not {count}")
@@ -597,11 +603,11 @@ class Broker(OldBroker):
         return self._index.save(os.fspath(local_path(path, "the index file")))
 
     def save_state(self, path: str | os.PathLike[str]) -> None:
-        """Write the join state to a file: documents that may still join, and the watermark.
+        """Write the join state to a file: documents that may still join, and the watermarks.
 
         `restore_state` loads it into a broker that has the same subscriptions. Raises `OSError` if writing fails.
         """
-        durable.write_bytes(local_path(path, "the state file"), self._dump_state())
+        durable.write_bytes(local_path(path, "the state file"), self._joins.save())
 
     def restore_state(self, path: str | os.PathLike[str]) -> None:
         """Restore the join state that `save_state` wrote.
@@ -626,20 +632,11 @@ class Broker(OldBroker):
         with open(local_path(path, "the state file"), "rb") as file:
             saved = file.read()
         try:
-            changed, missing = self._load_state(saved)
+            changed, missing = self._joins.restore(saved)
         except IndexFormatError as error:
             raise IndexFormatError(f"state file '{os.fspath(path)}': {error.message}") from None
-        for warning in dropped_state_warnings(changed, missing):
+        for warning in dropped_state_warnings(changed, missing) if self._joins.has_joined else ():
             warn(f"state file '{os.fspath(path)}': {warning}", stacklevel=2)
-
-    def _dump_state(self) -> bytes:
-        return self._session.state.save(self._index)
-
-    def _load_state(self, saved: bytes) -> tuple[list[str], list[str]]:
-        """Returns the saved joins that have changed, and those that are missing."""
-        dropped = self._session.state.restore(self._index, saved)
-        self._batches.has_joined = self._session.state.watermark_us is not None
-        return dropped if self._batches.has_joined else ([], [])
 
     def stats(self) -> dict[str, int]:
         """Counters and sizes of the index; docs/internals/how-it-works.md describes each of them.
@@ -656,7 +653,7 @@ class Broker(OldBroker):
         >>> parts == stats["index_bytes"] == stats["heap_bytes"] + stats["mapped_bytes"]
         True
         """
-        return {**self._index.stats(), **self._session.state.stats()}
+        return {**self._index.stats(), **self._joins.stats()}
 
 
 def check(query: str, **fields: Any) -> None:

@@ -18,8 +18,9 @@ from sardonyx.errors import EncodingError
 from sardonyx.fields import Fields
 from sardonyx.inputs import payloads
 from sardonyx.joins.batches import BatchTables, DerivedMatches
-from sardonyx.joins.reception import Arrived, document_columns, unnamed
-from sardonyx.joins.session import Joined, JoinSession, sharing
+from sardonyx.joins.engine import JoinEngine, Matching
+from sardonyx.joins.output import Joined, JoinOutput, sharing
+from sardonyx.joins.reception import Arrived, Reception, document_columns, unnamed
 from sardonyx.model import DeadLetter, Document, Notification, to_microseconds
 from sardonyx.notification_ids import NotificationIds
 from sardonyx.reports import MatchReport, PublishReport, PublishTables
@@ -102,10 +103,9 @@ class _Report:
 class Batches:
     """Matches and publishes for one `Broker`, whose methods describe the arguments. Thread-safe."""
 
-    def __init__(self, index: _core.Index, session: JoinSession, matcher: MatcherName, threads: int | None) -> None:
-        self._index, self._session, self._matcher, self._threads = index, session, matcher, threads
-        self.has_joined = False
-        """Whether joins get the documents: they do from the first on that is published while there is a join."""
+    def __init__(self, engine: JoinEngine, reception: Reception, matcher: MatcherName, threads: int | None) -> None:
+        self._index, self._engine, self._reception = engine.index, engine, reception
+        self._matcher, self._threads = matcher, threads
 
     def _workers(self, threads: int | None) -> int:
         return threads or self._threads or processors()
@@ -175,14 +175,14 @@ class Batches:
             if not self._joins(view):
                 found.add_matches(self.match(chunk, None, now, threads, view, shares, routes), chunk)
                 continue
-            arrived = self._session.reception.receive(chunk, now)
-            said = self._join(arrived, together, threads, shares, routes)
-            is_text = arrived.texts is not None and said["matched"][1].num_rows
+            arrived = self._reception.receive(chunk, now)
+            output = self._join(arrived, together, threads, shares, routes)
+            is_text = arrived.texts is not None and output.matched[1].num_rows
             unreadable = payloads.unreadable_texts(each.payload for each in chunk) if is_text else {}
-            found.add_tables(said["matched"], chunk, unreadable)
+            found.add_tables(output.matched, chunk, unreadable)
             if arrived.ids.null_count:
                 found.letters += unnamed(chunk)
-            found.add_joined(Joined.of(said, arrived), self._match_derived(said, arrived.now_us, threads, shares))
+            found.add_joined(output.objects(arrived), self._match_derived(output, arrived.now_us, threads, shares))
         return found.report(count)
 
     def publish_table(self, documents: Any, ids: NotificationIds, threads: int | None, together: bool) -> PublishTables:
@@ -190,11 +190,11 @@ class Batches:
         table, found = document_columns(documents), BatchTables(ids)
         step = max(table.num_rows, 1) if together else _PUBLISH_DOCUMENTS
         for start in range(0, table.num_rows, step):
-            view, arrived = self._index.view(), self._session.reception.receive_table(table.slice(start, step))
+            view, arrived = self._index.view(), self._reception.receive_table(table.slice(start, step))
             if self._joins(view):
-                said = self._join(arrived, together, threads)
-                found.add_matches(said["matched"], arrived.ids, arrived.streams)
-                found.add_joined(said, arrived, self._match_derived(said, arrived.now_us, threads))
+                output = self._join(arrived, together, threads)
+                found.add_matches(output.matched, arrived.ids, arrived.streams)
+                found.add_joined(output, arrived, self._match_derived(output, arrived.now_us, threads))
             else:
                 given = (arrived.payloads, arrived.streams, self._workers(threads), self._matcher, view)
                 matched = self._index.match_batch(*given, arrivals_us=arrived.now_us)
@@ -204,38 +204,38 @@ class Batches:
     def advance(self, time_us: int, ids: NotificationIds) -> PublishReport:
         """As `Broker.advance`."""
         found, now_us = _Report(ids), to_microseconds(datetime.now(UTC))
-        said = self._session.state.advance(self._index, time_us, now_us)
-        found.add_joined(Joined.of(said, now_us), self._match_derived(said, now_us, None))
+        output = self._engine.advance(time_us, now_us)
+        found.add_joined(output.objects(now_us), self._match_derived(output, now_us, None))
         return found.report(0)
 
     def advance_tables(self, time_us: int, ids: NotificationIds) -> PublishTables:
         """As `Broker.advance_batch`."""
         found, now_us = BatchTables(ids), to_microseconds(datetime.now(UTC))
-        said = self._session.state.advance(self._index, time_us, now_us)
-        found.add_joined(said, None, self._match_derived(said, now_us, None))
+        output = self._engine.advance(time_us, now_us)
+        found.add_joined(output, None, self._match_derived(output, now_us, None))
         return found.report(0)
 
     def _joins(self, view: _core.View) -> bool:
-        self.has_joined = self.has_joined or view.joins > 0
-        return self.has_joined
+        self._engine.has_joined = self._engine.has_joined or view.joins > 0
+        return self._engine.has_joined
 
     def _join(
         self, arrived: Arrived, together: bool, threads: int | None, shares: int = 1, routes: Routes | None = None
-    ) -> dict[str, Any]:
-        """Match and join documents in one parse; returns the answer of `_core.JoinState.publish`."""
-        matching = (self._matcher, shares, None if routes is None else routes.index)
-        said = self._session.publish(self._index, arrived, together, self._workers(threads), matching)
+    ) -> JoinOutput:
+        """Match and join documents in one parse."""
+        matching = Matching(self._matcher, shares, None if routes is None else routes.index)
+        output = self._engine.join(arrived, together, self._workers(threads), matching)
         if routes is not None:
-            routes._add(said["matched"][0], said["matched"][2], len(arrived.payloads))
-        return said
+            routes._add(output.matched[0], output.matched[2], len(arrived.payloads))
+        return output
 
     def _match_derived(
-        self, said: dict[str, Any], now_us: pa.Array | int, threads: int | None, shares: int = 1
+        self, output: JoinOutput, now_us: pa.Array | int, threads: int | None, shares: int = 1
     ) -> DerivedMatches:
         """Match the documents that joins published. Those of one origin share its budget and its arrival."""
-        derived = said["derived"]
+        derived = output.derived
         for siblings, start, end in sharing(derived["budget"].to_pylist()) if derived.num_rows else ():
             some, workers = derived[start:end], self._workers(threads)
-            given = (some["payload"], some["stream"], workers, self._matcher, said["view"], shares * siblings)
+            given = (some["payload"], some["stream"], workers, self._matcher, output.view, shares * siblings)
             arrivals = now_us if isinstance(now_us, int) else now_us.take(some["document"])
             yield slice(start, end), self._index.match_batch(*given, arrivals_us=arrivals)

@@ -219,6 +219,11 @@ class Notification:
     """What happened: documents matched, a partner did not come in time, or a total crossed its threshold."""
     due: datetime | None = None
     """In UTC, the end of an absence's window, or the time at which a total crossed its threshold; None for a match."""
+    key: tuple[str | None, ...] = field(default=(), compare=False, repr=False)
+    """For an absence, the value that each equality compares; None in place of a value of more than 64 bytes. For a
+    total, the value of each operand of `GROUP`. Empty for a match."""
+    uncertainty: Literal["unread_input"] | None = field(default=None, compare=False, repr=False)
+    """Why an absence, a total or a pair of `NEXT` may be wrong: it fired before all inputs were read that far."""
 
     @classmethod
     def of(cls, document_id: str, subscription_id: str, result: str | None = None, position: int = 0) -> Notification:

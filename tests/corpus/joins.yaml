@@ -189,10 +189,11 @@
     q: [[o1, s2]]
   late: [s1]
 
-- name: join-late-over-all-streams
-  rule: The watermark is one for all streams, those that nobody hears and documents without stream included.
+- name: join-late-by-its-own-streams
+  rule: A join has the watermark of the streams that it reads; without a named stream, that of all documents.
   subscriptions:
     q: S//a->x[k->v] JOIN{v = w, 100} S//b->y[k->w]
+    all: //a->x[k->v] JOIN{v = w, 100} //b->y[k->w]
   documents:
     - {id: a, at: "1", xml: <a><k>1</k></a>}
     - {id: t, at: "10", stream: unheard, xml: <t/>}
@@ -200,9 +201,11 @@
     - {id: b2, at: "10", xml: <b><k>1</k></b>}
     - {id: t, at: "20", stream: "", xml: <t/>}
     - {id: b3, at: "19", xml: <b><k>1</k></b>}
+    - {id: b4, at: "18", xml: <b><k>1</k></b>}
   notifications:
-    q: [[a, b2]]
-  late: [b1, b3]
+    q: [[a, b1], [a, b2], [a, b3]]
+    all: [[a, b2]]
+  late: [b1, b3, b4]
 
 - name: join-batch-is-not-late
   rule: The documents of one batch do not make each other late; the next batch is judged by all of it.
@@ -230,9 +233,9 @@
     join: S//a->x[k->v] JOIN{v = w, 10} S//b->y[k->w]
   documents:
     - {id: a, at: "0", xml: <a><k>1</k></a>}
-    - {id: t, at: "15", stream: T, xml: <t/>}
+    - {id: t, at: "15", xml: <t/>}
     - {id: b, at: "10", xml: <b><k>1</k></b>}
-    - {id: t, at: "15.000001", stream: T, xml: <t/>}
+    - {id: t, at: "15.000001", xml: <t/>}
     - {id: c, at: "10", xml: <b><k>1</k></b>}
   notifications:
     q: [[a, b]]

@@ -9,6 +9,7 @@ import pytest
 
 pytest.importorskip("pyspark")
 from sardonyx import Broker, Document, JoinSettings, Limits, Subscription
+from sardonyx.joins.progress import InputProgress
 from sardonyx.model import to_microseconds
 from tests.property.profiles import SEED, rounds
 from tests.support.drivers import join_runs
@@ -20,6 +21,8 @@ from tests.support.oracles.joins import TooManyError
 UNSHIPPED = "S/order[id->a] NOT FOLLOWED BY{a = b, 10 s} S/ship[id->b]"
 CHANGED = "S/order[id->a][n->p] NEXT{a = b WHERE p != q, 1 min} S/order[id->b][n->q]"
 TWICE = "S/order[id->k] GROUP{k, 1 min} HAVING count() >= 2"
+RESPELLED_TOTAL = 344
+"""The seed of a scenario that registers a running total again, in another spelling."""
 LATE = JoinSettings(lateness=timedelta(seconds=3))
 
 
@@ -47,6 +50,10 @@ class Both:
         self.oracle.change(subscriptions)
         self.cluster.change(subscriptions)
 
+    def report(self, *inputs):
+        self.oracle.broker.joins.report_progress(inputs)
+        self.cluster.progress = inputs
+
     def publish(self, batch):
         found = self.cluster.publish(batch)
         if self.cluster.fires_again:
@@ -67,7 +74,7 @@ class Both:
 
 
 def scenarios(count):
-    for seed in range(SEED, SEED + count):
+    for seed in dict.fromkeys((*range(SEED, SEED + count), RESPELLED_TOTAL)):
         made = scenario_over_time(seed)
         try:
             join_runs.expected(made, most=600)
@@ -100,10 +107,14 @@ def test_random_streams(tmp_path, count):
             if action.kind in ("register", "unregister"):
                 both.change(list((active := changed(active, action)).values()))
             elif active and action.kind == "advance" and earlier:
+                both.report()  # a stream advances only when it has caught up
                 met.update(advanced=both.advance(action.time_us).total())
             elif active and action.messages:
                 conflict = [replace(random.choice(earlier), xml=random.choice(earlier).xml)] if earlier else []
                 batch = distinct([*action.messages, *conflict[: random.random() < 0.3]])
+                if seed % 3 == 0:
+                    stream, read_us = random.choice((None, "S", "T")), random.choice(made.messages).timestamp_us
+                    both.report(*[InputProgress(stream, random.choice((None, read_us)))] * (random.random() < 0.6))
                 first = both.cluster.attempt(batch) if random.random() < 0.1 else None
                 put_off = both.put_off
                 met.update(row[-2] for row in both.publish(batch).elements() if isinstance(row[-1], int))
@@ -302,3 +313,15 @@ def test_deadlines_survive_a_smaller_lateness(tmp_path):
     assert not cluster.publish(batch + documents("other", [0], 50))
     cluster.settings["lateness_us"] = 0
     assert Counter(row[1] for row in cluster.publish(documents("other", [0], 51))) == {UNSHIPPED: 5, TWICE: 1}
+
+
+def test_buckets_wait_for_an_input_that_is_behind(tmp_path):
+    both = Both(tmp_path, UNSHIPPED, CHANGED, TWICE)
+
+    both.report(InputProgress(None, None))
+    assert not both.publish(documents("order", range(20), 0, "<n>1</n>") + documents("order", [0], 50, "<n>2</n>"))
+    both.report(InputProgress("S", at(5)))
+    assert not both.publish(documents("ship", range(15), 5))
+    both.report()
+    found = both.publish(documents("ship", range(15, 18), 6) + documents("other", [0], 54))
+    assert Counter(row[1] for row in found.elements()) == {UNSHIPPED: 2, CHANGED: 1, TWICE: 1}

@@ -16,7 +16,7 @@ from sardonyx.spark.joins import rows
 from sardonyx.spark.joins.buckets import segments, task
 from sardonyx.spark.joins.buckets.batches import RETAINED_BATCHES, BatchLog
 from sardonyx.spark.joins.buckets.results import hot_key_warning
-from sardonyx.spark.joins.state import JoinEngine
+from sardonyx.spark.joins.state import engine_of, moved
 from sardonyx.system.storage import LocalFolder
 from tests.property.profiles import PAIRS, SEED, shortened
 from tests.support.drivers import join_runs
@@ -290,7 +290,8 @@ def test_an_edit_after_a_plan_without_meanings_keeps_the_state_or_warns(tmp_path
     assert (new[since] == old[since]) == (warning is None)
     assert warning in caplog.text if warning else not caplog.text
     caplog.clear()
-    JoinEngine(generations[0], JoinSettings().for_core(), Limits()).moved(generations[1], JoinSettings().for_core())
+    core = JoinSettings().for_core()
+    moved(engine_of(generations[0], core, Limits()), generations[1], core, Limits())
     assert ("start with an empty state" in caplog.text) == (FOREVER not in query)  # on the driver
 
 

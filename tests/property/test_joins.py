@@ -135,8 +135,8 @@ def test_state_is_bounded(operator: str) -> None:
     work = broker.stats()
     assert (work["join_pairs"], work["join_proofs"]) == (0, 0)
     assert work["join_expired_units"] + units[-1] == STREAMING, "each order is stored and expired once"
-    # A silent end: one document of another stream moves the watermark, and nothing is needed any longer.
-    broker.publish(Document("w", "<tick/>", "T", join_runs.timestamp(STREAMING * 1_000_000 + 60_000_000)))
+    # A silent end: one document of the stream moves the watermark, and nothing is needed any longer.
+    broker.publish(Document("w", "<tick/>", "S", join_runs.timestamp(STREAMING * 1_000_000 + 60_000_000)))
     assert broker.stats()["join_state_units"] <= 10
 
 

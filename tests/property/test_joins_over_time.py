@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from datetime import timedelta
 from functools import cache, partial
+from itertools import chain
 from pathlib import Path
 
 import pytest
@@ -169,7 +170,8 @@ def test_other_joins_are_unaffected(count: int) -> None:
         told = [Counter({one: n for one, n in each.items() if not one[0].startswith("new")}) for each in mixed.told]
         assert list(filter(None, told)) == list(filter(None, alone.told)), seed
         assert set(alone.ids) <= set(mixed.ids), seed
-        assert list(filter(None, mixed.late)) == list(filter(None, alone.late)), seed
+        # A document may also be late for a new join.
+        assert Counter(chain(*alone.late)) <= Counter(chain(*mixed.late)), seed
         compared += bool(alone.ids) and len(mixed.ids) > len(alone.ids)
     assert compared > count // 5
 

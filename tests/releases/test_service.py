@@ -78,6 +78,13 @@ def test_deadlines_that_wait_for_sources_fire_as_in_the_release(copy, tmp_path, 
     extract(OUTAGES / "service.tar.xz", tmp_path)
     found = asyncio.run(outages.resume(tmp_path, copy))
     expected = json.loads((OUTAGES / "expected.json").read_text())
+    # A document of another stream no longer fires this total, which waits for the grace instead.
+    waiting = [each for each in expected["open before the polls"] if each["documents"] == ["payment N 1"]]
+    order = list(outages.QUERIES)
+    expected["open after the polls"] = sorted(
+        expected["open after the polls"] + waiting,
+        key=lambda each: (outages.ACCOUNTS.index(each["account"]), order.index(each["subscription_id"])),
+    )
     assert_continued(found, expected, is_restored=False, varying=("number", "document", "url"))
     assert "rebuilding the join state" not in caplog.text, "a snapshot is unreadable"
     assert caplog.text.count("rebuilt the join state") <= (copy == "restored")

@@ -19,7 +19,7 @@ def folder(tmp_path: Path) -> Path:
     return tmp_path
 
 
-@pytest.mark.parametrize("version", ["SDXJOIN1", "SDXJOIN2", "SDXJOIN3"])
+@pytest.mark.parametrize("version", ["SDXJOIN1", "SDXJOIN2", "SDXJOIN5"])
 def test_a_broker_goes_on(folder: Path, version: str) -> None:
     subscriptions, documents = scenario(folder / "scenario.json")
     restored, running = (Broker(BrokerSettings(joins=SETTINGS)) for _ in range(2))
@@ -30,7 +30,7 @@ def test_a_broker_goes_on(folder: Path, version: str) -> None:
     if version == "SDXJOIN1":
         # That format has the same content without a checksum.
         state.write_bytes(b"SDXJOIN1" + state.read_bytes()[24:])
-    elif version == "SDXJOIN3":
+    elif version == "SDXJOIN5":
         restored.restore_state(state)
         restored.save_state(state)
     assert state.read_bytes().startswith(version.encode())

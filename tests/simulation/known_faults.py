@@ -2,36 +2,27 @@
 
 EVERY_RUNNER = "*"
 
-OWN_TIME = "rule 1: a join has the time of the streams that it reads"
 PROGRESS = "rule 2: each input caps the watermark of the streams that it may carry"
 DERIVED = "rule 2: a derived stream is an input, whose progress is what its producer has completed"
 UPSTREAM = "rule 2: the progress of a pipeline or site is what its producer has completed"
 HOLD_ENDS = "rule 3: what fires past a failing input is marked as uncertain"
+SHRINKS = "the state shrinks to its windows, but replies are kept for the slowest stream of requests"
 LOWER_BOUND = "rule 5: a window may have a lower bound"
 MARKED_TIE = "rule 6: an absence that a tie has decided is marked as uncertain"
 ONE_PAUSE = "rule 6: one pause notifies once"
 
 KNOWN_FAULTS = {
-    (EVERY_RUNNER, "slow_clock"): OWN_TIME,
-    (EVERY_RUNNER, "fast_clock"): OWN_TIME,
     (EVERY_RUNNER, "lower_bounds"): LOWER_BOUND,
     (EVERY_RUNNER, "tied_pauses"): ONE_PAUSE,
-    ("engine", "batches"): PROGRESS,
-    ("engine", "backlogs"): PROGRESS,
-    ("engine", "outages"): PROGRESS,
-    ("engine", "long_outages"): PROGRESS,
     ("engine", "marked_ties"): MARKED_TIE,
+    ("service", "slow_clock"): SHRINKS,
     ("service", "batches"): PROGRESS,
     ("service", "backlogs"): PROGRESS,
     ("service", "outages"): PROGRESS,
     ("service", "long_outages"): HOLD_ENDS,
     ("service", "derived_streams"): DERIVED,
     ("service", "marked_ties"): MARKED_TIE,
-    ("driver", "batches"): PROGRESS,
-    ("driver", "backlogs"): PROGRESS,
     ("driver", "marked_ties"): MARKED_TIE,
-    ("executors", "batches"): PROGRESS,
-    ("executors", "backlogs"): PROGRESS,
     ("executors", "marked_ties"): MARKED_TIE,
     ("prefilter", "partitions"): UPSTREAM,
     ("prefilter", "batches"): UPSTREAM,

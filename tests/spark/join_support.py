@@ -89,7 +89,7 @@ def expected(scenario: Scenario, most: int = 20_000) -> join_runs.Outcome:
     """What the definition says of each batch of documents; raises `TooManyError` beyond `most` combinations."""
     outcome = join_runs.expected(scenario, most=most)
     published = [number for number, action in enumerate(scenario.actions) if action.messages]
-    for name in ("told", "late", "repetitions"):
+    for name in ("told", "late", "repetitions", "open"):
         setattr(outcome, name, [getattr(outcome, name)[number] for number in published])
     return outcome
 
@@ -142,7 +142,7 @@ class Driver:
     def watermark_us(self) -> int | None:
         """The watermark after the last batch."""
         assert self.joins._engine is not None
-        return self.joins._engine.stats()["watermark_us"]
+        return self.joins._engine.watermark_us
 
     def publish(self, broker: Broker) -> None:
         publish_generation(broker, self.store)
@@ -160,11 +160,11 @@ class Driver:
         found = dict(zip(("timestamp_us", "witnesses", "errors"), parts.flatten(), strict=True))
         rows = pa.table({"document_id": documents["document_id"], "stream": documents["stream"], **found})
         assert pc.sum(pc.list_value_length(rows["errors"])).as_py() == 0
-        engine, witnesses, said = self.joins.join(number, generation, self.now_us, rows)
+        engine, witnesses, output, _ = self.joins.join(number, generation, self.now_us, rows)
         self.told.rows[number] = pa.Table.from_batches(
-            joined_rows(engine.index, witnesses["document_id"].combine_chunks(), said, NotificationIds(), self.now_us)
+            joined_rows(engine.index, witnesses["document_id"].combine_chunks(), output, NotificationIds(), self.now_us)
         )
-        self.told.repetitions[number] = said["repetitions"]
+        self.told.repetitions[number] = output.repetitions
         unpin(self.checkpoint, oldest_batch(self.checkpoint) or 0)
 
 

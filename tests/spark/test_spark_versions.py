@@ -17,6 +17,7 @@ VERSIONS = {
 }
 
 SELECTION = [
+    "test_spark_backlog.py::test_a_batch_that_is_replayed_after_a_restart_waits_too",
     "test_spark_buckets.py::test_a_pipeline_continues_where_it_began_to_join",
     "test_spark_buckets.py::test_a_table_warns_of_hot_keys_and_outlives_its_source",
     "test_spark_columns.py",

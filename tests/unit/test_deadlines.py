@@ -74,14 +74,14 @@ def test_an_absence_fires_once_time_is_past_its_deadline() -> None:
     for broker in (by_watermark, by_advance):
         broker.publish(doc("o", 0, "order", id=7))
         assert broker.index.has_deadlines and broker.stats()["join_deadlines"] == 1
-        assert broker._session.state.next_deadline_us == to_microseconds(at(10))
+        assert broker.joins.next_deadline_us == to_microseconds(at(10))
     assert not by_watermark.publish(doc("t", 12, "tick")) and not by_advance.advance(at(10))
     (one,), report = by_watermark.publish(doc("u", 12 + TICK, "tick")), by_advance.advance(at(10 + TICK))
     assert report.notifications == (one,) and report.documents == 0
     assert (one.kind, one.due, one.document_id) == ("absence", at(10), "o")
     assert one.result == "<result><order><id>7</id></order></result>"
-    assert by_advance._session.state.next_deadline_us is None
-    assert by_advance._session.state.clock_us == to_microseconds(NOON)
+    assert by_advance.joins.next_deadline_us is None
+    assert by_advance.joins.clock_us == to_microseconds(NOON)
 
 
 def test_documents_behind_an_advance_are_accepted_and_repeat_nothing() -> None:
@@ -138,7 +138,7 @@ def test_next_waits_for_the_watermark() -> None:
     broker = broker_of({"s": CHANGED}, lateness=5)
     assert not broker.publish_many(doc(f"t{time}", time, "train", id=7, track=time) for time in (0, 4, 2))
     pending = [(["t0", "t2"], to_microseconds(at(2))), (["t2", "t4"], to_microseconds(at(4)))]
-    assert broker._session.state.pending(broker.index, "s", 1) == (2, pending[:1])
+    assert broker.joins.pending("s", 1) == (2, pending[:1])
     assert not broker.publish(doc("u", 7 - TICK, "tick"))
     assert told(broker.publish(doc("v", 7, "tick"))) == [("s", "t0", "t2")]
     assert not broker.advance(at(4))
@@ -199,7 +199,7 @@ def test_held_streams_keep_their_deadlines_open() -> None:
     }
     broker = broker_of(queries)
     broker.publish(doc("o", 0, "order", "A", id=7))
-    joined = broker._session.advance(broker.index, to_microseconds(at(99)), NOON, held=["B"])
+    joined = broker.joins.advance(to_microseconds(at(99)), 0, held=["B"]).objects(0)
     assert [one.subscription_id for one in joined.notifications] == ["other"]
     assert [one.subscription_id for one in broker.advance(at(99))] == ["own", "all", "derived"]
 
@@ -208,9 +208,9 @@ def test_a_limited_advance_stops_at_the_same_deadline_after_a_restart(tmp_path: 
     broker, until = broker_of({"s": UNSHIPPED}), to_microseconds(at(99))
     broker.publish_many(doc(f"o{n}", 0, "order", id=n) for n in range(20))
     broker.publish_many(doc(f"p{n}", 1, "ship", id=n) for n in range(0, 20, 2))
-    assert [broker._session.state.due_before(until, most) for most in (4, 99)] == [4, 10]
+    assert [broker.joins.due_before(until, most) for most in (4, 99)] == [4, 10]
     steps = [
-        [each._session.advance(each.index, until, NOON, limit=4).notifications for _ in range(3)]
+        [each.joins.advance(until, 0, limit=4).objects(0).notifications for _ in range(3)]
         for each in (restarted(broker, tmp_path), broker)
     ]
     assert steps[0] == steps[1] and list(map(len, steps[0])) == [4, 4, 2]
@@ -258,7 +258,7 @@ def test_a_large_state_packs_what_only_waits(tmp_path: Path) -> None:
         assert not told(broker.publish_many(doc(f"o{n}", n / 1000, "order", "S", id=n) for n in range(300)))
         assert not told(broker.publish_many(doc(f"t{n}", 1 + n / 1000, "train", id=n, track=1) for n in range(100)))
     assert tight.stats()["join_state_bytes"] < roomy.stats()["join_state_bytes"] * 0.6
-    assert tight._session.state.pending(tight.index, "s", 2) == roomy._session.state.pending(roomy.index, "s", 2)
+    assert tight.joins.pending("s", 2) == roomy.joins.pending("s", 2)
     later = [doc("p", 2, "ship", id=[298, 299]), doc("u", 3, "train", id=99, track=2), doc("q", 15, "ship", id=297)]
     found = [
         broker.publish_many([*later, doc("t", 99, "tick")]).notifications
@@ -271,10 +271,10 @@ def test_a_large_state_packs_what_only_waits(tmp_path: Path) -> None:
 def test_a_damaged_state_with_deadlines_is_refused() -> None:
     broker = broker_of({"s": UNSHIPPED})
     broker.publish(doc("o", 0, "order", id=1))
-    saved = broker._dump_state()
-    for damaged in (saved[:-1], saved.replace(b"SDXJOIN4", b"SDXJOIN3")):
+    saved = broker.joins.save()
+    for damaged in (saved[:-1], saved.replace(b"SDXJOIN5", b"SDXJOIN4")):
         with pytest.raises(IndexFormatError, match="damaged"):
-            broker._load_state(damaged)
+            broker.joins.restore(damaged)
 
 
 def test_the_work_of_a_document_does_not_grow_with_the_states_before_it() -> None:

@@ -1,11 +1,12 @@
-"""Sessions that read the same documents share their parse and witnesses, and answer as each would alone."""
+"""Engines that read the same documents share their parse and witnesses, and answer as each would alone."""
 
 from __future__ import annotations
 
 from datetime import UTC, datetime, timedelta
 
 from sardonyx import Broker, BrokerSettings, Document, JoinSettings, Limits, _core
-from sardonyx.joins.session import Reception, join_in_step
+from sardonyx.joins.engine import join_in_step
+from sardonyx.joins.reception import Reception
 
 NOON = datetime(2026, 5, 1, 12, tzinfo=UTC)
 WHOLE = "/order[id->a] FOLLOWED BY{a = b, 1 h} /ship[id->b]"
@@ -26,7 +27,8 @@ def _broker(query: str, **settings) -> Broker:
 def _in_step(brokers: list[Broker], documents: list[Document] = DOCUMENTS):
     arrived = Reception(JoinSettings()).receive(documents, NOON)
     readers = [list(range(len(brokers)))] * len(documents)
-    return join_in_step([(each._session, each.index) for each in brokers], readers, arrived, 2**30, 100)[1]
+    outputs = join_in_step([each.joins for each in brokers], readers, arrived, 2**30, 100)[1]
+    return {place: each.objects(arrived) for place, each in outputs.items()}
 
 
 def test_a_document_is_parsed_once_for_all_readers():

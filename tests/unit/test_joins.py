@@ -103,8 +103,8 @@ def test_a_damaged_state_is_refused_and_changes_nothing(tmp_path: Path) -> None:
     broker.save_state(tmp_path / "state")
     saved = (tmp_path / "state").read_bytes()
     broker.publish(order("p", "L"))
-    state, index = broker._session.state, broker.index
-    before = state.save(index)
+    state = broker.joins
+    before = state.save()
 
     damaged = [saved[:length] for length in range(len(saved))] + [saved + b"\0", saved * 2]
     for at in range(len(saved)):
@@ -114,8 +114,8 @@ def test_a_damaged_state_is_refused_and_changes_nothing(tmp_path: Path) -> None:
             damaged.append(bytes(flipped))
     for one in damaged:
         with pytest.raises(IndexFormatError):
-            state.restore(index, one)
-    assert state.save(index) == before
+            state.restore(one)
+    assert state.save() == before
 
     for foreign, said in ((b"", "no saved state"), (b"<a/>", "no saved state"), (b"SDXJOIN1...", "is damaged")):
         (tmp_path / "foreign").write_bytes(foreign)

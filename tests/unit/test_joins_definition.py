@@ -115,7 +115,8 @@ def test_late_and_repeated() -> None:
     assert (again.late, again.repetitions) == (["o1"], 1), "what is late is late, also if it was seen"
     assert [one.documents for one in definition.notifications()] == [("o2", "s2")]
     assert pairs(joined, [Message("w", "S", 90 * S, "<t/>"), order("o", S), ship("s", S)]) == [("o", "s")]
-    assert pairs(joined, [Message("w", "T", 90 * S, "<t/>")], [order("o", S), ship("s", S)]) == []
+    assert pairs(joined, [Message("w", "S", 90 * S, "<t/>")], [order("o", S), ship("s", S)]) == []
+    assert pairs(joined, [Message("w", "T", 90 * S, "<t/>")], [order("o", S), ship("s", S)]) == [("o", "s")]
 
 
 def test_own_documents() -> None:

@@ -10,12 +10,13 @@ from datetime import UTC, datetime, timedelta
 import click
 import pyarrow as pa
 
-from sardonyx import _core
 from sardonyx.broker import Broker
 from sardonyx.cli import common
 from sardonyx.errors import TimestampError
-from sardonyx.joins.reception import payloads_of, unnamed
-from sardonyx.joins.session import Joined, JoinSession
+from sardonyx.joins.engine import JoinEngine
+from sardonyx.joins.extraction import Extractor
+from sardonyx.joins.output import Joined
+from sardonyx.joins.reception import Reception, unnamed
 from sardonyx.model import DeadLetter, Document, Namespaces, from_microseconds, is_unicode, to_microseconds
 from sardonyx.settings import BrokerSettings, JoinSettings
 
@@ -38,8 +39,8 @@ class Clock:
         self._limits = settings.limits
         declared = JoinSettings(timestamps={"": xpath}).for_core()
         declared["namespaces"] = namespaces  # a profile gives a prefix several URIs
-        self._state = _core.JoinState(
-            cost_limit=settings.limits.cost_limit, ignore_namespaces=ignore_namespaces, **declared
+        self._extractor = Extractor(
+            declared | {"cost_limit": settings.limits.cost_limit, "ignore_namespaces": ignore_namespaces}
         )
 
     def stamp(self, documents: Sequence[Document]) -> tuple[list[Document], list[DeadLetter]]:
@@ -53,23 +54,13 @@ class Clock:
 
     def read(self, documents: Sequence[Document]) -> tuple[list[Document], pa.Array, list[DeadLetter]]:
         """As `stamp`, with the times in microseconds beside the documents."""
-        count = len(documents)
-        payloads, texts = payloads_of(documents)
-        own = [document.timestamp and to_microseconds(document.timestamp) for document in documents]
-        said = self._state.witnesses(
-            _core.Index(self._limits.for_core(), self._limits.cost_limit),
-            payloads,
-            pa.array(map(str, range(count)), pa.string()),
-            pa.array(own, pa.int64()),
-            pa.repeat("", count),
-            texts,
-        )
+        unnamed_stream = [Document(each.document_id, each.payload, "", each.timestamp) for each in documents]
+        found, errors = self._extractor.timestamps(unnamed_stream, self._limits)
         letters = [
             DeadLetter(error["kind"], error["message"], document_id=documents[error["document"]].document_id)
-            for error in said["errors"].to_pylist()
+            for error in errors.to_pylist()
             if error["kind"] in TimestampError.kinds
         ]
-        found = said["witnesses"]
         return [documents[at] for at in found["document"].to_pylist()], found["timestamp_us"], letters
 
 
@@ -78,13 +69,14 @@ class Joiner:
 
     def __init__(self, broker: Broker, settings: BrokerSettings, clock: Clock | None) -> None:
         """Without a `clock` or a declared time for its stream, each document happens just after the one before."""
-        self._index = broker.index
         self._threads = settings.threads or 1
         self._clock = clock
         self._declared = settings.joins.timestamps or {}
         # Nor is one of them too early: the state ends with the command, and nobody else is disturbed.
         timeless = {"lateness": _ALL_TIMES, "ahead": _ALL_TIMES, "ahead_by_stream": None, "results": True}
-        self._session = JoinSession(settings.joins.model_copy(update=timeless), settings.limits.cost_limit)
+        joins = settings.joins.model_copy(update=timeless)
+        self._engine = JoinEngine(broker.index, joins.for_core(), settings.limits.cost_limit)
+        self._reception = Reception(joins)
         self._now_us = time.time_ns() // 1000
         self._undated = 0
 
@@ -93,8 +85,8 @@ class Joiner:
         letters, named = unnamed(documents), [each for each in documents if is_unicode(each.document_id)]
         dated, times, undated = (named, self._times(named), []) if self._clock is None else self._clock.read(named)
         # Without arrivals, a timestamp in the future counts as the largest one too.
-        arrived = self._session.reception.receive(dated, now)._replace(timestamps_us=times, arrivals_us=None)
-        joined = self._session.join(self._index, arrived, False, self._threads)
+        arrived = self._reception.receive(dated, now)._replace(timestamps_us=times, arrivals_us=None)
+        joined = self._engine.join(arrived, False, self._threads).objects(arrived)
         return replace(joined, dead_letters=(*letters, *undated, *joined.dead_letters))
 
     def _times(self, documents: Sequence[Document]) -> pa.Array:
@@ -108,14 +100,14 @@ class Joiner:
 
     def finish(self, until: datetime | None, now: datetime) -> Iterator[Joined]:
         """In portions, all that is due up to and including `until`, by default the largest timestamp."""
-        state = self._session.state
-        last_us = state.clock_us if until is None else to_microseconds(until)
-        while last_us is not None and (due_us := state.next_deadline_us) is not None and due_us <= last_us:
-            yield self._session.advance(self._index, last_us + 1, now, limit=_FIRED_AT_ONCE)
+        engine, now_us = self._engine, to_microseconds(now)
+        last_us = engine.clock_us if until is None else to_microseconds(until)
+        while last_us is not None and (due_us := engine.next_deadline_us) is not None and due_us <= last_us:
+            yield engine.advance(last_us + 1, now_us, limit=_FIRED_AT_ONCE).objects(now_us)
 
     def made_up_times(self) -> str | None:
         """What the user should know if absences, totals or `NEXT` were judged on documents without a timestamp."""
-        if not (self._undated and self._index.has_deadlines):
+        if not (self._undated and self._engine.index.has_deadlines):
             return None
         return (
             f"{common.counted(self._undated, 'document')} had no timestamp, so joins used arrival times, a microsecond "
@@ -124,9 +116,8 @@ class Joiner:
 
     def still_open(self) -> str | None:
         """What the user should know of the deadlines that have not passed, if there are any."""
-        state = self._session.state
-        if (due_us := state.next_deadline_us) is None:
+        if (due_us := self._engine.next_deadline_us) is None:
             return None
-        count = common.counted(state.stats()["join_deadlines"], "deadline")
+        count = common.counted(self._engine.open_deadlines, "deadline")
         first = from_microseconds(min(due_us, to_microseconds(datetime.max.replace(tzinfo=UTC)))).isoformat()
         return f"{count} still open, the first due at {first}; --until TIME declares the input complete through TIME"

@@ -24,7 +24,7 @@ from sardonyx.errors import DocumentError, EvaluationError
 from sardonyx.explanation import printable
 from sardonyx.fields import Fields, FieldTally
 from sardonyx.inputs.documents import FileReader
-from sardonyx.joins.session import Joined
+from sardonyx.joins.output import Joined
 from sardonyx.model import DeadLetter, Document
 from sardonyx.reports import MatchResult, omitted_nodes
 from sardonyx.settings import MatcherName

@@ -106,7 +106,7 @@ MOVED = {
     "service.sources.upgrade": "service.connectors.feed.upgrade",
     "service.subscriptions": "service.publishing.subscriptions",
     "service.summary": "service.console.summary",
-    "service.tenants.engine": "service.publishing.join_engine",
+    "service.tenants.engine": "service.publishing.tenant_engine",
     "service.tenants.joins": "service.publishing.tenant_joins",
     "service.tenants.management": "service.accounts.tenants",
     "service.tenants.quotas": "service.quotas",

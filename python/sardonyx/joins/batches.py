@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from typing import Any
 
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from sardonyx.joins.output import JOIN_ERRORS, JoinOutput
 from sardonyx.joins.reception import Arrived
-from sardonyx.joins.session import JOIN_ERRORS, named_errors
 from sardonyx.notification_ids import NotificationIds
 from sardonyx.reports import DEAD_LETTERS_SCHEMA, DERIVED_SCHEMA, NOTIFICATIONS_SCHEMA, PublishTables
 
@@ -52,10 +51,10 @@ class BatchTables:
             columns["result"] = matches["result"]
         self._notifications.append(_batch(NOTIFICATIONS_SCHEMA, **columns))
 
-    def add_joined(self, said: dict[str, Any], arrived: Arrived | None, matches: DerivedMatches) -> None:
-        """Add what `_core.JoinState` said of documents or of an advance, and the `matches` of what it published."""
-        self._repetitions += said["repetitions"]
-        if (found := said["notifications"]).num_rows:
+    def add_joined(self, output: JoinOutput, arrived: Arrived | None, matches: DerivedMatches) -> None:
+        """Add the output of documents or of an advance, and the `matches` of what it published."""
+        self._repetitions += output.repetitions
+        if (found := output.notifications).num_rows:
             documents = found["document_ids"]
             self._notifications.append(
                 _batch(
@@ -69,11 +68,11 @@ class BatchTables:
                     due=found["time_us"],
                 )
             )
-        if (errors := said["errors"]).num_rows:
+        if (errors := output.errors).num_rows:
             is_own = pc.or_(pc.is_in(errors["kind"], pa.array(JOIN_ERRORS)), pc.is_valid(errors["subscription_id"]))
-            own = named_errors(errors.filter(is_own), None if arrived is None else arrived.ids)
+            own = output.named_errors(None if arrived is None else arrived.ids).filter(is_own)
             self._letters.append(_batch(DEAD_LETTERS_SCHEMA, **{name: own[name] for name in own.schema.names}))
-        if (derived := said["derived"]).num_rows:
+        if (derived := output.derived).num_rows:
             named = {name: derived[name] for name in ("document_id", "payload", "stream")}
             self._derived.append(_batch(DERIVED_SCHEMA, **named, timestamp=derived["timestamp_us"]))
         for rows, tables in matches:

@@ -1,8 +1,8 @@
 """How far a runner lets the time of joins pass while no document arrives.
 
-The rule is: the largest timestamp, plus the time that the runner has run since that document arrived, minus
-`JoinSettings.lateness` and `JoinSettings.grace`. Replaying old data therefore reports no absence early, and the
-runner's own downtime does not look like silence. All times are microseconds.
+The rule is, for each set of streams: their largest timestamp, plus the time that the runner has run since that
+document arrived, minus `JoinSettings.lateness` and `JoinSettings.grace`. Replaying old data therefore reports no
+absence early, and the runner's own downtime does not look like silence. All times are microseconds.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ class Uptime:
 
 
 class Idle(NamedTuple):
-    """Since when the largest timestamp of a join state has not changed. Immutable; a runner saves both fields.
+    """Since when the largest timestamp of some streams has not changed. Immutable; a runner saves both fields.
 
     >>> settings = JoinSettings(lateness="2 us", grace="3 us")
     >>> idle = Idle().seeing(clock_us=1000, uptime_us=50)
@@ -59,7 +59,7 @@ class Idle(NamedTuple):
     """`Uptime.total_us` when that timestamp was first seen."""
 
     def seeing(self, clock_us: int | None, uptime_us: int) -> Idle:
-        """The value after a look at `JoinState.clock_us`."""
+        """The value after a look at that timestamp."""
         return self if clock_us == self.clock_us else Idle(clock_us, uptime_us)
 
     def time_us(self, settings: JoinSettings, uptime_us: int) -> int | None:

@@ -14,15 +14,15 @@ import pyarrow.compute as pc
 from sardonyx import _core
 from sardonyx.errors import EncodingError
 from sardonyx.inputs.parsed import trees_of
-from sardonyx.inputs.payloads import arrivals_us, payload_array
+from sardonyx.inputs.payloads import arrivals_us, payload_array, single
 from sardonyx.model import DeadLetter, Document, is_unicode, to_microseconds
 from sardonyx.settings import JoinSettings, microseconds
 
-__all__ = ["Arrived", "Reception", "document_columns", "payloads_of", "unnamed"]
+__all__ = ["Arrived", "Reception", "dated", "document_columns", "payloads_of", "unnamed"]
 
 
 class Arrived(NamedTuple):
-    """Documents with their arrival. Any number of sessions may join them."""
+    """Documents with their arrival. Any number of engines may join them."""
 
     payloads: pa.Array | pa.ChunkedArray
     ids: pa.Array
@@ -130,6 +130,20 @@ def payloads_of(documents: Sequence[Document]) -> tuple[pa.Array, pa.Array | Non
         return pa.array(payloads, pa.large_binary()), None
     binary = pa.array([None if isinstance(each, str) else each for each in payloads], pa.large_binary())
     return binary, _texts([each if isinstance(each, str) else None for each in payloads], pa.large_string())
+
+
+def dated(documents: Sequence[Document | bytes | str]) -> list[tuple[bytes | str, str | None, str, int]]:
+    """Documents for the blocks of a join: payload, stream, id and timestamp in microseconds."""
+    given = []
+    before = 0
+    for number, document in enumerate(documents):
+        payload, stream, name, _ = single(document)
+        moment = document.timestamp if isinstance(document, Document) else None
+        before = before + 1_000_000 if moment is None else to_microseconds(moment)
+        if name is None or not is_unicode(name):
+            name = f"document {number + 1}"
+        given.append((payload, stream, name, before))
+    return given
 
 
 def unnamed(documents: Sequence[Document]) -> list[DeadLetter]:

@@ -8,9 +8,11 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from sardonyx import _core
+from sardonyx.joins.engine import JoinEngine
+from sardonyx.settings import JoinSettings
 from sardonyx.subscriptions.cautions import caution
 
-__all__ = ["dropped_state_warnings", "join_ids", "meanings", "restart_warnings"]
+__all__ = ["changed_joins", "dropped_state_warnings", "join_ids", "meanings", "restart_warnings"]
 
 _RESTARTED = (
     "it replaces a join of the same id and starts with an empty state, so the documents published before no longer join"
@@ -36,6 +38,12 @@ def restart_warnings(index: _core.Index, before: Mapping[str, bytes], keep_state
     ids = changed if keep_state else list(before)
     advice = "; pass keep_state=True to keep the state of unchanged joins" if len(changed) < len(ids) else ""
     return [caution(min(ids), _RESTARTED + advice, others=len(ids) - 1)] if ids else []
+
+
+def changed_joins(before: _core.Index, after: _core.Index) -> list[str]:
+    """The joins that both indexes have, but with different meanings."""
+    former, later = (JoinEngine(index, JoinSettings().for_core(), cost_limit=1) for index in (before, after))
+    return later.restore(former.save())[0]
 
 
 def dropped_state_warnings(changed: Collection[str], missing: Collection[str]) -> list[str]:

@@ -22,14 +22,14 @@ class SmallTimes:
     def __init__(self) -> None:
         self._has_seen = False
 
-    def see(self, time_us: int | None, lateness_us: int = 0) -> None:
-        """Log a warning if this is the first time, and looks like a date. For a watermark, give its `lateness_us`."""
+    def see(self, time_us: int | None) -> None:
+        """Log a warning if this is the first time, and looks like a date."""
         if self._has_seen or time_us is None:
             return
         self._has_seen = True
-        seconds = (time_us + lateness_us) // 1_000_000
+        seconds = time_us // 1_000_000
         if (meaning := _as_date(seconds)) is not None:
-            moment = f"{from_microseconds(time_us + lateness_us):%Y-%m-%d %H:%M:%S}"
+            moment = f"{from_microseconds(time_us):%Y-%m-%d %H:%M:%S}"
             said = "the event time %d counts as seconds since 1970 (%s), also for the windows of joins; if it is %s"
             _log.warning(said, seconds, moment, meaning)
 

@@ -5,47 +5,35 @@ from __future__ import annotations
 import json
 from collections.abc import Collection, Iterator, Sequence
 from datetime import datetime
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 
+from sardonyx.joins.engine import Pause
 from sardonyx.store import tables
 from sardonyx.store.db.database import Database
 
-__all__ = ["Advance", "Logged", "Pause", "after", "delete_old", "last", "last_in", "write"]
+__all__ = ["Advance", "Logged", "after", "delete_old", "last", "last_in", "last_with_single_watermark", "write"]
 
 _PAGE_ROWS = 500
 _advance, _document = tables.join_advance.c, tables.document.c
 
 
-class Pause(NamedTuple):
-    """The last arguments of `JoinState.pause`."""
-
-    down: Sequence[tuple[int, int]]
-    lasting: Sequence[tuple[str | None, int]]
-    dated: Sequence[str]
-    read: Sequence[tuple[str | None, int | None]]
-    documents_follow: bool
-
-    @staticmethod
-    def of(text: str) -> Pause:
-        """The inverse of `json.dumps`."""
-        down, lasting, dated, read, documents_follow = json.loads(text)
-        return Pause(list(map(tuple, down)), list(map(tuple, lasting)), dated, list(map(tuple, read)), documents_follow)
-
-
 class Advance(NamedTuple):
-    """Some equal calls of `JoinSession.advance`, or with a `pause`, one call of `JoinState.pause`."""
+    """Some equal calls of `JoinEngine.advance`, or with a `pause`, one call of `JoinEngine.pause`."""
 
     tenant: str
     """Whose joins it concerns; empty for the operator."""
     time_us: int
     held: Sequence[str]
+    """The streams whose deadlines stayed open in an advance of release 0.3.0, which was for all stream sets."""
     most: int
     """The `limit` of each call."""
     advanced_at: datetime
     calls: int = 1
     pause: Pause | None = None
+    stream_sets: Sequence[int] | None = None
+    """The ids of the stream sets whose time passes; None for all."""
 
 
 class Logged(NamedTuple):
@@ -61,18 +49,40 @@ def write(connection: sa.Connection, advances: Sequence[Advance], next_document:
     """Log advances before a document that this transaction has stored; with None, after all documents."""
     newest = sa.select(sa.func.coalesce(sa.func.max(_document.number), 0))
     document = connection.scalar(newest) if next_document is None else next_document - 1
-    rows = [
-        {**each._asdict(), "held": json.dumps(each.held), "document": document, "number": number}
-        | {"pause": each.pause and json.dumps(each.pause)}
-        for number, each in enumerate(advances, last_in(connection) + 1)
-    ]
+    numbered = enumerate(advances, last_in(connection) + 1)
+    rows = [_row(each) | {"document": document, "number": number} for number, each in numbered]
     connection.execute(sa.insert(tables.join_advance), rows)
+
+
+def _row(advance: Advance) -> dict[str, Any]:
+    """The column `held` has a list of streams, or an object with that list and with the stream sets."""
+    row = advance._asdict()
+    scope = {"held": advance.held, "stream_sets": row.pop("stream_sets")}
+    held = advance.held if advance.stream_sets is None else scope
+    return row | {"held": json.dumps(held), "pause": advance.pause and json.dumps(advance.pause)}
+
+
+def _advance_of(row: sa.Row[Any]) -> Advance:
+    scope, pause = json.loads(row.held), None
+    held, stream_sets = (scope["held"], scope["stream_sets"]) if isinstance(scope, dict) else (scope, None)
+    if row.pause:
+        down, lasting, dated, read, documents_follow = json.loads(row.pause)
+        pause = Pause(
+            list(map(tuple, down)), list(map(tuple, lasting)), dated, list(map(tuple, read)), documents_follow
+        )
+    return Advance(row.tenant, row.time_us, held, row.most, row.advanced_at, row.calls, pause, stream_sets)
 
 
 def last(database: Database) -> int:
     """The number of the newest advance; 0 if there is none."""
     with database.reading() as connection:
         return last_in(connection)
+
+
+def last_with_single_watermark(database: Database) -> int:
+    """The number of the last document that has fired the deadlines of all streams, with no advance in the log."""
+    with database.reading() as connection:
+        return int(connection.scalar(tables.single_watermark.select()) or 0)
 
 
 def last_in(connection: sa.Connection) -> int:
@@ -88,10 +98,7 @@ def after(database: Database, number: int, document: int, tenants: Collection[st
     while True:
         with database.reading() as connection:
             rows = connection.execute(asked.where(_advance.number > number).limit(_PAGE_ROWS)).all()
-        for row in (each for each in rows if each.tenant in tenants):
-            held, pause = json.loads(row.held), Pause.of(row.pause) if row.pause else None
-            advance = Advance(row.tenant, row.time_us, held, row.most, row.advanced_at, row.calls, pause)
-            yield Logged(row.number, row.document, advance)
+        yield from (Logged(row.number, row.document, _advance_of(row)) for row in rows if row.tenant in tenants)
         if len(rows) < _PAGE_ROWS:
             return
         number = rows[-1].number

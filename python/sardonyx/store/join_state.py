@@ -16,13 +16,16 @@ from typing import NamedTuple
 
 from sardonyx.broker import Broker
 from sardonyx.errors import SardonyxError
-from sardonyx.joins.session import Joined, Reception
-from sardonyx.model import DeadLetter, Document
+from sardonyx.joins.engine import JoinEngine, Pause
+from sardonyx.joins.outline import outline_of
+from sardonyx.joins.output import Joined
+from sardonyx.joins.reception import Reception
+from sardonyx.model import DeadLetter, Document, to_microseconds
 from sardonyx.settings import JoinSettings
 from sardonyx.store import Store, join_advances, join_snapshots
 from sardonyx.store.db.fence import fence_of
 from sardonyx.store.documents import write_letters
-from sardonyx.store.join_advances import Advance, Logged, Pause
+from sardonyx.store.join_advances import Advance, Logged
 from sardonyx.store.join_snapshots import Snapshot
 from sardonyx.store.reading import history
 from sardonyx.store.scope import tenant_of
@@ -70,6 +73,7 @@ class JoinMemory(ABC):
         """The number of the last document that the state reflects."""
         self._last_advance = join_advances.last(store)
         """The same for advances."""
+        self._last_before_upgrade = join_advances.last_with_single_watermark(store)
         self._unsaved: set[str] = set()
         """The owners whose snapshot is outdated."""
         self._uncommitted: set[str] = set()
@@ -131,7 +135,7 @@ class JoinMemory(ABC):
             snapshots: dict[str, Snapshot | None] = dict.fromkeys(group)
             for owner in group:
                 if (broker := self._broker_of(owner)) is not None:
-                    snapshots[owner] = Snapshot(self._covered, broker._dump_state(), self._last_advance)
+                    snapshots[owner] = Snapshot(self._covered, broker.joins.save(), self._last_advance)
             self._write(snapshots)
             self._unsaved.difference_update(group)
 
@@ -148,19 +152,18 @@ class JoinMemory(ABC):
                 size = 0
             groups[-1].append(owner)
             if (broker := self._broker_of(owner)) is not None:
-                size += broker._session.state.stats()["join_state_bytes"]
+                size += broker.joins.stats()["join_state_bytes"]
         return groups
 
     def fire(self, owner: str, advance: Advance) -> Joined | None:
         """Make one call of an advance; None if nothing was due. Otherwise log it and `commit`, or `repair`."""
         if (broker := self._broker_of(owner)) is None:
             return None
-        state, was_committed = broker._session.state, owner not in self._uncommitted
-        before = (state.next_deadline_us, state.stats()["join_deadlines"])
+        engine, was_committed = broker.joins, owner not in self._uncommitted
+        before = (engine.next_deadline_us, engine.open_deadlines)
         self._uncommitted.add(owner)
-        joined = broker._session.advance(broker.index, advance.time_us, advance.advanced_at, advance.held, advance.most)
-        has_results = joined.notifications or joined.dead_letters or joined.derived
-        if has_results or before != (state.next_deadline_us, state.stats()["join_deadlines"]):
+        joined = _advanced(engine, advance)
+        if len(joined) or before != (engine.next_deadline_us, engine.open_deadlines):
             return joined
         if was_committed:
             self._uncommitted.discard(owner)
@@ -169,7 +172,7 @@ class JoinMemory(ABC):
     def pause(self, owner: str, time_us: int, pause: Pause) -> bool:
         """Tell an owner's joins of outages; returns whether they changed. Then log that and `commit`, or `repair`."""
         broker = self._broker_of(owner)
-        if is_changed := broker is not None and broker._session.state.pause(broker.index, time_us, *pause):
+        if is_changed := broker is not None and broker.joins.pause(time_us, pause):
             self._uncommitted.add(owner)
         return is_changed
 
@@ -209,7 +212,7 @@ class JoinMemory(ABC):
         assert broker is not None
         for place, snapshot in self._read(owner):
             try:
-                broker._load_state(snapshot.content)
+                broker.joins.restore(snapshot.content)
             except SardonyxError as error:
                 _log.error("rebuilding the join state of %s from stored documents: %s: %s", _name(owner), place, error)
             else:
@@ -283,11 +286,10 @@ class JoinMemory(ABC):
 
     def _repeat(self, owner: str, logged: Logged, after: Mapping[str, _Position]) -> None:
         if logged.number > after[owner].advance and (broker := self._broker_of(owner)) is not None:
-            _, time_us, held, most, advanced_at, calls, pause = logged.advance
-            if pause is not None:
-                broker._session.state.pause(broker.index, time_us, *pause)
-            for _ in range(calls):
-                broker._session.advance(broker.index, time_us, advanced_at, held, most)
+            if (pause := logged.advance.pause) is not None:
+                broker.joins.pause(logged.advance.time_us, pause)
+            for _ in range(logged.advance.calls):
+                _advanced(broker.joins, logged.advance)
             self._unsaved.add(owner)
         self._last_advance = max(self._last_advance, logged.number)
 
@@ -298,14 +300,22 @@ class JoinMemory(ABC):
         full: set[str] = set()
         if not stored:
             return full
+        if stored[0][0] <= self._last_before_upgrade < stored[-1][0]:
+            count = sum(number <= self._last_before_upgrade for number, _ in stored)
+            return self._meet(stored[:count], after, reception) | self._meet(stored[count:], after, reception)
         documents = [document for _, document in stored]
         arrived = reception.receive(documents, datetime.now(UTC))
         for owner, positions in self._route(documents).items():
             if owner in after and (broker := self._broker_of(owner)) is not None:
                 for start, end in spans([at for at in positions if stored[at][0] > after[owner].document]):
-                    joined = broker._session.join(broker.index, arrived.slice(start, end), threads=self._threads)
+                    # What a document has fired in an earlier release must not fire again.
+                    broker.joins.use_clock(stored[0][0] > self._last_before_upgrade)
+                    try:
+                        errors = broker.joins.join(arrived.slice(start, end), threads=self._threads).errors
+                    finally:
+                        broker.joins.use_clock()
                     self._unsaved.add(owner)
-                    if any(letter.kind == "state_limit" for letter in joined.dead_letters):
+                    if errors.num_rows and "state_limit" in errors["kind"].to_pylist():
                         full.add(owner)
         self._covered = max(self._covered, stored[-1][0])
         return full
@@ -327,7 +337,7 @@ class JoinMemory(ABC):
                     f"the join's state was rebuilt from the stored documents, but those of the stream {cut[0]!r} from "
                     f"before {kept_since} are past keep_days; it misses what it would have found with them"
                 )
-                if "absence" in (broker.index.join_outline(name) or {}).get("operators", ()):
+                if (outline := outline_of(broker.index, name)) is not None and outline.is_absence:
                     message += ", and may report them as absent"
                 self._report(DeadLetter("join_state", message, subscription_id=name))
 
@@ -338,11 +348,15 @@ class JoinMemory(ABC):
             write_letters(connection, [(None, letter)])
 
 
+def _advanced(engine: JoinEngine, advance: Advance) -> Joined:
+    """Make one call of an advance."""
+    now_us = to_microseconds(advance.advanced_at)
+    return engine.advance(advance.time_us, now_us, advance.held, advance.most, advance.stream_sets).objects(now_us)
+
+
 def _needs(broker: Broker, joins: Sequence[Registration]) -> Iterator[tuple[str, Collection[str] | None, float]]:
     """Each join's id, the streams that it depends on (None: any), and the POSIX time since which it needs them."""
-    index, watermark_us = broker.index, broker._session.state.watermark_us
-    if watermark_us is not None and (due_us := broker._session.state.next_deadline_us) is not None:
-        watermark_us = min(watermark_us, due_us)  # it may wait for a source
+    index, stream_sets = broker.index, broker.joins.stream_sets()
     by_id = {each.subscription.subscription_id: each for each in joins}
     extents = {name: extent for name in by_id if (extent := index.join_extent(name)) is not None}
     windows_us = {name: math.inf if window_us is None else window_us for name, (_, window_us) in extents.items()}
@@ -352,7 +366,10 @@ def _needs(broker: Broker, joins: Sequence[Registration]) -> Iterator[tuple[str,
         # A derived document stands for documents that are older by the windows of the joins that led to it.
         reads_derived = not derived_streams.isdisjoint(reads)
         window_us = windows_us[name] + (upstream_us if reads_derived else 0)
-        since = -math.inf if watermark_us is None else (watermark_us - window_us) / 1e6
+        own = [each for each in stream_sets if each.clock_us is not None and all(map(each.reads, reads))]
+        # A deadline before the watermark waits for a source.
+        times = (time_us for each in own for time_us in (each.watermark_us, each.next_deadline_us))
+        since = (min((each for each in times if each is not None), default=-math.inf) - window_us) / 1e6
         reads_any = reads_derived or by_id[name].subscription.stream is None
         yield name, None if reads_any else reads, max(since, by_id[name].changed_at.timestamp())
 

@@ -48,6 +48,7 @@ class OperatorJoins(JoinMemory):
     ) -> None:
         super().__init__(store, index.broker.settings.joins, keep_days, now)
         self._index, self._folder, self._name = index, folder, store.identity
+        index.broker.joins.use_clock()
         self._threads = index.broker.settings.threads or processors()
         self._saved_version = index.joins_version
         self._written: tuple[int, int, bytes] | None = None
@@ -116,11 +117,12 @@ class OperatorJoins(JoinMemory):
     def _emptied(self, _owners: Collection[str]) -> Iterator[AddJoins]:
         self._covered, self._written = last_document(self._store), None
         self._stand_in = stand_in = Broker(self._index.broker.settings)
+        stand_in.joins.use_clock()
         try:
             yield lambda _, joins: stand_in.register_many([each.subscription for each in joins], stored=True)
         finally:
             self._stand_in = None
-        self._index.broker._load_state(stand_in._dump_state())
+        self._index.broker.joins.restore(stand_in.joins.save())
 
     def _files(self) -> list[tuple[int, Path]]:
         """The files of this store with the number of their last document, newest first."""

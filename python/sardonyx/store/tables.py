@@ -46,6 +46,7 @@ __all__ = [
     "once_key",
     "outage",
     "shared_result",
+    "single_watermark",
     "source",
     "source_item",
     "store",
@@ -637,7 +638,14 @@ join_clock = Table(
     Column("tenant", Text, primary_key=True),
     *(Column(name, NUMBER, nullable=False) for name in ("clock_us", "since_us")),
 )
-"""The largest timestamp of a tenant's joins, and the service's uptime when they reached it."""
+"""The largest timestamp of each stream set of a tenant's joins, and the service's uptime when it was reached.
+
+`tenant` has the tenant, a space and the id of the stream set."""
+
+single_watermark = Table(
+    "sardonyx_single_watermark", metadata, Column("last_document", NUMBER, primary_key=True, autoincrement=False)
+)
+"""At most one row: the last document that a release before 0.4.0 has stored."""
 
 uptime = Table(
     "sardonyx_uptime",

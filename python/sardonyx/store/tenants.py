@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 import sqlalchemy as sa
 
 from sardonyx.model import Subscription
-from sardonyx.store import tables
+from sardonyx.store import tables, uptime
 from sardonyx.store.db.database import Database
 from sardonyx.store.prefixes import has_prefix, is_prefixed, prefix_of
 from sardonyx.store.scope import NOTICES, Scope, Tenant, tenant_of
@@ -232,6 +232,7 @@ def _history(scope: Scope) -> Iterator[tuple[sa.Table, sa.ColumnElement[bool]]]:
 def delete(database: Database, tenant_id: str) -> None:
     """Delete the row of a tenant that holds nothing any more."""
     with database.writing() as connection:
-        for table in (tables.join_snapshot, tables.join_clock, tables.api_key):
+        uptime.forget(connection, [tenant_id])
+        for table in (tables.join_snapshot, tables.api_key):
             connection.execute(sa.delete(table).filter_by(tenant=tenant_id))
         connection.execute(sa.delete(tables.tenant).filter_by(tenant_id=tenant_id))

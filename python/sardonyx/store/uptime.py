@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from datetime import datetime
 from typing import NamedTuple
 
@@ -13,10 +13,13 @@ from sardonyx.store import tables
 from sardonyx.store.db.database import Database
 from sardonyx.store.details import Outage
 
-__all__ = ["Heartbeat", "Origin", "load", "save"]
+__all__ = ["Heartbeat", "Origin", "forget", "load", "save"]
 
 Origin = tuple[str | None, str | None]
 """The `source` and `stream` of outages."""
+
+_SEPARATOR = " "
+"""Stands between the tenant and the id of a stream set in the key of a clock."""
 
 _outage, _clock, _document = tables.outage.c, tables.join_clock.c, tables.document.c
 
@@ -28,8 +31,8 @@ class Heartbeat(NamedTuple):
     """As `Uptime.total_us`."""
     running_at: datetime | None
     """The last time at which a service is known to have run."""
-    idle: Mapping[str, Idle]
-    """By tenant; the operator is the empty one."""
+    idle: Mapping[str, Mapping[int | None, Idle]]
+    """By tenant, with the operator as the empty one, and by stream set. Release 0.3.0 had None for all stream sets."""
     outages: Mapping[Origin, Sequence[Outage]]
     """Oldest first."""
 
@@ -41,26 +44,36 @@ def load(database: Database) -> Heartbeat:
     """
     newest = sa.select(_document.received_at).order_by(_document.number.desc()).limit(1)
     outages: dict[Origin, list[Outage]] = {}
+    idle: dict[str, dict[int | None, Idle]] = {}
     with database.reading() as connection:
         total_us, saved_at = connection.execute(tables.uptime.select()).first() or (0, None)
         running_at = max(filter(None, (saved_at, connection.scalar(newest))), default=None)
         running_at = running_at or connection.scalar(sa.select(sa.func.max(tables.subscription.c.changed_at)))
-        idle = {tenant: Idle(*times) for tenant, *times in connection.execute(tables.join_clock.select())}
+        for name, *times in connection.execute(tables.join_clock.select()):
+            tenant, _, stream_set = name.partition(_SEPARATOR)
+            idle.setdefault(tenant, {})[int(stream_set) if stream_set else None] = Idle(*times)
         for row in connection.execute(tables.outage.select().order_by(_outage.place)):
             origin = (row.source or None, row.stream or None)
             outages.setdefault(origin, []).append(Outage(row.cause, row.since, row.until, *origin))
     return Heartbeat(total_us, running_at, idle, outages)
 
 
+def forget(connection: sa.Connection, tenants: Collection[str]) -> None:
+    """Delete the clocks of some tenants."""
+    names = connection.scalars(sa.select(_clock.tenant))
+    if own := [{"name": name} for name in names if name.partition(_SEPARATOR)[0] in tenants]:
+        connection.execute(sa.delete(tables.join_clock).where(_clock.tenant == sa.bindparam("name")), own)
+
+
 def save(database: Database, beat: Heartbeat) -> None:
-    """Write a heartbeat, atomically. The outages of each of its origins replace the stored ones."""
+    """Write a heartbeat, atomically. What it has for a tenant or an origin replaces what is stored."""
     with database.writing() as connection:
         connection.execute(sa.delete(tables.uptime))
         connection.execute(sa.insert(tables.uptime), {"total_us": beat.total_us, "running_at": beat.running_at})
-        if rows := [{"tenant": tenant, **idle._asdict()} for tenant, idle in beat.idle.items()]:
-            former = sa.delete(tables.join_clock).where(_clock.tenant == sa.bindparam("name"))
-            connection.execute(former, [{"name": tenant} for tenant in beat.idle])
-            connection.execute(sa.insert(tables.join_clock), rows)
+        if beat.idle:
+            forget(connection, beat.idle)
+            named = ((f"{tenant}{_SEPARATOR}{key}", it) for tenant, own in beat.idle.items() for key, it in own.items())
+            connection.execute(sa.insert(tables.join_clock), [{"tenant": name, **it._asdict()} for name, it in named])
         for (source, stream), outages in beat.outages.items():
             key = {"source": source or "", "stream": stream or ""}
             connection.execute(sa.delete(tables.outage).filter_by(**key))

@@ -3,6 +3,7 @@
 use crate::arrow::{Batches, Chunks, to_pyarrow};
 use crate::errors::{Failed, arrow_error, malformed, work};
 use crate::index::Index;
+use crate::joins::time::{Inputs, progress_of};
 use crate::joins::{JoinState, WitnessRows, outcome_dict, outcome_tables};
 use crate::matches::ErrorTable;
 use arrow_array::cast::AsArray;
@@ -13,9 +14,15 @@ use pyo3::exceptions::{PyTypeError, PyValueError};
 use pyo3::prelude::*;
 use pyo3::pybacked::PyBackedBytes;
 use pyo3::types::{PyBytes, PyDict};
-use sardonyx_core::join::buckets::{Batch, Bucket, Bytes, Fired, Plan, Segment, Traced, carry, route};
+use sardonyx_core::join::buckets::{
+    Batch, Bucket, Bytes, Fired, FiredUntil, Plan, Retention, Routed, Segment, Traced, carry, route,
+};
+use sardonyx_core::join::time::watermarks::Watermarks;
 use std::num::NonZeroU32;
 use std::sync::Arc;
+
+/// How many documents were taken, the parcel of each bucket, the clocks of the streams, and the refusals.
+type Parcels<'py> = (usize, Vec<Vec<u8>>, Clocks, Bound<'py, PyAny>);
 
 /// The bytes of a `uint8` array, without a copy.
 fn shared(Chunks(chunks): Chunks) -> PyResult<Bytes> {
@@ -43,22 +50,66 @@ fn marks_of(bytes: &[u8]) -> Vec<u64> {
 #[derive(FromPyObject, IntoPyObject)]
 #[pyo3(from_item_all)]
 struct FiredItems {
-    done_us: i64,
-    certain_us: i64,
+    /// The id, `done` and `certain` of each stream set.
+    #[pyo3(default)]
+    sets: Vec<Vec<i128>>,
+    /// These two stand for all stream sets in release 0.3.0 and earlier.
+    #[pyo3(default)]
+    done_us: Option<i64>,
+    #[pyo3(default)]
+    certain_us: Option<i64>,
+    #[pyo3(default)]
+    others_us: Option<i64>,
     rung_us: i64,
     mark: u64,
     epoch: u64,
 }
 
-impl From<FiredItems> for Fired {
-    fn from(FiredItems { done_us, certain_us, rung_us, mark, epoch }: FiredItems) -> Fired {
-        Fired { done: done_us, certain: certain_us, rung: rung_us, mark, epoch }
+impl TryFrom<FiredItems> for Fired {
+    type Error = PyErr;
+
+    fn try_from(
+        FiredItems { sets, done_us, certain_us, others_us, rung_us, mark, epoch }: FiredItems,
+    ) -> PyResult<Fired> {
+        let read = |numbers: Vec<i128>| {
+            let [id, done, certain] = numbers[..] else { return None };
+            Some((id.try_into().ok()?, FiredUntil { done: done.try_into().ok()?, certain: certain.try_into().ok()? }))
+        };
+        let sets = sets.into_iter().map(read).collect::<Option<_>>();
+        let sets = sets.ok_or_else(|| PyValueError::new_err("a stream set needs an id and two times"))?;
+        let single = done_us.zip(certain_us).map(|(done, certain)| FiredUntil { done, certain });
+        Ok(Fired { sets, single, others: others_us, rung: rung_us, mark, epoch })
     }
 }
 
 impl From<Fired> for FiredItems {
-    fn from(Fired { done, certain, rung, mark, epoch }: Fired) -> FiredItems {
-        FiredItems { done_us: done, certain_us: certain, rung_us: rung, mark, epoch }
+    fn from(Fired { sets, single, others, rung, mark, epoch }: Fired) -> FiredItems {
+        let sets =
+            sets.into_iter().map(|(id, until)| vec![id.into(), until.done.into(), until.certain.into()]).collect();
+        let (done_us, certain_us) = single.map(|until| (until.done, until.certain)).unzip();
+        FiredItems { sets, done_us, certain_us, others_us: others, rung_us: rung, mark, epoch }
+    }
+}
+
+/// The time of one bucket after a batch: its watermarks, how far its deadlines have fired, and which records it needs.
+#[pyclass(frozen, module = "sardonyx._core")]
+#[derive(Debug)]
+pub(crate) struct JoinTime {
+    watermarks: Watermarks,
+    fired: Option<Fired>,
+    retention: Retention,
+}
+
+#[pymethods]
+impl JoinTime {
+    #[getter]
+    fn needed_from_us(&self) -> i64 {
+        self.retention.lowest
+    }
+
+    #[getter]
+    fn watermark_us(&self) -> Option<i64> {
+        self.retention.highest
     }
 }
 
@@ -93,6 +144,9 @@ impl JoinSegment {
         format!("{:032x}", py.detach(|| self.0.checksum()))
     }
 }
+
+/// The key, the time and the entry of each clock.
+type Clocks = Vec<(Vec<u8>, i64, Vec<u8>)>;
 
 /// How the joins of an index are partitioned.
 #[pyclass(frozen, module = "sardonyx._core")]
@@ -134,6 +188,22 @@ impl JoinPlan {
         self.plan.moved.iter().map(|id| &**id).collect()
     }
 
+    #[pyo3(signature = (lateness_us, clock_us=None, watermarks=None, fired=None))]
+    fn time(
+        &self,
+        py: Python<'_>,
+        lateness_us: i64,
+        clock_us: Option<i64>,
+        watermarks: Option<&[u8]>,
+        fired: Option<FiredItems>,
+    ) -> PyResult<JoinTime> {
+        let fired = fired.map(Fired::try_from).transpose()?;
+        work(py, || {
+            let watermarks = self.plan.watermarks(lateness_us, clock_us, watermarks).map_err(malformed)?;
+            Ok(JoinTime { retention: Retention::new(&watermarks, fired.as_ref()), watermarks, fired })
+        })
+    }
+
     #[allow(clippy::too_many_arguments)] // they are Python's
     fn route<'py>(
         &self,
@@ -144,10 +214,10 @@ impl JoinPlan {
         arrival_us: i64,
         parcel_bytes: usize,
         undated: bool,
-    ) -> PyResult<(usize, Vec<Vec<u8>>, Bound<'py, PyAny>)> {
+    ) -> PyResult<Parcels<'py>> {
         let mut taken = 0;
         let rows = table.0.iter().map(WitnessRows::new).collect::<PyResult<Vec<_>>>()?;
-        let (parcels, errors) = work(py, || {
+        let (parcels, clocks, errors) = work(py, || {
             let messages = rows.iter().flat_map(|rows| rows.messages(self.plan.population(), arrival_us));
             let routed = route(
                 &self.plan,
@@ -157,11 +227,12 @@ impl JoinPlan {
                 undated,
                 messages.inspect(|_| taken += 1),
             );
-            let ((parcels, refused), mut errors) = (routed.map_err(malformed)?, ErrorTable::default());
+            let (Routed { parcels, clocks, refused }, mut errors) = (routed.map_err(malformed)?, ErrorTable::default());
             refused.iter().for_each(|(number, refusal)| errors.add(*number, None, &refusal.into()));
-            Ok((parcels, errors.finish().map_err(arrow_error)?))
+            let clocks = clocks.into_iter().map(|clock| (clock.key, clock.time, clock.entry)).collect();
+            Ok((parcels, clocks, errors.finish().map_err(arrow_error)?))
         })?;
-        Ok((taken, parcels, errors.to_pyarrow(py)?))
+        Ok((taken, parcels, clocks, errors.to_pyarrow(py)?))
     }
 
     #[allow(clippy::too_many_arguments)] // they are Python's
@@ -174,9 +245,9 @@ impl JoinPlan {
         buckets: NonZeroU32,
         arrival_us: i64,
         refuses_undated: bool,
-        clock_us: Option<i64>,
+        time: &JoinTime,
         segments: Option<Vec<Py<JoinSegment>>>,
-        fired: Option<FiredItems>,
+        inputs: Inputs,
         advance_us: Option<i64>,
         void: &[u8],
     ) -> PyResult<JoinBucket> {
@@ -187,10 +258,11 @@ impl JoinPlan {
             buckets,
             arrival: arrival_us,
             output_bytes,
-            clock: clock_us,
+            watermarks: time.watermarks.clone(),
+            progress: progress_of(inputs),
             segments,
             refuses_undated,
-            fired: fired.map(Fired::from),
+            fired: time.fired.clone(),
             advance: advance_us,
             void: marks_of(void),
         };
@@ -203,10 +275,13 @@ impl JoinPlan {
         py: Python<'py>,
         segments: Vec<Py<JoinSegment>>,
         is_serial: bool,
-        watermark_us: i64,
+        time: &JoinTime,
         void: &[u8],
     ) -> PyResult<Option<Bound<'py, PyAny>>> {
-        buffer(py, work(py, || Ok(self.plan.merge(is_serial, watermark_us, &marks_of(void), &segments_of(&segments))))?)
+        buffer(
+            py,
+            work(py, || Ok(self.plan.merge(is_serial, &time.retention, &marks_of(void), &segments_of(&segments))))?,
+        )
     }
 
     fn carry<'py>(
@@ -215,16 +290,16 @@ impl JoinPlan {
         settings: &JoinState,
         segment: &JoinSegment,
         moved: Vec<String>,
-        watermark_us: i64,
+        time: &JoinTime,
         void: &[u8],
     ) -> PyResult<Option<Bound<'py, PyAny>>> {
         let settings = settings.session.settings();
-        let carried = || carry(&self.plan, settings, &moved, watermark_us, &marks_of(void), &segment.0);
+        let carried = || carry(&self.plan, settings, &moved, &time.retention, &marks_of(void), &segment.0);
         buffer(py, work(py, || carried().map_err(malformed))?)
     }
 
-    fn live_share(&self, py: Python<'_>, segment: &JoinSegment, is_serial: bool, watermark_us: i64) -> PyResult<f64> {
-        work(py, || Ok(self.plan.live_share(is_serial, watermark_us, &segment.0)))
+    fn live_share(&self, py: Python<'_>, segment: &JoinSegment, is_serial: bool, time: &JoinTime) -> PyResult<f64> {
+        work(py, || Ok(self.plan.live_share(is_serial, &time.retention, &segment.0)))
     }
 }
 
@@ -257,8 +332,8 @@ impl JoinBucket {
         dict.set_item("document_ids", to_pyarrow(py, &ids)?)?;
         dict.set_item("marks", marks.to_data().to_pyarrow(py)?)?;
         dict.set_item("undated", undated)?;
-        for (name, ((tables, repetitions), marks)) in outcomes {
-            let outcome = outcome_dict(py, tables, repetitions)?;
+        for (name, (tables, marks)) in outcomes {
+            let outcome = outcome_dict(py, tables)?;
             outcome.set_item("marks", marks.to_data().to_pyarrow(py)?)?;
             dict.set_item(name, outcome)?;
         }
@@ -270,8 +345,9 @@ impl JoinBucket {
         let dict = PyDict::new(py);
         dict.set_item("segment", buffer(py, summary.segment)?)?;
         dict.set_item("clock_us", summary.clock)?;
+        dict.set_item("watermarks", summary.watermarks)?;
+        let tentative: Vec<u8> = summary.fired.iter().flat_map(|fired| fired.mark.to_le_bytes()).collect();
         dict.set_item("fired", summary.fired.map(FiredItems::from))?;
-        let tentative: Vec<u8> = summary.fired.into_iter().flat_map(|fired| fired.mark.to_le_bytes()).collect();
         dict.set_item("tentative", PyBytes::new(py, &tentative))?;
         dict.set_item("next_deadline_us", summary.next_deadline)?;
         dict.set_item("open_deadlines", summary.open_deadlines)?;

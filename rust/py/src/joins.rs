@@ -1,9 +1,11 @@
 //! The joins of an index, beside its filters and transformations, and the state that they need.
 
 pub(crate) mod in_step;
-mod time;
+mod output;
+pub(crate) mod time;
 mod with_filters;
 
+pub(crate) use self::output::{outcome_dict, outcome_tables};
 use self::with_filters::Matching;
 use crate::arrivals::{self, Arrivals};
 use crate::arrow::{Batches, Chunks, Row, rows, strings};
@@ -12,26 +14,22 @@ use crate::errors::{Failed, Fields, arrow_error, malformed, work};
 use crate::index::{Index, View};
 use crate::joins_explained::tables;
 use crate::matches::ErrorTable;
+use crate::settings::AllLimits;
 use crate::trees::{self, Trees};
-use arrow_array::builder::{
-    ArrayBuilder, Int64Builder, LargeBinaryBuilder, LargeStringBuilder, ListBuilder, StringBuilder, UInt32Builder,
-};
+use arrow_array::builder::LargeBinaryBuilder;
 use arrow_array::cast::AsArray;
 use arrow_array::types::{Int64Type, UInt32Type};
-use arrow_array::{
-    Array, ArrayRef, DictionaryArray, Int64Array, LargeBinaryArray, RecordBatch, StringArray, UInt32Array,
-};
+use arrow_array::{Array, ArrayRef, Int64Array, LargeBinaryArray, RecordBatch, StringArray, UInt32Array};
 use arrow_pyarrow::ToPyArrow;
 use arrow_schema::{ArrowError, DataType};
 use pyo3::exceptions::{PyTypeError, PyValueError};
 use pyo3::prelude::*;
 use pyo3::pybacked::PyBackedBytes;
-use pyo3::sync::PyOnceLock;
 use pyo3::types::{PyBytes, PyDict, PyMapping};
 use sardonyx_core::index::bytes::Read;
 use sardonyx_core::join::budget::Excess;
+use sardonyx_core::join::passing::Reach;
 use sardonyx_core::join::publish::{Message, Outcome, Reason, Refusal, Wanted};
-use sardonyx_core::join::results::{Kind, hexadecimal};
 use sardonyx_core::join::saved::{encode_witnesses, message};
 use sardonyx_core::join::session::{Given, How, Session, Unreadable};
 use sardonyx_core::join::state::Settings;
@@ -40,7 +38,7 @@ use sardonyx_core::join::{Population, Upgrade};
 use sardonyx_core::subscriptions;
 use sardonyx_core::xpath::alternatives::IGNORING;
 use std::borrow::Cow;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 impl From<&Refusal> for Fields {
@@ -197,8 +195,16 @@ impl JoinState {
         ignore_namespaces: bool,
     ) -> PyResult<JoinState> {
         let ahead_us_by_stream = ahead_us_by_stream.unwrap_or_default();
-        let settings =
-            Settings { lateness_us, ahead_us, ahead_us_by_stream, state_bytes, memory_bytes, results, cost_limit };
+        let settings = Settings {
+            lateness_us,
+            has_clock: false,
+            ahead_us,
+            ahead_us_by_stream,
+            state_bytes,
+            memory_bytes,
+            results,
+            cost_limit,
+        };
         let pairs = crate::document::namespaces(namespaces)?;
         let bindings = if ignore_namespaces { vec![IGNORING] } else { borrow(&pairs) };
         let mut clocks = Clocks::default();
@@ -237,14 +243,14 @@ impl JoinState {
         let columns = Columns::new(payloads, ids, timestamps_us, streams, texts)?;
         let columns = Columns { arrivals: arrivals_us, now: now_us, trees, ..columns };
         let how = How { together, wanted: Wanted { counts_only: false, output_bytes: index.output_bytes() } };
-        let (view, (tables, repetitions), matched) = work(py, || {
+        let (view, tables, matched) = work(py, || {
             let ((view, outcome, errors), matched) = match &matching {
                 None => (self.published(index, &columns, threads, how)?, Vec::new()),
                 Some(matching) => self.published_and_matched(index, &columns, threads, how, matching)?,
             };
             Ok((view, outcome_tables(outcome, errors)?, matched))
         })?;
-        let dict = outcome_dict(py, tables, repetitions)?;
+        let dict = outcome_dict(py, tables)?;
         dict.set_item("view", View(view))?;
         if matching.is_some() {
             let matched = matched.iter().map(|table| table.to_pyarrow(py));
@@ -337,7 +343,7 @@ impl JoinState {
     ) -> PyResult<Bound<'py, PyDict>> {
         let Batches(batches) = table;
         let rows = batches.iter().map(WitnessRows::new).collect::<PyResult<Vec<_>>>()?;
-        let (tables, repetitions) = work(py, || {
+        let tables = work(py, || {
             let joins = index.subscriptions().joins();
             let population = joins.snapshot();
             let upgrade = if as_written { Upgrade::new(&population) } else { None };
@@ -353,11 +359,12 @@ impl JoinState {
             let how = How { together, wanted: Wanted { counts_only: false, output_bytes: index.output_bytes() } };
             outcome_tables(self.session.join(joins, messages, how), ErrorTable::default())
         })?;
-        outcome_dict(py, tables, repetitions)
+        outcome_dict(py, tables)
     }
 
     /// Fires what is due before a time, without moving the watermark.
-    #[pyo3(signature = (index, time_us, now_us, held=None, limit=None))]
+    #[pyo3(signature = (index, time_us, now_us, held=None, limit=None, stream_sets=None))]
+    #[allow(clippy::too_many_arguments)] // they are Python's
     fn advance<'py>(
         &self,
         py: Python<'py>,
@@ -366,8 +373,57 @@ impl JoinState {
         now_us: i64,
         held: Option<Vec<String>>,
         limit: Option<usize>,
+        stream_sets: Option<Vec<u64>>,
     ) -> PyResult<Bound<'py, PyDict>> {
-        self.advanced(py, index, [time_us, now_us], &held.unwrap_or_default(), limit.unwrap_or(usize::MAX))
+        let (held, only) = (held.unwrap_or_default(), stream_sets.map(time::sorted));
+        let reach = Reach::Advance { time: time_us, held: &held, only: only.as_deref() };
+        self.advanced(py, index, reach, now_us, limit.unwrap_or(usize::MAX))
+    }
+
+    /// Replaces the progress of the inputs that are not caught up; returns whether that is a change.
+    fn report_progress(&self, py: Python<'_>, index: &Index, inputs: time::Inputs) -> PyResult<bool> {
+        work(py, || Ok(self.session.report_progress(index.subscriptions().joins(), time::progress_of(inputs))))
+    }
+
+    /// Says whether the runner advances each stream set by itself.
+    fn use_clock(&self, py: Python<'_>, has_clock: bool) {
+        py.detach(|| self.session.use_clock(has_clock));
+    }
+
+    /// The time of each stream set.
+    fn stream_sets(&self, py: Python<'_>, index: &Index) -> PyResult<Vec<time::StreamSet>> {
+        let all = work(py, || Ok(self.session.stream_sets(index.subscriptions().joins())))?;
+        Ok(all
+            .into_iter()
+            .map(|set| (set.id, set.streams, set.clock, set.watermark, set.next_deadline, set.has_absences))
+            .collect())
+    }
+
+    /// The timestamps of documents, and why some have none. Nothing is kept.
+    #[pyo3(signature = (limits, payloads, ids, timestamps_us, streams=None, texts=None))]
+    #[allow(clippy::too_many_arguments)] // they are Python's
+    fn timestamps<'py>(
+        &self,
+        py: Python<'py>,
+        limits: &Bound<'_, PyMapping>,
+        payloads: Chunks,
+        ids: Chunks,
+        timestamps_us: Chunks,
+        streams: Option<Chunks>,
+        texts: Option<Chunks>,
+    ) -> PyResult<Bound<'py, PyDict>> {
+        let (limits, columns) =
+            (AllLimits::read(Some(limits))?.document, Columns::new(payloads, ids, timestamps_us, streams, texts)?);
+        let tables = work(py, || {
+            let mut errors = ErrorTable::default();
+            let (dated, unreadable) = self.session.timestamps(&limits, &columns.given(&mut errors)?);
+            add_unreadable(unreadable, &mut errors);
+            let numbers: ArrayRef = Arc::new(dated.iter().map(|(number, _)| *number).collect::<UInt32Array>());
+            let times: ArrayRef = Arc::new(dated.iter().map(|(_, time)| *time).collect::<Int64Array>());
+            let table = RecordBatch::try_from_iter([("document", numbers), ("timestamp_us", times)]);
+            Ok([table.map_err(arrow_error)?, errors.finish().map_err(arrow_error)?])
+        })?;
+        table_dict(py, ["timestamps", "errors"], tables)
     }
 
     /// Begins and ends the pauses of absences, and moves their frontiers; returns whether that is a change.
@@ -402,9 +458,13 @@ impl JoinState {
         work(py, || Ok(self.session.next_due(index.subscriptions().joins())))
     }
 
-    /// How many deadlines are due before a time, counted up to `most`.
-    fn due_before(&self, py: Python<'_>, time_us: i64, most: usize) -> PyResult<usize> {
-        work(py, || Ok(self.session.due_before(time_us, most)))
+    /// How many deadlines an advance would fire, counted up to `most`.
+    #[pyo3(signature = (time_us, most, stream_sets=None))]
+    fn due_before(&self, py: Python<'_>, time_us: i64, most: usize, stream_sets: Option<Vec<u64>>) -> PyResult<usize> {
+        let only = stream_sets.map(time::sorted);
+        work(py, || {
+            Ok(self.session.due_within(Reach::Advance { time: time_us, held: &[], only: only.as_deref() }, most))
+        })
     }
 
     /// What a subscription waits for.
@@ -513,46 +573,6 @@ fn add_errors(outcome: &Outcome, errors: &mut ErrorTable) {
     }
 }
 
-/// Notifications, derived documents and errors, and how many documents were repetitions.
-type Tables = ([RecordBatch; 3], u64);
-
-pub(crate) fn outcome_tables(outcome: Outcome, mut errors: ErrorTable) -> Result<Tables, Failed> {
-    add_errors(&outcome, &mut errors);
-    let notifications = notification_table(&outcome).map_err(arrow_error)?;
-    let derived = derived_table(&outcome).map_err(arrow_error)?;
-    Ok(([notifications, derived, error_table(&outcome, errors).map_err(arrow_error)?], outcome.repetitions))
-}
-
-/// Errors that end with the failures of an outcome, and a column with the ids of the documents that timers failed on.
-fn error_table(outcome: &Outcome, errors: ErrorTable) -> Result<RecordBatch, ArrowError> {
-    let table = errors.finish()?;
-    let others = std::iter::repeat_n(None, table.num_rows() - outcome.failures.len());
-    let ids: StringArray =
-        others.chain(outcome.failures.iter().map(|failure| failure.document_id.as_deref())).collect();
-    let fields = table.schema_ref().fields().iter().zip(table.columns());
-    let columns = fields.map(|(field, column)| (field.name().as_str(), column.clone(), field.is_nullable()));
-    RecordBatch::try_from_iter_with_nullable(columns.chain([("document_id", Arc::new(ids) as ArrayRef, true)]))
-}
-
-pub(crate) fn outcome_dict<'py>(
-    py: Python<'py>,
-    tables: [RecordBatch; 3],
-    repetitions: u64,
-) -> PyResult<Bound<'py, PyDict>> {
-    // Most calls find nothing, and exporting an empty table costs more than joining a document.
-    static EMPTY: [PyOnceLock<Py<PyAny>>; 3] = [const { PyOnceLock::new() }; 3];
-    let dict = PyDict::new(py);
-    for ((name, table), empty) in ["notifications", "derived", "errors"].into_iter().zip(tables).zip(&EMPTY) {
-        if table.num_rows() == 0 {
-            dict.set_item(name, empty.get_or_try_init(py, || table.to_pyarrow(py).map(Bound::unbind))?)?;
-        } else {
-            dict.set_item(name, table.to_pyarrow(py)?)?;
-        }
-    }
-    dict.set_item("repetitions", repetitions)?;
-    Ok(dict)
-}
-
 fn table_dict<'py, const N: usize>(
     py: Python<'py>,
     names: [&str; N],
@@ -612,7 +632,7 @@ impl WitnessRows {
 fn witness_table(messages: &[Message<'_>]) -> Result<RecordBatch, ArrowError> {
     let mut witnesses = LargeBinaryBuilder::new();
     for message in messages {
-        witnesses.append_value(encode_witnesses(&message.witnesses));
+        witnesses.append_value(encode_witnesses(message));
     }
     let columns: Vec<(&str, ArrayRef, bool)> = vec![
         ("document", Arc::new(messages.iter().map(|message| message.number).collect::<UInt32Array>()), false),
@@ -620,78 +640,6 @@ fn witness_table(messages: &[Message<'_>]) -> Result<RecordBatch, ArrowError> {
         ("stream", Arc::new(messages.iter().map(|message| message.stream).collect::<StringArray>()), true),
         ("timestamp_us", Arc::new(messages.iter().map(|message| message.time).collect::<Int64Array>()), false),
         ("witnesses", Arc::new(witnesses.finish()), false),
-    ];
-    RecordBatch::try_from_iter_with_nullable(columns)
-}
-
-fn notification_table(outcome: &Outcome) -> Result<RecordBatch, ArrowError> {
-    let (count, all) = (outcome.notifications.len(), || outcome.notifications.iter().map(|(_, one)| one));
-    let mut documents = UInt32Builder::with_capacity(count);
-    let mut subscriptions = StringBuilder::with_capacity(count, 16 * count);
-    let mut names = StringBuilder::with_capacity(count, 32 * count);
-    let mut ids = ListBuilder::with_capacity(StringBuilder::with_capacity(2 * count, 32 * count), count);
-    let mut nodes = ListBuilder::with_capacity(UInt32Builder::with_capacity(2 * count), count);
-    let mut texts = LargeStringBuilder::with_capacity(count, 0);
-    let (mut keys, mut times) = (UInt32Builder::with_capacity(count), Int64Builder::with_capacity(count));
-    // Many subscriptions may share a result.
-    let mut places: HashMap<*const u8, u32> = HashMap::new();
-    for (number, notification) in &outcome.notifications {
-        documents.append_value(*number);
-        subscriptions.append_value(&notification.subscription_id);
-        names.append_value(hexadecimal(&notification.notification_id));
-        notification.documents.iter().for_each(|id| ids.values().append_value(id));
-        ids.append(true);
-        nodes.values().append_slice(&notification.nodes);
-        nodes.append(true);
-        keys.append_option(notification.result.as_ref().map(|text| {
-            let mut add = || {
-                texts.append_value(text);
-                texts.len() as u32 - 1
-            };
-            if Arc::strong_count(text) == 1 { add() } else { *places.entry(text.as_ptr()).or_insert_with(add) }
-        }));
-        times.append_value(notification.time);
-    }
-    let results = DictionaryArray::<UInt32Type>::try_new(keys.finish(), Arc::new(texts.finish()))?;
-    let kinds = StringArray::from_iter_values(all().map(|one| one.kind.name()));
-    let due: Int64Array = all().map(|one| (one.kind != Kind::Match).then_some(one.time)).collect();
-    let columns: Vec<(&str, ArrayRef, bool)> = vec![
-        ("document", Arc::new(documents.finish()), false),
-        ("subscription_id", Arc::new(subscriptions.finish()), false),
-        ("notification_id", Arc::new(names.finish()), false),
-        ("document_ids", Arc::new(ids.finish()), false),
-        ("nodes", Arc::new(nodes.finish()), false),
-        ("timestamp_us", Arc::new(times.finish()), false),
-        ("result", Arc::new(results), true),
-        ("kind", Arc::new(kinds), false),
-        ("time_us", Arc::new(due), true),
-    ];
-    RecordBatch::try_from_iter_with_nullable(columns)
-}
-
-fn derived_table(outcome: &Outcome) -> Result<RecordBatch, ArrowError> {
-    let mut documents = UInt32Builder::new();
-    let mut streams = StringBuilder::new();
-    let mut ids = StringBuilder::new();
-    let mut texts = LargeStringBuilder::new();
-    let mut times = Int64Builder::new();
-    let (mut budgets, mut budget) = (UInt32Builder::new(), 0);
-    for (number, derived) in &outcome.derived {
-        budget += u32::from(derived.is_first);
-        budgets.append_value(budget);
-        documents.append_value(*number);
-        streams.append_value(&derived.stream);
-        ids.append_value(&derived.id);
-        texts.append_value(&derived.text);
-        times.append_value(derived.time);
-    }
-    let columns: Vec<(&str, ArrayRef, bool)> = vec![
-        ("document", Arc::new(documents.finish()), false),
-        ("stream", Arc::new(streams.finish()), false),
-        ("document_id", Arc::new(ids.finish()), false),
-        ("timestamp_us", Arc::new(times.finish()), false),
-        ("payload", Arc::new(texts.finish()), false),
-        ("budget", Arc::new(budgets.finish()), false),
     ];
     RecordBatch::try_from_iter_with_nullable(columns)
 }

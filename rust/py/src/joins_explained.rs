@@ -15,6 +15,7 @@ use sardonyx_core::join::outline::Outline;
 use sardonyx_core::join::parts::{DefinitionId, SourceKind};
 use sardonyx_core::join::witnesses::UnitWitness;
 use sardonyx_core::xscl::ast::OperatorKind;
+use sardonyx_core::xscl::outline::{Node, Piece};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -90,6 +91,21 @@ pub(crate) fn outline_dict<'py>(py: Python<'py>, outline: &Outline) -> PyResult<
     dict.set_item("window_us", outline.window_us)?;
     dict.set_item("having", outline.having.as_deref())?;
     dict.set_item("reads_derived", outline.reads_derived)?;
+    let node = |node: &Node| (node.block, node.path.clone(), node.names.clone());
+    let roots = outline.roots.iter().map(|root| (&root.filter, &root.name, root.is_element));
+    dict.set_item("roots", roots.collect::<Vec<_>>())?;
+    dict.set_item("keys", outline.keys.iter().map(node).collect::<Vec<_>>())?;
+    let condition = PyList::empty(py);
+    for piece in &outline.condition {
+        match piece {
+            Piece::Text(text) => condition.append(text)?,
+            Piece::Variable(variable) => condition.append(node(variable))?,
+        }
+    }
+    dict.set_item("condition", condition)?;
+    dict.set_item("has_condition", outline.has_condition)?;
+    dict.set_item("aggregated", outline.aggregated.as_ref().map(node))?;
+    dict.set_item("has_constructor", outline.has_constructor)?;
     Ok(dict)
 }
 

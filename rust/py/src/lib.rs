@@ -46,6 +46,7 @@ fn _core(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<join_buckets::JoinBucket>()?;
     module.add_class::<join_buckets::JoinPlan>()?;
     module.add_class::<join_buckets::JoinSegment>()?;
+    module.add_class::<join_buckets::JoinTime>()?;
     module.add_class::<joins::JoinState>()?;
     module.add_class::<projection::Projection>()?;
     module.add_class::<relational::PathSet>()?;

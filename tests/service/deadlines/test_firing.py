@@ -107,11 +107,13 @@ def test_the_deadline_of_a_tenant_fires_while_only_other_streams_are_busy(rig):
     assert rig.absent() == ["o1"]
 
 
-def test_a_document_fires_the_deadlines_of_others_without_taking_their_place(rig):
+def test_a_document_fires_the_deadlines_of_its_streams_without_taking_their_place(rig):
     rig.start()
     rig.subscribe()
     (first,) = rig.publish(order(1))
-    (namesake,) = rig.publish(Document("o1", "<private/>", "other", at(100)))
+    rig.publish(Document("x", "<private/>", "other", at(100)))
+    assert rig.told() == []
+    (namesake,) = rig.publish(Document("o1", "<private/>", "depot", at(100)))
     assert namesake.subscriptions == ()
     assert [(each.document, each.stream) for each in rig.told()] == [(first.number, "shop")]
 

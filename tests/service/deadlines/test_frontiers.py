@@ -11,6 +11,7 @@ import pytest
 from sardonyx import Document, Subscription
 from sardonyx.service.contracts.messages import Message
 from sardonyx.service.contracts.sources import Batch
+from sardonyx.service.publishing.deadlines import Due
 from sardonyx.store import join_advances, join_snapshots, tables
 from sardonyx.store.maintenance import retention
 from tests.service.deadlines.conftest import GRACE, UNSHIPPED, Rig, at, for_both_owners, on_both, order, ship
@@ -362,7 +363,7 @@ def test_an_absence_is_uncertain_if_retention_has_deleted_possible_partners_befo
     rebuild(rig)
     rig.start()
     publishing = rig.service.stages.publishing
-    publishing._publisher.between(lambda: publishing._publisher.fire([("", 2**62, ())]))
+    publishing._publisher.between(lambda: publishing._publisher.fire([Due("", 2**62, None)]))
     assert rig.told()[0].details.outages[0].cause == "rebuilt"
 
 
@@ -393,8 +394,8 @@ def test_registration_warns_of_sources_whose_order_cannot_be_made_up_for(rig):
     assert warnings(UNSHIPPED.replace("shop/", "office/")) == warnings(SHIPPED) == warnings(UNSHIPPED) == ""
 
 
-@pytest.mark.parametrize(("is_busy", "delay"), [(False, GRACE + 0.5), (True, 1)])
-def test_a_dated_absence_waits_for_the_grace_only_while_no_document_arrives(rig, is_busy, delay):
+@pytest.mark.parametrize(("busy", "delay"), [(None, GRACE + 0.5), ("other", GRACE + 0.5), ("shop", 1)])
+def test_a_dated_absence_waits_for_the_grace_only_while_its_streams_get_no_document(rig, busy, delay):
     start(rig, depot := Feed(rig, "depot"))
     rig.subscribe(UNSHIPPED.replace("1 min", "2 s"))
     rig.idle(0)
@@ -405,6 +406,23 @@ def test_a_dated_absence_waits_for_the_grace_only_while_no_document_arrives(rig,
         elapsed += 0.5
         depot.poll()
         rig.idle(0)
-        if is_busy:
-            rig.publish(Document(f"x{elapsed}", "<a/>", "other", at(elapsed)))
+        if busy:
+            rig.publish(Document(f"x{elapsed}", "<a/>", busy, at(elapsed)))
     assert elapsed - 2 == delay
+
+
+def test_a_join_of_a_faster_stream_does_not_move_the_frontier_of_an_absence(rig):
+    start(rig, depot := Feed(rig, "depot"))
+    rig.subscribe()
+    rig.subscribe("/p[k->a] JOIN{a = b, 1 min} /q[k->b]", "any")
+    rig.publish(Document("live", "<a/>", "other", at(7200)), ship(7, 0))
+    rig.idle(18, depot.poll)
+    depot.is_up = False
+    rig.idle(9, depot.poll)
+    rig.publish(order(1, 1))
+    rig.publish(order(2, 1200))
+    assert rig.absent() == []
+    depot.is_up = True
+    depot.poll(ship(1, 30))
+    rig.idle(61 + 2 * GRACE, depot.poll)
+    assert rig.absent() == ["o2"]

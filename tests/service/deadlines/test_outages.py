@@ -132,7 +132,7 @@ def test_other_streams_force_no_absence_and_it_names_the_outage_also_after_a_res
     rig.crash()
     rig.clock.move(timedelta(seconds=15))
     poll, restarted = start_with(rig, depot), rig.clock.now()
-    rig.publish(Document("x", "<a/>", "other", at(100)))
+    rig.publish(Document("x", "<a/>", "shop", at(100)))
     rig.idle(20, poll)
     assert rig.absent() == []
     depot.is_up, depot.waiting = True, [ship(7, 100)]

@@ -5,7 +5,7 @@ from xml.etree.ElementTree import fromstring
 import pytest
 
 from sardonyx import Broker, Document, Subscription
-from sardonyx.joins.parts import parts_of
+from sardonyx.joins.outline import outline_of
 from sardonyx.service.accounts import endpoints
 from sardonyx.service.api.atom import atom
 from sardonyx.store import Delivery
@@ -39,7 +39,7 @@ def test_an_absence_names_its_item(rig, tenant):
     told = [f"No ship followed order 7 with sku {sku}" for sku in "AC"]
     assert summaries(rig, "default") == summaries(rig, "selected") == told
     assert all(each.details.summary.split()[7] in each.result for each in rig.told("selected"))
-    assert summaries(rig, "path") == 2 * ["No ship followed order with sku A or B or C"]
+    assert summaries(rig, "path") == [f"No ship followed order with sku {sku}" for sku in "AC"]
 
 
 def test_an_absence_names_a_bounded_key_or_else_its_document(rig):
@@ -118,7 +118,7 @@ def test_a_block_that_matches_nothing_is_reported(rig, tenant):
     warning = "block 2 (/ship[ordr]) matches none of the last 1 documents of the stream depot"
     assert warnings("typo", typo) == (warning,)
     assert warnings("path", "shop/order->o JOIN{o/idd = b, 1 h} depot/ship[order->b]") == (
-        "block 1 (/order[./idd]) matches none of the last 3 documents of the stream shop",
+        "block 1 (/order[idd]) matches none of the last 3 documents of the stream shop",
     )
     found = rig.account.backtest(Subscription("draft", typo, "xscl"))
     assert ([(each.tried, each.matched) for each in found.blocks], found.faults) == ([(3, 2), (1, 0)], [warning])
@@ -128,15 +128,14 @@ def test_a_block_that_matches_nothing_is_reported(rig, tenant):
     ("query", "blocks", "keys"),
     [
         ("select * from 'a b'//x AS r[.//y as a and z = '->'] (: [ (: :) :) join{a=$b, PT1H} /u/@v->b publish p",
-         ["//x[.//y and z = '->']", "/u/@v"], [".//y"]),
+         ["//x[z = '->'][.//y]", "/u/@v"], [".//y"]),
         ("next/not[as->where]/group NEXT{where = and WHERE where != 'x', 1.5} /next[child::and/text()->and]",
-         ["/not[as]/group", "/next[child::and/text()]"], ["./as"]),
+         ["/not[./group][as]", "/next[child::and/text()]"], ["./as"]),
         ("/a[b-c->x][2] JOIN{x=y,1} /*/d[e->y]/f->z NOT FOLLOWED BY{w=lower-case(z/g[h=1]),1 d} /i->w",
-         ["/a[b-c][2]", "/*/d[e]/f", "/i"], ["./f/g[h = 1]"]),
+         ["/a[b-c][2][b-c]", "/*/d[e][f[g[h=1]]]", "/i"], ["./f/g[h=1]"]),
     ],
 )  # fmt: skip
 def test_a_join_is_taken_apart(query, blocks, keys):
-    Broker().register("q", query, language="xscl")
-    parts = parts_of(query)
-    assert ([each.path for each in parts.blocks], [each.path for each in parts.keys]) == (blocks, keys)
-    Broker().register("q", parts.source, language="xscl")
+    (broker := Broker()).register("q", query, language="xscl")
+    outline = outline_of(broker.index, "q")
+    assert ([each.filter for each in outline.blocks], [each.path for each in outline.keys]) == (blocks, keys)

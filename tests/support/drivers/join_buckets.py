@@ -63,9 +63,12 @@ class Oracle:
         self.subscriptions = []
 
     def change(self, subscriptions):
-        for gone in (one for one in self.subscriptions if one not in subscriptions):
+        """A join whose edit changes no meaning keeps its state, as in buckets."""
+        wanted = {one.subscription_id for one in subscriptions}
+        for gone in (one for one in self.subscriptions if one.subscription_id not in wanted):
             self.broker.unregister(gone.subscription_id)
-        assert not self.broker.register_many([one for one in subscriptions if one not in self.subscriptions]).refused
+        new = [one for one in subscriptions if one not in self.subscriptions]
+        assert not self.broker.register_many(new, keep_state=True).refused
         self.subscriptions = subscriptions
 
     def publish(self, documents, with_filters=False):
@@ -104,7 +107,7 @@ class Cluster:
         self.folder, self.buckets, self.limits = folder, buckets, limits or Limits()
         self.settings = {"cost_limit": self.limits.cost_limit, **settings.for_core()}
         self.stores, self.saved, self.random = defaultdict(MapState), None, Random(buckets)
-        self.due, self.was_dated, self.arrival_us = {}, False, None
+        self.due, self.was_dated, self.arrival_us, self.progress = {}, False, None, ()
         folder.mkdir(exist_ok=True)
 
     def change(self, subscriptions):
@@ -152,7 +155,7 @@ class Cluster:
         witnesses = WitnessTask(reference, self.settings, self.arrival_us or time.time_ns() // 1000)
         plan = () if as_table else (self.saved, SimpleNamespace(value=self.saved), self.was_dated)
         task, self.arrival_us = stages.BucketTask(witnesses, self.buckets, NotificationIds(), *plan), None
-        task = replace(task, advance_us=advance_us)
+        task = replace(task, advance_us=advance_us, progress=self.progress)
         task = task if as_table else self._repairing(task)
         routed = [task.tick()]
         if documents:

@@ -24,16 +24,19 @@ class Outcome:
     """What each action of a scenario gave, and the ids of all notifications.
 
     `due` counts absences and totals by action, subscription, kind and due time. `unsummed` counts the dead letters
-    about summands by action and subscription.
+    about summands by action and subscription, and `late_results` the derived documents that are late, by action.
     """
 
     told: list[Counter[Any]] = field(default_factory=list)
     late: list[list[str]] = field(default_factory=list)
     repetitions: list[int] = field(default_factory=list)
+    open: list[list[str]] = field(default_factory=list, compare=False)
+    """By action, `Report.open` of the definition."""
     refused: list[str] = field(default_factory=list)
     ids: list[str] = field(default_factory=list)
     due: Counter[tuple[int, str, str, int]] = field(default_factory=Counter)
     unsummed: Counter[tuple[int, str]] = field(default_factory=Counter)
+    late_results: Counter[int] = field(default_factory=Counter)
 
     def difference(self, other: "Outcome") -> str | None:
         """What another outcome has more or less, in words."""
@@ -42,14 +45,20 @@ class Outcome:
         for number, (mine, theirs) in enumerate(zip(self.told, other.told, strict=True)):
             if mine != theirs:
                 return f"action {number}: missing {dict(mine - theirs)}, too many {dict(theirs - mine)}"
-        for name, ours, others in (("due", self.due, other.due), ("unsummed", self.unsummed, other.unsummed)):
-            if ours != others:
+        for name in ("due", "unsummed", "late_results"):
+            if (ours := getattr(self, name)) != (others := getattr(other, name)):
                 return f"{name}: missing {dict(ours - others)}, too many {dict(others - ours)}"
-        if self.late != other.late:
+        return next(filter(None, (self._admissions(other, number) for number in range(len(self.late)))), None)
+
+    def _admissions(self, other: "Outcome", number: int) -> str | None:
+        """How the late documents and the repetitions of an action differ, beyond those that are `open`."""
+        undecided = Counter(self.open[number] if self.open else ())
+        ours, theirs = Counter(self.late[number]), Counter(other.late[number])
+        if not (ours - theirs) + (theirs - ours) <= undecided:
             return f"late {self.late} and {other.late}"
-        return (
-            None if self.repetitions == other.repetitions else f"{self.repetitions} and {other.repetitions} repetitions"
-        )
+        if abs(self.repetitions[number] - other.repetitions[number]) > undecided.total():
+            return f"{self.repetitions} and {other.repetitions} repetitions"
+        return None
 
 
 def timestamp(time_us: int) -> datetime:
@@ -90,8 +99,10 @@ def expected(scenario: Scenario, material: Material | None = None, most: int = 2
         elif action.kind == "advance":
             definition.advance(action.time_us)
             action_of.append(number)
+        outcome.open.append([])
         for batch in batches(scenario, action):
             report = definition.publish(batch)
+            outcome.open[-1] += report.open
             late += report.late
             repetitions += report.repetitions
             action_of.append(number)
@@ -103,6 +114,7 @@ def expected(scenario: Scenario, material: Material | None = None, most: int = 2
         if one.kind != "match":
             outcome.due[action_of[one.batch], one.subscription_id, one.kind, one.timestamp_us] += 1
     outcome.unsummed.update((action_of[batch], name) for name, batch in definition.unsummed())
+    outcome.late_results.update(action_of[batch] for batch in definition.late_results())
     return outcome
 
 
@@ -165,7 +177,9 @@ def played(scenario: Scenario, restart: Path | None = None, shuffled: bool = Fal
             answers = published(broker, documents, scenario.together, random)
         for report in answers:
             for letter in report.dead_letters:
-                if letter.kind == "late_document":
+                if letter.kind == "late_document" and "derived stream" in letter.message:
+                    outcome.late_results[number] += 1
+                elif letter.kind == "late_document":
                     late.append(letter.document_id)
                 else:
                     assert "number" in letter.message, letter

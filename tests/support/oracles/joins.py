@@ -4,7 +4,7 @@ Nothing here is clever, keeps state or forgets anything: a `Definition` holds ev
 has heard of, and says at the end which notifications there are and with which batch each was complete.
 """
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cache
 from itertools import islice
@@ -26,6 +26,7 @@ from tests.support.oracles.join_queries import (
     Subscription,
     variables_of,
 )
+from tests.support.oracles.join_time import NEVER, Clocks, StreamSet, Time, stream_sets
 
 DEFAULT_PREFIX = "default-"
 """libxml2 knows no default namespace for names in XPath; this prefix stands for it."""
@@ -83,6 +84,9 @@ class Report:
 
     late: list[str]
     repetitions: int
+    open: list[str] = field(default_factory=list, compare=False)
+    """Documents behind a watermark of their stream that have no witness for its joins, or that came before. Nodes for a
+    part of a block are enough to make these late."""
 
 
 def canonical(xml: str) -> str:
@@ -378,20 +382,6 @@ class Registered:
         return self.since <= batch and (self.until is None or batch < self.until)
 
 
-@dataclass(frozen=True)
-class Time:
-    """The watermark after a batch, and the time to which the batch advanced if it was an advance."""
-
-    watermark_us: int | None
-    advance_us: int | None
-
-    def is_past(self, due_us: int, reaching: bool) -> bool:
-        """Whether what is due then fires; with `reaching`, a watermark at that very time is enough."""
-        if self.watermark_us is not None and (self.watermark_us > due_us or (reaching and self.watermark_us == due_us)):
-            return True
-        return self.advance_us is not None and self.advance_us > due_us
-
-
 class Material:
     """Parsed documents and witnesses, which several definitions can share: they depend on nothing but both texts."""
 
@@ -423,12 +413,12 @@ class Definition:
 
     def __init__(self, lateness_us: int = 0, material: Material | None = None, most: int = 1_000_000) -> None:
         """`most`: combinations of one query beyond which `TooManyError` is raised."""
-        self.lateness_us = lateness_us
+        self.clocks = Clocks(lateness_us)
         self.material = Material() if material is None else material
         self.most = most
         self.batch = 0
-        self.highest: int | None = None
         self.seen: set[tuple[str | None, str, int]] = set()
+        self.published: set[tuple[str | None, str, int]] = set()
         self.accepted: list[tuple[Message, int]] = []
         self.messages: list[tuple[Message, int]] = []
         self.times: list[Time] = []
@@ -450,32 +440,51 @@ class Definition:
                 each.until = self.batch
 
     def publish(self, messages: Iterable[Message]) -> Report:
-        """A batch of documents, judged against the watermark that the batches before it left."""
-        late, repetitions = [], 0
+        """A batch of documents, judged against the watermarks that the batches before it left."""
+        late, repetitions, undecided, messages = [], 0, [], list(messages)
+        self._begin_batch()
         self.hears = self.hears or any(each.until is None for each in self.registered)
         if not self.hears:
-            self._end_batch()
+            self._end_batch(self.clocks.advance(NEVER))
             return Report([], 0)
-        arrived = []
         for message in messages:
-            if self.highest is not None and message.timestamp_us < self.highest - self.lateness_us:
+            verdicts = self._verdicts(message, self.batch, self.clocks.watermarks)
+            if self.clocks.is_behind(message) and (True not in verdicts or message.key in self.published):
+                undecided.append(message.id)
+            self.published.add(message.key)
+            if verdicts == {True}:
                 late.append(message.id)
-            elif message.key in self.seen:
+            elif message.key in self.seen and message.timestamp_us >= self.clocks.remembered_from(message.stream):
                 repetitions += 1
             else:
+                late += [message.id] * (True in verdicts)
                 self.seen.add(message.key)
                 self.accepted.append((message, self.batch))
-                arrived.append(message.timestamp_us)
-        self.highest = max(arrived + ([] if self.highest is None else [self.highest]), default=None)
-        self._end_batch()
-        return Report(late, repetitions)
+        self._end_batch(self.clocks.publish(messages))
+        return Report(late, repetitions, undecided)
+
+    def _verdicts(self, message: Message, batch: int, watermarks: Mapping[StreamSet, int]) -> set[bool]:
+        """For each operator that a document has a witness for, whether the document is late."""
+        return {
+            message.timestamp_us < watermarks[streams]
+            for each in self.registered
+            if each.covers(batch)
+            for number, block in enumerate(each.subscription.query.blocks)
+            if each.plan.hears(block, each.subscription, message) and self.material.rows(each.plan, number, message)
+            for streams in stream_sets(each.subscription)[max(number - 1, 0) :]
+        }
 
     def advance(self, time_us: int) -> None:
         """Let time pass without documents; that counts as a batch."""
-        self._end_batch(time_us)
+        self._begin_batch()
+        self._end_batch(self.clocks.advance(time_us))
 
-    def _end_batch(self, advance_us: int | None = None) -> None:
-        self.times.append(Time(None if self.highest is None else self.highest - self.lateness_us, advance_us))
+    def _begin_batch(self) -> None:
+        self.seen = {key for key in self.seen if key[2] >= self.clocks.remembered_from(key[0])}
+        self.clocks.follow([each.subscription for each in self.registered if each.until is None])
+
+    def _end_batch(self, time: Time) -> None:
+        self.times.append(time)
         self.batch += 1
 
     def notifications(self) -> list[Notification]:
@@ -497,6 +506,11 @@ class Definition:
             if set(made) == set(derived):
                 return [one for _, ones in found for one in ones]
             derived = made
+
+    def late_results(self) -> list[int]:
+        """The batch of each derived document that is late for a join; ask after `notifications`."""
+        derived = ((message, batch) for message, batch in self.messages if message.derived)
+        return [batch for message, batch in derived if True in self._verdicts(message, batch, self.times[batch].before)]
 
     def unsummed(self) -> list[tuple[str, int]]:
         """The subscription and batch of each document with a summand that is no number; ask after `notifications`."""
@@ -526,15 +540,23 @@ class Reading:
     def __init__(self, definition: Definition, registered: Registered) -> None:
         self.definition, self.registered = definition, registered
         self.plan, self.query = registered.plan, registered.subscription.query
+        self.stream_sets = stream_sets(registered.subscription)
+        self.streams = self.stream_sets[0]
+        """The stream set of the operator that is being read."""
         self.heard = [
             [
                 (batch, rows)
                 for message, batch in definition.messages
                 if registered.covers(batch) and self.plan.hears(block, registered.subscription, message)
+                if not self.is_late(message, batch, self.stream_sets[max(number - 1, 0)])
                 if (rows := definition.material.rows(self.plan, number, message))
             ]
             for number, block in enumerate(self.query.blocks)
         ]
+
+    def is_late(self, message: Message, batch: int, streams: StreamSet) -> bool:
+        """Whether the operators of a stream set ignore a document."""
+        return message.timestamp_us < self.definition.times[batch].before[streams]
 
     def notifications(self) -> list[Notification]:
         """Each with the first batch that gives it."""
@@ -543,7 +565,14 @@ class Reading:
         steps = {"NEXT": self.next_pairs, "NOT FOLLOWED BY": self.absent}
         chosen = [Choice((row,), batch) for batch, rows in self.heard[0] for row in rows]
         for number, operator in enumerate(self.query.operators, 1):
-            step = steps.get(operator.kind, self.pairs)
+            step, self.streams = steps.get(operator.kind, self.pairs), self.stream_sets[number - 1]
+            late = {
+                rows[0].message
+                for own in self.heard
+                for batch, rows in own
+                if self.is_late(rows[0].message, batch, self.streams)
+            }
+            chosen = [left for left in chosen if not any(row.message in late for row in left.rows)]
             chosen = [made for left in chosen for made in step(operator, left, self.partners(number, left))]
             if len(chosen) > self.definition.most:
                 raise TooManyError
@@ -557,7 +586,7 @@ class Reading:
     def passing(self, due_us: int, since: int, reaching: bool = False) -> Iterator[int]:
         """The batches from `since` on after which time is past `due_us`, while the subscription is registered."""
         for batch in range(since, self.definition.batch):
-            if self.registered.covers(batch) and self.definition.times[batch].is_past(due_us, reaching):
+            if self.registered.covers(batch) and self.definition.times[batch].is_past(self.streams, due_us, reaching):
                 yield batch
 
     def partners(self, number: int, left: Choice) -> list[tuple[Row, int]]:

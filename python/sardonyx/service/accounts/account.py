@@ -24,6 +24,7 @@ from sardonyx.errors import (
     from_core,
 )
 from sardonyx.explanation import Explanation, Part
+from sardonyx.joins.extraction import stated_times
 from sardonyx.model import DeadLetter, Document, Subscription, from_microseconds
 from sardonyx.profiles import Profile
 from sardonyx.reports import RegisterReport
@@ -33,7 +34,6 @@ from sardonyx.service.accounts.plain_words import misunderstanding
 from sardonyx.service.accounts.suppression import suppression
 from sardonyx.service.areas.geometry import read_area
 from sardonyx.service.contracts.messages import REPLAYS
-from sardonyx.service.publishing.deadlines import largest_timestamp
 from sardonyx.service.publishing.identity import content_id
 from sardonyx.service.publishing.once import KeyReader
 from sardonyx.service.publishing.recipients import DraftRecipient
@@ -471,7 +471,7 @@ class Account(Queries):
         """The time that a document states, where the settings say how to find it; otherwise its arrival."""
         if document.stream not in (self.settings.broker.joins.timestamps or {}):
             return document.arrival
-        time_us = largest_timestamp(self.owner.budget(len(document.payload or b"")), [document])
+        time_us = stated_times(self.owner.budget(len(document.payload or b"")), [document]).get(0)
         return None if time_us is None else from_microseconds(time_us)
 
     def deadlines(self) -> OpenDeadlines:

@@ -13,10 +13,11 @@ from typing import Any
 
 from sardonyx.broker import Broker
 from sardonyx.errors import DocumentError, EvaluationError
-from sardonyx.joins.parts import parts_of
+from sardonyx.joins.engine import JoinEngine
+from sardonyx.joins.outline import JoinOutline, outline_of
+from sardonyx.joins.output import Joined
 from sardonyx.joins.reception import Reception
-from sardonyx.joins.session import Joined, JoinSession
-from sardonyx.model import Document, Subscription
+from sardonyx.model import Document, Subscription, to_microseconds
 from sardonyx.service.accounts.backtesting import SHOWN, Select, alone, holding
 from sardonyx.service.publishing.wording import short
 from sardonyx.service.settings import RequestLimits
@@ -45,20 +46,20 @@ def backtest(
     of each notification. It stops at one of the `limits`. Raises `SubscriptionError`.
     """
     index, settings = alone(queries, draft).index, queries.broker_settings or BrokerSettings()
-    outline = index.join_outline(draft.subscription_id)
+    outline = outline_of(index, draft.subscription_id)
     assert outline is not None
     scale = max(1, documents / 1000) if queries.scope.tenant is None else 1
     deadline = time.thread_time() + scale * limits.backtest_seconds
     rows, size, cut_short = list[Any](), 0, None
-    for row in islice(_newest(queries, outline["streams"]), max(documents, 0)):
+    for row in islice(_newest(queries, outline.streams), max(documents, 0)):
         if (size := size + row.size) > scale * limits.backtest_bytes and rows:
             cut_short = "limits.backtest_bytes"
             break
         rows.append(row)
-    session = JoinSession(settings.joins, settings.limits.cost_limit)
+    engine = JoinEngine(index, settings.joins.for_core(), settings.limits.cost_limit)
     reception, now = Reception(settings.joins, is_replay=True), datetime.now(UTC)
     tally = _Tally(index.last_block_stream(draft.subscription_id))
-    blocks = _Blocks(draft, outline["streams"], settings)
+    blocks = _Blocks(draft, outline, settings)
     unreadable = UnreadableTally(index)
     while rows:
         if tally.tried and time.thread_time() > deadline:
@@ -67,11 +68,12 @@ def backtest(
         tally.note(row := rows.pop())
         with holding(row.size):
             document = _document(queries, row, row.document_id)
-            tally.add(session.join(index, reception.receive([document], now)))
+            tally.add(engine.join(arrived := reception.receive([document], now)).objects(arrived))
             unreadable.add([replace(document, document_id=str(row.number))])
             blocks.add(document)
-    if not rows and (clock_us := session.state.clock_us) is not None:
-        while tally.add(session.advance(index, clock_us + 1, now, (), _STEP)) >= _STEP:
+    if not rows and (clock_us := engine.clock_us) is not None:
+        now_us = to_microseconds(now)
+        while tally.add(engine.advance(clock_us + 1, now_us, limit=_STEP).objects(now_us)) >= _STEP:
             pass
     name = draft.subscription_id
     matched = [
@@ -87,18 +89,18 @@ def backtest(
         tally.tried, len(matched), tuple(queries.documents(numbers=[it.number for it in matched[:SHOWN]], limit=SHOWN)),
         per_day, tally.since, cut_short, len(tally.undecided), tally.reason, unreadable.found, unreadable.cut_short,
         notifications=sum(tally.counts[row.number] for row in matched),
-        open_deadlines=session.state.pending(index, name, 0)[0] if index.has_deadlines else None,
+        open_deadlines=engine.pending(name, 0)[0] if index.has_deadlines else None,
         blocks=tuple(blocks.trials),
     )  # fmt: skip
 
 
 def warnings(queries: Queries, limits: RequestLimits, join: Subscription) -> list[str]:
     """A warning for each block that matches none of the newest stored documents of its stream, if there are any."""
-    outline = alone(queries, join).index.join_outline(join.subscription_id)
+    outline = outline_of(alone(queries, join).index, join.subscription_id)
     assert outline is not None
-    blocks = _Blocks(join, outline["streams"], queries.broker_settings or BrokerSettings())
+    blocks = _Blocks(join, outline, queries.broker_settings or BrokerSettings())
     deadline, size = time.thread_time() + limits.backtest_seconds, 0
-    for row in islice(_newest(queries, outline["streams"]), _TRIED_FOR_WARNING):
+    for row in islice(_newest(queries, outline.streams), _TRIED_FOR_WARNING):
         is_over = size > limits.backtest_bytes or time.thread_time() > deadline
         if is_over or all(each.matched for each in blocks.trials):
             break
@@ -125,18 +127,13 @@ def _document(queries: Queries, row: Any, name: str) -> Document:
 class _Blocks:
     """Counts the documents that each block of a join matches as a filter, with the paths of its operands."""
 
-    def __init__(self, join: Subscription, streams: Sequence[str | None], settings: BrokerSettings) -> None:
+    def __init__(self, join: Subscription, outline: JoinOutline, settings: BrokerSettings) -> None:
         self._broker = Broker(settings)
         self.trials: list[BlockTrial] = []
-        if (parts := parts_of(join.query)) is None:
-            return
-        for at, (block, stream) in enumerate(zip(parts.blocks, streams, strict=False)):
-            operands = (each for each in (*parts.operands, parts.aggregated) if each and each.block == at)
-            paths = dict.fromkeys(f"[{each.path}]" for each in operands if not each.variable)
-            path = block.root + "".join(paths) + block.path[len(block.root) :]
-            own = replace(join, subscription_id=str(at + 1), query=path, language="xpath", stream=stream)
+        for number, block in enumerate(outline.blocks, 1):
+            own = replace(join, subscription_id=str(number), query=block.filter, language="xpath", stream=block.stream)
             if self._broker.index.register_one(**tabular.row_of(own)) is None:
-                self.trials.append(BlockTrial(at + 1, short(path, _PATH_CHARACTERS), stream, 0, 0))
+                self.trials.append(BlockTrial(number, short(block.filter, _PATH_CHARACTERS), block.stream, 0, 0))
 
     def add(self, document: Document) -> None:
         """Count a document, unless it cannot be evaluated."""
@@ -182,4 +179,4 @@ class _Tally:
         for letter in joined.dead_letters:
             self.undecided.add(letter.document_id)
             self.reason = letter.message
-        return len(joined.notifications) + len(joined.dead_letters) + len(joined.derived)
+        return len(joined)

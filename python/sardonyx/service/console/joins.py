@@ -8,6 +8,7 @@ from dataclasses import dataclass
 
 from sardonyx.errors import SardonyxError, SubscriptionError
 from sardonyx.explanation import Explanation
+from sardonyx.joins.outline import outline_of
 from sardonyx.model import Subscription
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.backtesting import alone, holding
@@ -38,7 +39,7 @@ def loss_by(account: Account, draft: Subscription) -> str | None:
         former = alone(account, known.subscription).index
         if former.join_meaning(name) == meaning:
             return None
-        if (former.join_outline(name) or {}).get("having"):
+        if (outline := outline_of(former, name)) is not None and outline.having:
             return "its running totals"
     if (deadlines := account.pending(name, 1)) is not None and deadlines.open:
         return f"its {deadlines.open:,} open deadline{'s' if deadlines.open > 1 else ''}"
@@ -53,11 +54,12 @@ def _number(account: Account, stream: str | None, document_id: str) -> int | Non
 
 def ask(account: Account, subscription: Subscription, document_ids: Sequence[str]) -> JoinQuestion:
     """Explain a registered join with the documents of some ids, if any are given. Raises `SubscriptionError`."""
-    outline = alone(account, subscription).index.join_outline(subscription.subscription_id)
+    outline = outline_of(alone(account, subscription).index, subscription.subscription_id)
     assert outline is not None
-    names = [each for each in document_ids if each][: len(outline["blocks"])]
-    question = JoinQuestion(list(zip(outline["blocks"], [*names, *[""] * len(outline["blocks"])], strict=False)))
-    numbers = [_number(account, *each) for each in zip(outline["streams"], names, strict=False)]
+    names = [each for each in document_ids if each][: len(outline.blocks)]
+    roots = [each.root for each in outline.blocks]
+    question = JoinQuestion(list(zip(roots, [*names, *[""] * len(roots)], strict=False)))
+    numbers = [_number(account, *each) for each in zip(outline.streams, names, strict=False)]
     if None in numbers:
         question.error = f"No document {names[numbers.index(None)]!r} is stored in the stream of its block."
     elif numbers:

@@ -10,9 +10,10 @@ from datetime import datetime
 from shapely.errors import GEOSException
 
 from sardonyx import _core, json_as_xml
-from sardonyx.errors import DocumentError
+from sardonyx.errors import DocumentError, SubscriptionError
 from sardonyx.inputs.feeds import entry_content
 from sardonyx.inputs.feeds.formats import ROOTS
+from sardonyx.joins.outline import outline_of
 from sardonyx.model import Document
 from sardonyx.profiles import Facts, Profile
 from sardonyx.profiles.prose import with_bullets
@@ -31,6 +32,7 @@ from sardonyx.store.documents import as_bytes
 from sardonyx.store.lookup import Lookup
 from sardonyx.store.reading.queries import Queries
 from sardonyx.store.records import StoredNotification
+from sardonyx.store.reference_data.alone import Alone
 
 __all__ = ["FactsReader", "summary", "written"]
 
@@ -58,8 +60,14 @@ class FactsReader:
         if (owner := self._tenants.get(tenant)) is None:
             return None
         known = Queries(self._store, scope=owner.scope).subscription(notification.subscription_id)
-        wording = None if known is None else Wording.of(known.subscription, self._population.broker.settings)
-        return None if wording is None else wording.pair(result)
+        if known is None or known.subscription.language != "xscl":
+            return None
+        join, settings = known.subscription, self._population.broker.settings
+        try:
+            outline = outline_of(Alone(join, settings, self._store.lookups, tenant).index, join.subscription_id)
+        except SubscriptionError:  # a limit has been lowered since its registration
+            return None
+        return None if outline is None else Wording(join, outline, settings.limits).pair(result)
 
     def searches_of(self, tenant: str | None, subscription_id: str) -> tuple[str, ...]:
         """What a subscription looks for with `sx:search`."""

@@ -3,24 +3,27 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Sequence
+from dataclasses import replace
 from datetime import UTC, datetime
-from typing import Any
+from typing import NamedTuple
 
-from sardonyx import _core
 from sardonyx.broker import Broker
 from sardonyx.inputs.encoding import as_bytes
-from sardonyx.joins.session import Joined, JoinSession
+from sardonyx.joins.engine import Pause
+from sardonyx.joins.extraction import Extractor, stated_times
+from sardonyx.joins.outline import JoinOutline, outline_of
+from sardonyx.joins.output import Joined
 from sardonyx.model import Document, to_microseconds
 from sardonyx.service.publishing.tenant_joins import TenantJoins
 from sardonyx.settings import BrokerSettings, microseconds
-from sardonyx.store.join_advances import Advance, Pause
+from sardonyx.store.join_advances import Advance
 from sardonyx.store.join_snapshots import OPERATOR
 from sardonyx.store.join_state import JoinMemory, tenant_key
 from sardonyx.store.matching import Matches
 from sardonyx.store.operator_joins import OperatorJoins
 from sardonyx.store.scope import prefix_in
 
-__all__ = ["Complete", "Deadlines", "largest_timestamp", "stated_times"]
+__all__ = ["Complete", "Deadlines", "Due"]
 
 Complete = Callable[[str, Joined], Matches]
 """Given an owner and what its deadlines have fired, adds what subscriptions make of the published results."""
@@ -33,6 +36,17 @@ _MOST_READERS = 100
 """So many joins at most are assumed to share a deadline."""
 _AT_ONCE = 20_000
 """Documents that may fire more notifications than this are preceded by advances."""
+_NEVER_US = -(2**62)
+
+
+class Due(NamedTuple):
+    """Deadlines that may fire."""
+
+    owner: str
+    time_us: int
+    """Those that are due before this time."""
+    stream_sets: Sequence[int]
+    """The ids of the stream sets whose time has passed."""
 
 
 class Deadlines:
@@ -66,14 +80,13 @@ class Deadlines:
 
     def count(self) -> int:
         """How many deadlines are open. Thread-safe."""
-        return sum(broker._session.state.stats()["join_deadlines"] for _, broker in self.brokers())
+        return sum(broker.joins.open_deadlines for _, broker in self.brokers())
 
-    def find(self, subscription_id: str) -> tuple[str, Broker, dict[str, Any]] | None:
+    def find(self, subscription_id: str) -> tuple[str, Broker, JoinOutline] | None:
         """The owner, broker and outline of a join that needs time to pass, by its stored id. Thread-safe."""
         for owner in dict.fromkeys((prefix_in(subscription_id), OPERATOR)):
-            if (broker := self.broker(owner)) is not None and (outline := broker.index.join_outline(subscription_id)):
-                is_timed = outline["having"] is not None or not {"next", "absence"}.isdisjoint(outline["operators"])
-                return (owner, broker, outline) if is_timed else None
+            if (broker := self.broker(owner)) is not None and (outline := outline_of(broker.index, subscription_id)):
+                return (owner, broker, outline) if outline.needs_time else None
         return None
 
     def readable(self, owner: str) -> Collection[str] | None:
@@ -88,10 +101,8 @@ class Deadlines:
             broker, streams = self._memory(owner).broker(owner), self.readable(owner)
             positions = [at for at, each in enumerate(documents) if streams is None or each.stream in streams]
             if broker is not None and positions:
-                session = JoinSession(self._settings.joins, broker.settings.limits.cost_limit)
-                arrived = session.reception.receive([documents[at] for at in positions], datetime.now(UTC))
-                bindings = session.state.witness_tables(broker.index, *arrived.columns[:4])["bindings"]
-                for row in bindings["document"].unique().to_pylist():
+                extractor = Extractor(broker.joins.settings | {"cost_limit": broker.settings.limits.cost_limit})
+                for row in extractor.with_witnesses(broker.index, [documents[at] for at in positions]):
                     found.setdefault(positions[row], set()).add(owner)
         return found
 
@@ -100,19 +111,20 @@ class Deadlines:
         if (found := self.find(subscription_id)) is None:
             return ()
         owner, _, outline = found
-        reads = set(outline["streams"])
-        return self.readable(owner) if None in reads or outline["reads_derived"] else reads
+        reads = set(outline.streams)
+        return self.readable(owner) if None in reads or outline.reads_derived else {*filter(None, reads)}
 
-    def fire(self, owner: str, time_us: int, held: Sequence[str], complete: Complete) -> tuple[Matches, bool]:
-        """Fire the first deadlines that are due before a time; also returns whether more may be due."""
-        advance = Advance(tenant_key(owner), time_us, held, _STEP, datetime.now(UTC))
+    def fire(self, due: Due, complete: Complete) -> tuple[Matches, bool]:
+        """Fire the first of some deadlines; also returns whether more may be due."""
+        owner, time_us, stream_sets = due
+        advance = Advance(tenant_key(owner), time_us, (), _STEP, datetime.now(UTC), stream_sets=stream_sets)
         matches, size, calls, is_cut = Matches(), 0, 0, True
         while is_cut and size < _TURN_SIZE:
             if (joined := self._memory(owner).fire(owner, advance)) is None:
                 is_cut = False
                 break
             self.has_fired, calls = True, calls + 1
-            is_cut = len(joined.notifications) + len(joined.dead_letters) + len(joined.derived) >= _STEP
+            is_cut = len(joined) >= _STEP
             size += (more := complete(owner, joined)).size()
             matches.extend(more)
         matches.advances = [advance._replace(calls=calls)] if calls else ()
@@ -134,69 +146,54 @@ class Deadlines:
         count = len(documents)
         for owner in sorted(self._crowded):
             broker = self.broker(owner)
-            if broker is None or not self._is_many(broker, self._latest(documents[:count])):
+            if broker is None or not self._fires_many(owner, broker, documents[:count]):
                 continue
             positions = self._memory(owner).given_to(owner, documents[:count])
             own = [documents[at] for at in positions]
             taken = len(own)
-            while taken and self._is_many(broker, self._latest(own[:taken])):
+            while taken and self._fires_many(owner, broker, own[:taken]):
                 taken //= 2
             if taken or not own:
                 count = positions[taken] if taken < len(own) else count
             elif positions[0]:
                 count = positions[0]
-            elif self._is_many(broker, watermark_us := self._watermark(own[:1])):
-                assert watermark_us is not None
-                if (matches := self.fire(owner, watermark_us, (), complete)[0]).advances:
-                    return 0, matches
-            else:
+            elif not self._is_accepted(own[0]):
                 count = 1
+            elif (matches := self.fire(self._due_by(owner, broker, own[:1]), complete)[0]).advances:
+                return 0, matches
         return count, Matches()
 
     def measure(self, owners: Collection[str]) -> None:
         """Note which of some owners have many open deadlines."""
         for owner in owners:
             broker = self.broker(owner)
-            if broker is not None and broker._session.state.stats()["join_deadlines"] > _few(broker):
+            if broker is not None and broker.joins.open_deadlines > _few(broker):
                 self._crowded.add(owner)
             else:
                 self._crowded.discard(owner)
 
-    def _is_many(self, broker: Broker, time_us: int | None) -> bool:
-        few = _few(broker)
-        return time_us is not None and broker._session.state.due_before(time_us, few + 1) > few
+    def _is_accepted(self, document: Document) -> bool:
+        """Whether joins can read a document and believe its timestamp, so that the document moves a watermark."""
+        limits, joins, now = self._settings.limits, self._settings.joins, datetime.now(UTC)
+        if document.timestamp is None and document.stream not in (joins.timestamps or ()):
+            document = replace(document, timestamp=now)
+        found = Extractor(joins.for_core() | {"cost_limit": limits.cost_limit}).timestamps([document], limits).rows
+        ahead = (joins.ahead_by_stream or {}).get(document.stream or "", joins.ahead)
+        return any(each - to_microseconds(now) <= microseconds(ahead) for each in found["timestamp_us"].to_pylist())
 
-    def _latest(self, documents: Sequence[Document]) -> int | None:
-        """A time that documents do not move the watermark past. Only those that state no timestamp are read."""
-        times = [each.timestamp for each in documents if each.timestamp is not None]
-        if len(times) < len(documents):
-            return self._watermark(documents)
-        return max(map(to_microseconds, times)) - microseconds(self._settings.joins.lateness)
+    def _due_by(self, owner: str, broker: Broker, documents: Sequence[Document]) -> Due:
+        """At most what some documents make due. Only the documents that have no timestamp are read."""
+        times, now_us = stated_times(self._settings, documents), to_microseconds(datetime.now(UTC))
+        declared = self._settings.joins.timestamps or ()
+        stamped = (now_us for at, each in enumerate(documents) if at not in times and each.stream not in declared)
+        # A timestamp in the future moves the watermark no further than the present does.
+        latest_us = min(max((*times.values(), *stamped), default=_NEVER_US), now_us)
+        stream_sets = broker.joins.stream_sets_reading({each.stream for each in documents})
+        return Due(owner, latest_us - microseconds(self._settings.joins.lateness), stream_sets)
 
-    def _watermark(self, documents: Sequence[Document]) -> int | None:
-        clock_us = largest_timestamp(self._settings, documents)
-        return None if clock_us is None else clock_us - microseconds(self._settings.joins.lateness)
-
-
-def largest_timestamp(settings: BrokerSettings, documents: Sequence[Document]) -> int | None:
-    """The largest timestamp that joins would take from some documents, in microseconds; None if they refuse all."""
-    session = JoinSession(settings.joins, settings.limits.cost_limit)
-    no_joins = _core.Index(settings.limits.for_core(), settings.limits.cost_limit)
-    session.publish(no_joins, session.reception.receive(documents, datetime.now(UTC)), together=True)
-    return session.state.clock_us
-
-
-def stated_times(settings: BrokerSettings, documents: Sequence[Document]) -> dict[int, int]:
-    """By position, the timestamps in microseconds of those documents that have one, or say one that joins can read."""
-    times = {at: to_microseconds(each.timestamp) for at, each in enumerate(documents) if each.timestamp is not None}
-    declared = settings.joins.timestamps or ()
-    if unread := [at for at, each in enumerate(documents) if at not in times and each.stream in declared]:
-        session = JoinSession(settings.joins, settings.limits.cost_limit)
-        no_joins = _core.Index(settings.limits.for_core(), settings.limits.cost_limit)
-        arrived = session.reception.receive([documents[at] for at in unread], datetime.now(UTC))
-        found = session.state.witnesses(no_joins, *arrived.columns)["witnesses"].to_pydict()
-        times |= {unread[at]: time_us for at, time_us in zip(found["document"], found["timestamp_us"], strict=True)}
-    return times
+    def _fires_many(self, owner: str, broker: Broker, documents: Sequence[Document]) -> bool:
+        due, few = self._due_by(owner, broker, documents), _few(broker)
+        return due.time_us > _NEVER_US and broker.joins.due_before(due.time_us, few + 1, due.stream_sets) > few
 
 
 def _few(broker: Broker) -> int:

@@ -4,17 +4,17 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from functools import cached_property
 from itertools import chain, groupby, islice
 from operator import attrgetter
-from typing import Any, NamedTuple
+from typing import NamedTuple
 from xml.etree.ElementTree import ParseError, fromstring
 
 from sardonyx.errors import UnknownSubscriptionError
-from sardonyx.model import DeadLetter, Document, Notification
+from sardonyx.joins.outline import JoinOutline
+from sardonyx.model import DeadLetter, Notification
 from sardonyx.service.clock import Clock
 from sardonyx.service.publishing.deadlines import Deadlines
 from sardonyx.service.publishing.outages import seen_by
@@ -22,7 +22,7 @@ from sardonyx.service.publishing.overtaking import downtime_before, overtaken
 from sardonyx.service.publishing.pauses import Window
 from sardonyx.service.publishing.recipients import Recipients
 from sardonyx.service.publishing.timekeeper import Timekeeper
-from sardonyx.service.publishing.wording import Key, Wording, short
+from sardonyx.service.publishing.wording import Key, Wording
 from sardonyx.settings import JoinSettings
 from sardonyx.store.details import Details, Outage
 from sardonyx.store.lookup import UNTIMED, Lookup, Missed
@@ -44,7 +44,7 @@ _READ_BYTES = 1024 * 1024
 class _Join(NamedTuple):
     """What the notifications of one subscription have in common."""
 
-    outline: Mapping[str, Any]
+    outline: JoinOutline
     stream: str | None
     """The stream of their document, as it is stored; None if it may be any."""
     candidates: Collection[str] | None
@@ -56,7 +56,7 @@ class _Join(NamedTuple):
     """Those of all its streams, the newest first."""
     opened: float
     """See `Describer._opened`."""
-    wording: Wording | None
+    wording: Wording
     paused: Window
 
 
@@ -127,14 +127,15 @@ class Describer:
             candidates = [stream]
         elif stream is not None:  # a tenant's derived stream, which may be named like a stream of the operator
             stream, candidates = owner + stream, []
-        right, streams = outline["streams"][-1], self._deadlines.streams_of(subscription_id)
-        awaited = streams if right is None or outline["reads_derived"] else [right]
+        right, streams = outline.streams[-1], self._deadlines.streams_of(subscription_id)
+        awaited = streams if right is None or outline.reads_derived else [right]
         outages = list(seen_by(self._outages, streams, is_tenant=bool(owner)))
-        opened = self._opened(outages, (outline["window_us"] or 0) / 1e6)
-        wording = None
-        with suppress(UnknownSubscriptionError):
-            wording = Wording.of(broker[subscription_id], broker.settings)
-        paused = Window(broker, outline, self._timekeeper.pauses.dated)
+        opened = self._opened(outages, (outline.window_us or 0) / 1e6)
+        try:
+            wording = Wording(broker[subscription_id], outline, broker.settings.limits)
+        except UnknownSubscriptionError:  # it has just been suspended
+            return None
+        paused = Window(broker.joins, outline, self._timekeeper.pauses.dated)
         return _Join(outline, stream, candidates, owner, awaited, outages, opened, wording, paused)
 
     def _streams(self, timed: Sequence[Notification]) -> set[str] | None:
@@ -149,7 +150,7 @@ class Describer:
             return Details(kind, due)
         own = [each for each in numbers.items() if join.candidates is None or each[0] in join.candidates]
         stream, number = own[0] if len(own) == 1 else (join.stream, None)
-        window = None if join.outline["window_us"] is None else join.outline["window_us"] / 1e6
+        window = None if join.outline.window_us is None else join.outline.window_us / 1e6
         details = Details(kind, due, window_seconds=window, document=number, stream=stream or None)
         if kind == "total":
             key, total = _key_and_total(notification.result)
@@ -191,7 +192,7 @@ class Describer:
         for (name, downtime), requests in suspects.items():
             numbers: Collection[int] = requests
             own, broker = self._joins[name], self._deadlines.find(name)
-            if own and broker and len(own.outline["operators"]) == 1 and not own.outline["reads_derived"]:
+            if own and broker and len(own.outline.operators) == 1 and not own.outline.reads_derived:
                 is_dated = bool(dated if own.awaited is None else dated.intersection(own.awaited))
                 numbers = overtaken(self._lookup, broker[1], name, requests, own.awaited, downtime, is_dated=is_dated)
             found |= {each: [downtime] for number in numbers for each in requests[number]}
@@ -206,31 +207,22 @@ class Describer:
         return sorted(missed, key=attrgetter("refused_at"), reverse=True)
 
     def _summarise(self, timed: Sequence[Notification], said: dict[str, Details]) -> None:
-        """Add the summaries. A stored document is read only where a result does not show one value for each operand."""
-        unclear: dict[int, dict[str, list[Notification]]] = {}
+        """Add the summaries. A stored document is read only for a very long value that the result does not show."""
+        unclear: dict[int, list[tuple[Notification, _Join, Key]]] = {}
         for each in timed:
             if each.kind == "match" or (join := self._join(each.subscription_id)) is None:
                 continue
-            details = said[each.notification_id]
-            key: Key = [[value] for value in (details.key or {}).values()]
-            if join.wording is not None:
-                key = key or join.wording.key_in_result(each.result)
-                if details.document is not None and not _is_clear(key):
-                    unclear.setdefault(details.document, {}).setdefault(each.subscription_id, []).append(each)
+            details, key = said[each.notification_id], join.wording.key(each)
+            if details.document is not None and not all(key):
+                unclear.setdefault(details.document, []).append((each, join, key))
             said[each.notification_id] = _summarised(details, join, each, key)
         for number, payload in self._lookup.payloads(list(unclear), _READ_BYTES):
-            for subscription_id, own in unclear[number].items():
-                join, first = self._joins[subscription_id], said[own[0].notification_id]
-                assert join is not None
-                assert join.wording is not None
-                key, keys = join.wording.key_in_document(payload), dict[str, Key]()
-                if first.kind == "absence" and first.due is not None and not _is_clear(key):
-                    timestamp = join.paused.opened(first.due)
-                    keys |= join.wording.keys_by_id(Document(own[0].document_id, payload, first.stream, timestamp))
-                for each in own:
-                    name = each.notification_id
-                    if name in keys or all(key):
-                        said[name] = _summarised(said[name], join, each, keys.get(name, key))
+            stored: dict[str, Key] = {}
+            for each, join, key in unclear[number]:
+                if each.subscription_id not in stored:
+                    stored[each.subscription_id] = join.wording.key_in_document(payload)
+                whole = [own or other for own, other in zip(key, stored[each.subscription_id], strict=True)]
+                said[each.notification_id] = _summarised(said[each.notification_id], join, each, whole)
 
     def _opened(self, outages: Sequence[Outage], window: float) -> float:
         """The earliest POSIX time at which a deadline that fires now may have been opened."""
@@ -261,21 +253,11 @@ class Describer:
         return elsewhere
 
 
-def _is_clear(key: Key) -> bool:
-    return all(len(values) == 1 for values in key)
-
-
 def _summarised(details: Details, join: _Join, notification: Notification, key: Key) -> Details:
     within = "" if details.window_seconds is None else f" within {duration(details.window_seconds)}"
-    if join.wording is None and details.kind == "absence":
-        summary = f"Nothing followed document {short(notification.document_id, _VALUE_CHARACTERS)}{within}"
-    elif join.wording is None:
-        summary = f"A total has reached {short(join.outline['having'])}{within}"
-    elif details.kind == "absence":
-        summary = join.wording.absence(key, notification.document_id) + within
-    else:
-        summary = join.wording.total(key, details.total, join.outline["having"], within)
-    return replace(details, summary=summary)
+    if details.kind == "absence":
+        return replace(details, summary=join.wording.absence(key, notification.document_id) + within)
+    return replace(details, summary=join.wording.total(key, details.total, within))
 
 
 def _during(join: _Join, due: datetime | None, arrival: datetime | None) -> Iterator[Outage]:

@@ -5,13 +5,12 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from datetime import datetime
 from functools import cache
-from typing import Any
 
-from sardonyx.broker import Broker
+from sardonyx.joins.engine import JoinEngine, Pause
+from sardonyx.joins.outline import JoinOutline
 from sardonyx.model import from_microseconds, to_microseconds
 from sardonyx.service.publishing.outages import Progress
 from sardonyx.store.details import Outage
-from sardonyx.store.join_advances import Pause
 from sardonyx.store.uptime import Origin
 
 __all__ = ["Pauses", "Window"]
@@ -108,11 +107,11 @@ class Pauses:
 class Window:
     """The pauses in the windows of one absence subscription."""
 
-    def __init__(self, broker: Broker, outline: Mapping[str, Any], dated: Collection[str]) -> None:
-        *self._left, right = outline["streams"]
-        self._has_any_left = None in self._left or outline["reads_derived"]
-        self._window_us = outline["window_us"] or 0
-        self._dated, self._pauses = dated, cache(broker._session.state.pauses)
+    def __init__(self, engine: JoinEngine, outline: JoinOutline, dated: Collection[str]) -> None:
+        *self._left, right = outline.streams
+        self._has_any_left = None in self._left or outline.reads_derived
+        self._window_us = outline.window_us or 0
+        self._dated, self._pauses = dated, cache(engine.pauses)
         self._spans = [] if right in dated else self._pauses(right)
 
     def opened(self, due: datetime) -> datetime:

@@ -13,12 +13,12 @@ from typing import Any
 
 from sardonyx.document_batches import documents_at_once
 from sardonyx.inputs.parsed import parsed
-from sardonyx.joins.session import Joined
+from sardonyx.joins.output import Joined
 from sardonyx.model import Document, Notification
 from sardonyx.service.areas.parts import PartSelector
 from sardonyx.service.clock import Clock
 from sardonyx.service.publishing.batch import Batch
-from sardonyx.service.publishing.deadlines import Deadlines
+from sardonyx.service.publishing.deadlines import Deadlines, Due
 from sardonyx.service.publishing.delayed import DelayedMatching
 from sardonyx.service.publishing.describing import Describer
 from sardonyx.service.publishing.identity import Incoming, backlog_of
@@ -29,7 +29,7 @@ from sardonyx.service.publishing.references import References
 from sardonyx.service.publishing.subscriptions import LiveSubscriptions
 from sardonyx.service.publishing.suspending import Suspender
 from sardonyx.service.publishing.tenant_joins import TenantJoins
-from sardonyx.service.publishing.timekeeper import Due, Timekeeper
+from sardonyx.service.publishing.timekeeper import Timekeeper
 from sardonyx.service.tenants.budgets import FairMatcher
 from sardonyx.service.tenants.registry import Tenants
 from sardonyx.service.tenants.storage import StorageQuota
@@ -124,14 +124,14 @@ class Publisher:
         """
         matches, size, unfinished = Matches(), 0, set[str]()
         with self._undoing():
-            for owner, time_us, held in due:
+            for each in due:
                 if size >= _UNWRITTEN_SIZE:
-                    unfinished.add(owner)
-                elif owner not in unfinished:
-                    more, is_cut = self.deadlines.fire(owner, time_us, held, self._complete)
+                    unfinished.add(each.owner)
+                elif each.owner not in unfinished:
+                    more, is_cut = self.deadlines.fire(each, self._complete)
                     size += more.size()
                     matches.extend(more)
-                    unfinished.update([owner] if is_cut else ())
+                    unfinished.update([each.owner] if is_cut else ())
             if matches.advances:
                 with self._transaction() as transaction:
                     transaction.advance(matches)

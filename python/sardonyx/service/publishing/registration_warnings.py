@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from difflib import get_close_matches
-from typing import Any
 
 from sardonyx.inputs.envelopes import Envelope
+from sardonyx.joins.outline import JoinOutline
 from sardonyx.model import Subscription
 from sardonyx.service.publishing.references import Streams
 from sardonyx.service.settings import ServiceSettings
@@ -64,15 +64,15 @@ def deferred_warnings(streams: Streams, subscription: Subscription, visible: Ite
 
 
 def absence_warnings(
-    settings: ServiceSettings, outline: Mapping[str, Any], readable: Collection[str] | None, dated: Collection[str]
+    settings: ServiceSettings, outline: JoinOutline, readable: Collection[str] | None, dated: Collection[str]
 ) -> list[str]:
     """Warnings for an absence whose sources may bring requests in an order that the service cannot make up for.
 
     `readable` are the streams that a block reads if it names none, and `dated` those that state their own time.
     """
-    if "absence" not in outline["operators"]:
+    if not outline.is_absence:
         return []
-    *requests, awaited = outline["streams"]
+    *requests, awaited = outline.streams
     warnings = []
     for name, stream in settings.streams.items():
         if (readable is not None and name not in readable) or not {None, name}.intersection(requests):

@@ -13,9 +13,9 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 from functools import partial
 
+from sardonyx.joins.extraction import stated_times
 from sardonyx.model import Document
 from sardonyx.service.clock import Clock
-from sardonyx.service.publishing.deadlines import stated_times
 from sardonyx.service.publishing.delayed import DelayedMatching
 from sardonyx.service.publishing.notices import Notices
 from sardonyx.service.publishing.outages import Progress

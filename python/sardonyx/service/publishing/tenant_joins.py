@@ -1,4 +1,4 @@
-"""Tenants' joins. Each tenant has a `JoinEngine` of its own.
+"""Tenants' joins. Each tenant has a `TenantEngine` of its own.
 
 One shared index of the joins' patterns says which tenants a document concerns, so the others cost nothing.
 """
@@ -15,10 +15,12 @@ from datetime import UTC, datetime
 import pyarrow as pa
 
 from sardonyx.broker import Broker
-from sardonyx.joins.session import Joined, Reception, join_in_step
+from sardonyx.joins.engine import join_in_step
+from sardonyx.joins.output import Joined
+from sardonyx.joins.reception import Reception
 from sardonyx.model import DeadLetter, Document
 from sardonyx.service.clock import Clock
-from sardonyx.service.publishing.join_engine import JoinEngine
+from sardonyx.service.publishing.tenant_engine import TenantEngine
 from sardonyx.service.quotas import within
 from sardonyx.service.tenants.admission import Extent
 from sardonyx.service.tenants.registry import Tenants
@@ -44,7 +46,7 @@ class TenantJoins(JoinMemory):
         self._patterns = Broker(within(settings.broker, settings.quotas))
         self._match_patterns = BrokerMatcher(self._patterns)
         self._reception = Reception(settings.broker.joins)
-        self._engines: dict[str, JoinEngine] = {}
+        self._engines: dict[str, TenantEngine] = {}
         self._unmeasured: set[str] = set()
         self._advanced = self._covered
         """The last document that all snapshots are known to cover."""
@@ -106,12 +108,12 @@ class TenantJoins(JoinMemory):
                 self._unsaved.add(prefix)
             return
         outdated = list(former.patterns) if former else []
-        engine = former if former is not None and former.owner is owner else JoinEngine(owner)
+        engine = former if former is not None and former.owner is owner else TenantEngine(owner)
         if former is not None and engine is not former:
             # The state moves to the new quotas with the joins that it belongs to.
             held = [each for each in rows if former.subscriptions.get(each.subscription.subscription_id)]
             engine.update(held, self._report)
-            engine.broker._load_state(former.broker._dump_state())
+            engine.broker.joins.restore(former.broker.joins.save())
         if engine.update(rows, self._report) or engine is not former:
             self._patterns.unregister(outdated)
             self._register_patterns([{"subscription_id": name, **each.row} for name, each in engine.patterns.items()])
@@ -158,7 +160,7 @@ class TenantJoins(JoinMemory):
             for at in positions:
                 readers[at].append(number)
         engines = [self._engines[prefix] for prefix in prefixes]
-        sessions = [(each.broker._session, each.broker.index) for each in engines]
+        joins = [each.broker.joins for each in engines]
         arrived = self._reception.receive(documents, datetime.now(UTC)) if routes else None
         places = {each.document_id: at for at, each in enumerate(documents)}
 
@@ -167,10 +169,11 @@ class TenantJoins(JoinMemory):
             if arrived is None or not any(own):
                 return end - start, found
             self._uncommitted.update(prefixes[number] for number in set().union(*own))
-            count, answers = join_in_step(sessions, own, arrived.slice(start, end), size_limit, follow_up_limit)
-            for number, joined in answers.items():
+            some = arrived.slice(start, end)
+            count, outputs = join_in_step(joins, own, some, size_limit, follow_up_limit)
+            for number, output in outputs.items():
                 engine = engines[number]
-                if (matches := engine.complete(joined)) is not None:
+                if (matches := engine.complete(output.objects(some))) is not None:
                     named = (places.get(each.document_id, end) for each in matches.notifications)
                     matches.mark_earlier(engine.broker, [documents[at] for at in named if at < start + count])
                     due: dict[str, str] = {}
@@ -195,7 +198,7 @@ class TenantJoins(JoinMemory):
             if (engine := self._engines.get(prefix_in(name))) is not None:
                 engine.withhold(name)
 
-    def _strike(self, engine: JoinEngine, letter: DeadLetter, due: dict[str, str]) -> DeadLetter:
+    def _strike(self, engine: TenantEngine, letter: DeadLetter, due: dict[str, str]) -> DeadLetter:
         """The letter as the tenant's. One that is about no single join has the bare prefix as its subscription."""
         quota = {"cost_limit": "cost_limit", "state_limit": "join_state_bytes"}.get(letter.kind)
         if quota is not None:
@@ -232,7 +235,7 @@ class TenantJoins(JoinMemory):
 
         for prefix in owners:
             self._patterns.unregister(self._engines[prefix].patterns)
-            self._engines[prefix] = JoinEngine(self._engines[prefix].owner)
+            self._engines[prefix] = TenantEngine(self._engines[prefix].owner)
         yield add
         for prefix in owners:
             self._update(prefix, Holdings(self._store).isolated(prefix))

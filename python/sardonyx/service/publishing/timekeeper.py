@@ -6,25 +6,21 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 
-from sardonyx.broker import Broker
+from sardonyx.joins.engine import JoinEngine, Pause, StreamSet
 from sardonyx.joins.idle import Idle, Uptime
 from sardonyx.model import from_microseconds, to_microseconds
 from sardonyx.service.clock import Clock
 from sardonyx.service.publishing.bypassed import Bypassed
-from sardonyx.service.publishing.deadlines import Deadlines
+from sardonyx.service.publishing.deadlines import Deadlines, Due
 from sardonyx.service.publishing.frontiers import Frontiers
 from sardonyx.service.publishing.outages import Outages, Progress, seen_by
 from sardonyx.service.publishing.pauses import Pauses
 from sardonyx.settings import JoinSettings, microseconds
 from sardonyx.store import Store, uptime
 from sardonyx.store.details import Outage
-from sardonyx.store.join_advances import Pause
 from sardonyx.store.join_state import tenant_key
 
-__all__ = ["Due", "OpenDeadlines", "Pending", "Timekeeper"]
-
-Due = tuple[str, int, Sequence[str]]
-"""An owner, a time before which its deadlines may fire, and the streams that are held."""
+__all__ = ["OpenDeadlines", "Pending", "Timekeeper"]
 
 _LEAST_GAP = timedelta(seconds=5)
 """A pause of the service counts as downtime if it is longer than this and than `grace`."""
@@ -58,7 +54,7 @@ class OpenDeadlines:
 
 
 class Timekeeper:
-    """Applies the rule of `sardonyx.joins.idle` to each owner of joins. For the publishing thread, unless stated.
+    """Applies the rule of `sardonyx.joins.idle` to each stream set. For the publishing thread, unless stated.
 
     While deadlines are open, it saves the uptime in heartbeats, more often as the next deadline comes near.
     """
@@ -75,8 +71,11 @@ class Timekeeper:
         self._is_interrupted = False
         self._joined_at = self._started_at
         """When documents were last given to joins, or the service started."""
-        self._idle: dict[str, Idle] = {}
-        self._saved: dict[str, Idle] = {}
+        self._idle: dict[str, Mapping[int | None, Idle]] = {}
+        """By tenant and stream set, as in `uptime.Heartbeat`."""
+        self._streams: dict[str, Sequence[StreamSet]] = {}
+        """By owner, the stream sets at the last tick."""
+        self._saved: dict[str, Mapping[int | None, Idle]] = {}
 
     def start(self) -> None:
         """Go on where the last service of the store ended. The time since then was downtime."""
@@ -134,7 +133,9 @@ class Timekeeper:
             is_needed = self.frontiers.is_needed(owner, readable, streams)
             if is_needed or not streams or self.pauses.is_outdated:
                 read = self.pauses.read_up_to(readable).items()
-                frontiers = [(name, self._frontier_us(owner, broker, name, at) if at else None) for name, at in read]
+                frontiers = [
+                    (name, self._frontier_us(owner, broker.joins, name, at) if at else None) for name, at in read
+                ]
                 told[owner] = self.pauses.for_streams(readable, frontiers, documents_follow=is_needed)
         return told
 
@@ -143,20 +144,25 @@ class Timekeeper:
         self.pauses.mark_told()
         self.frontiers.mark_told(streams, (owner for owner, each in told.items() if each.documents_follow))
 
-    def _frontier_us(self, owner: str, broker: Broker, stream: str | None, read_at: datetime) -> int | None:
-        """The time of an owner's joins up to which a stream has been read; None if that is unknown."""
+    def _frontier_us(self, owner: str, engine: JoinEngine, stream: str | None, read_at: datetime) -> int | None:
+        """The time of an owner's absences up to which a stream has been read; None if that is unknown."""
         lag_us = max(microseconds((self._running_at or read_at) - read_at), 0)
-        idle = self.frontiers.read_after(owner, stream, self._idle_of(owner), self._uptime.total_us - lag_us)
+        waiting = (each for each in self._streams.get(owner, ()) if each.has_absences)
+        readers = (each for each in waiting if stream is None or each.reads(stream))
+        latest = max(readers, key=lambda each: (each.clock_us is not None, each.clock_us), default=None)
+        idle = Idle() if latest is None else self._idle_of(owner, latest)
+        idle = self.frontiers.read_after(owner, stream, idle, self._uptime.total_us - lag_us)
         if self.pauses.is_stamped(stream):
             return to_microseconds(read_at)
-        if idle.clock_us is None or (time_us := self._time_us(broker, idle, lag_us)) is None:
+        if idle.clock_us is None or (time_us := self._time_us(engine, idle, lag_us)) is None:
             return None
         # `grace` is for the time that passes without documents, not for the watermark that documents have set.
         return max(time_us, idle.clock_us - microseconds(self._settings.lateness))
 
-    def _idle_of(self, owner: str) -> Idle:
-        """An owner's `Idle` at the last tick."""
-        return self._idle.get(tenant_key(owner), Idle())
+    def _idle_of(self, owner: str, stream_set: StreamSet) -> Idle:
+        """The `Idle` of a stream set at the last tick."""
+        own = self._idle.get(tenant_key(owner), {})
+        return own.get(stream_set.stream_set_id) or own.get(None) or Idle()
 
     def tick(self, now: datetime, progress: Sequence[Progress]) -> None:
         """Count the time up to `now`, when the sources had this progress."""
@@ -169,9 +175,13 @@ class Timekeeper:
         self._uptime.tick(to_microseconds(now))
         self._running_at, self._is_interrupted = now, False
         joined_us = max(self._uptime.total_us - max(microseconds(now - self._joined_at), 0), before_us)
-        for owner, broker in self._deadlines.brokers():
-            idle = self._idle_of(owner).seeing(broker._session.state.clock_us, joined_us)
-            self._idle[tenant_key(owner)] = idle
+        self._streams = {owner: broker.joins.stream_sets() for owner, broker in self._deadlines.brokers()}
+        for owner, stream_sets in self._streams.items():
+            self._idle[tenant_key(owner)] = {
+                each.stream_set_id: self._idle_of(owner, each).seeing(each.clock_us, joined_us)
+                for each in stream_sets
+                if each.clock_us is not None
+            }
         self.outages.follow(progress, now)
         self.pauses.follow(progress, self._started_at)
 
@@ -179,20 +189,30 @@ class Timekeeper:
         """What may be due after a `tick` with these arguments, once the joins have its pauses."""
         lags = _lags(progress, now)
         due: list[Due] = []
-        for owner, broker in self._deadlines.brokers():
-            idle = self._idle_of(owner)
-            time_us, next_us = self._time_us(broker, idle), broker._session.state.next_deadline_us
-            if time_us is not None and next_us is not None:
-                for lag_us, held in _horizons(lags, self._deadlines.readable(owner)) if next_us < time_us else ():
-                    if (read_us := self._time_us(broker, idle, lag_us)) is not None and next_us < read_us:
-                        due.append((owner, read_us, held))
+        for owner, engine, stream_set, next_us, time_us in self._waiting():
+            lag_us = _longest(lags, self._streams_of(owner, stream_set)) if next_us < time_us else None
+            read_us = None if lag_us is None else self._time_us(engine, self._idle_of(owner, stream_set), lag_us)
+            if read_us is not None and next_us < read_us:
+                due.append(Due(owner, read_us, [stream_set.stream_set_id]))
         return due
 
-    def _time_us(self, broker: Broker, idle: Idle, lag_us: int = 0) -> int | None:
+    def _streams_of(self, owner: str, stream_set: StreamSet) -> Collection[str] | None:
+        """The streams of a stream set that an owner may read; None for all."""
+        return self._deadlines.readable(owner) if None in stream_set.streams else {*filter(None, stream_set.streams)}
+
+    def _waiting(self) -> Iterator[tuple[str, JoinEngine, StreamSet, int, int]]:
+        """Each stream set with an open deadline: its owner and engine, its first due time, and its idle time."""
+        for owner, broker in self._deadlines.brokers():
+            for each in broker.joins.stream_sets() if broker.joins.next_deadline_us is not None else ():
+                time_us = self._time_us(broker.joins, self._idle_of(owner, each))
+                if each.next_deadline_us is not None and time_us is not None:
+                    yield owner, broker.joins, each, each.next_deadline_us, time_us
+
+    def _time_us(self, engine: JoinEngine, idle: Idle, lag_us: int = 0) -> int | None:
         """The time to advance to. It skips downtime, by which the state has postponed its absences."""
         if idle.clock_us is None or (time_us := idle.time_us(self._settings, self._uptime.total_us)) is None:
             return None
-        return broker._session.state.after_uptime(idle.clock_us, time_us - lag_us - idle.clock_us)
+        return engine.after_uptime(idle.clock_us, time_us - lag_us - idle.clock_us)
 
     def heartbeat(self, *, is_last: bool = False) -> None:
         """Save the uptime if that is due, and the outages if they have changed."""
@@ -200,14 +220,10 @@ class Timekeeper:
             return
         (least_us, most_us), total_us = _HEARTBEAT_US, self._uptime.total_us
         changed, intervals = {}, []
-        for owner, broker in self._deadlines.brokers():
-            idle, next_us = self._idle.get(key := tenant_key(owner), Idle()), broker._session.state.next_deadline_us
-            if next_us is not None and (time_us := self._time_us(broker, idle)) is not None:
-                intervals.append(
-                    most_us if next_us < time_us else min(max((next_us - time_us) // 10, least_us), most_us)
-                )
-                if idle != self._saved.get(key):
-                    changed[key] = idle
+        for owner, _, _, next_us, time_us in self._waiting():
+            intervals.append(most_us if next_us < time_us else min(max((next_us - time_us) // 10, least_us), most_us))
+            if self._idle[key := tenant_key(owner)] != self._saved.get(key):
+                changed[key] = self._idle[key]
         if is_last:
             self.outages.note_losses(self.outages.progress())
         outages = self.outages.unsaved()
@@ -221,11 +237,11 @@ class Timekeeper:
         """The open deadlines of a tenant; for the operator, those of all. Thread-safe; it blocks."""
         own = self._deadlines.broker(owner) if owner else None
         brokers = [broker for _, broker in self._deadlines.brokers()] if not owner else [own] if own else []
-        states = [broker._session.state for broker in brokers]
-        times = (broker._session.state.next_due_us(broker.index) for broker in brokers)
+        engines = [broker.joins for broker in brokers]
+        times = (each.next_due_us() for each in engines)
         first_us = min((due_us for due_us in times if due_us is not None), default=None)
-        held = self._held(owner, self._deadlines.readable(owner)) if states else ()
-        count = sum(each.stats()["join_deadlines"] for each in states)
+        held = self._held(owner, self._awaited(owner, engines)) if engines else ()
+        count = sum(each.open_deadlines for each in engines)
         return OpenDeadlines(count, None if first_us is None else _moment(first_us), held)
 
     def state_of_subscription(self, subscription_id: str, limit: int) -> OpenDeadlines | None:
@@ -233,21 +249,30 @@ class Timekeeper:
         if (found := self._deadlines.find(subscription_id)) is None:
             return None
         owner, broker, _ = found
-        count, first = broker._session.state.pending(broker.index, subscription_id, limit)
+        count, first = broker.joins.pending(subscription_id, limit)
         pending = tuple(Pending(tuple(documents), _moment(due_us)) for documents, due_us in first)
         held = self._held(owner, self._deadlines.streams_of(subscription_id))
         return OpenDeadlines(count, pending[0].due if pending else None, held, pending)
+
+    def _awaited(self, owner: str, engines: Sequence[JoinEngine]) -> Collection[str] | None:
+        """The streams on which the open deadlines of some engines depend, or without any, their joins; None for all."""
+        stream_sets = [each for engine in engines for each in engine.stream_sets()]
+        waiting = [each for each in stream_sets if each.next_deadline_us is not None] or stream_sets
+        streams = {stream for each in waiting for stream in each.streams}
+        return self._deadlines.readable(owner) if None in streams else {*filter(None, streams)}
 
     def _held(self, owner: str, streams: Collection[str] | None) -> tuple[Outage, ...]:
         outages = [each.outage for each in self.outages.progress() if each.outage is not None and each.holds]
         return tuple(seen_by(outages, streams, is_tenant=bool(owner)))
 
     def held_at(self) -> datetime | None:
-        """The largest timestamp of the operator's joins, while deadlines are open and a source is out. Thread-safe."""
+        """The earliest time of the operator's joins whose deadlines wait for a source. Thread-safe; it blocks."""
         if (broker := self._deadlines.broker("")) is None or not self._held("", None):
             return None
-        state = broker._session.state
-        return None if state.next_deadline_us is None or (clock_us := state.clock_us) is None else _moment(clock_us)
+        waiting = (each for each in broker.joins.stream_sets() if each.next_deadline_us is not None)
+        held = (each for each in waiting if self._held("", self._streams_of("", each)))
+        clock_us = min((each.clock_us for each in held if each.clock_us is not None), default=None)
+        return None if clock_us is None else _moment(clock_us)
 
     def held_streams(self) -> dict[tuple[str, ...], bool]:
         """For each stream with a source and each cause, whether time is held; the empty one is all. Thread-safe."""
@@ -270,14 +295,12 @@ def _lags(progress: Sequence[Progress], now: datetime) -> dict[str | None, int |
     return lags
 
 
-def _horizons(lags: dict[str | None, int | None], streams: Collection[str] | None) -> Iterator[tuple[int, list[str]]]:
-    """Each lag at which time can pass for some of the streams, with the others; the longest lag first.
+def _longest(lags: Mapping[str | None, int | None], streams: Collection[str] | None) -> int | None:
+    """The longest lag of the sources that may bring some streams, or any stream; None if a lag is unknown.
 
-    >>> list(_horizons({None: 1, "feed": 60, "topic": 5, "broken": None}, None))
-    [(60, ['broken']), (5, ['broken', 'feed']), (1, ['broken', 'feed', 'topic'])]
+    >>> lags = {None: 1, "feed": 60, "topic": 5, "broken": None}
+    >>> _longest(lags, ["feed", "topic"]), _longest(lags, ["shop"]), _longest(lags, None)
+    (60, 1, None)
     """
-    if (least := lags[None]) is None:
-        return
-    own = {name: lag for name, lag in lags.items() if name is not None and (streams is None or name in streams)}
-    for level in sorted({least, *(lag for lag in own.values() if lag is not None and lag > least)}, reverse=True):
-        yield level, sorted(name for name, lag in own.items() if lag is None or lag > level)
+    own = [lag for name, lag in lags.items() if name is None or streams is None or name in streams]
+    return None if None in own else max(filter(None, own), default=0)

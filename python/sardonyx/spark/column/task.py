@@ -14,9 +14,9 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from pyspark.sql.types import StructType
 
-from sardonyx import _core
 from sardonyx.errors import SettingsError
 from sardonyx.fields import Fields, FieldTally
+from sardonyx.joins.extraction import Extractor
 from sardonyx.notification_ids import NotificationIds
 from sardonyx.spark.column import nested
 from sardonyx.spark.column.answers import Tables, answers, with_errors
@@ -157,7 +157,7 @@ class WitnessTask:
 
     index: IndexReference
     state: Mapping[str, Any]
-    """The arguments of `_core.JoinState`; nothing is kept in it here."""
+    """The settings of an `Extractor`."""
     arrival_us: int
     """The timestamp of documents that have none, and whose stream declares none."""
     kind = WITNESSES
@@ -174,18 +174,11 @@ class WitnessTask:
 
     def portions(self, columns: Iterable[tuple[pa.Array, ...]]) -> Iterator[tuple[pa.RecordBatch, ...]]:
         """Portions of the documents, each with the core's tables of witnesses and errors."""
-        index, state = self.index.index(), _core.JoinState(**self.state)
+        index, extractor = self.index.index(), Extractor(self.state)
 
         def ask(documents: pa.RecordBatch) -> tuple[pa.RecordBatch, pa.RecordBatch]:
-            said = state.witnesses(
-                index,
-                documents.column("payload"),
-                documents.column("document_id"),
-                self._timestamps(documents),
-                documents.column("stream"),
-                threads=1,
-            )
-            return pa.record_batch(said["witnesses"]), pa.record_batch(said["errors"])
+            payloads, ids, streams = (documents.column(name) for name in ("payload", "document_id", "stream"))
+            return extractor.witnesses(index, payloads, ids, self._timestamps(documents), streams)
 
         return answers(columns, (*_ARGUMENTS, "timestamp", "undated"), self.index, ask)
 

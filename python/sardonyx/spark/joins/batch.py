@@ -6,7 +6,7 @@ import logging
 import os
 import time
 import warnings
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
 from itertools import islice
@@ -17,9 +17,11 @@ import pyarrow.compute as pc
 from pyspark.sql import Column, DataFrame
 from pyspark.sql import functions as sf
 
-from sardonyx import _core, compat
-from sardonyx.joins.session import JOIN_ERRORS
-from sardonyx.joins.small_times import SmallTimes
+from sardonyx import compat
+from sardonyx.joins.engine import JoinEngine
+from sardonyx.joins.extraction import Extractor
+from sardonyx.joins.output import JOIN_ERRORS, WarningLog
+from sardonyx.joins.progress import InputProgress
 from sardonyx.model import to_microseconds
 from sardonyx.notification_ids import IdRule, NotificationIds
 from sardonyx.settings import JoinSettings, Limits
@@ -34,7 +36,7 @@ from sardonyx.spark.joins.columns import witness_columns
 from sardonyx.spark.joins.deadlines import OPEN_DEADLINES, has_deadlines, without_kind
 from sardonyx.spark.joins.frames import joined_frame
 from sardonyx.spark.joins.rows import error_rows, joined_rows
-from sardonyx.spark.joins.state import DurableJoins, JoinEngine, witness_table
+from sardonyx.spark.joins.state import DurableJoins, engine_of, witness_table
 from sardonyx.spark.joins.timestamps import EventTimes, is_absent, is_undated, undated_rows
 from sardonyx.spark.portability import to_arrow
 from sardonyx.system.storage import Location, open_folder
@@ -104,7 +106,7 @@ def join(
         )
     settings["lateness_us"] = 0
     state, arrival_us = {"cost_limit": limits.cost_limit, **settings}, to_microseconds(arrival or datetime.now(UTC))
-    _core.JoinState(**state)  # reports a mistake here, and not in a worker
+    Extractor(state)  # reports a mistake here, and not in a worker
     task = WitnessTask(ShippedIndex(population.generation, limits).reference(documents.sparkSession), state, arrival_us)
     columns = witness_columns(payload, document_id, stream, timestamp)
     until_us, is_timed = None if until is None else to_microseconds(until), has_deadlines(population.generation)
@@ -117,9 +119,9 @@ def join(
         own = replace(task, state={**state, "lateness_us": lateness_us})
         if joins_on == "executors":
             return join_in_buckets(documents.select(*columns), own, ids, until_us, has_deadlines=is_timed)
-        engine = JoinEngine(population.generation, {**settings, "lateness_us": lateness_us}, limits)
+        engine = engine_of(population.generation, {**settings, "lateness_us": lateness_us}, limits)
         joined = _join_on_driver(documents.select(*columns), own, ids, until_us, engine)
-        return joined, engine.stats()["join_deadlines"] or 0, engine.times[0]
+        return joined, engine.open_deadlines, engine.clock_us
 
     rows, still_open, clock_us = run(0)
     if not is_timed:
@@ -148,15 +150,13 @@ def _join_on_driver(
         is_dated = not readable.where("timestamp IS NOT NULL").isEmpty()
         for table in _chunks(readable.select(*order, "timestamp", "witnesses").orderBy(*order).toLocalIterator()):
             chunk = witness_table(_only_dated(table, task.state["timestamps"], rows) if is_dated else table)
-            rows += joined_rows(
-                engine.index, chunk["document_id"].combine_chunks(), engine.join(chunk, arrival_us), ids, arrival_us
-            )
+            output = engine.join_witnesses(chunk, arrival_us)
+            rows += joined_rows(engine.index, chunk["document_id"].combine_chunks(), output, ids, arrival_us)
     finally:
         parts.unpersist()
-    if (clock_us := engine.times[0]) is not None:
-        said = engine.advance((clock_us if until_us is None else until_us) + 1, arrival_us)
-        rows += joined_rows(engine.index, None, said, ids, arrival_us)
-    SmallTimes().see(clock_us)
+    if (clock_us := engine.clock_us) is not None:
+        output = engine.advance((clock_us if until_us is None else until_us) + 1, arrival_us)
+        rows += joined_rows(engine.index, None, output, ids, arrival_us)
     return joined_frame(documents.sparkSession, rows)
 
 
@@ -188,11 +188,10 @@ class BatchJoins:
         self._durable = DurableJoins(directory, checkpoint, settings, limits)
         self._times = EventTimes(open_folder(checkpoint, "checkpoint"), self._settings["lateness_us"])
         self._optional_timestamps = optional_timestamps
-        self._small_times = SmallTimes()
         self.stats: Mapping[str, int | None] = {}
-        """The last batch: `repetitions` (documents joined before), and `JoinEngine.stats` after it."""
+        """The last batch: `repetitions` (documents joined before), and `watermark_us` and `JoinEngine.stats`."""
         self.times: tuple[int | None, int | None] | None = None
-        """`JoinEngine.times` after the last batch."""
+        """The largest timestamp and the first deadline after the last batch, in microseconds."""
 
     def joined(
         self,
@@ -201,10 +200,12 @@ class BatchJoins:
         index: ShippedIndex,
         columns: tuple[str | Column | None, ...],
         advance_us: int | None = None,
+        progress: Sequence[InputProgress] = (),
     ) -> DataFrame:
         """The rows of `schemas.JOINED_WITH_KIND` for a batch; `columns` are payload, document id, stream and timestamp.
 
-        A batch without documents may have `advance_us`, before which it fires deadlines.
+        A batch without documents may have `advance_us`, before which it fires deadlines. `progress` has the inputs that
+        are not caught up after the batch.
         """
         arrival_us = time.time_ns() // 1000
         task = WitnessTask(index.reference(), {"cost_limit": self._limits.cost_limit, **self._settings}, arrival_us)
@@ -221,11 +222,14 @@ class BatchJoins:
         if has_undated and (has_dated or (self._times.was_dated(batch_id) and not is_absent(batch, columns[3]))):
             witnesses = _only_dated(witnesses, declared, rows)
         self._times.note(batch_id, has_dated=has_dated, has_undated=has_undated)
-        engine, witnesses, said = self._durable.join(batch_id, index.generation, arrival_us, witnesses, advance_us)
+        engine, witnesses, output, first_us = self._durable.join(
+            batch_id, index.generation, arrival_us, witnesses, advance_us, progress
+        )
+        WarningLog().add(output.uncertain())
         document_ids = witnesses["document_id"].combine_chunks() if witnesses else None
-        rows += joined_rows(engine.index, document_ids, said, self._ids, said["arrival_us"])
-        self.stats, self.times = {**engine.stats(), "repetitions": said["repetitions"]}, engine.times
-        self._small_times.see(self.stats["watermark_us"], self._settings["lateness_us"])
+        rows += joined_rows(engine.index, document_ids, output, self._ids, first_us)
+        self.stats = {"watermark_us": engine.watermark_us, **engine.stats(), "repetitions": output.repetitions}
+        self.times = engine.clock_us, engine.next_deadline_us
         return joined_frame(batch.sparkSession, rows)
 
 

@@ -1,15 +1,14 @@
-"""What the core says of joined documents, as rows of `frames.ROWS`."""
+"""The output of joins, as rows of `frames.ROWS`."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
-from typing import Any
+from collections.abc import Iterable, Iterator
 
 import pyarrow as pa
 import pyarrow.compute as pc
 
 from sardonyx import _core
-from sardonyx.joins.session import named_errors, sharing
+from sardonyx.joins.output import JoinOutput, sharing
 from sardonyx.notification_ids import NotificationIds
 from sardonyx.spark.column.task import notification_columns
 from sardonyx.spark.joins.frames import ROWS
@@ -25,21 +24,21 @@ DERIVED_BYTES = 1024 * 1024
 def joined_rows(
     index: _core.Index,
     document_ids: pa.Array | None,
-    said: Mapping[str, Any],
+    output: JoinOutput,
     rule: NotificationIds,
     arrival_us: int | None,
 ) -> Iterator[pa.RecordBatch]:
-    """What joins said of some documents, or of an advance without any, as rows of `ROWS`.
+    """The output of some documents, or of an advance without any, as rows of `ROWS`.
 
     The first batch has the notifications and the second the errors. The others come from matching derived documents.
     """
-    notifications, errors = pa.record_batch(said["notifications"]), pa.record_batch(said["errors"])
+    notifications = output.notifications
     ids = notifications.column("document_ids")
     # Every notification is of one document at least; offsets of a slice do not start at 0.
     last = ids.values.take(pc.subtract(ids.offsets[1:], 1))
     yield _rows(notifications, document_id=last, due=notifications["time_us"])
-    yield _errors(named_errors(errors, document_ids))
-    derived, count = said["derived"], 16
+    yield _errors(output.named_errors(document_ids))
+    derived, count = output.derived, 16
     for shares, first, end in sharing(derived.column("budget").to_pylist()):
         rest = derived.slice(first, end - first)
         while part := rest.slice(0, count):

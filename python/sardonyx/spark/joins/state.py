@@ -3,8 +3,9 @@
 Layout, below a stream's checkpoint:
 
     sardonyx-joins/state-N.bin        the state before batch N
-    sardonyx-joins/batch-N.arrow      what the documents of batch N have to join with, with the generation, the settings
-                                      and when they arrived; or the time to which a batch without documents advanced
+    sardonyx-joins/batch-N.arrow      what the documents of batch N have to join with, with the generation, the
+                                      settings, their arrival and the progress of the inputs; or the time to which a
+                                      batch without documents advanced
 
 Both hold a hash of the rest: a damaged file is an error, and never leads to another answer.
 
@@ -20,21 +21,25 @@ import json
 import logging
 import re
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from hashlib import blake2b
-from typing import Any
+from typing import Any, NamedTuple
 
 import pyarrow as pa
 
 from sardonyx import _core
 from sardonyx.errors import GenerationError, IndexFormatError, JoinStateError
 from sardonyx.generations import Generation, pinned
+from sardonyx.joins.engine import JoinEngine
+from sardonyx.joins.extraction import Extractor
+from sardonyx.joins.output import JoinOutput
+from sardonyx.joins.progress import InputProgress
 from sardonyx.joins.restarts import dropped_state_warnings
 from sardonyx.settings import JoinSettings, Limits
 from sardonyx.system.storage import Folder, Location, open_folder
 
-__all__ = ["DurableJoins", "JoinEngine", "oldest_batch", "witness_table"]
+__all__ = ["DurableJoins", "JoinedBatch", "engine_of", "moved", "oldest_batch", "witness_table"]
 
 FOLDER = "sardonyx-joins"
 KEPT_STATES = 2
@@ -68,58 +73,36 @@ def oldest_batch(checkpoint: Location) -> int | None:
     return min((open_folder(checkpoint, "checkpoint") / FOLDER).numbers("state-", ".bin"), default=None)
 
 
-class JoinEngine:
-    """An index, and the state of its joins."""
+def engine_of(generation: Generation, settings: Mapping[str, Any], limits: Limits) -> JoinEngine:
+    """An engine with an empty state; `settings` are those of `JoinSettings.for_core`. Raises what loading raises."""
+    index = _core.Index.load(generation.path, verify=False, cost_limit=limits.cost_limit, limits=limits.for_core())
+    if index.content_hash != generation.content_hash:
+        raise GenerationError(f"{generation.path} holds a different index than generation {generation.number} did")
+    return JoinEngine(index, settings, limits.cost_limit)
 
-    def __init__(self, generation: Generation, settings: Mapping[str, Any], limits: Limits) -> None:
-        """An empty state; `settings` are those of `JoinSettings.for_core`. Raises what loading an index raises."""
-        self.generation = generation
-        self.settings = dict(settings)
-        self._limits = limits
-        self.index = _core.Index.load(
-            generation.path, verify=False, cost_limit=limits.cost_limit, limits=limits.for_core()
-        )
-        if self.index.content_hash != generation.content_hash:
-            raise GenerationError(f"{generation.path} holds a different index than generation {generation.number} did")
-        self._state = _core.JoinState(cost_limit=limits.cost_limit, **settings)
 
-    def join(self, witnesses: pa.Table, arrival_us: int | None, *, as_written: bool = False) -> dict[str, Any]:
-        """What documents join with, all of them as one batch that arrived then; see `_core.JoinState.hear`."""
-        said: dict[str, Any] = self._state.hear(self.index, witnesses, arrival_us=arrival_us, as_written=as_written)
-        return said
-
-    def advance(self, time_us: int, now_us: int) -> dict[str, Any]:
-        """What is due before a time; see `_core.JoinState.advance`."""
-        said: dict[str, Any] = self._state.advance(self.index, time_us, now_us)
-        return said
-
-    @property
-    def times(self) -> tuple[int | None, int | None]:
-        """The largest timestamp and the first deadline, in microseconds."""
-        return self._state.clock_us, self._state.next_deadline_us
-
-    def save(self) -> bytes:
-        """The state, for another engine."""
-        saved: bytes = self._state.save(self.index)
-        return saved
-
-    def restore(self, saved: bytes) -> None:
-        """Go on with what `save` gave, with this generation or another; raises `IndexFormatError`."""
-        changed, _ = self._state.restore(self.index, saved)
-        for warning in dropped_state_warnings(changed, ()):
-            _LOG.warning("%s", warning)
-
-    def moved(self, generation: Generation, settings: Mapping[str, Any]) -> JoinEngine:
-        """The same state with another generation or other settings; this engine if they are the same."""
-        if (generation.content_hash, settings) == (self.generation.content_hash, self.settings):
-            return self
-        engine = JoinEngine(generation, settings, self._limits)
-        engine.restore(self.save())
+def moved(engine: JoinEngine, generation: Generation, settings: Mapping[str, Any], limits: Limits) -> JoinEngine:
+    """The same state with another generation or other settings; the same engine if they are the same."""
+    if (generation.content_hash, settings) == (engine.index.content_hash, engine.settings):
         return engine
+    _restore(later := engine_of(generation, settings, limits), engine.save())
+    return later
 
-    def stats(self) -> dict[str, int | None]:
-        """The watermark (`watermark_us`, None before the first document) and sizes; see docs/internals/joins.md."""
-        return {"watermark_us": self._state.watermark_us, **self._state.stats()}
+
+def _restore(engine: JoinEngine, saved: bytes) -> None:
+    changed, _ = engine.restore(saved)
+    for warning in dropped_state_warnings(changed, ()):
+        _LOG.warning("%s", warning)
+
+
+class JoinedBatch(NamedTuple):
+    """A batch that has been joined."""
+
+    engine: JoinEngine
+    witnesses: pa.Table
+    output: JoinOutput
+    arrival_us: int | None
+    """When its documents first arrived."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,11 +115,13 @@ class _Written:
     witnesses: pa.Table
     as_written: bool = False
     advance_us: int | None = None
+    progress: Sequence[InputProgress] = ()
 
-    def run(self, engine: JoinEngine) -> dict[str, Any]:
+    def run(self, engine: JoinEngine) -> JoinOutput:
         """Join the documents, or advance if there are none."""
+        engine.report_progress(self.progress)
         if self.advance_us is None or self.arrival_us is None:
-            return engine.join(self.witnesses, self.arrival_us, as_written=self.as_written)
+            return engine.join_witnesses(self.witnesses, self.arrival_us, as_written=self.as_written)
         return engine.advance(self.advance_us, self.arrival_us)
 
 
@@ -154,25 +139,29 @@ class DurableJoins:
         self._next: int | None = None
         """The batch that `_engine` is ready for."""
         # A mistake in the settings is reported here, and not by a worker.
-        _core.JoinState(cost_limit=limits.cost_limit, **self._settings)
+        Extractor(self._settings | {"cost_limit": limits.cost_limit})
         self._folder.sweep(re.compile(r"state-[0-9]+\.bin|batch-[0-9]+\.arrow").fullmatch)
 
     def join(
-        self, batch_id: int, generation: Generation, arrival_us: int, rows: pa.Table, advance_us: int | None = None
-    ) -> tuple[JoinEngine, pa.Table, dict[str, Any]]:
-        """Join a batch, which is pinned to a generation; returns the engine, the witnesses and what it said.
+        self, batch_id: int, generation: Generation, arrival_us: int, rows: pa.Table, advance_us: int | None = None,
+        progress: Sequence[InputProgress] = (),
+    ) -> JoinedBatch:  # fmt: skip
+        """Join a batch, which is pinned to a generation.
 
         `rows` are the batch's documents with their witnesses. Where the batch has been joined before, what was written
-        then is used again, provided that it is of the same documents: as if they arrived when they did first. That
-        time is `arrival_us` in what it said. A batch without documents may fire what is due before `advance_us`.
+        then is used again, provided that it is of the same documents: as if they arrived when they did first, with
+        the `progress` of that time. A batch without documents may fire what is due before `advance_us`.
         """
         engine = self._before(batch_id, generation)
         self._engine = None
-        written = self._written(batch_id, generation, arrival_us, witness_table(rows), advance_us)
-        engine = engine.moved(generation, written.settings)
-        said = written.run(engine)
+        new = _Written(
+            generation.content_hash, self._settings, arrival_us, witness_table(rows), False, advance_us, progress
+        )
+        written = self._written(batch_id, new)
+        engine = moved(engine, generation, written.settings, self._limits)
+        output = written.run(engine)
         self._engine, self._next = engine, batch_id + 1
-        return engine, written.witnesses, said | {"arrival_us": written.arrival_us}
+        return JoinedBatch(engine, written.witnesses, output, written.arrival_us)
 
     def _before(self, batch_id: int, generation: Generation) -> JoinEngine:
         """The state before a batch; what is no longer needed is dropped, and what will be is written."""
@@ -181,7 +170,7 @@ class DurableJoins:
         elif self._numbers("state", "bin"):
             engine = self._rebuilt(batch_id, generation)
         else:
-            engine = JoinEngine(generation, self._settings, self._limits)
+            engine = engine_of(generation, self._settings, self._limits)
         # Also after a restart: a scheduled job may never run two batches in one process.
         states = self._numbers("state", "bin")
         if not states or batch_id - states[-1] >= SNAPSHOT_BATCHES:
@@ -211,16 +200,16 @@ class DurableJoins:
             engine = (
                 self._restored(start, used, written.settings)
                 if engine is None
-                else engine.moved(used, written.settings)
+                else moved(engine, used, written.settings, self._limits)
             )
             written.run(engine)
         return self._restored(start, generation, self._settings) if engine is None else engine
 
     def _restored(self, number: int, generation: Generation, settings: Mapping[str, Any]) -> JoinEngine:
-        engine = JoinEngine(generation, settings, self._limits)
+        engine = engine_of(generation, settings, self._limits)
         name = f"state-{number}.bin"
         try:
-            engine.restore(self._folder.read(name) or b"")
+            _restore(engine, self._folder.read(name) or b"")
         except IndexFormatError as error:
             raise self._unusable(self._folder / name, error.message) from error
         return engine
@@ -234,24 +223,22 @@ class DurableJoins:
                 if number < kept[0]:
                     self._folder.delete(f"{name}-{number}.{suffix}")
 
-    def _written(
-        self, batch_id: int, generation: Generation, arrival_us: int, witnesses: pa.Table, advance_us: int | None
-    ) -> _Written:
+    def _written(self, batch_id: int, written: _Written) -> _Written:
         """The batch as it was written before, or as it is written now."""
-        former = self._read(batch_id)
+        former, witnesses = self._read(batch_id), written.witnesses
         if (
             former is not None
-            and former.content_hash == generation.content_hash
+            and former.content_hash == written.content_hash
             and _documents(former.witnesses) == _documents(witnesses)
         ):
             return former
-        written = _Written(generation.content_hash, self._settings, arrival_us, witnesses, advance_us=advance_us)
         about = {
-            "content_hash": generation.content_hash,
-            "settings": self._settings,
-            "arrival_us": arrival_us,
+            "content_hash": written.content_hash,
+            "settings": written.settings,
+            "arrival_us": written.arrival_us,
             "numbering": _NUMBERING,
-            "advance_us": advance_us,
+            "advance_us": written.advance_us,
+            "progress": written.progress,
         }
         schema = _WITNESSES.with_metadata({_METADATA: json.dumps(about).encode()})
         out = pa.BufferOutputStream()
@@ -276,7 +263,8 @@ class DurableJoins:
         table = pa.ipc.open_stream(data).read_all()
         about = json.loads(table.schema.metadata[_METADATA])
         known = about["content_hash"], about["settings"], about["arrival_us"]
-        return _Written(*known, table, "numbering" not in about, about.get("advance_us"))
+        progress = [InputProgress(*each) for each in about.get("progress", ())]
+        return _Written(*known, table, "numbering" not in about, about.get("advance_us"), progress)
 
     def _unusable(self, place: Folder, reason: str) -> JoinStateError:
         return JoinStateError(

@@ -24,6 +24,7 @@ from sardonyx.spark.pipeline.location import source_files
 from sardonyx.spark.pipeline.settings import PipelineSettings
 from sardonyx.spark.pipeline.tuning import private_session, tuning
 from sardonyx.spark.portability import in_session, try_timestamp
+from sardonyx.spark.streams.backlog import PARTITION_COLUMNS
 from sardonyx.spark.streams.skipped import OpenedFiles
 
 __all__ = ["source_documents"]
@@ -48,7 +49,8 @@ def source_documents(spark: SparkSession, settings: PipelineSettings, opened: Op
 
     Files, records and extracted documents also have `error`, the reason for a missing payload. The tasks of files
     report to `opened`. For a prefilter, messages keep their `original` payload or get the `suffix` of their part, and
-    Kafka's records keep `key` and `headers`. Raises `SettingsError`, and Spark's errors.
+    Kafka's records keep `key` and `headers`. Otherwise a stream from Kafka keeps `topic` and `partition`. Raises
+    `SettingsError`, and Spark's errors.
     """
     # Spark binds these settings when it analyses a plan, and packs files as the reader's session says. So a private
     # copy of the session reads, and the caller's, unchanged, gets the plan: a query is then among its `streams`.
@@ -82,6 +84,8 @@ def _documents(
         "stream": sf.coalesce(sf.expr(source.stream_column or "null").cast("string"), sf.lit(source.stream)),
         "timestamp": sf.expr(source.timestamp or "null"),
     }
+    if source.format == "kafka" and streaming and not settings.prefilter:
+        columns |= {name: sf.col(name) for name in PARTITION_COLUMNS}
     is_split = source.record is not None or source.extract is not None
     is_binary = not is_files and (source.format == "kafka" or not is_split) and _is_binary(found, columns["payload"])
     if settings.prefilter and is_binary and not is_split:

@@ -27,6 +27,7 @@ from sardonyx.spark.joins.buckets.stream import BucketJoins, check_spark
 from sardonyx.spark.joins.deadlines import has_deadlines, without_kind
 from sardonyx.spark.joins.state import oldest_batch
 from sardonyx.spark.portability import is_connect, uses_connect
+from sardonyx.spark.streams.backlog import Backlog
 from sardonyx.spark.streams.checkpoint import Checkpoint
 from sardonyx.spark.streams.followed import OWN_DIRECTORY, FollowedSubscriptions
 from sardonyx.spark.streams.idle import IdleTime
@@ -80,6 +81,9 @@ def match_each_batch(
     `checkpoint`; `timestamp` and `joins` are those of `sardonyx.spark.join`. A stream joins on the driver, unless it
     began with `joins_on="executors"`; start that one with `EachBatch.attach`. The other parameters, such as
     `fields`, are those of `matcher` and `Matcher`.
+
+    While a Kafka source with `maxOffsetsPerTrigger` catches up, joins wait for its slowest partition, provided that the
+    stream keeps the columns `topic` and `partition`.
 
     Deadlines fire without documents only in a stream that was started with `EachBatch.attach` from its first batch on.
     `write` and `write_joined` are called for such a batch only if it has joined rows. `with_kind` says whether joined
@@ -175,6 +179,7 @@ class EachBatch:
         self._limits = limits
         self._join_settings, self._with_kind = joins, with_kind
         self._idle: IdleTime | None = None
+        self._backlog = None if joins is None else Backlog(joins, limits)
         self._has_ticks = False
         self._deadlines: tuple[str, bool] | None = None
         """The content hash of the last generation, and whether it has deadlines."""
@@ -309,17 +314,20 @@ class EachBatch:
         if caches:
             batch = batch.persist()  # it is read for joins and for the result
         try:
-            documents, joined = batch, None
+            documents, joined, backlog = batch, None, self._backlog if generation.joins else None
+            progress = () if backlog is None else backlog.progress(batch)
             if isinstance(joins, BucketJoins):
                 offsets = self.checkpoint.logs.offsets(batch_id)
-                documents, joined = joins.run(batch, batch_id, offsets, index, advance_us)
+                documents, joined = joins.run(batch, batch_id, offsets, index, advance_us, progress)
             if self._skips(documents, batch_id):
                 return
             # A stateful operator of the user's gives rows without new input, and must run in every batch.
             if is_tick and documents.count():
                 is_tick, advance_us = False, None
             if isinstance(joins, BatchJoins):
-                joined = joins.joined(batch, batch_id, index, self._columns, advance_us)
+                joined = joins.joined(batch, batch_id, index, self._columns, advance_us, progress)
+            if backlog is not None:
+                backlog.note(documents, index, self._columns)
             if self._idle is not None:
                 self._idle.note(None if joins is None else joins.times)
             if joined is not None:

@@ -10,6 +10,7 @@ from pyspark.sql import DataFrame, SparkSession
 
 from sardonyx.spark.hadoop import escaped
 from sardonyx.spark.inputs.listing import FILE_SOURCES, SourceFiles
+from sardonyx.spark.jvm import items, query_with_id
 from sardonyx.spark.portability import Py4JError, is_connect, require_classic
 from sardonyx.spark.streams.checkpoint import Checkpoint
 from sardonyx.spark.streams.skipped import SkippedFiles
@@ -65,8 +66,7 @@ class OwnReaders:
         if (query_id := spark.sparkContext.getLocalProperty("sql.streaming.queryId")) is None:
             return
         try:
-            key = getattr(spark._jvm, "java.util.UUID").fromString(query_id)
-            query = spark._jsparkSession.sharedState().activeStreamingQueries()[key]
+            query = query_with_id(spark, query_id)
             sources, is_alone = (
                 _sources(query.analyzedPlan(), only_streams=True),
                 query.sources().size() == 1 + has_ticks,
@@ -89,13 +89,13 @@ class OwnReaders:
 def _sources(plan: Any, *, only_streams: bool = False) -> list[tuple[str, SourceFiles]]:
     """The format and the files of each different source in a logical plan."""
     found = []
-    for leaf in _items(plan.collectLeaves()):
+    for leaf in items(plan.collectLeaves()):
         if leaf.nodeName() == "StreamingRelation" and (name := str(leaf.sourceName())).startswith(_FILE_SOURCE):
             kind, options = leaf.dataSource().className(), _options(leaf.dataSource())
             paths = [name.removeprefix(_FILE_SOURCE).removesuffix("]")]
         elif not only_streams and leaf.nodeName() == "LogicalRelation" and _is_listed(relation := leaf.relation()):
             kind, options = relation.fileFormat().shortName(), _options(relation)
-            roots = (escaped(root.toString()) for root in _items(relation.location().rootPaths()))
+            roots = (escaped(root.toString()) for root in items(relation.location().rootPaths()))
             paths = [options["path"]] if "path" in options else list(roots)
         else:
             continue
@@ -110,11 +110,4 @@ def _is_listed(relation: Any) -> bool:
 
 
 def _options(source: Any) -> dict[str, str]:
-    return {pair._1(): pair._2() for pair in _items(source.options())}
-
-
-def _items(collection: Any) -> Iterator[Any]:
-    """The items of one of Scala's collections."""
-    items = collection.iterator()
-    while items.hasNext():
-        yield items.next()
+    return {pair._1(): pair._2() for pair in items(source.options())}

@@ -112,7 +112,7 @@ impl State {
             return Ok(joined);
         }
         let limit = self.settings.state_bytes;
-        let needed = self.memory_bytes() + self.estimate(population, arrived);
+        let needed = self.memory_bytes() + self.estimate(population, &arrived.id, &arrived.tuples);
         if needed > limit {
             return Err(StateFull { needed, limit });
         }
@@ -211,7 +211,7 @@ impl State {
         let singles = singles.or_insert_with(|| all.filter(|id| !run.budget.is_left_out(&Payer::Query(*id))).collect());
         for id in singles.clone().iter().chain(&bounded) {
             let query = &population.queries()[*id];
-            if query.since > tuple.version {
+            if query.since > tuple.version || self.is_late_for(tuple, query.stream_set) {
                 continue;
             }
             let (purse, payer) = (&mut run.budget.cost, Payer::Query(*id));
@@ -265,7 +265,8 @@ impl State {
                 continue;
             }
             let version = head.version.min(tuple.version);
-            if run.joined.counts_only && decided.is_plain && decided.newest <= version {
+            if run.joined.counts_only && decided.is_plain && decided.newest <= version && self.late_documents.is_empty()
+            {
                 run.joined.pairs += 1;
                 run.joined.count += (followed + joined) as u64;
                 continue;
@@ -384,6 +385,9 @@ impl State {
         let query = &population.queries()[candidate.query];
         let kept = &self.tuples[other];
         let (left, right) = if is_left { (tuple, kept) } else { (kept, tuple) };
+        if self.is_late_for(left, query.stream_set) || self.is_late_for(right, query.stream_set) {
+            return;
+        }
         let is_own = self.shard.as_mut().is_none_or(|shard| shard.owns(candidate.query, [left, right], &self.values));
         if !is_own && query.found.is_none() {
             return;
@@ -416,7 +420,8 @@ impl State {
         });
         let version = tuples().map(|tuple| tuple.version).min().unwrap_or(0);
         let since = tuples().map(|tuple| tuple.since).max().unwrap_or(0);
-        Found { query, version, since, due: None, documents: documents.collect(), nodes, crossing: None }
+        let (documents, key) = (documents.collect(), Box::default());
+        Found { query, version, since, due: None, documents, nodes, crossing: None, key, uncertainty: None }
     }
 
     /// Gives nodes that satisfy a query to the chains that go on with them and, if `reports`, to its subscriptions.

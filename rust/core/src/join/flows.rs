@@ -2,6 +2,7 @@
 
 use super::parts::{SourceId, SourceKind};
 use super::population::Population;
+use super::state::State;
 use smallvec::SmallVec;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,8 +16,6 @@ pub(super) struct Flows {
     pub(super) version: u64,
     /// The streams that the readers of a stream publish.
     targets: BTreeMap<Read, BTreeSet<Arc<str>>>,
-    /// For each derived stream, the most subscriptions on a way to it.
-    depths: BTreeMap<Arc<str>, u32>,
 }
 
 impl Flows {
@@ -32,23 +31,7 @@ impl Flows {
                 flows.targets.entry(read).or_default().insert(target.clone());
             }
         }
-        let mut open: BTreeSet<Read> = flows.targets.keys().cloned().collect();
-        while let Some(read) = open.pop_first() {
-            let depth = flows.depth(&read) + 1;
-            for target in flows.targets.get(&read).into_iter().flatten() {
-                let known = flows.depths.entry(target.clone()).or_default();
-                if *known < depth {
-                    *known = depth;
-                    open.insert(Some(target.clone()));
-                }
-            }
-        }
         flows
-    }
-
-    /// Zero for a stream that is not derived, and else more than the depth of every stream that leads to it.
-    pub(super) fn depth(&self, read: &Read) -> u32 {
-        read.as_ref().and_then(|stream| self.depths.get(stream)).copied().unwrap_or(0)
     }
 
     /// The derived streams that the readers of some streams lead to.
@@ -69,18 +52,44 @@ impl Flows {
     }
 }
 
+impl State {
+    /// The flows of a population; they are remembered for its version.
+    pub(super) fn flows(&mut self, population: &Population) -> Arc<Flows> {
+        if self.flows.version != population.version() {
+            self.flows = Arc::new(Flows::new(population));
+        }
+        self.flows.clone()
+    }
+}
+
+/// The patterns that some sources are made of, each with its stream.
+pub(super) fn patterns(
+    population: &Population,
+    sources: impl IntoIterator<Item = SourceId>,
+) -> impl Iterator<Item = (SourceId, &Read)> {
+    let mut open: SmallVec<[SourceId; 4]> = sources.into_iter().collect();
+    std::iter::from_fn(move || {
+        loop {
+            let source = open.pop()?;
+            match population.parts().sources.get(source).map(|source| &source.kind) {
+                Some(SourceKind::Pattern { stream, .. }) => return Some((source, stream)),
+                Some(SourceKind::Found(query)) => {
+                    let key = &population.queries()[*query].key;
+                    open.extend(key.left.into_iter().chain([key.right]));
+                }
+                None => {}
+            }
+        }
+    })
+}
+
 /// The streams of all blocks that some sources are made of.
 pub(super) fn reads(population: &Population, sources: impl IntoIterator<Item = SourceId>) -> SmallVec<[Read; 2]> {
-    let (mut open, mut streams): (SmallVec<[SourceId; 4]>, _) = (sources.into_iter().collect(), SmallVec::new());
-    while let Some(source) = open.pop() {
-        match population.parts().sources.get(source).map(|source| &source.kind) {
-            Some(SourceKind::Pattern { stream, .. }) => streams.push(stream.clone()),
-            Some(SourceKind::Found(query)) => {
-                let key = &population.queries()[*query].key;
-                open.extend(key.left.into_iter().chain([key.right]));
-            }
-            None => {}
-        }
-    }
-    streams
+    patterns(population, sources).map(|(_, stream)| stream.clone()).collect()
+}
+
+/// The stream with whose slowest reader the tuples of a source expire: that of its last block. None: every stream.
+#[inline]
+pub(super) fn last_stream(population: &Population, source: SourceId) -> Option<&str> {
+    patterns(population, [source]).next().and_then(|(_, stream)| stream.as_deref())
 }

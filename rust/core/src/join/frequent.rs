@@ -246,7 +246,7 @@ impl State {
         list: &List<'_>,
         edge: SetId,
     ) -> Option<Vec<Counted>> {
-        if !run.joined.counts_only || self.is_kept_under_its_name(tuple) {
+        if !run.joined.counts_only || !self.late_documents.is_empty() || self.is_kept_under_its_name(tuple) {
             return None;
         }
         let frequent = &self.frequent[&list.value];

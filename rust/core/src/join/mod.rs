@@ -5,6 +5,7 @@
 //! (stage 1) finds in a document what any pattern binds. A [`State`] keeps what was published and may still join, and
 //! says what a new document joins with (stage 2); [`publish`] makes notifications of it.
 
+pub mod admission;
 pub mod alike;
 pub mod bounds;
 pub mod buckets;
@@ -15,6 +16,7 @@ mod crowds;
 mod deadlines;
 pub mod doubts;
 mod evaluate;
+mod expiry;
 pub mod explain;
 mod flows;
 mod forms;
@@ -41,9 +43,9 @@ pub mod sets;
 mod shared;
 mod slab;
 pub mod state;
+pub mod stream_sets;
 mod thresholds;
 pub mod time;
-pub mod timers;
 pub mod totals;
 mod trie;
 mod tuple;

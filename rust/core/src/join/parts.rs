@@ -10,6 +10,7 @@ use super::deadlines::TimedReaders;
 use super::paths::PathId;
 use super::query::Way;
 use super::shared::{Numbers, SharedMap, SharedSlab};
+use super::stream_sets::StreamSetId;
 use super::totals::Groupings;
 use crate::xscl::ast::Normal;
 use foldhash::fast::FixedState;
@@ -73,6 +74,8 @@ pub struct Source {
     pub timed: Numbers,
     /// The same by their shapes, once a document has asked for them.
     pub(super) by_shapes: OnceLock<Arc<TimedReaders>>,
+    /// For a pattern: the stream sets of the queries that its tuples may reach, also along chains, and how many queries.
+    pub(super) stream_sets: BTreeMap<StreamSetId, u32>,
     users: u32,
 }
 
@@ -232,6 +235,7 @@ impl Parts {
             by_bounds: OnceLock::new(),
             timed: Numbers::new(),
             by_shapes: OnceLock::new(),
+            stream_sets: BTreeMap::new(),
             users: 1,
         });
         self.source_ids.insert_mut(kind, id);

@@ -9,6 +9,7 @@ use super::compile::{Blocks, Compiled, NO_PATH, Prepared, found, pair, single, t
 use super::conditions::Forms;
 use super::crowds::Crowds;
 use super::deadlines::TimedReaders;
+use super::flows::{patterns, reads};
 use super::meaning::is_spelling_of;
 use super::parts::{
     AS_FOLLOWER, BoundedReaders, DefinitionId, OperandId, Parts, QueryId, Source, SourceId, SourceKind,
@@ -17,6 +18,7 @@ use super::paths::{PathId, Paths};
 use super::query::{Held, Output, Query, QueryKey, Shape, Subscription, SubscriptionId, TotalNames};
 use super::search::Scratch;
 use super::shared::{Numbers, SharedMap, SharedSlab, add_sorted, remove_sorted};
+use super::stream_sets::{self, StreamSets, stream_set_id};
 use super::trie::SetTrie;
 use super::tuple::Tuple;
 use super::values::Values;
@@ -106,6 +108,7 @@ pub struct Population {
     ids: SharedMap<Arc<str>, SubscriptionId>,
     /// Where what is published on a stream may lead.
     targets: SharedMap<Arc<str>, Targets>,
+    stream_sets: StreamSets,
     version: u64,
     /// Whether what was added or removed since the last version belongs to the next.
     is_changing: bool,
@@ -166,6 +169,7 @@ impl Population {
             subscriptions: SharedSlab::default(),
             ids: SharedMap::default(),
             targets: SharedMap::default(),
+            stream_sets: StreamSets::default(),
             version: 0,
             is_changing: false,
             filters: Arc::default(),
@@ -218,6 +222,11 @@ impl Population {
     /// Queries by the set of their edges.
     pub fn trie(&self) -> &SetTrie {
         &self.trie
+    }
+
+    /// The sets of streams that the queries read.
+    pub(super) fn stream_sets(&self) -> &StreamSets {
+        &self.stream_sets
     }
 
     /// Whether any query has the operator `JOIN`.
@@ -484,7 +493,9 @@ impl Population {
         if let Some(stream) = &publish {
             self.check_cycle(&id, stream, &reads)?;
         }
-        let steps = self.steps(&parsed, stream.as_ref(), &namespaces, &mut |_| {})?;
+        let mut equalities = Numbers::new();
+        let mut note_edges = |held: &Held| equalities = Numbers::from_slice(&held.edges);
+        let steps = self.steps(&parsed, stream.as_ref(), &namespaces, &mut note_edges)?;
         self.remove(&id);
         self.forget_shapes(&steps);
         let shape = match parsed.select {
@@ -502,13 +513,18 @@ impl Population {
         let last = steps[steps.len() - 1];
         if let Some(publish) = &publish {
             self.count_target(&reads, publish, 1);
+            self.stream_sets.count_publisher(self.queries[last].stream_set, publish, true);
         }
+        let key = &self.queries[last].key;
+        let absent = equalities.iter().filter(|_| key.kind == OperatorKind::Absence);
+        let key_places = absent.map(|edge| key.edges.partition_point(|own| own < edge) as u32).collect();
         let subscription = Subscription {
             id: id.clone(),
             query,
             namespaces,
             stream,
             steps: Numbers::from_slice(&steps),
+            key_places,
             shape,
             total,
             publish,
@@ -661,6 +677,7 @@ impl Population {
                 .iter()
                 .all(|output| self.parts.definitions[output.definition].key.parent.is_none()),
             since: self.version,
+            stream_set: self.count_streams(&key, true),
             subscriptions: Numbers::new(),
             found: None,
             held: step.held,
@@ -674,6 +691,22 @@ impl Population {
         }
         self.count_reader(id, &key, true);
         self.query_ids.insert_mut(key, id);
+        id
+    }
+
+    /// Notes that a query reads the streams of its blocks, or that it does no longer; gives its stream set.
+    fn count_streams(&mut self, key: &QueryKey, is_added: bool) -> stream_sets::StreamSetId {
+        let sides = || key.left.into_iter().chain([key.right]);
+        let (streams, sources) = (reads(self, sides()), patterns(self, sides()).map(|(id, _)| id).collect::<Numbers>());
+        let earlier = key.left.and_then(|left| match self.parts.sources[left].kind {
+            SourceKind::Found(query) => Some(self.queries[query].stream_set),
+            SourceKind::Pattern { .. } => None,
+        });
+        let id = stream_set_id(&streams);
+        self.stream_sets.count_query(id, &streams, earlier, key.kind == OperatorKind::Absence, is_added);
+        for source in sources {
+            stream_sets::count(&mut self.parts.sources[source].stream_sets, &id, is_added);
+        }
         id
     }
 
@@ -791,6 +824,7 @@ impl Population {
         let Some(subscription) = self.subscriptions.remove(number) else { return false };
         if let Some(publish) = &subscription.publish {
             self.count_target(&subscription.reads, publish, -1);
+            self.stream_sets.count_publisher(self.queries[subscription.last_step()].stream_set, publish, false);
         }
         remove_sorted(&mut self.queries[subscription.last_step()].subscriptions, number);
         self.forget_shapes(&subscription.steps);
@@ -808,6 +842,7 @@ impl Population {
         let Some(query) = self.queries.remove(id) else { return };
         let key = &query.key;
         self.count_reader(id, key, false);
+        self.count_streams(key, false);
         self.slack.extend(self.parts.loosened_by(&query));
         if let Some(left) = key.left {
             self.trie.remove(&key.edges, id);

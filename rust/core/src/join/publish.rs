@@ -1,16 +1,16 @@
 //! A batch of documents, from trees to notifications; results on derived streams go the same way again.
 
+use super::admission::{Admission, Lateness, UNKNOWN_CONTENT, sources_of};
 use super::budget::{Budget, Excess, Limits, Payer};
 use super::deadlines::HeardLate;
 use super::evaluate::Link;
 use super::parts::{DefinitionId, QueryId};
-use super::passing::{Fired, Passing, pass};
+use super::passing::{Fired, Passing, Reach, pass};
 use super::population::Population;
 use super::query::{Shape, SubscriptionId};
-use super::results::{Kind, Notification, READ_BYTES, Results, hexadecimal, notification_id, own_limits};
-use super::state::{Admission, Arrived, Found, Joined, Settings, State, StateFull, stamped};
+use super::results::{Kind, Notification, READ_BYTES, Results, hexadecimal, key_of, notification_id, own_limits};
+use super::state::{Arrived, Found, Joined, Settings, State, StateFull, stamped};
 use super::time::{MOMENTS, duration, written};
-use super::timers::Until;
 use super::totals::Rows;
 use super::witnesses::{Published, Witnesses, derived_witnesses};
 use crate::document::parse_str;
@@ -38,6 +38,8 @@ pub struct Message<'a> {
     pub arrival: i64,
     /// What `current-dateTime()` is in the results that it completes.
     pub now: i64,
+    /// A hash of its content, or [`UNKNOWN_CONTENT`].
+    pub digest: u64,
     /// What it has to join with.
     pub witnesses: Witnesses<'a>,
 }
@@ -57,20 +59,61 @@ pub struct Derived {
     pub is_first: bool,
 }
 
+/// Which joins miss a late document.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LateScope {
+    /// All joins for which it has a witness.
+    AllJoins,
+    /// Those that also read a stream which is further ahead.
+    SomeJoins,
+    /// The document is in time, but a result that it has led to is late for the readers of a derived stream.
+    DerivedStream,
+}
+
+impl LateScope {
+    fn consequence(self) -> &'static str {
+        match self {
+            LateScope::AllJoins => "the document is late and joins nothing",
+            LateScope::SomeJoins => "the document is late for the joins that also read a stream which is further ahead",
+            LateScope::DerivedStream => "a result of the document is late for the joins that read its derived stream",
+        }
+    }
+}
+
+impl Refusal {
+    /// The refusal of a late document, which may be a derived document.
+    pub(super) fn late(time: i64, lateness: &Lateness, is_derived: bool) -> Refusal {
+        let own = if lateness.is_for_all { LateScope::AllJoins } else { LateScope::SomeJoins };
+        let scope = if is_derived { LateScope::DerivedStream } else { own };
+        Refusal::Late { time, watermark: lateness.watermark, scope }
+    }
+}
+
+/// Something that the user should know, although the answers follow the rules.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Warning {
+    /// The document with this id has the stream, id and timestamp of an earlier document, but other content.
+    Conflict(Arc<str>),
+    /// The document with this id is in time, but other streams are further ahead, and the runner has no clock.
+    Lagging(Arc<str>),
+}
+
 /// Why a document was not heard.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Refusal {
     /// It is late.
     #[error(
-        "the timestamp {} is before the watermark {}: the document is late and joins nothing. If it repeats an \
-         earlier document, nothing is lost; otherwise raise JoinSettings.lateness",
-        written(*time), written(*watermark)
+        "the timestamp {} is before the watermark {}: {}. If it repeats an earlier document, nothing is lost; \
+         otherwise raise JoinSettings.lateness",
+        written(*time), written(*watermark), scope.consequence()
     )]
     Late {
         /// Its timestamp.
         time: i64,
         /// The watermark.
         watermark: i64,
+        /// Which joins miss what.
+        scope: LateScope,
     },
     /// Its timestamp is too far ahead of its arrival.
     #[error(
@@ -151,6 +194,8 @@ pub struct Outcome {
     pub refused: Vec<(u32, Refusal)>,
     /// Subscriptions that failed.
     pub failures: Vec<Failure>,
+    /// What the user should know.
+    pub warnings: Vec<Warning>,
     /// Documents that have been seen before.
     pub repetitions: u64,
     /// Pairs and results that were counted only.
@@ -172,6 +217,7 @@ impl Outcome {
         append(&mut self.derived, &mut next.derived);
         append(&mut self.refused, &mut next.refused);
         append(&mut self.failures, &mut next.failures);
+        append(&mut self.warnings, &mut next.warnings);
         self.repetitions += next.repetitions;
         self.pairs += next.pairs;
         self.count += next.count;
@@ -196,56 +242,70 @@ pub fn publish(
     wanted: Wanted,
     outcome: &mut Outcome,
 ) {
+    state.follow(population);
     if let Some(arrival) = batch.iter().map(|message| message.arrival).max() {
-        state.arrive(arrival);
+        state.watermarks.correct(arrival, state.settings.ahead_us);
     }
     // Whatever order they come in, the answer is the same.
     batch.sort_by(|a, b| (a.time, a.stream, a.id).cmp(&(b.time, b.stream, b.id)));
     // The largest clock, with the number of its document and the time at which that is joined.
     let mut latest: Option<(i64, u32, i64)> = None;
     // Timestamps do not depend on how far the clock has moved within the batch.
-    let (before, mut batch) = (state.clock(), batch.iter_mut().peekable());
+    let (before, mut batch) = (state.watermarks.clock(), batch.iter_mut().peekable());
     while let Some(message) = batch.next() {
         if let Some(refusal) = unbelievable(state.settings(), message) {
             outcome.refused.push((message.number, refusal));
             continue;
         }
-        let Message { number, stream, id, time, arrival, now, version, .. } = *message;
-        let (time, clock) = stamped(before, time, arrival);
-        // A late request does not fire its own deadline: its reply may be the next document.
-        latest = latest.max((!state.is_late_for_others(time)).then_some((clock, number, now)));
+        let Message { number, stream, id, time, arrival, now, version, digest, .. } = *message;
+        let ((time, clock), slot) = (stamped(before, time, arrival), state.watermarks.enter(stream));
+        latest = latest.max(Some((clock, number, now)));
+        let hold = state.watermarks.least_hold();
+        if hold < i64::MAX && !state.has_room(population, id, &message.witnesses.tuples) {
+            state.watermarks.end_holds();
+            let moved = state.watermarks.aim();
+            outcome.add(move_time(population, state, moved, (i64::MIN, number, now), wanted));
+        }
+        let lateness = state.lateness(population, slot, time, sources_of(population, &message.witnesses));
+        if lateness.is_none() && state.lags(population, time, sources_of(population, &message.witnesses)) {
+            outcome.warnings.push(Warning::Lagging(id.into()));
+        }
         let Witnesses { tuples, unsearched } = std::mem::take(&mut message.witnesses);
-        let arrived = Arrived { stream: stream.map(Arc::from), id: id.into(), time, version, tuples };
+        let (stream, id) = (stream.map(Arc::from), id.into());
+        let arrived = Arrived { stream, id, time, version, digest, slot, lateness, tuples };
         let next = batch.peek().map(|next| next.time);
         // Timers publish documents that are older than the clock.
         if !population.has_deadlines() {
-            state.horizon = next.map_or(clock, |next| next.min(clock)).saturating_sub(state.settings().lateness_us);
+            state.horizon = state.watermarks.behind(next.map_or(clock, |next| next.min(clock)).min(hold));
         }
         outcome.add(hear_all(population, state, number, &arrived, now, unsearched, wanted));
         state.horizon = i64::MIN;
+        state.watermarks.observe(slot, clock);
         // Time passes as far as that makes no other document of the batch late, so that watches end early.
         if population.has_deadlines() && next.is_some_and(|next| clock < next) {
-            outcome.add(move_clock(population, state, clock, number, now, wanted));
+            let moved = state.watermarks.aim_within_batch(slot, clock);
+            outcome.add(move_time(population, state, moved, (clock, number, now), wanted));
         }
     }
-    if let Some((clock, number, now)) = latest {
-        outcome.add(move_clock(population, state, clock, number, now, wanted));
+    if let Some(latest) = latest {
+        let moved = state.watermarks.aim();
+        outcome.add(move_time(population, state, moved, latest, wanted));
     }
 }
 
-/// Fires what a document's clock makes due, and then moves the watermark.
-fn move_clock(
+/// Fires what is due before the targets of the watermarks, and then moves the watermarks. `moved` is the largest
+/// target. The cause is a document, given by its clock, its number and the time at which it is joined.
+fn move_time(
     population: &Population,
     state: &mut State,
-    clock: i64,
-    number: u32,
-    now: i64,
+    moved: Option<i64>,
+    (clock, number, now): (i64, u32, i64),
     wanted: Wanted,
 ) -> Outcome {
-    let watermark = state.clock().map_or(clock, |own| own.max(clock)).saturating_sub(state.settings().lateness_us);
-    let passing = Passing { until: Until::Watermark(watermark), number, now, held: &[], limit: usize::MAX, wanted };
+    let others = (!state.settings.has_clock).then(|| state.watermarks.passed_everywhere(clock, moved));
+    let passing = Passing { reach: Reach::Targets { others }, number, now, limit: usize::MAX, wanted };
     let outcome = pass(population, state, passing);
-    state.advance(clock);
+    state.move_watermarks();
     outcome
 }
 
@@ -272,7 +332,7 @@ pub(super) fn hear_all(
     wanted: Wanted,
 ) -> Outcome {
     let occasion = Occasion { number, time: arrived.time, now, wanted };
-    within_budget(population, state, occasion, unsearched, |hearing| hearing.hear(arrived))
+    within_budget(population, state, occasion, unsearched, |hearing| hearing.hear(arrived, false))
 }
 
 /// Makes notifications of what a timer found, and joins the documents that its results are, with the budget of a document.
@@ -413,51 +473,60 @@ impl Hearing<'_> {
         let texts = self.state.settings().results || population.publishes();
         let tuples = derived_witnesses(population, &mut worker, published, texts, self.budget);
         population.give_back(worker);
+        let slot = self.state.watermarks.enter(Some(&derived.stream));
         let mut arrived = Arrived {
             stream: Some(derived.stream.clone()),
             id: derived.id.as_str().into(),
             time: derived.time,
             version: population.version(),
+            digest: UNKNOWN_CONTENT,
+            slot,
+            lateness: self.state.lateness(population, slot, derived.time, tuples.iter().map(|tuple| tuple.source)),
             tuples,
         };
-        if self.state.is_late_for_others(arrived.time) {
+        if let Some(watermark) = arrived.lateness.as_ref().map(|late| late.watermark)
+            && self.state.frontiers.is_used
+        {
             // The watermark has passed while its deadline was held. Other joins must still get it.
             self.state.keep_late(population, &arrived, self.budget, false);
-            arrived.time = self.state.watermark().unwrap_or(arrived.time);
+            (arrived.time, arrived.lateness) = (watermark, None);
         }
-        self.hear(&arrived);
+        self.hear(&arrived, true);
     }
 
-    /// Joins one document, unless it is not to be heard.
-    fn hear(&mut self, arrived: &Arrived<'_>) -> bool {
-        let refusal = match self.state.admit(arrived) {
-            Admission::Fresh => None,
-            Admission::Repetition => {
+    /// Joins one document, unless it is late or a repetition. Returns whether any join has got the document.
+    fn hear(&mut self, arrived: &Arrived<'_>, is_derived: bool) -> bool {
+        let (population, first_serial) = (self.population, self.state.serial + 1);
+        let (is_heard, is_missed) = match self.state.admit(arrived) {
+            Admission::Repetition { is_conflict } => {
                 self.outcome.repetitions += 1;
+                self.outcome.warnings.extend(is_conflict.then(|| Warning::Conflict(arrived.id.clone())));
                 return false;
             }
-            Admission::Late(watermark) => Some(Refusal::Late { time: arrived.time, watermark }),
-        };
-        let joined = match refusal {
-            Some(refusal) => Err(refusal),
-            None => self.state.join(self.population, arrived, self.budget, self.counts_only).map_err(Refusal::Full),
-        };
-        let joined = match joined {
-            Ok(joined) => joined,
-            Err(refusal) => {
-                let mut heard = HeardLate::Replies;
-                if matches!(refusal, Refusal::Full(_)) {
-                    self.state.doubt_refused(self.population, arrived);
-                } else if self.state.is_late_for_others(arrived.time) {
-                    heard = self.state.hear_late(self.population, arrived, self.budget);
-                }
-                self.outcome.refused.extend((heard != HeardLate::All).then_some((self.number, refusal)));
-                return heard != HeardLate::Replies;
+            Admission::Late => {
+                let heard = self.state.hear_late(population, arrived, self.budget);
+                (heard != HeardLate::Replies, heard != HeardLate::All)
             }
+            Admission::Fresh => match self.state.join(population, arrived, self.budget, self.counts_only) {
+                Ok(joined) => {
+                    self.add(&joined);
+                    self.rows.extend(Some(joined.rows).filter(|rows| !rows.is_empty()));
+                    (
+                        true,
+                        arrived.lateness.is_some() && !self.state.hear_partly_late(population, arrived, first_serial),
+                    )
+                }
+                Err(full) => {
+                    self.state.doubt_refused(population, arrived);
+                    self.outcome.refused.push((self.number, full.into()));
+                    return false;
+                }
+            },
         };
-        self.add(&joined);
-        self.rows.extend(Some(joined.rows).filter(|rows| !rows.is_empty()));
-        true
+        if let Some(lateness) = arrived.lateness.as_ref().filter(|_| is_missed) {
+            self.outcome.refused.push((self.number, Refusal::late(arrived.time, lateness, is_derived)));
+        }
+        is_heard
     }
 
     /// Lets chains go on with what timers found.
@@ -611,6 +680,8 @@ impl Hearing<'_> {
             result: text.filter(|_| wants_results),
             time,
             kind: Kind::of(found),
+            key: key_of(subscription, found),
+            uncertainty: found.uncertainty,
         };
         self.outcome.notifications.push((self.number, notification));
     }

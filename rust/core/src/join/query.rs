@@ -5,6 +5,7 @@ use super::conditions::{Condition, FormId};
 use super::parts::{DefinitionId, EdgeId, OperandId, Parts, Reading, SourceId};
 use super::population::Registration;
 use super::shared::Numbers;
+use super::stream_sets::StreamSetId;
 use crate::transform::program::Standalone;
 use crate::xpath::parser::QueryLimits;
 use crate::xquery::parser::StaticContext;
@@ -111,6 +112,8 @@ pub struct Query {
     pub gives_roots: bool,
     /// The version since which it is there.
     pub since: u64,
+    /// The streams of its blocks, and in a chain of all blocks before them.
+    pub stream_set: StreamSetId,
     /// The subscriptions that it is the last step of, sorted.
     pub subscriptions: Numbers,
     /// The source that it is left of another operator.
@@ -184,6 +187,8 @@ pub struct Subscription {
     pub stream: Option<Arc<str>>,
     /// Its steps, left to right; what the last one finds are its results.
     pub steps: Numbers,
+    /// If it is an absence: for each equality in the order of its text, the place among the edges of its last step.
+    pub key_places: Box<[u32]>,
     /// What its notifications hold.
     pub shape: Shape,
     /// The names in the result of a total.

@@ -48,6 +48,22 @@ impl Kind {
     }
 }
 
+/// Why a notification may be wrong.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Uncertainty {
+    /// It fired although an input had not been read up to its due time.
+    UnreadInput,
+}
+
+impl Uncertainty {
+    /// The name that users see.
+    pub fn name(self) -> &'static str {
+        match self {
+            Uncertainty::UnreadInput => "unread_input",
+        }
+    }
+}
+
 /// The news that documents satisfy a join.
 #[derive(Clone, Debug)]
 pub struct Notification {
@@ -65,6 +81,18 @@ pub struct Notification {
     pub time: i64,
     /// What it tells of.
     pub kind: Kind,
+    /// For an absence the values of its equalities, and for a total those of its keys, in the order of the query.
+    pub key: Box<[Option<Arc<str>>]>,
+    /// Why it may be wrong.
+    pub uncertainty: Option<Uncertainty>,
+}
+
+/// The [`Notification::key`] of what was found for a subscription.
+pub(super) fn key_of(subscription: &Subscription, found: &Found) -> Box<[Option<Arc<str>>]> {
+    match &found.crossing {
+        Some(crossing) => crossing.keys().map(|key| Some(key.into())).collect(),
+        None => subscription.key_places.iter().map(|place| found.key[*place as usize].clone()).collect(),
+    }
 }
 
 /// A hash of a subscription and of what it is told of, equal in every process and on every machine.

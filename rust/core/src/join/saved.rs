@@ -3,6 +3,7 @@
 //! A saved state names the parts of its population by what they are, so it can go on with another population: after a
 //! restart, or with a later generation.
 
+use super::admission::UNKNOWN_CONTENT;
 use super::deadlines::{Frontiers, Numbered, Pauses};
 use super::doubts::Doubt;
 use super::meaning::continues;
@@ -10,6 +11,7 @@ use super::names::{Name, Names};
 use super::population::Population;
 use super::publish::Message;
 use super::state::{State, name_hash};
+use super::time::watermarks::Watermarks;
 use super::tuple::{Cell, NOT_POSTED, Part, Tuple};
 use super::upgrade::{Merger, Upgrade};
 use super::values::TupleId;
@@ -22,15 +24,17 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
-const MAGIC: &[u8; 8] = b"SDXJOIN4";
-/// The same without sections at its end. A state that has nothing to put there is written so.
+const MAGIC: &[u8; 8] = b"SDXJOIN5";
+/// The same with one watermark for all streams, and without the digests of documents. It has at least one section.
+const SINGLE_WATERMARK: &[u8; 8] = b"SDXJOIN4";
+/// The same without sections at its end.
 const WITHOUT_SECTIONS: &[u8; 8] = b"SDXJOIN3";
 /// The same layout, but the thresholds of blocks are part of the paths that it names, see [`Upgrade`].
 const AS_WRITTEN: &[u8; 8] = b"SDXJOIN2";
 /// The same content as that, without a checksum before it.
 const UNCHECKED: &[u8; 8] = b"SDXJOIN1";
-/// The seed of the checksum, so that a damaged mark does not pass for [`AS_WRITTEN`], whose seed is zero.
-const SEED: u64 = 3;
+/// The seed of the checksum, so that a damaged mark does not pass for that of an earlier format.
+const SEED: u64 = 5;
 const CHECKSUM_BYTES: usize = 16;
 /// The tags of sections.
 const WATCHES: u32 = 1;
@@ -40,15 +44,20 @@ const TOTALS: u32 = 3;
 const SINCE: u32 = 4;
 const PAUSES: u32 = 5;
 const FRONTIERS: u32 = 6;
+/// The documents that were late for some stream sets.
+const LATE_DOCUMENTS: u32 = 7;
+/// What follows the witnesses of a document, except in those of release 0.3.0 and earlier.
+const DIGEST_BYTES: usize = 8;
 
-/// The witnesses of a document; definitions are named by their numbers in the population.
-pub fn encode_witnesses(witnesses: &Witnesses<'_>) -> Vec<u8> {
+/// The witnesses of a document, and its digest; definitions are named by their numbers in the population.
+pub fn encode_witnesses(Message { witnesses, digest, .. }: &Message<'_>) -> Vec<u8> {
     let mut writer = Writer::default();
     write_witnesses(&mut writer, witnesses.tuples.iter(), &witnesses.unsearched);
+    writer.large(*digest);
     writer.bytes
 }
 
-/// [`encode_witnesses`] for some of a document's tuples.
+/// [`encode_witnesses`] for some of a document's tuples, without the digest.
 pub(super) fn write_witnesses<'w>(
     writer: &mut Writer,
     tuples: impl Iterator<Item = &'w UnitWitness<'w>> + Clone,
@@ -87,15 +96,18 @@ pub(super) fn read_text(reader: &mut Reader<'_>) -> Read<RootText> {
     Ok(RootText { xml: reader.text()?.into(), is_wrapped })
 }
 
-/// The witnesses that [`encode_witnesses`] wrote.
+/// The witnesses and the digest that [`encode_witnesses`] wrote.
 ///
 /// # Errors
 /// For bytes that it did not write, or that name parts which the population does not have.
-pub fn decode_witnesses<'b>(population: &Population, bytes: &'b [u8]) -> Read<Witnesses<'b>> {
-    if bytes.is_empty() {
-        return Ok(Witnesses::default());
-    }
+pub fn decode_witnesses<'b>(population: &Population, bytes: &'b [u8]) -> Read<(Witnesses<'b>, u64)> {
     let mut reader = Reader::new(bytes);
+    let witnesses =
+        if bytes.len() > DIGEST_BYTES { read_witnesses(population, &mut reader)? } else { Witnesses::default() };
+    Ok((witnesses, if reader.is_empty() { UNKNOWN_CONTENT } else { reader.large()? }))
+}
+
+fn read_witnesses<'b>(population: &Population, reader: &mut Reader<'b>) -> Read<Witnesses<'b>> {
     let parts = population.parts();
     let unsearched = reader.list(Reader::small)?;
     let tuples = reader.list(|reader| {
@@ -137,6 +149,7 @@ pub fn message<'b>(
     arrival: i64,
     witnesses: &'b [u8],
 ) -> Read<Message<'b>> {
+    let (witnesses, digest) = decode_witnesses(population, witnesses)?;
     Ok(Message {
         number,
         stream,
@@ -145,7 +158,8 @@ pub fn message<'b>(
         arrival,
         now: if arrival == i64::MAX { time } else { arrival },
         version: population.version(),
-        witnesses: decode_witnesses(population, witnesses)?,
+        digest,
+        witnesses,
     })
 }
 
@@ -223,29 +237,39 @@ pub fn save(state: &State, population: &Population) -> Vec<u8> {
         Numbered::Operand => parts.operands.get(id).map(|_| operands.number(id)),
     });
     state.doubts.iter().for_each(|doubt| doubt.write(&mut sections[1].1));
-    let mut magic = WITHOUT_SECTIONS;
-    let further = [(SINCE, since), (PAUSES, state.pauses.save()), (FRONTIERS, state.frontiers.save())];
+    let mut late = Writer::default();
+    for (number, id) in (0..).zip(&documents.order) {
+        if let Some(sets) = state.late_documents.get(id) {
+            late.small(number);
+            late.length(sets.len());
+            sets.iter().for_each(|set| late.large(*set));
+        }
+    }
+    let further =
+        [(SINCE, since), (PAUSES, state.pauses.save()), (FRONTIERS, state.frontiers.save()), (LATE_DOCUMENTS, late)];
     for (tag, section) in sections.into_iter().chain(further).filter(|(_, section)| !section.bytes.is_empty()) {
-        magic = MAGIC;
         body.small(tag);
         body.block(&section.bytes);
     }
     let mut out = Writer::default();
-    out.bytes.extend(magic);
+    out.bytes.extend(MAGIC);
     out.bytes.extend([0; CHECKSUM_BYTES]);
     out.large(population.version());
-    out.option(state.clock(), Writer::signed);
+    out.option(state.watermarks.clock(), Writer::signed);
+    out.block(&state.watermarks.save().bytes);
     out.length(population.len());
     for (_, subscription) in population.subscriptions().iter() {
         out.block(subscription.id.as_bytes());
         out.block(&subscription.identity());
         out.large(subscription.since);
     }
-    out.length(state.seen().count());
-    for (time, stream, id) in state.seen() {
-        out.signed(time);
-        out.option(stream, |writer, stream| writer.block(stream.as_bytes()));
+    let seen = state.seen();
+    out.length(seen.len());
+    for ((time, stream, id), digest) in seen {
+        out.signed(*time);
+        out.option(stream.as_deref(), |writer, stream| writer.block(stream.as_bytes()));
         out.block(id.as_bytes());
+        out.large(digest);
     }
     let mut names = Names::new(population);
     let list = |out: &mut Writer, all: Vec<Name>| {
@@ -278,7 +302,8 @@ fn checked(bytes: &[u8]) -> Read<&[u8]> {
     if let Some(content) = bytes.strip_prefix(UNCHECKED) {
         return Ok(content);
     }
-    let Some(rest) = [MAGIC, WITHOUT_SECTIONS, AS_WRITTEN].into_iter().find_map(|magic| bytes.strip_prefix(magic))
+    let formats = [(MAGIC, SEED), (SINGLE_WATERMARK, 3), (WITHOUT_SECTIONS, 3), (AS_WRITTEN, 0)];
+    let Some((rest, seed)) = formats.into_iter().find_map(|(magic, seed)| Some((bytes.strip_prefix(magic)?, seed)))
     else {
         return Err(Malformed(if bytes.starts_with(&MAGIC[..7]) && bytes > MAGIC.as_slice() {
             "this state of joins was saved by a newer release of Sardonyx: upgrade Sardonyx to restore it"
@@ -286,7 +311,6 @@ fn checked(bytes: &[u8]) -> Read<&[u8]> {
             "this is no saved state of joins (its first bytes are not \"SDXJOIN\" and a version)"
         }));
     };
-    let seed = if bytes.starts_with(AS_WRITTEN) { 0 } else { SEED };
     match rest.split_at_checked(CHECKSUM_BYTES) {
         Some((checksum, content)) if xxh3_128_with_seed(content, seed).to_le_bytes() == checksum => Ok(content),
         _ => Err(Malformed("the saved state of joins is damaged or cut off: its checksum does not match its content")),
@@ -321,7 +345,8 @@ pub struct Dropped {
 pub fn restore(state: &mut State, population: &mut Population, bytes: &[u8]) -> Result<Dropped, RestoreError> {
     let mut reader = Reader::new(checked(bytes).map_err(RestoreError::Header)?);
     let version = reader.large()?;
-    let clock = reader.option(Reader::signed)?;
+    let (clock, is_current) = (reader.option(Reader::signed)?, bytes.starts_with(MAGIC));
+    let watermarks = if is_current { Some(reader.block()?) } else { None };
     let known = reader.list(|reader| {
         let id = reader.text()?;
         Ok((id, reader.block()?, reader.large()?))
@@ -329,7 +354,8 @@ pub fn restore(state: &mut State, population: &mut Population, bytes: &[u8]) -> 
     let seen = reader.list(|reader| {
         let time = reader.signed()?;
         let stream = reader.option(Reader::text)?;
-        Ok((time, stream.map(Arc::from), Arc::from(reader.text()?)))
+        let identity = (time, stream.map(Arc::<str>::from), Arc::from(reader.text()?));
+        Ok((identity, if is_current { reader.large()? } else { UNKNOWN_CONTENT }))
     })?;
     let mut dropped = Dropped::default();
     let mut since: HashMap<&str, u64, FixedState> = HashMap::default();
@@ -368,7 +394,10 @@ pub fn restore(state: &mut State, population: &mut Population, bytes: &[u8]) -> 
     let at = |table: &[Option<u32>], number: u32| -> Read<Option<u32>> {
         table.get(number as usize).copied().ok_or(Malformed("a number leads nowhere"))
     };
-    state.start(clock, seen);
+    state.watermarks = Watermarks::restore(state.settings.lateness_us, clock, watermarks, population.stream_sets())?;
+    for (identity, digest) in seen {
+        state.seen.insert(state.watermarks.enter(identity.1.as_deref()), identity, digest);
+    }
     let mut entered: Vec<Option<u32>> = vec![None; documents.len()];
     let mut tuples: Vec<Option<TupleId>> = Vec::new();
     for _ in 0..reader.length()? {
@@ -433,13 +462,13 @@ pub fn restore(state: &mut State, population: &mut Population, bytes: &[u8]) -> 
         *table.get(number as usize)?
     };
     // The checksum does not cover the mark of the format, so that must agree with the content.
-    if reader.is_empty() == bytes.starts_with(MAGIC) {
+    if !is_current && reader.is_empty() == bytes.starts_with(SINGLE_WATERMARK) {
         return Err(Malformed("its end is not where its format has it").into());
     }
     while !reader.is_empty() {
         let (tag, section) = (reader.small()?, &mut Reader::new(reader.block()?));
         match tag {
-            WATCHES => state.read_watches(section, number)?,
+            WATCHES => state.read_watches(population, section, number)?,
             SINCE => {
                 while !section.is_empty() {
                     if let (Some(tuple), since) = (number(Numbered::Tuple, section.small()?), section.large()?) {
@@ -450,6 +479,13 @@ pub fn restore(state: &mut State, population: &mut Population, bytes: &[u8]) -> 
             DOUBTS => {
                 while !section.is_empty() {
                     state.doubts.insert(Doubt::read(section)?);
+                }
+            }
+            LATE_DOCUMENTS => {
+                while !section.is_empty() {
+                    let (number, sets) = (section.small()?, section.list(Reader::large)?);
+                    let document = entered.get(number as usize).copied().flatten();
+                    state.late_documents.extend(document.map(|document| (document, sets.into())));
                 }
             }
             PAUSES => state.pauses = Pauses::restore(section)?,

@@ -3,18 +3,24 @@
 use super::alike::SharedWitnesses;
 use super::deadlines::{Outages, Pauses};
 use super::joins::Joins;
-use super::passing::{Passing, Pending, pass};
+use super::passing::{Passing, Pending, Reach, pass};
 use super::population::{Population, Worker};
 use super::prefetch::{AHEAD, prefetch};
 use super::publish::{Message, Outcome, Wanted, publish};
 use super::saved::{Dropped, RestoreError, restore, save};
 use super::state::{Settings, State};
+use super::stream_sets::StreamSetId;
 use super::time::Clocks;
+use super::time::watermarks::Progress;
 use super::witnesses::{Published, Witnesses, witnesses};
-use crate::document::{Document, DocumentError, Limits};
-use crate::matcher::{DocumentInput, process_documents};
+use crate::document::{Content, Document, DocumentError, Limits};
+use crate::matcher::{DocumentInput, process_document, process_documents};
 use crate::subscriptions::{Subscriptions, View};
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use xxhash_rust::xxh3::xxh3_64;
+
+/// Something about each of some documents, with their numbers in the batch.
+type ByNumber<T> = Vec<(u32, T)>;
 
 /// A document to be published.
 #[derive(Clone, Copy, Debug)]
@@ -69,19 +75,33 @@ pub struct Extract {
 impl<'a> TakenApart<'a> {
     /// Adds a document with what a population has extracted from it.
     pub fn add(&mut self, population: &Population, given: &Given<'a>, extract: Result<Extract, DocumentError>) {
-        let Given { number, id, arrival, input: DocumentInput { stream, now, .. }, .. } = *given;
+        let Given { number, id, arrival, input: DocumentInput { stream, now, content, .. }, .. } = *given;
         let Extract { time: declared, witnesses } = match extract {
             Ok(extract) => extract,
             Err(error) => return self.unreadable.push((number, Unreadable::Document(error))),
         };
-        match given.time.map(Ok).or(declared).unwrap_or_else(|| Err("the document has no timestamp".into())) {
+        match timestamp(given.time, declared) {
             Ok(time) => {
-                let version = population.version();
-                self.messages.push(Message { number, stream, id, time, arrival, now, version, witnesses });
+                let (version, digest) = (population.version(), digest_of(content));
+                self.messages.push(Message { number, stream, id, time, arrival, now, version, digest, witnesses });
             }
             Err(reason) => self.unreadable.push((number, Unreadable::Timestamp(reason))),
         }
     }
+}
+
+/// A document's own timestamp, or else the one that its stream declares.
+fn timestamp(own: Option<i64>, declared: Option<Result<i64, String>>) -> Result<i64, String> {
+    own.map(Ok).or(declared).unwrap_or_else(|| Err("the document has no timestamp".into()))
+}
+
+/// A hash of a document's bytes, which is never [`UNKNOWN_CONTENT`](super::admission::UNKNOWN_CONTENT).
+fn digest_of(content: Content<'_>) -> u64 {
+    let bytes = match content {
+        Content::Bytes(bytes) => bytes,
+        Content::Text(text) => text.as_bytes(),
+    };
+    xxh3_64(bytes).max(1)
 }
 
 impl AsRef<Population> for View {
@@ -97,13 +117,14 @@ pub struct Session {
     state: Mutex<State>,
     figures: Mutex<Figures>,
     results: bool,
+    cost_limit: u64,
     clocks: Clocks,
 }
 
 /// Figures of a state, as they were after the last batch.
 #[derive(Clone, Debug, Default)]
 pub struct Figures {
-    /// Documents before it are late; none: there was no document yet.
+    /// The largest watermark; none: there was no document yet.
     pub watermark: Option<i64>,
     /// The largest timestamp of a document.
     pub clock: Option<i64>,
@@ -140,16 +161,34 @@ impl Figures {
             ("join_decision_clears", decisions.clears),
         ];
         counts.extend(state.totals.counts());
-        Figures { watermark: state.watermark(), clock: state.clock(), next_deadline: state.first_due(), counts }
+        let (watermark, clock) = (state.watermarks.highest(), state.watermarks.clock());
+        Figures { watermark, clock, next_deadline: state.first_due(), counts }
     }
+}
+
+/// The time of one stream set, for a runner that advances it.
+#[derive(Clone, Debug)]
+pub struct StreamSetFigures {
+    /// The stream set.
+    pub id: StreamSetId,
+    /// The streams that its documents may come from; None stands for every stream.
+    pub streams: Vec<Option<String>>,
+    /// The largest timestamp of these streams.
+    pub clock: Option<i64>,
+    /// Its watermark.
+    pub watermark: Option<i64>,
+    /// Its earliest due time.
+    pub next_deadline: Option<i64>,
+    /// Whether any of its queries is an absence.
+    pub has_absences: bool,
 }
 
 impl Session {
     /// An empty state.
     pub fn new(settings: Settings, clocks: Clocks) -> Session {
-        let results = settings.results;
+        let Settings { results, cost_limit, .. } = settings;
         let state = State::new(settings);
-        Session { figures: Mutex::new(Figures::of(&state)), state: Mutex::new(state), results, clocks }
+        Session { figures: Mutex::new(Figures::of(&state)), state: Mutex::new(state), results, cost_limit, clocks }
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -275,6 +314,49 @@ impl Session {
         (view, outcome)
     }
 
+    /// Replaces the progress of the inputs that are not caught up; returns whether that is a change.
+    pub fn report_progress(&self, joins: &Joins, progress: Vec<Progress>) -> bool {
+        let mut state = self.lock();
+        state.follow(&joins.snapshot());
+        state.watermarks.report(progress)
+    }
+
+    /// Says whether the runner advances each stream set by itself; see [`Settings::has_clock`].
+    pub fn use_clock(&self, has_clock: bool) {
+        self.lock().settings.has_clock = has_clock;
+    }
+
+    /// The time of each stream set, by ascending id.
+    pub fn stream_sets(&self, joins: &Joins) -> Vec<StreamSetFigures> {
+        let (mut state, population) = (self.lock(), joins.snapshot());
+        state.follow(&population);
+        let watermarks = &state.watermarks;
+        let all = watermarks.sets().iter().map(|set| StreamSetFigures {
+            id: set.id,
+            streams: watermarks.inputs(set).map(|stream| stream.map(str::to_owned)).collect(),
+            clock: set.clock(),
+            watermark: Some(watermarks.of(set.id)).filter(|watermark| *watermark > i64::MIN),
+            next_deadline: state.first_due_of(set.id),
+            has_absences: population.stream_sets().has_absences(set.id),
+        });
+        all.collect()
+    }
+
+    /// Reads the timestamps of documents as joins do, without touching the state. Gives the documents that have a
+    /// timestamp, and the others, by number.
+    pub fn timestamps(&self, limits: &Limits, given: &[Given<'_>]) -> (ByNumber<i64>, ByNumber<Unreadable>) {
+        let (mut dated, mut unreadable) = (Vec::new(), Vec::new());
+        for Given { number, input, time, .. } in given {
+            let declared = |document: &Document| self.clocks.read(document, input.stream, self.cost_limit);
+            let declared = process_document(input, limits, declared).map_err(Unreadable::Document);
+            match declared.and_then(|declared| timestamp(*time, declared).map_err(Unreadable::Timestamp)) {
+                Ok(time) => dated.push((*number, time)),
+                Err(reason) => unreadable.push((*number, reason)),
+            }
+        }
+        (dated, unreadable)
+    }
+
     /// Begins and ends pauses, and moves frontiers; returns whether that is a change.
     pub fn pause(&self, joins: &Joins, outages: &Outages) -> bool {
         self.lock().pause(&joins.snapshot(), outages)
@@ -290,9 +372,9 @@ impl Session {
         self.lock().next_due(&joins.snapshot())
     }
 
-    /// How many timers are due before a time, counted up to `most`.
-    pub fn due_before(&self, time: i64, most: usize) -> usize {
-        self.lock().timers().iter().take(most).take_while(|timer| timer.due < time).count()
+    /// How many timers an advance would fire, counted up to `most`.
+    pub fn due_within(&self, reach: Reach<'_>, most: usize) -> usize {
+        self.lock().due_within(reach, most)
     }
 
     /// How many things a subscription waits for, and the first `limit` of them, earliest first.
@@ -303,8 +385,9 @@ impl Session {
 
     /// The state and what it means, as bytes.
     pub fn save(&self, joins: &Joins) -> Vec<u8> {
-        let state = self.lock();
-        save(&state, &joins.snapshot())
+        let (mut state, population) = (self.lock(), joins.snapshot());
+        state.follow(&population);
+        save(&state, &population)
     }
 
     /// Goes on where a saved state was.

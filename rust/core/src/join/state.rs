@@ -1,17 +1,22 @@
 //! The state: what was published and may still join, and what a new document joins with.
 
+use super::admission::{Identity, Lateness, Seen};
 use super::buckets::Shard;
 use super::budget::{Payer, Purse};
 use super::deadlines::{Frontiers, Pauses, Watches};
 use super::doubts::Doubts;
-use super::flows::Flows;
+use super::expiry::Expiry;
+use super::flows::{Flows, last_stream};
 use super::frequent::{FREQUENT_BYTES, Frequent};
 use super::node_choice::Given;
 use super::parts::SourceId;
 use super::population::Population;
+use super::results::Uncertainty;
 use super::sets::{Classes, Decisions};
 use super::slab::Slab;
-use super::timers::Timers;
+use super::stream_sets::StreamSetId;
+use super::time::timers::Timers;
+use super::time::watermarks::{StreamSlot, Watermarks};
 use super::totals::{Crossing, Ledger, Rows};
 use super::tuple::{Cell, DocumentEntry, DocumentId, Head, NOT_POSTED, Part, Tuple};
 use super::values::{Posting, TupleId, ValueId, Values, kept_length};
@@ -19,8 +24,7 @@ use super::witnesses::{Binding, RootText, UnitWitness, Witness};
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashTable};
 use smallvec::SmallVec;
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
+use std::collections::BTreeMap;
 use std::hash::BuildHasher;
 use std::sync::Arc;
 
@@ -29,6 +33,9 @@ use std::sync::Arc;
 pub struct Settings {
     /// How far a timestamp may lie behind the largest one seen, in microseconds.
     pub lateness_us: i64,
+    /// Whether the runner advances the time of each stream set while no document comes. Otherwise a document fires the
+    /// timers of all stream sets.
+    pub has_clock: bool,
     /// How far a timestamp may lie ahead of its document's arrival, in microseconds.
     pub ahead_us: i64,
     /// The same for single streams.
@@ -43,17 +50,6 @@ pub struct Settings {
     pub cost_limit: u64,
 }
 
-/// Whether a document is heard.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Admission {
-    /// It is new, and in time.
-    Fresh,
-    /// Stream, id and timestamp have been seen before.
-    Repetition,
-    /// Its timestamp is before the watermark, which this is.
-    Late(i64),
-}
-
 /// A document taken apart.
 #[derive(Debug)]
 pub struct Arrived<'a> {
@@ -65,14 +61,20 @@ pub struct Arrived<'a> {
     pub time: i64,
     /// The version of the population by which it was taken apart.
     pub version: u64,
+    /// A hash of its content.
+    pub digest: u64,
+    /// The slot of its stream.
+    pub slot: StreamSlot,
+    /// The joins for which it is late, if there are any.
+    pub lateness: Option<Lateness>,
     /// Its tuples.
     pub tuples: Vec<UnitWitness<'a>>,
 }
 
 impl Arrived<'_> {
     /// What a repetition has in common with it.
-    fn key(&self) -> (i64, Name) {
-        (self.time, (self.stream.clone(), self.id.clone()))
+    pub(super) fn identity(&self) -> Identity {
+        (self.time, self.stream.clone(), self.id.clone())
     }
 }
 
@@ -120,6 +122,10 @@ pub struct Found {
     pub nodes: Given,
     /// What a total has found, in place of documents and nodes.
     pub crossing: Option<Arc<Crossing>>,
+    /// For an absence, the values that the edges of its query compare. A value that is kept only as a hash is None.
+    pub key: Box<[Option<Arc<str>>]>,
+    /// Why it may be wrong.
+    pub uncertainty: Option<Uncertainty>,
 }
 
 impl Found {
@@ -168,9 +174,10 @@ const VALUE_BYTES: usize = 128;
 /// A tuple that is kept until this time is in no postings, so that no other tuple finds it.
 pub(super) const UNSEEN: i64 = i64::MIN + 1;
 
-type Name = (Option<Arc<str>>, Arc<str>);
-
-/// The state.
+/// The buffered tuples, timers and aggregates of all joins.
+///
+/// One thread changes the state, one document or timer at a time. A tuple expires when the watermark of the slowest
+/// reader of its stream has passed its longest window, unless a watch still needs the tuple.
 #[derive(Debug)]
 pub struct State {
     pub(super) settings: Settings,
@@ -194,11 +201,11 @@ pub struct State {
     pub(super) frontiers: Frontiers,
     pub(super) doubts: Doubts,
     pub(super) totals: Ledger,
-    expiry: BinaryHeap<Reverse<(i64, TupleId, u64)>>,
-    /// Documents that are not late when they come again.
-    seen: BTreeSet<(i64, Name)>,
-    /// The largest timestamp of a document, where it was not ahead of its arrival.
-    clock: Option<i64>,
+    pub(super) watermarks: Watermarks,
+    pub(super) expiry: Expiry,
+    pub(super) seen: Seen,
+    /// The kept documents that were late for some stream sets, each with these stream sets, sorted.
+    pub(super) late_documents: HashMap<DocumentId, SmallVec<[StreamSetId; 2]>, FixedState>,
     /// The documents by the hash of their names.
     names: HashTable<DocumentId>,
     /// Set if this is one of several buckets.
@@ -207,9 +214,7 @@ pub struct State {
     unit_bytes: usize,
     /// What is taken of these by what chains have found.
     found_bytes: usize,
-    /// Documents that were heard since [`State::begin`].
-    heard: Vec<(i64, Name)>,
-    /// The tuples that were kept since then, and that watches have yet to see; by ascending serial.
+    /// The tuples that were kept since [`State::begin`], and that watches have yet to see; by ascending serial.
     pub(super) fresh: Vec<(u64, TupleId)>,
 }
 
@@ -224,6 +229,7 @@ impl State {
     /// An empty state.
     pub fn new(settings: Settings) -> State {
         State {
+            watermarks: Watermarks::new(settings.lateness_us),
             settings,
             documents: Slab::default(),
             tuples: Slab::default(),
@@ -243,15 +249,14 @@ impl State {
             frontiers: Frontiers::default(),
             doubts: Doubts::default(),
             totals: Ledger::default(),
-            expiry: BinaryHeap::new(),
-            seen: BTreeSet::new(),
-            clock: None,
+            expiry: Expiry::default(),
+            seen: Seen::default(),
+            late_documents: HashMap::default(),
             names: HashTable::new(),
             shard: None,
             serial: 0,
             unit_bytes: 0,
             found_bytes: 0,
-            heard: Vec::new(),
             fresh: Vec::new(),
         }
     }
@@ -261,9 +266,9 @@ impl State {
         &self.settings
     }
 
-    /// The watermark: documents before it are late. None: there was no document yet.
-    pub fn watermark(&self) -> Option<i64> {
-        self.clock.map(|clock| clock.saturating_sub(self.settings.lateness_us))
+    /// The watermarks.
+    pub fn watermarks(&self) -> &Watermarks {
+        &self.watermarks
     }
 
     /// Counters.
@@ -309,7 +314,7 @@ impl State {
 
     /// Begins something that can be undone as long as the watermark does not move.
     pub fn begin(&mut self) -> Mark {
-        self.heard.clear();
+        self.seen.begin();
         Mark { serial: self.serial, counters: self.counters }
     }
 
@@ -334,88 +339,19 @@ impl State {
         let tuples = self.tuples.iter().filter(|(_, tuple)| tuple.serial > mark.serial);
         let later: Vec<TupleId> = tuples.map(|(id, _)| id).collect();
         later.into_iter().for_each(|id| self.expire(id));
-        self.expiry.retain(|Reverse((_, _, serial))| *serial <= mark.serial);
-        for key in std::mem::take(&mut self.heard) {
-            self.seen.remove(&key);
-        }
+        self.expiry.truncate(mark.serial);
+        self.seen.undo();
         self.counters = mark.counters;
-    }
-
-    /// Whether a document is to be heard; counts those that are not.
-    pub fn admit(&mut self, arrived: &Arrived<'_>) -> Admission {
-        if let Some(watermark) = self.watermark()
-            && arrived.time < watermark
-        {
-            self.counters.late += 1;
-            return Admission::Late(watermark);
-        }
-        if self.seen.last().is_some_and(|(last, _)| *last >= arrived.time) && self.seen.contains(&arrived.key()) {
-            self.counters.repetitions += 1;
-            return Admission::Repetition;
-        }
-        Admission::Fresh
-    }
-
-    /// Begins a batch of documents that arrive now. The clock is not ahead of that, unless the machine's own clock was
-    /// wrong for a while; then it is set right, or everything would be late until that time has come.
-    pub fn arrive(&mut self, now: i64) {
-        if self.clock.is_some_and(|clock| clock.saturating_sub(now) > self.settings.ahead_us) {
-            self.clock = Some(now);
-        }
     }
 
     /// A document's timestamp, and how far it moves the clock.
     pub(super) fn stamped(&self, time: i64, arrival: i64) -> (i64, i64) {
-        stamped(self.clock, time, arrival)
-    }
-
-    /// Ends a batch of documents whose largest timestamp is this: moves the watermark, and lets go what it passed.
-    pub fn advance(&mut self, time: i64) {
-        if self.clock.is_some_and(|clock| clock >= time) {
-            return;
-        }
-        self.clock = Some(time);
-        let Some(watermark) = self.watermark() else { return };
-        while self.seen.first().is_some_and(|(time, _)| *time < watermark) {
-            self.seen.pop_first();
-        }
-        while let Some(Reverse((until, tuple, serial))) = self.expiry.peek().copied() {
-            if until >= watermark {
-                break;
-            }
-            self.expiry.pop();
-            if self.tuples.get(tuple).is_none_or(|kept| kept.serial != serial) {
-                continue;
-            }
-            if self.watches.is_pinned(tuple) {
-                self.watches.hold_outlived(tuple);
-                self.release_unpinned();
-            } else {
-                self.counters.expired += 1;
-                self.expire(tuple);
-            }
-        }
-        self.end_watches(watermark);
-        if !self.doubts.is_empty() {
-            self.doubts.expire(self.fired_until(watermark).saturating_sub(self.pauses.longest_delay(watermark)));
-        }
-        self.totals.expire(watermark, &mut self.timers);
-    }
-
-    /// The largest timestamp of a document, as far as it had come.
-    pub(super) fn clock(&self) -> Option<i64> {
-        self.clock
-    }
-
-    /// Documents that are not late when they come again: timestamp, stream and id.
-    pub(super) fn seen(&self) -> impl Iterator<Item = (i64, Option<&str>, &str)> {
-        self.seen.iter().map(|(time, (stream, id))| (*time, stream.as_deref(), &**id))
+        stamped(self.watermarks.clock(), time, arrival)
     }
 
     /// The tuples, oldest first, with the last watermark at which more than watches need them (`i64::MAX`: always).
     pub(super) fn kept(&self) -> impl Iterator<Item = (i64, TupleId, &Tuple)> {
-        let ends: HashMap<u64, i64, FixedState> =
-            self.expiry.iter().map(|Reverse((until, _, serial))| (*serial, *until)).collect();
+        let ends: HashMap<u64, i64, FixedState> = self.expiry.iter().collect();
         let mut tuples: Vec<(TupleId, &Tuple)> = self.tuples.iter().collect();
         tuples.sort_unstable_by_key(|(_, tuple)| tuple.serial);
         tuples.into_iter().map(move |(id, tuple)| {
@@ -423,12 +359,6 @@ impl State {
             let without_end = if self.watches.is_outlived(id) { outlived } else { i64::MAX };
             (ends.get(&tuple.serial).copied().unwrap_or(without_end), id, tuple)
         })
-    }
-
-    /// Takes over the clock and what was seen of another state.
-    pub(super) fn start(&mut self, clock: Option<i64>, seen: Vec<(i64, Option<Arc<str>>, Arc<str>)>) {
-        self.clock = clock;
-        self.seen = seen.into_iter().map(|(time, stream, id)| (time, (stream, id))).collect();
     }
 
     /// A tuple of another state.
@@ -530,6 +460,11 @@ impl State {
         self.classes.release(tuple.class);
     }
 
+    /// The watermark of the slowest reader of a source's stream.
+    pub(super) fn retained_from(&self, population: &Population, source: SourceId) -> i64 {
+        self.watermarks.slowest_reader(self.watermarks.slot(last_stream(population, source))).unwrap_or(i64::MIN)
+    }
+
     /// Keeps a tuple as long as something may join with it.
     pub(super) fn keep(&mut self, population: &Population, tuple: Tuple) {
         let stored_until = self.shard.as_ref().and_then(|shard| shard.timed_until(&tuple));
@@ -540,7 +475,7 @@ impl State {
             let (serial, id) = (tuple.serial, self.keep_until(population, tuple, until));
             return self.fresh.push((serial, id));
         }
-        match until.filter(|until| self.watermark().is_none_or(|watermark| watermark <= *until)) {
+        match until.filter(|until| self.retained_from(population, tuple.source) <= *until) {
             Some(until) if until < self.horizon => {
                 self.counters.expired += 1;
                 self.discard(tuple);
@@ -584,7 +519,7 @@ impl State {
         self.unit_bytes += bytes;
         self.newest = self.newest.max(time);
         if until < i64::MAX {
-            self.expiry.push(Reverse((until, id, serial)));
+            self.expiry.push(self.watermarks.slot(last_stream(population, self.tuples[id].source)), until, id, serial);
         }
         id
     }
@@ -623,6 +558,9 @@ impl State {
     fn remove(&mut self, document: DocumentId) {
         let Some(entry) = self.documents.remove(document) else { return };
         self.unit_bytes -= entry.memory_bytes();
+        if !self.late_documents.is_empty() {
+            self.late_documents.remove(&document);
+        }
         let hash = name_hash(entry.stream.as_deref(), &entry.id);
         if let Ok(place) = self.names.find_entry(hash, |other| *other == document) {
             place.remove();
@@ -641,7 +579,11 @@ impl State {
 
     /// Puts down a document that has tuples.
     pub(super) fn enter(&mut self, arrived: &Arrived<'_>) -> DocumentId {
-        self.enter_named(arrived.stream.clone(), arrived.id.clone(), arrived.time)
+        let document = self.enter_named(arrived.stream.clone(), arrived.id.clone(), arrived.time);
+        if let Some(lateness) = &arrived.lateness {
+            self.late_documents.insert(document, lateness.sets.clone());
+        }
+        document
     }
 
     /// The number of a document, which is entered if it is not there.
@@ -672,15 +614,8 @@ impl State {
         }
     }
 
-    /// Remembers that a document was heard.
-    pub(super) fn note(&mut self, arrived: &Arrived<'_>) {
-        self.counters.documents += 1;
-        self.heard.push(arrived.key());
-        self.seen.insert(arrived.key());
-    }
-
     /// What a document will take, as far as it can be known before it is looked at.
-    pub(super) fn estimate(&self, population: &Population, arrived: &Arrived<'_>) -> usize {
+    pub(super) fn estimate(&self, population: &Population, id: &str, tuples: &[UnitWitness<'_>]) -> usize {
         let tuple = |tuple: &UnitWitness<'_>| {
             let values: usize = tuple.values.iter().map(|witness| kept_length(&witness.value) + VALUE_BYTES).sum();
             let text = tuple.text.as_ref().map_or(0, |text| text.xml.len());
@@ -692,8 +627,13 @@ impl State {
                 + text
                 + tuple.bindings.len() * size_of::<Binding>()
         };
-        let tuples: usize = arrived.tuples.iter().map(tuple).sum();
-        tuples + size_of::<DocumentEntry>() + arrived.id.len() + 16
+        let tuples: usize = tuples.iter().map(tuple).sum();
+        tuples + size_of::<DocumentEntry>() + id.len() + 16
+    }
+
+    /// Whether a document fits, as far as that can be known before it is looked at.
+    pub(super) fn has_room(&self, population: &Population, id: &str, tuples: &[UnitWitness<'_>]) -> bool {
+        tuples.is_empty() || self.memory_bytes() + self.estimate(population, id, tuples) <= self.settings.state_bytes
     }
 }
 

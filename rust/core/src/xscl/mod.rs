@@ -9,6 +9,7 @@ mod conditions;
 pub mod error;
 mod lexer;
 mod operators;
+pub mod outline;
 pub mod parser;
 mod patterns;
 mod totals;

@@ -106,8 +106,8 @@ pub(crate) fn join_in_step<'py>(
         Ok((count, tables.collect::<Result<Vec<_>, Failed>>()?))
     })?;
     let answers = PyDict::new(py);
-    for (reader, view, (tables, repetitions)) in found {
-        let answer = outcome_dict(py, tables, repetitions)?;
+    for (reader, view, tables) in found {
+        let answer = outcome_dict(py, tables)?;
         answer.set_item("view", View(view))?;
         answers.set_item(reader, answer)?;
     }

@@ -6,29 +6,51 @@ use crate::index::{Index, View};
 use crate::matches::ErrorTable;
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
-use sardonyx_core::join::passing::Passing;
+use sardonyx_core::join::passing::{Passing, Reach};
 use sardonyx_core::join::publish::Wanted;
-use sardonyx_core::join::timers::Until;
+use sardonyx_core::join::time::watermarks::Progress;
+use std::sync::Arc;
 
 /// How many things a subscription waits for, and of the first ones the document ids and the due time.
 pub(super) type Pending = (usize, Vec<(Vec<String>, i64)>);
+
+/// For each input that is not caught up: its stream, how far it has been read, and whether it holds the watermark.
+pub(crate) type Inputs = Vec<(Option<String>, Option<i64>, bool)>;
+
+/// A stream set's id, streams, largest timestamp, watermark and earliest due time, and whether it has absences.
+pub(super) type StreamSet = (u64, Vec<Option<String>>, Option<i64>, Option<i64>, Option<i64>, bool);
+
+pub(crate) fn progress_of(inputs: Inputs) -> Vec<Progress> {
+    let progress = |(stream, time, holds): (Option<String>, Option<i64>, bool)| Progress {
+        stream: stream.map(Arc::from),
+        time: time.unwrap_or(i64::MIN),
+        holds,
+    };
+    inputs.into_iter().map(progress).collect()
+}
+
+/// The ids of stream sets, as [`Reach::Advance`] takes them.
+pub(super) fn sorted(mut ids: Vec<u64>) -> Vec<u64> {
+    ids.sort_unstable();
+    ids
+}
 
 impl JoinState {
     pub(super) fn advanced<'py>(
         &self,
         py: Python<'py>,
         index: &Index,
-        [time, now]: [i64; 2],
-        held: &[String],
+        reach: Reach<'_>,
+        now: i64,
         limit: usize,
     ) -> PyResult<Bound<'py, PyDict>> {
         let wanted = Wanted { counts_only: false, output_bytes: index.output_bytes() };
-        let passing = Passing { until: Until::Advance(time), number: 0, now, held, limit, wanted };
-        let (view, (tables, repetitions)) = work(py, || {
+        let passing = Passing { reach, number: 0, now, limit, wanted };
+        let (view, tables) = work(py, || {
             let (view, outcome) = self.session.advance(index.subscriptions(), passing);
             Ok((view, outcome_tables(outcome, ErrorTable::default())?))
         })?;
-        let dict = outcome_dict(py, tables, repetitions)?;
+        let dict = outcome_dict(py, tables)?;
         dict.set_item("view", View(view))?;
         Ok(dict)
     }

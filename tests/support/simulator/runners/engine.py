@@ -5,6 +5,7 @@ from datetime import timedelta
 from pathlib import Path
 
 from sardonyx import Broker, BrokerSettings, JoinSettings
+from sardonyx.joins.progress import InputProgress
 from sardonyx.model import to_microseconds
 from tests.support.simulator import delivery
 from tests.support.simulator.disturbances import Edit, Restart
@@ -35,13 +36,18 @@ class _Run:
         self._world, self._outcome = scenario.world, Outcome()
         self._is_together, self._advances = scenario.seed % 2 == 0, scenario.seed % 4 < 2
         self._queries = {query.id: query for query in self._world.queries}
-        self._broker = self._new_broker()
+        self._broker, self._largest = self._new_broker(), {}
 
     def publish(self, batch):
         # A batch that counts as a whole may list its inputs one after the other.
         events = sorted(batch.events, key=lambda event: event.input) if self._is_together else batch.events
-        self._report_progress(batch.behind)
+        # One by one, an input is behind until its last event of the batch has been joined.
+        unread = {} if self._is_together else {event.input: self._largest.get(event.input) for event in events}
+        self._report_progress(batch.behind | unread)
         self._note(self._broker.publish_many([event.document for event in events], together=self._is_together))
+        self._report_progress(batch.behind)
+        for event in events:
+            self._largest[event.input] = max(event.second, self._largest.get(event.input, event.second))
 
     def restart(self):
         with tempfile.TemporaryDirectory() as folder:
@@ -65,7 +71,7 @@ class _Run:
         self._broker.unregister(self._queries.keys() - {query.id for query in self._world.queries})
         # The state of a removed join may stay until its window ends.
         for second in (end, end + 1000):
-            self.publish(delivery.Batch(second, self._world.closing_events(second), {}))
+            self._note(self._broker.publish_many([event.document for event in self._world.closing_events(second)]))
         if self._advances:
             self._outcome.notifications = notified
         self._outcome.left_over = left_over(self._broker.stats())
@@ -79,10 +85,6 @@ class _Run:
         return broker
 
     def _report_progress(self, behind):
-        if not hasattr(getattr(self._broker, "joins", None), "report_progress"):
-            return
-        from sardonyx.joins.progress import InputProgress
-
         self._broker.joins.report_progress(
             [
                 InputProgress(
@@ -100,6 +102,13 @@ class _Run:
 
 
 def _notified(each):
-    """A `Notification` cannot say that it is uncertain."""
     documents = each.documents or (each.document_id,)
-    return Notified(each.notification_id, each.subscription_id, each.kind, documents, each.result, each.due)
+    return Notified(
+        each.notification_id,
+        each.subscription_id,
+        each.kind,
+        documents,
+        each.result,
+        each.due,
+        each.uncertainty is not None,
+    )

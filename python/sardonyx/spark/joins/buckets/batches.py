@@ -1,7 +1,7 @@
 """What a stream decides for the joins of each micro-batch, recorded before it runs so that a replay decides the same.
 
-sardonyx-buckets/batch-N.json    generation, plan, settings, number of buckets, arrival time and advance of batch N,
-                                 the repairs of the state that are `due` before it, and those that it has `left`
+sardonyx-buckets/batch-N.json    generation, plan, settings, number of buckets, arrival time, advance and progress of
+                                 batch N, the repairs of the state that are `due` before it, and those it has `left`
 sardonyx-buckets/plan-HASH.bin   each join's key, and since when it has run; a plan inherits from the one before
 
 Repairs are `moved`, the joins whose state goes to the serial bucket, and `void`, the marks of duplicates whose units
@@ -13,14 +13,15 @@ from __future__ import annotations
 import hashlib
 import logging
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any
 
 from sardonyx import _core
 from sardonyx.errors import JoinStateError, SardonyxError
 from sardonyx.generations import Generation
-from sardonyx.joins.restarts import dropped_state_warnings
+from sardonyx.joins.progress import InputProgress
+from sardonyx.joins.restarts import changed_joins, dropped_state_warnings
 from sardonyx.system.storage import Folder
 
 __all__ = ["RETAINED_BATCHES", "BatchLog"]
@@ -49,13 +50,14 @@ class BatchLog:
         self._serial: set[str] = set()
 
     def record(
-        self, batch_id: int, offsets: bytes | None, generation: Generation, buckets: int, advance_us: int | None = None
-    ) -> dict[str, Any]:
+        self, batch_id: int, offsets: bytes | None, generation: Generation, buckets: int, advance_us: int | None = None,
+        progress: Sequence[InputProgress] = (),
+    ) -> dict[str, Any]:  # fmt: skip
         """The record of a batch; its `plan` is None until the first join. `buckets` counts for a new stream only."""
         # Spark does not fsync its log, so after a power cut a batch id may name other documents.
         identity = {"content_hash": generation.content_hash, "offsets": _digest(offsets or b"")}
         if (found := self._read(batch_id)) is not None and identity.items() <= found.items():
-            return {"due": {}, "advance_us": None} | found
+            return {"due": {}, "advance_us": None, "progress": ()} | found
         before = self._read(batch_id - 1) or {}
         if batch_id > 0 and not before:
             if not self._allow_state_loss:
@@ -67,7 +69,7 @@ class BatchLog:
             if moved:
                 due["moved"] = sorted({*due.get("moved", ()), *moved})
         record = {"plan": plan, "buckets": before.get("buckets", buckets), "settings": self._settings, **identity}
-        record |= {"arrival_us": time.time_ns() // 1000, "advance_us": advance_us, "due": due}
+        record |= {"arrival_us": time.time_ns() // 1000, "advance_us": advance_us, "progress": progress, "due": due}
         self._folder.write_json(f"batch-{batch_id}.json", record)
         self._clean(batch_id)
         return record
@@ -94,9 +96,7 @@ class BatchLog:
             saved = _core.JoinPlan(earlier, saved, may_change=True).saved
         plan = _core.JoinPlan(index, saved, may_change=True, lost=batch_id)
         if earlier is not None:
-            empty = _core.JoinState(**self._settings)
-            changed, _ = empty.restore(index, empty.save(earlier))
-            for warning in dropped_state_warnings(changed, ()):
+            for warning in dropped_state_warnings(changed_joins(earlier, index), ()):
                 _LOG.warning("batch %s: %s", batch_id, warning)
         if new := [(name, reason) for name, reason in plan.serial if name not in self._serial]:
             _LOG.warning("joins that run in one task: %s; the first, %r, because %s", len(new), *new[0])

@@ -16,6 +16,7 @@ from pyspark.sql import SparkSession
 
 from sardonyx.spark.joins.buckets.segments import STATE_NAME, BucketState, scratch_directory
 from sardonyx.spark.joins.buckets.task import SERIAL, BucketTask
+from sardonyx.spark.jvm import query_with_id
 
 if TYPE_CHECKING:
     from pyspark import Broadcast
@@ -25,8 +26,7 @@ __all__ = ["carried_segments", "running_checkpoint"]
 
 def running_checkpoint(spark: SparkSession, query_id: str) -> str:
     """The `checkpointLocation` of a running query, as Spark has resolved it."""
-    key = getattr(spark._jvm, "java.util.UUID").fromString(query_id)
-    return str(spark._jsparkSession.sharedState().activeStreamingQueries()[key].resolvedCheckpointRoot())
+    return str(query_with_id(spark, query_id).resolvedCheckpointRoot())
 
 
 def carried_segments(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Any
@@ -11,6 +12,7 @@ import numpy as np
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql.types import LongType, StructField, StructType
 
+from sardonyx.joins.output import JoinWarning
 from sardonyx.spark.joins.buckets.task import REPEATED, REPORT, UNIQUE, unpack
 from sardonyx.spark.schemas import JOINED_WITH_KIND
 
@@ -23,6 +25,7 @@ __all__ = [
     "next_deadline",
     "repairs_left",
     "void_marks",
+    "warnings_of",
 ]
 
 DEFAULT_BUCKETS = 200
@@ -79,6 +82,18 @@ def next_deadline(reports: Sequence[Mapping[str, Any]]) -> int | None:
 def latest_time(reports: Sequence[Mapping[str, Any]]) -> int | None:
     """The latest event time that the buckets have seen, in microseconds."""
     return max((report["clock_us"] for report in reports if report["clock_us"] is not None), default=None)
+
+
+def warnings_of(reports: Sequence[Mapping[str, Any]]) -> Counter[JoinWarning]:
+    """The warnings of all buckets. Each bucket names one subject for each kind, which stands for all of them."""
+    return sum(
+        (
+            Counter({JoinWarning(kind, subject): count})
+            for report in reports
+            for kind, subject, count in report["warnings"]
+        ),
+        Counter(),
+    )
 
 
 def repairs_left(due: Mapping[str, Any], reports: Sequence[Mapping[str, Any]]) -> Mapping[str, Any]:

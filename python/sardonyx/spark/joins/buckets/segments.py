@@ -1,8 +1,8 @@
 """The state of one bucket of a stream: immutable segments in Spark's state store, cached as files on the executor.
 
-The store maps names to bytes. `head` is JSON with the clock, how far deadlines have fired, the counters and the list of
-segments. A segment is named by its checksum, and stored as compressed pieces `<checksum>/<number>`. Spark commits all
-changes of a batch atomically.
+The store maps names to bytes. `head` is JSON with the watermarks, how far deadlines have fired, the counters and the
+list of segments. A segment is named by its checksum, and stored as compressed pieces `<checksum>/<number>`. Spark
+commits all changes of a batch atomically.
 """
 
 from __future__ import annotations
@@ -28,7 +28,8 @@ __all__ = ["STATE_NAME", "BucketState", "byte_array", "scratch_directory"]
 STATE_NAME = "sardonyx"
 """The name of the map in Spark's state store."""
 
-FORMAT = 1
+FORMAT = 2
+"""Format 1, of release 0.3.0 and earlier, has one watermark for all streams."""
 PIECE_BYTES = 2 * 1024 * 1024
 """Part of the format."""
 
@@ -55,7 +56,7 @@ class _Entry(TypedDict):
     bytes: int
     units: int
     since_us: int
-    """The watermark when it was written."""
+    """The lowest watermark when it was written."""
     until_us: int
 
 
@@ -80,8 +81,7 @@ class BucketState:
         self._head: dict[str, Any] = empty if stored is None else json.loads(stored[0])
         if self._head["format"] > FORMAT:
             raise JoinStateError("a newer release of Sardonyx wrote this join state: upgrade it on the executors")
-        self.clock_us: int | None = self._head["clock_us"]
-        self.fired: dict[str, int] | None = self._head.get("fired")
+        self._fired: dict[str, Any] | None = self._head.get("fired")
         """How far deadlines have fired, as `JoinBucket.finish` gave it; None while no join has deadlines."""
         self._entries: dict[str, _Entry] = dict(self._head["segments"])
         self._new: dict[str, pa.Buffer] = {}
@@ -93,42 +93,46 @@ class BucketState:
         """All segments, memory-mapped."""
         return [self._open(name) for name in self._entries]
 
-    def watermark_us(self, lateness_us: int) -> int:
-        """The watermark from which records are needed after the last batch."""
-        return _needed_from(_watermark(self.clock_us, lateness_us), self.fired)
+    def time(self, plan: _core.JoinPlan, lateness_us: int) -> _core.JoinTime:
+        """The watermarks after the last batch, how far deadlines have fired, and which records are still needed."""
+        saved = self._head.get("watermarks")
+        return plan.time(lateness_us, self._head["clock_us"], saved and bytes.fromhex(saved), self._fired)
 
-    def discard(self, plan: _core.JoinPlan, is_serial: bool, void: bytes) -> None:
+    def discard(self, plan: _core.JoinPlan, is_serial: bool, void: bytes, lateness_us: int) -> None:
         """Drop the units of duplicates that the last batch joined; `void` has their marks."""
+        time = self.time(plan, lateness_us)
         for name in list(self._entries):
             if (segment := self._open(name)).has_any(void):
                 since_us = self._entries.pop(name)["since_us"]
-                self._add(plan.merge([segment], is_serial, since_us, void), since_us)
+                self._add(plan.merge([segment], is_serial, time, void), since_us)
 
-    def receive(self, segments: Iterable[bytes], lateness_us: int) -> None:
+    def receive(self, plan: _core.JoinPlan, segments: Iterable[bytes], lateness_us: int) -> None:
         """Add segments that were carried over from other buckets."""
         for content in segments:
-            self._add(pa.py_buffer(content), watermark := self.watermark_us(lateness_us))
-            if self.fired is not None:  # their alarms have yet to ring, and no floor is theirs
-                rung_us, epoch = min(self.fired["rung_us"], watermark), self.fired["epoch"] + 1
-                self.fired = self.fired | {"rung_us": rung_us, "epoch": epoch}
+            self._add(pa.py_buffer(content), watermark := self.time(plan, lateness_us).needed_from_us)
+            if self._fired is not None:  # their alarms have yet to ring, and no floor is theirs
+                rung_us, epoch = min(self._fired["rung_us"], watermark), self._fired["epoch"] + 1
+                self._fired = self._fired | {"rung_us": rung_us, "epoch": epoch}
 
     def commit(
         self, plan: _core.JoinPlan, is_serial: bool, summary: Mapping[str, Any], lateness_us: int
     ) -> dict[str, Any]:
         """Store what `JoinBucket.finish` gave, and compact; returns this bucket's part of `EachBatch.join_stats`."""
-        head, reached = self._head, _watermark(summary["clock_us"], lateness_us)
-        watermark = _needed_from(reached, summary["fired"])
+        head, self._fired = self._head, summary["fired"]
+        head.update(format=FORMAT, clock_us=summary["clock_us"], watermarks=summary["watermarks"].hex())
+        time = self.time(plan, lateness_us)
+        watermark = time.needed_from_us
         self._entries = {name: entry for name, entry in self._entries.items() if entry["until_us"] >= watermark}
-        sparse = self._sparse(plan, is_serial, watermark)
+        sparse = self._sparse(plan, is_serial, time)
         self._add(summary["segment"], watermark)
         while names := sparse or self._similar():
-            merged, sparse = plan.merge([self._open(name) for name in names], is_serial, watermark, b""), []
+            merged, sparse = plan.merge([self._open(name) for name in names], is_serial, time, b""), []
             for name in names:
                 del self._entries[name]
             self._add(merged, watermark)
         self._write()
         head.update({name: head[name] + summary[name] for name in _COUNTERS}, batches=head["batches"] + 1)
-        head.update(clock_us=summary["clock_us"], fired=summary["fired"], segments=self._entries)
+        head.update(fired=self._fired, segments=self._entries)
         self._store.updateValue(("head",), (json.dumps(head).encode(),))
         self._clean_cache()
         counts = {f"join_{name}": head[name] for name in _COUNTERS} | {
@@ -137,16 +141,16 @@ class BucketState:
             "join_state_bytes": sum(entry["bytes"] for entry in self._entries.values()),
             "join_state_segments": len(self._entries),
         }
-        return {"watermark_us": None if summary["clock_us"] is None else reached, "counts": counts}
+        return {"watermark_us": time.watermark_us, "counts": counts}
 
-    def _sparse(self, plan: _core.JoinPlan, is_serial: bool, watermark: int) -> list[str]:
+    def _sparse(self, plan: _core.JoinPlan, is_serial: bool, time: _core.JoinTime) -> list[str]:
         """A segment that is mostly garbage and will not expire soon. Each batch samples two, in turn."""
-        names = list(self._entries)
+        names, watermark = list(self._entries), time.needed_from_us
         for turn in range(min(2, len(names))):
             name = names[(2 * self._head["batches"] + turn) % len(names)]
             entry = self._entries[name]
             lasts = entry["until_us"] - watermark > watermark - entry["since_us"]
-            if lasts and plan.live_share(self._open(name), is_serial, watermark) < 0.5:
+            if lasts and plan.live_share(self._open(name), is_serial, time) < 0.5:
                 return [name]
         return []
 
@@ -213,15 +217,6 @@ class BucketState:
             for other in self._cache.parent.iterdir():
                 if other.stat().st_mtime < self._last_run - IDLE_S:
                     shutil.rmtree(other, ignore_errors=True)
-
-
-def _watermark(clock_us: int | None, lateness_us: int) -> int:
-    return -(2**63) if clock_us is None else max(clock_us - lateness_us, -(2**63))
-
-
-def _needed_from(watermark: int, fired: Mapping[str, int] | None) -> int:
-    """Records outlast the watermark by one batch if deadlines have fired, because those may have to fire again."""
-    return watermark if fired is None else min(watermark, fired["certain_us"])
 
 
 def _mapped(path: Path) -> pa.Buffer:

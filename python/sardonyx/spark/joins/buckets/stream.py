@@ -10,16 +10,18 @@ import importlib
 import logging
 import time
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 import pyarrow as pa
 from pyspark.sql import Column, DataFrame, SparkSession
 
-from sardonyx import _core
 from sardonyx.errors import MissingExtraError, SettingsError
 from sardonyx.generations import Generation
+from sardonyx.joins.extraction import Extractor
+from sardonyx.joins.output import WarningLog
+from sardonyx.joins.progress import InputProgress
 from sardonyx.joins.small_times import SmallTimes
 from sardonyx.notification_ids import NotificationIds
 from sardonyx.settings import JoinSettings, Limits
@@ -36,6 +38,7 @@ from sardonyx.spark.joins.buckets.results import (
     must_fire_again,
     next_deadline,
     repairs_left,
+    warnings_of,
 )
 from sardonyx.spark.joins.buckets.task import PACKETS, BucketTask
 from sardonyx.spark.joins.columns import witness_columns
@@ -75,9 +78,9 @@ class BucketJoins:
         pinned: Callable[[int], Generation | None],
     ) -> None:
         core = {"cost_limit": limits.cost_limit, **settings.for_core()}
-        _core.JoinState(**core)  # reports a mistake here, and not in a worker
+        Extractor(core)  # reports a mistake here, and not in a worker
         self._log = BatchLog(checkpoint, core, allow_state_loss, pinned)
-        self._small_times = SmallTimes()
+        self._small_times, self._warnings = SmallTimes(), WarningLog()
         self._times = EventTimes(checkpoint, core["lateness_us"])
         self._has_column = False
         self._ids = ids
@@ -128,15 +131,16 @@ class BucketJoins:
             )
 
     def run(
-        self, batch: DataFrame, batch_id: int, offsets: bytes | None, index: ShippedIndex, advance_us: int | None
-    ) -> tuple[DataFrame, DataFrame | None]:
+        self, batch: DataFrame, batch_id: int, offsets: bytes | None, index: ShippedIndex, advance_us: int | None,
+        progress: Sequence[InputProgress],
+    ) -> tuple[DataFrame, DataFrame | None]:  # fmt: skip
         """Evaluate a cached batch; returns its documents, and its joined rows unless there has never been a join.
 
-        A batch without documents may have `advance_us`, before which it fires deadlines.
+        `advance_us` and `progress` are those of `BatchJoins.joined`.
         """
         spark, former, task = batch.sparkSession, self._plan, None
         spent, self._repairs = self._repairs, []
-        record = self._log.record(batch_id, offsets, index.generation, bucket_count(spark), advance_us)
+        record = self._log.record(batch_id, offsets, index.generation, bucket_count(spark), advance_us, progress)
         if (name := record["plan"]) is not None:
             if self._plan is None or self._plan[0] != name:
                 self._plan = name, spark.sparkContext.broadcast(self._log.plan(name))
@@ -145,6 +149,7 @@ class BucketJoins:
             task = BucketTask(
                 witnesses, record["buckets"], self._ids, *self._plan, was_dated, advance_us=record["advance_us"]
             )
+            task = replace(task, progress=tuple(InputProgress(*each) for each in record["progress"]))
             task = self._with_repairs(spark, batch_id, task, record["due"])
         self._slot.fill(task)
         if former is not None and former is not self._plan:
@@ -163,6 +168,7 @@ class BucketJoins:
                 batch_id,
             )
         self._small_times.see(latest_time(reports))
+        self._warnings.add(warnings_of(reports))
         counts: Counter[str] = Counter()
         for report in reports:
             counts.update(report["counts"])

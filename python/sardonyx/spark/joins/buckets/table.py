@@ -9,10 +9,18 @@ from pyspark import StorageLevel
 from pyspark.sql import DataFrame
 
 from sardonyx import compat
+from sardonyx.joins.output import WarningLog
 from sardonyx.joins.small_times import SmallTimes
 from sardonyx.notification_ids import NotificationIds
 from sardonyx.spark.column.task import WitnessTask
-from sardonyx.spark.joins.buckets.results import bucket_count, evaluate, hot_key_warning, latest_time, void_marks
+from sardonyx.spark.joins.buckets.results import (
+    bucket_count,
+    evaluate,
+    hot_key_warning,
+    latest_time,
+    void_marks,
+    warnings_of,
+)
 from sardonyx.spark.joins.buckets.task import PACKETS, BucketTask
 from sardonyx.spark.portability import is_connect
 
@@ -35,6 +43,7 @@ def join_in_buckets(
         # Dropping the rows of a duplicate is not enough, since it may have suppressed an absence or changed a total.
         rows, reports = evaluate(_held(grouped.mapInArrow(replace(task, skipped=void).join_table, PACKETS)))
     SmallTimes().see(latest_time(reports))
+    WarningLog().add(warnings_of(reports))
     if warning := hot_key_warning(reports, task.buckets):
         warnings.warn(warning, stacklevel=compat.caller_level())
     return rows, sum(report["open_deadlines"] for report in reports), latest_time(reports)

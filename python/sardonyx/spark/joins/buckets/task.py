@@ -12,6 +12,7 @@ from __future__ import annotations
 import json
 import mmap
 import tempfile
+from collections import Counter
 from collections.abc import Generator, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import cache
@@ -23,6 +24,9 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from sardonyx import _core
+from sardonyx.joins.extraction import Extractor
+from sardonyx.joins.output import JoinOutput, JoinWarning, summarised
+from sardonyx.joins.progress import InputProgress
 from sardonyx.notification_ids import NotificationIds
 from sardonyx.spark.column.task import WitnessTask
 from sardonyx.spark.joins.buckets.segments import BucketState, byte_array, scratch_directory
@@ -86,11 +90,14 @@ class BucketTask:
     """What is due before this time fires after the documents. A table's default includes its largest timestamp."""
     skipped: bytes = b""
     """The void marks that a first pass over a table has found."""
+    progress: tuple[InputProgress, ...] = ()
+    """The inputs of a stream that are not caught up after this batch."""
 
     def route(self, batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
         """Stage 1: from the columns of `WitnessTask` to packets."""
-        plan, settings = self._plan(), _core.JoinState(**self.witnesses.state)
+        plan, settings = self._plan(), Extractor(self.witnesses.state).compiled
         pending = {label: bytearray() for label in labels(self.buckets)}
+        latest: dict[bytes, tuple[int, bytes]] = {}
 
         def flush(least: int) -> Iterator[pa.RecordBatch]:
             if full := [(label, PARCEL, bytes(parcel)) for label, parcel in pending.items() if len(parcel) >= least]:
@@ -107,16 +114,20 @@ class BucketTask:
             for undated, own in ((False, others), (True, witnesses.filter(lacks))):
                 start = 0
                 while rest := own.slice(start, ROUTED_DOCUMENTS):
-                    taken, parcels, refused = plan.route(
+                    taken, parcels, clocks, refused = plan.route(
                         settings, rest, self.buckets, arrival_us, PACKET_BYTES, undated
                     )
                     start += taken
                     failures.append(refused)
+                    for key, time_us, entry in clocks:
+                        latest[key] = max(latest.get(key, (time_us, entry)), (time_us, entry))
                     for parcel, more in zip(pending.values(), parcels, strict=True):
                         parcel.extend(more)
                     yield from flush(1 if sum(map(len, pending.values())) > OUTPUT_BYTES else PACKET_BYTES)
             for content in _pack(_marked(error_rows(documents["document_id"], rows)) for rows in failures if rows):
                 yield _batch([(SERIAL, UNIQUE, content)])
+        for parcel in pending.values():
+            parcel.extend(b"".join(entry for _, entry in latest.values()))
         yield from flush(1)
         if has_dated and not self.was_dated:
             yield _batch([(label, DATED, b"") for label in pending])
@@ -141,29 +152,33 @@ class BucketTask:
             return
         void = self.skipped if self.void is None else self.void.value
         if state is not None and void:
-            state.discard(plan, label == SERIAL, void)
+            state.discard(plan, label == SERIAL, void, lateness_us)
         if state is not None and label == SERIAL:
-            state.receive((segment.value for segment in self.carried), lateness_us)
-        clock_us, segments, fired = (
-            (None, None, None) if state is None else (state.clock_us, state.segments(), state.fired)
-        )
-        settings, is_dated = _core.JoinState(**self.witnesses.state), self.was_dated or DATED in signs
+            state.receive(plan, (segment.value for segment in self.carried), lateness_us)
+        time = plan.time(lateness_us) if state is None else state.time(plan, lateness_us)
+        segments = None if state is None else state.segments()
+        settings, is_dated = Extractor(self.witnesses.state).compiled, self.was_dated or DATED in signs
         batch = (parcels, number, self.buckets, self.witnesses.arrival_us, is_dated)
-        bucket = plan.bucket(settings, *batch, clock_us, segments, fired, self.advance_us, void)
-        has_repeated = False
+        bucket = plan.bucket(settings, *batch, time, segments, self.progress, self.advance_us, void)
+        has_repeated, warnings = False, Counter[JoinWarning]()
         while chunk := bucket.next_chunk(2 * PACKET_BYTES):
             if chunk["undated"]:
                 letters = _marked(undated_rows(chunk["document_ids"].take(chunk["undated"])))
                 yield from ((label, UNIQUE, content) for content in _pack([letters]))
-            for kind, said in ((UNIQUE, chunk["unique"]), (REPEATED, chunk["repeated"])):
-                if said["notifications"].num_rows or said["errors"].num_rows:
+            for kind, output in (
+                (UNIQUE, JoinOutput.of(chunk["unique"])),
+                (REPEATED, JoinOutput.of(chunk["repeated"])),
+            ):
+                warnings = summarised(warnings + Counter(output.warnings))
+                if not output.is_empty:
                     has_repeated |= kind == REPEATED
-                    yield from ((label, kind, content) for content in _pack(self._rows(chunk, said)))
+                    yield from ((label, kind, content) for content in _pack(self._rows(chunk, output)))
         summary = bucket.finish()
         report = {name: summary[name] for name in _REPORTED} | {
             "has_repeated": has_repeated,
             "has_dated": DATED in signs,
             "has_undated": UNDATED in signs,
+            "warnings": [(*warning, count) for warning, count in warnings.items()],
             "void": summary["void"].hex(),
             "tentative": summary["tentative"].hex(),
         }
@@ -173,24 +188,23 @@ class BucketTask:
 
     def carry(self, state: BucketState, moved: list[str]) -> Iterator[bytes]:
         """What a hash bucket has of the joins that have `moved` to the serial bucket, as segments for that bucket."""
-        plan, settings = self._plan(), _core.JoinState(**self.witnesses.state)
-        watermark_us = state.watermark_us(self.witnesses.state["lateness_us"])
+        plan, settings = self._plan(), Extractor(self.witnesses.state).compiled
+        time = state.time(plan, self.witnesses.state["lateness_us"])
         void = b"" if self.void is None else self.void.value
         for segment in state.segments():
-            if (carried := plan.carry(settings, segment, moved, watermark_us, void)) is not None:
+            if (carried := plan.carry(settings, segment, moved, time, void)) is not None:
                 yield bytes(carried)
 
-    def _rows(self, chunk: Mapping[str, Any], said: Mapping[str, Any]) -> Iterator[pa.RecordBatch]:
+    def _rows(self, chunk: Mapping[str, Any], output: JoinOutput) -> Iterator[pa.RecordBatch]:
         """The rows of one outcome of a chunk, with their marks."""
         index, arrival_us = self.witnesses.index.index(), self.witnesses.arrival_us
-        rows = joined_rows(index, chunk["document_ids"], said, self.ids, arrival_us)
-        yield _marked(notifications := next(rows), said["marks"])
-        of_errors = chunk["marks"].take(said["errors"]["document"])
+        rows = joined_rows(index, chunk["document_ids"], output, self.ids, arrival_us)
+        yield _marked(notifications := next(rows), output.marks)
+        of_errors = chunk["marks"].take(output.errors["document"])
         yield _marked(next(rows), pa.ListArray.from_arrays(np.arange(len(of_errors) + 1, dtype=np.int32), of_errors))
         for derived in filter(len, rows):  # a derived document has the id of its notification
-            yield _marked(
-                derived, said["marks"].take(pc.index_in(derived["document_id"], notifications["notification_id"]))
-            )
+            origins = pc.index_in(derived["document_id"], notifications["notification_id"])
+            yield _marked(derived, pc.take(output.marks, origins))
 
     def _plan(self) -> _core.JoinPlan:
         key = (self.witnesses.index.index(), self.plan_name)

@@ -1,18 +1,23 @@
 //! One batch in one bucket. Nothing mutable outlives it, so a retried task gives the same again.
 
-use super::alarms::Fired;
+use super::Map;
+use super::alarms::{Fired, FiredUntil};
+use super::floors::Floors;
 use super::marks::Marks;
 use super::plan::Plan;
 use super::record;
+use super::retention::Retention;
 use super::route::{CLOCK, COPIED, Entry, HOME, REFUSED, REPEATS, UNDATED};
 use super::segment::{Builder, Bytes, Segment};
 use super::shard::{FIRST_NEW, Shard};
 use crate::index::bytes::{Read, Reader};
-use crate::join::passing::{Passing, pass};
-use crate::join::publish::{Outcome, Reason, Refusal, Wanted, hear_all};
+use crate::join::admission::differ;
+use crate::join::passing::{Passing, Reach, pass};
+use crate::join::publish::{LateScope, Outcome, Reason, Refusal, Wanted, Warning, hear_all};
 use crate::join::saved::decode_witnesses;
 use crate::join::state::Arrived;
-use crate::join::timers::Until;
+use crate::join::stream_sets::StreamSetId;
+use crate::join::time::watermarks::{Progress, Watermarks};
 use crate::join::{Settings, State};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -37,8 +42,10 @@ pub struct Batch {
     pub arrival: i64,
     /// The most bytes of notifications and results of one document.
     pub output_bytes: u64,
-    /// [`Summary::clock`] of the batch before.
-    pub clock: Option<i64>,
+    /// The watermarks after the batch before, from [`Plan::watermarks`].
+    pub watermarks: Watermarks,
+    /// How far the inputs that are not caught up have been read, with this batch.
+    pub progress: Vec<Progress>,
     /// The state of a stream. `None` for a table, whose state expires as its documents are joined.
     pub segments: Option<Vec<Segment>>,
     /// Whether documents that were routed as undated are refused, and not joined at the time of their arrival.
@@ -82,6 +89,8 @@ pub struct Summary {
     pub segment: Option<Vec<u8>>,
     /// The largest timestamp so far, equal in all buckets.
     pub clock: Option<i64>,
+    /// The watermarks as bytes, equal in all buckets.
+    pub watermarks: Vec<u8>,
     /// How far the deadlines of a stream have fired; `None` if no query has any.
     pub fired: Option<Fired>,
     /// No deadline of a stream is due before this time; `None` if there is none.
@@ -109,14 +118,16 @@ pub struct Summary {
 enum Step {
     /// Joins the pending documents.
     Documents,
-    /// Loads the keys that are due.
-    Ring(Until),
+    /// Loads the keys that are due before a time.
+    Ring(i64),
     /// Fires what is due.
-    Pass(Until),
-    /// Moves the clock of a table, and lets go what has expired.
-    Expire(i64),
-    /// Returns to the clock of the batch before, once the deadlines that it has left have fired up to a watermark.
-    Resume(Option<i64>, i64),
+    Pass(Reach<'static>),
+    /// Gives the watermarks the targets at which the batch ends.
+    Aim,
+    /// Moves the watermarks of a table to their targets, and lets go what has expired.
+    Expire,
+    /// Returns to the watermarks of the batch before, once the deadlines that it has left have fired.
+    Resume,
     /// Gives all that follows the tentative mark.
     Tentative,
 }
@@ -125,6 +136,10 @@ enum Step {
 pub struct Bucket {
     plan: Arc<Plan>,
     state: State,
+    /// The watermarks of the batch before, while the state has earlier ones.
+    resumed: Option<Watermarks>,
+    /// The watermarks after this batch.
+    after: Watermarks,
     parcels: Bytes,
     /// Timestamps and offsets of the entries to join.
     pending: std::vec::IntoIter<(i64, usize)>,
@@ -136,6 +151,8 @@ pub struct Bucket {
     refuses_undated: bool,
     /// The [`record::seen`] and the content of the last document that was joined.
     last: (Vec<u8>, u64),
+    /// The [`record::seen`] of the last document that was not late, and the digest of its first copy.
+    first_copy: (Vec<u8>, u64),
     arrival: i64,
     wanted: Wanted,
     summary: Summary,
@@ -153,34 +170,38 @@ impl Bucket {
     /// # Errors
     /// If they are not parcels.
     pub fn new(plan: Arc<Plan>, settings: Settings, batch: Batch, parcels: Bytes) -> Read<Bucket> {
-        let Batch { number, buckets, arrival, output_bytes, clock, segments, refuses_undated, fired, advance, void } =
-            batch;
+        let Batch { number, buckets, arrival, output_bytes, watermarks, progress, segments, .. } = batch;
+        let Batch { refuses_undated, fired, advance, void, .. } = batch;
         let (mut state, is_table) = (State::new(settings), segments.is_none());
         state.shard = Some(Box::new(Shard::new(plan.clone(), number, buckets, segments)));
-        state.serial = FIRST_NEW;
-        state.start(clock, Vec::new());
-        state.arrive(arrival);
+        (state.serial, state.watermarks) = (FIRST_NEW, watermarks);
+        state.watermarks.correct(arrival, state.settings.ahead_us);
+        state.watermarks.report(progress);
         let bytes = (*parcels).as_ref();
-        let (mut reader, mut pending, mut clock) = (Reader::new(bytes), Vec::new(), state.clock());
+        let (mut reader, mut pending, mut clocks) = (Reader::new(bytes), Vec::new(), Vec::new());
         while !reader.is_empty() {
             let offset = bytes.len() - reader.remaining();
-            let Entry { document: (time, ..), flags, .. } = Entry::read(&mut reader)?;
+            let Entry { document: (time, stream, _), flags, .. } = Entry::read(&mut reader)?;
             if flags & CLOCK == 0 {
                 pending.push((time, offset));
             } else if !refuses_undated || flags & UNDATED == 0 {
-                clock = clock.max(Some(state.stamped(time, arrival).1));
+                clocks.push((state.stamped(time, arrival).1, stream));
             }
         }
+        let (after, others) = moved(&state.watermarks, clocks, is_table);
         pending.sort_unstable();
         for run in pending.chunk_by_mut(|a, b| a.0 == b.0) {
             run.sort_by_cached_key(|(_, offset)| Entry::read(&mut Reader::new(&bytes[*offset..])).ok());
         }
-        let (wanted, summary) = (Wanted { counts_only: false, output_bytes }, Summary { clock, ..Summary::default() });
+        let wanted = Wanted { counts_only: false, output_bytes };
+        let summary = Summary { clock: after.clock(), watermarks: after.save().bytes, ..Summary::default() };
         let (pending, is_serial) = (pending.into_iter(), number == buckets);
-        let last = Default::default();
+        let (last, first_copy) = Default::default();
         let mut bucket = Bucket {
             plan,
             state,
+            resumed: None,
+            after,
             parcels,
             pending,
             steps: VecDeque::from([Step::Documents]),
@@ -189,48 +210,65 @@ impl Bucket {
             is_table,
             refuses_undated,
             last,
+            first_copy,
             arrival,
             wanted,
             summary,
         };
-        if bucket.plan.population().has_deadlines() {
-            bucket.plan_time(fired, advance);
+        if let Some(clock) = bucket.summary.clock.filter(|_| bucket.plan.population().has_deadlines()) {
+            bucket.plan_time(fired.as_ref(), others, advance.or(is_table.then_some(clock + 1)));
         }
         Ok(bucket)
     }
 
-    /// Adds the steps in which time passes.
-    fn plan_time(&mut self, fired: Option<Fired>, advance: Option<i64>) {
-        let (before, lateness) = (self.state.clock(), self.state.settings().lateness_us);
-        let Some(clock) = self.summary.clock else { return };
-        let watermark = clock.saturating_sub(lateness);
-        // The watermark goes back if the lateness grows, but partners that have expired do not return.
-        let before_done = fired.zip(before).map(|(fired, clock)| fired.done.min(clock));
-        let done = before_done.max(self.state.watermark()).unwrap_or(i64::MIN);
+    /// Adds the steps in which time passes, after a batch that has `fired` so far. The documents of this batch fire the
+    /// timers of all stream sets up to the watermark `others`.
+    fn plan_time(&mut self, fired: Option<&Fired>, others: Option<i64>, advance: Option<i64>) {
+        let (before, plan) = (&self.state.watermarks, self.plan.clone());
         let again = fired.filter(|fired| self.void.binary_search(&fired.mark).is_ok());
-        let from = again.map(|again| again.certain).or(before_done).unwrap_or(done);
-        let alarms = &mut self.shard().alarms;
-        (alarms.done, alarms.rung) = (from, fired.map_or(i64::MIN, |fired| fired.rung));
-        let epoch = fired.map_or(0, |fired| fired.epoch);
-        self.shard().floors.epoch = epoch;
+        // By stream set: from where this batch fires, and where the batch before should have ended.
+        let (mut from, mut done) = (Map::default(), Map::default());
+        for set in before.sets().iter().map(|set| set.id) {
+            let (until, watermark) = (fired.and_then(|fired| fired.of(set)), before.of(set));
+            // The watermark goes back if the lateness grows, but partners that have expired do not return.
+            let reached = until.map(|until| until.done.min(before.time(set)));
+            done.insert(set, reached.map_or(watermark, |reached| reached.max(watermark)));
+            from.insert(
+                set,
+                until.filter(|_| again.is_some()).map(|until| until.certain).or(reached).unwrap_or(watermark),
+            );
+        }
+        let (epoch, rung) = fired.map_or((0, i64::MIN), |fired| (fired.epoch, fired.rung));
+        if !self.is_table {
+            let until = |set| FiredUntil { done: self.after.of(set).max(done[&set]), certain: done[&set] };
+            let sets = before.sets().iter().map(|set| (set.id, until(set.id))).collect();
+            let mark = xxh3_64(&self.arrival.to_le_bytes());
+            self.summary.fired = Some(Fired { sets, single: None, others, rung: i64::MIN, mark, epoch });
+        }
+        let shard = self.shard();
+        (shard.alarms.done, shard.alarms.rung, shard.floors) =
+            (from.clone(), rung, Floors::new(epoch, plan.population()));
         self.state.load_doubts();
         // The batch before has left deadlines if it had a void mark, or a larger lateness.
-        if again.is_some() || from < done {
-            self.state.start(Some(from.saturating_add(lateness)), Vec::new());
+        if again.is_some() || from != done {
+            self.resumed = Some(self.state.watermarks.clone());
+            self.state.watermarks.rewind(|set| from[&set]);
+            self.state.watermarks.aim_at(|set| done[&set]);
             let keys = again.map(|again| self.shard().loaded_by(again.mark)).unwrap_or_default();
-            self.state.load_keys(self.plan.population_of(self.is_serial), keys);
-            let until = Until::Watermark(done);
-            self.steps = [Step::Ring(until), Step::Pass(until), Step::Resume(before, done), Step::Documents].into();
+            self.state.load_keys(plan.population_of(self.is_serial), keys);
+            let others = again.and_then(|again| again.others);
+            let end = done.values().copied().chain(others).fold(i64::MIN, i64::max).saturating_add(1);
+            self.steps = [Step::Ring(end), Step::Pass(Reach::Targets { others }), Step::Resume, Step::Documents].into();
         }
-        if !self.is_table {
-            self.steps.push_back(Step::Tentative);
-            let mark = xxh3_64(&self.arrival.to_le_bytes());
-            self.summary.fired = Some(Fired { done: done.max(watermark), certain: done, rung: i64::MIN, mark, epoch });
-        }
-        let advance = advance.or(self.is_table.then_some(clock + 1));
-        for until in [Until::Watermark(watermark)].into_iter().chain(advance.map(Until::Advance)) {
-            self.steps.extend([Step::Ring(until), Step::Pass(until)]);
-        }
+        self.steps.extend((!self.is_table).then_some(Step::Tentative));
+        self.steps.extend(others.map(|watermark| Step::Ring(watermark.saturating_add(1))));
+        self.steps.extend([Step::Aim, Step::Pass(Reach::Targets { others })]);
+        self.steps.extend(advance.into_iter().flat_map(|time| [Step::Ring(time), Step::Pass(Reach::advance(time))]));
+    }
+
+    /// How far each stream set of a stream fires in this batch.
+    fn fired_until(&self) -> impl Iterator<Item = (StreamSetId, FiredUntil)> {
+        self.summary.fired.iter().flat_map(|fired| &fired.sets).copied()
     }
 
     /// Joins the next documents and fires the next deadlines, until their notifications have about `most_bytes`.
@@ -245,19 +283,20 @@ impl Bucket {
             let Some(step) = self.steps.pop_front() else { break };
             match step {
                 Step::Documents => bytes += self.next_document(&mut chunk)?,
-                Step::Ring(until) => {
-                    let keys = self.shard().ring(until);
+                Step::Ring(end) => {
+                    let keys = self.shard().ring(end);
                     self.state.load_keys(population, keys);
                 }
-                Step::Pass(until) => bytes += self.pass(until, &mut chunk),
-                Step::Expire(clock) => self.state.advance(clock),
-                Step::Resume(clock, done) => {
-                    self.state.start(clock, Vec::new());
-                    self.state.resume(done);
+                Step::Pass(reach) => bytes += self.pass(reach, &mut chunk),
+                Step::Aim => self.state.watermarks.aim_at(|set| self.after.of(set)),
+                Step::Expire => self.state.move_watermarks(),
+                Step::Resume => {
+                    self.resumed.take().into_iter().for_each(|before| self.state.watermarks.return_to(before));
+                    self.state.resume(self.fired_until().map(|(set, until)| (set, until.certain)).collect());
                 }
                 Step::Tentative => {
                     let serial = self.state.serial;
-                    self.shard().alarms.tentative = self.summary.fired.map(|fired| (fired.mark, serial));
+                    self.shard().alarms.tentative = self.summary.fired.as_ref().map(|fired| (fired.mark, serial));
                 }
             }
         }
@@ -269,18 +308,19 @@ impl Bucket {
     fn next_document(&mut self, chunk: &mut Chunk) -> Read<usize> {
         let (Some((time, offset)), parcels) = (self.pending.next(), self.parcels.clone()) else { return Ok(0) };
         self.steps.push_front(Step::Documents);
-        let expires = self.is_table && self.pending.len().is_multiple_of(EXPIRY_DOCUMENTS);
-        if let Some(largest) = self.summary.clock.filter(|_| expires) {
-            let clock = time.min(largest).min(self.arrival - 1);
-            self.steps.push_front(Step::Expire(clock));
-            self.steps
-                .push_front(Step::Pass(Until::Watermark(clock.saturating_sub(self.state.settings().lateness_us))));
-        }
         let entry = Entry::read(&mut Reader::new(&(*parcels).as_ref()[offset..]))?;
         let mut outcome = self.join(&entry, chunk)?;
+        let expires = self.is_table && self.pending.len().is_multiple_of(EXPIRY_DOCUMENTS);
+        if let Some(largest) = self.summary.clock.filter(|_| expires) {
+            self.state.watermarks.observe_everywhere(time.min(largest).min(self.arrival - 1));
+            self.state.watermarks.aim();
+            self.steps.push_front(Step::Expire);
+            self.steps.push_front(Step::Pass(Reach::Targets { others: None }));
+        }
         let bytes = size(&outcome);
         let late = outcome.refused.extract_if(.., |(_, refusal)| matches!(refusal, Refusal::Late { .. }));
         chunk.unique.outcome.refused.extend(late);
+        chunk.unique.outcome.warnings.append(&mut outcome.warnings);
         if entry.flags & COPIED != 0 {
             move_shared_failures(&mut outcome, &mut chunk.repeated.outcome);
         }
@@ -294,18 +334,25 @@ impl Bucket {
     }
 
     /// Adds some of what is due to a chunk, and repeats the step if there may be more. Gives the size of what it adds.
-    fn pass(&mut self, until: Until, chunk: &mut Chunk) -> usize {
-        if !self.state.timers.first().is_some_and(|timer| until.fires(timer)) {
+    fn pass(&mut self, reach: Reach<'static>, chunk: &mut Chunk) -> usize {
+        if self.state.next_timer(reach).is_none() {
             return 0;
         }
-        self.steps.push_front(Step::Pass(until));
+        self.steps.push_front(Step::Pass(reach));
         let (plan, number) = (self.plan.clone(), chunk.ids.len() as u32);
-        let passing = Passing { until, number, now: self.arrival, held: &[], limit: PASSED, wanted: self.wanted };
+        let passing = Passing { reach, number, now: self.arrival, limit: PASSED, wanted: self.wanted };
         self.shard().alarms.is_passing = true;
         let mut outcome = pass(plan.population_of(self.is_serial), &mut self.state, passing);
         let group = plan.group(self.is_serial);
         outcome.failures.retain(|failure| group.members.contains_key(&failure.subscription_id));
-        self.shard().note_told(&mut outcome, until);
+        let State { shard, watermarks, .. } = &mut self.state;
+        let end = match reach {
+            Reach::Advance { time, .. } => Some(time),
+            Reach::Targets { others } => {
+                watermarks.moving().map(|set| watermarks.target(set)).fold(others, Option::max)
+            }
+        };
+        shard.iter_mut().for_each(|shard| shard.note_told(&mut outcome, watermarks, end.unwrap_or(i64::MIN)));
         self.shard().alarms.is_passing = false;
         let (mark, bytes) = (self.shard().alarms.tentative.map(|(mark, _)| mark), size(&outcome));
         chunk.ids.push(None);
@@ -337,18 +384,33 @@ impl Bucket {
             return Ok(outcome);
         }
         self.summary.documents += u64::from(reports);
-        if let Some(watermark) = self.state.watermark().filter(|watermark| time < *watermark) {
+        let (plan, slot) = (self.plan.clone(), self.state.watermarks.enter(stream));
+        let population = plan.population_of(self.is_serial);
+        let lateness = self.state.lateness(population, slot, time, entry.sources());
+        let late = lateness.as_ref().filter(|_| reports).map(|late| (number, Refusal::late(time, late, false)));
+        if lateness.as_ref().is_some_and(|late| late.is_for_all) {
             self.summary.late += u64::from(reports);
-            outcome.refused.extend(reports.then_some((number, Refusal::Late { time, watermark })));
-        } else if entry.flags & REFUSED != 0 {
-            let (population, stream) = (self.plan.population_of(self.is_serial), stream.map(Arc::from));
-            let tuples = decode_witnesses(population, entry.witnesses)?.tuples;
-            self.state.doubt_refused(population, &Arrived { stream, id, time, version: self.plan.version, tuples });
-        } else if self.void.binary_search(&mark).is_ok() {
+            outcome.refused.extend(late);
+            return Ok(outcome);
+        }
+        let (stream, version, digest) = (stream.map(Arc::from), plan.version, entry.digest);
+        let mut arrived = Arrived { stream, id, time, version, digest, slot, lateness, tuples: Vec::new() };
+        if entry.flags & REFUSED != 0 {
+            arrived.tuples = decode_witnesses(population, entry.witnesses)?.0.tuples;
+            self.state.doubt_refused(population, &arrived);
+            return Ok(outcome);
+        }
+        let is_remembered = time >= self.state.watermarks.remembered_from(slot);
+        let stored = self.shard().seen_digest(&seen, None).filter(|_| is_remembered);
+        if self.first_copy.0 != seen {
+            self.first_copy = (seen.clone(), stored.unwrap_or(digest));
+        }
+        let is_conflict = reports && differ(self.first_copy.1, digest) && entry.sources().next().is_some();
+        if self.void.binary_search(&mark).is_ok() {
             outcome.repetitions = 1;
-        } else if self.shard().has_seen(&seen, None) {
+        } else if stored.is_some() {
             outcome.repetitions = 1;
-            if !self.shard().has_seen(&seen, Some(entry.route)) {
+            if self.shard().seen_digest(&seen, Some(entry.route)).is_none() {
                 self.summary.void.push(mark);
             }
         } else if self.last.0 == seen && self.last.1 != entry.content {
@@ -357,39 +419,49 @@ impl Bucket {
             self.summary.void.push(mark);
         } else {
             self.last = (seen, entry.content);
-            self.shard().origins.admit(id.clone(), mark, entry.route);
+            self.shard().origins.admit(arrived.id.clone(), mark, entry.route);
             self.shard().is_home = self.is_serial || reports;
-            let population = self.plan.population_of(self.is_serial);
-            let witnesses = decode_witnesses(population, entry.witnesses)?;
+            let (witnesses, _) = decode_witnesses(population, entry.witnesses)?;
             self.summary.tuples += witnesses.tuples.len() as u64;
-            let (stream, version) = (stream.map(Arc::from), self.plan.version);
-            let arrived = Arrived { stream, id, time, version, tuples: witnesses.tuples };
+            arrived.tuples = witnesses.tuples;
             let (now, unsearched) = (self.arrival, witnesses.unsearched);
             outcome = hear_all(population, &mut self.state, number, &arrived, now, unsearched, self.wanted);
-            let members = &self.plan.group(self.is_serial).members;
+            let members = &plan.group(self.is_serial).members;
             outcome.failures.retain(|failure| members.contains_key(&failure.subscription_id));
+            // Only the bucket that gets all copies of a document reports what is wrong with the document itself.
+            outcome
+                .refused
+                .retain(|(_, refusal)| !matches!(refusal, Refusal::Late { scope: LateScope::SomeJoins, .. }));
+            outcome.warnings.retain(|warning| !matches!(warning, Warning::Conflict(_)));
+            if outcome.repetitions == 0 {
+                self.summary.late += u64::from(late.is_some());
+                outcome.refused.extend(late);
+            }
         }
+        if reports && arrived.lateness.is_none() && self.state.lags(self.plan.population(), time, entry.sources()) {
+            outcome.warnings.push(Warning::Lagging(arrived.id.clone()));
+        }
+        outcome.warnings.extend(is_conflict.then_some(Warning::Conflict(arrived.id)));
         self.summary.repetitions += outcome.repetitions * u64::from(reports);
         Ok(outcome)
     }
 
     /// Ends the batch.
     pub fn finish(self) -> Summary {
-        let Bucket { mut state, mut summary, is_table, is_serial, .. } = self;
-        if let Some(fired) = summary.fired {
-            state.end_watches(fired.done);
-        }
+        let done: Vec<(StreamSetId, i64)> = self.fired_until().map(|(set, until)| (set, until.done)).collect();
+        let Bucket { mut state, mut summary, after, is_table, is_serial, .. } = self;
+        done.iter().for_each(|(set, watermark)| state.end_watches(*set, *watermark));
         let Some(mut shard) = state.shard.take() else { return summary };
         if is_table {
             summary.open_deadlines = state.timers.count() as u64;
-        } else if let Some(clock) = summary.clock {
-            let (mut builder, mut watermark) = (Builder::default(), clock.saturating_sub(state.settings().lateness_us));
+        } else if summary.clock.is_some() {
+            let mut builder = Builder::default();
             if let Some(fired) = &mut summary.fired {
                 summary.next_deadline = shard.flush_alarms(&state, &mut builder);
-                shard.flush_floors(&state, fired.done, &mut builder);
-                (fired.rung, watermark) = (shard.alarms.rung, watermark.min(fired.certain));
+                shard.flush_floors(&state, done.into_iter(), &mut builder);
+                fired.rung = shard.alarms.rung;
             }
-            shard.flush(&state, watermark, &mut builder);
+            shard.flush(&state, &Retention::new(&after, summary.fired.as_ref()), &mut builder);
             summary.segment = builder.finish();
         }
         summary.loaded = shard.loaded.len() as u64;
@@ -398,6 +470,25 @@ impl Bucket {
         }
         summary
     }
+}
+
+/// The watermarks after a batch with some clocks, each with its stream, and the watermark up to which that batch fires
+/// the timers of all stream sets. A table is joined in the order of its timestamps, so its streams share one time.
+fn moved(before: &Watermarks, mut clocks: Vec<(i64, Option<&str>)>, is_table: bool) -> (Watermarks, Option<i64>) {
+    let mut after = before.clone();
+    clocks.sort_unstable();
+    let Some((latest, _)) = clocks.last().copied() else { return (after, None) };
+    for (clock, stream) in clocks {
+        let slot = after.enter(stream);
+        after.observe(slot, clock);
+    }
+    if is_table {
+        after.observe_everywhere(latest);
+    }
+    let moved = after.aim();
+    after.commit(|_| None);
+    let others = after.passed_everywhere(latest, moved);
+    (after, Some(others))
 }
 
 /// About what the notifications, results and failures of an outcome take.

@@ -1,7 +1,9 @@
 //! Where each subscription runs, by which key, and since when. Stored tuples rely on that, so each plan inherits it.
 
+use super::floors::Components;
 use super::group::Group;
 use super::record::{self, PartNames, short};
+use super::retention::Retention;
 use super::segment::{Builder, Segment};
 use super::{Map, Set};
 use crate::index::bytes::{Malformed, Read, Reader, Writer};
@@ -10,6 +12,7 @@ use crate::join::meaning::meaning_with;
 use crate::join::names::Names;
 use crate::join::parts::{EdgeId, QueryId};
 use crate::join::query::Subscription;
+use crate::join::time::watermarks::Watermarks;
 use crate::join::upgrade::Upgrade;
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -148,6 +151,7 @@ pub struct Plan {
     pub moved: Vec<Arc<str>>,
     pub(super) version: u64,
     pub(super) names: PartNames,
+    pub(super) components: Components,
     population: Arc<Population>,
     groups: [Group; 2],
     populations: [OnceLock<Population>; 2],
@@ -231,6 +235,7 @@ impl Plan {
             moved,
             version,
             names: PartNames::new(population.parts(), &mut names),
+            components: Components::new(&population),
             population: population.clone(),
             groups,
             populations: Default::default(),
@@ -241,6 +246,15 @@ impl Plan {
     /// The population that was planned.
     pub fn population(&self) -> &Population {
         &self.population
+    }
+
+    /// The watermarks of a bucket with a largest timestamp and the bytes of [`Summary::watermarks`](super::Summary).
+    /// Release 0.3.0 and earlier stored only that timestamp.
+    ///
+    /// # Errors
+    /// For other bytes.
+    pub fn watermarks(&self, lateness: i64, clock: Option<i64>, saved: Option<&[u8]>) -> Read<Watermarks> {
+        Watermarks::restore(lateness, clock, saved, self.population.stream_sets())
     }
 
     /// The population as written; None if it has no thresholds.
@@ -263,11 +277,11 @@ impl Plan {
 
     /// Merges segments of one bucket, without what has expired, has lost its subscriptions or has a `void` mark; `None`
     /// if nothing is left.
-    pub fn merge(&self, is_serial: bool, watermark: i64, void: &[u64], segments: &[Segment]) -> Option<Vec<u8>> {
+    pub fn merge(&self, is_serial: bool, retention: &Retention, void: &[u64], segments: &[Segment]) -> Option<Vec<u8>> {
         let mut builder = Builder::default();
         for segment in segments {
             for (record, keys) in segment.records(void) {
-                if record::is_live(self, is_serial, watermark, record) {
+                if record::is_live(self, is_serial, retention.of(self, record, &keys), record) {
                     builder.add(keys, record);
                 }
             }
@@ -276,8 +290,9 @@ impl Plan {
     }
 
     /// The share of a segment's bytes that [`Plan::merge`] would keep, estimated from a sample.
-    pub fn live_share(&self, is_serial: bool, watermark: i64, segment: &Segment) -> f64 {
-        let live = segment.sample().filter(|record| record::is_live(self, is_serial, watermark, record));
+    pub fn live_share(&self, is_serial: bool, retention: &Retention, segment: &Segment) -> f64 {
+        let is_live = |record: &&[u8]| record::is_live(self, is_serial, retention.of(self, record, &[]), record);
+        let live = segment.sample().filter(is_live);
         live.map(<[u8]>::len).sum::<usize>() as f64 / segment.sample().map(<[u8]>::len).sum::<usize>().max(1) as f64
     }
 }

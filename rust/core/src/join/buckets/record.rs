@@ -6,10 +6,12 @@
 use super::Map;
 use super::plan::{Plan, Written};
 use crate::index::bytes::{Read, Reader, Writer};
+use crate::join::admission::UNKNOWN_CONTENT;
 use crate::join::names::{Name, Names};
 use crate::join::parts::{Parts, SourceId};
 use crate::join::saved::{read_text, write_text};
 use crate::join::state::name_hash;
+use crate::join::stream_sets::StreamSetId;
 use crate::join::time::MOMENTS;
 use crate::join::tuple::{Cell, NOT_POSTED, Part, Tuple};
 use crate::join::witnesses::Binding;
@@ -37,6 +39,8 @@ pub(super) enum Kind {
 const KINDS: [Kind; 6] = [Kind::Seen, Kind::Alarm, Kind::Told, Kind::Doubt, Kind::Loaded, Kind::Floor];
 /// In place of an operand's name: the value is [`Tuple::since`].
 const SINCE: u64 = 0;
+/// In place of an operand's name: the value has the stream sets for which the document of one part was late.
+const LATE: u64 = 1;
 /// A binding is the name of its definition, its parent and its node.
 const BINDING_BYTES: usize = 16;
 
@@ -186,8 +190,25 @@ pub(super) fn read_identity<'a>(reader: &mut Reader<'a>) -> Read<Identity<'a>> {
     Ok((reader.signed()?, reader.option(Reader::text)?, reader.text()?))
 }
 
+/// How the note that a document was seen begins. Its digest follows, except in release 0.3.0 and earlier.
 pub(super) fn seen(document: Identity<'_>) -> Vec<u8> {
     note(Kind::Seen, document.0, |writer| write_identity(writer, document))
+}
+
+/// The stream in such a note.
+pub(super) fn seen_stream(note: &[u8]) -> Read<Option<&str>> {
+    read_identity(&mut Reader::new(content(note))).map(|(_, stream, _)| stream)
+}
+
+/// The digest in a note that begins with [`seen`] of a document; None for any other record.
+pub(super) fn seen_digest(record: &[u8], seen: &[u8]) -> Option<u64> {
+    record.strip_prefix(seen).map(|rest| if rest.is_empty() { UNKNOWN_CONTENT } else { word(rest, 0) })
+}
+
+/// The stream set at the end of a [`Kind::Told`] or a [`Kind::Floor`]. Release 0.3.0 and earlier wrote none.
+pub(super) fn stream_set(note: &[u8]) -> Option<StreamSetId> {
+    let place = if kind(note) == Some(Kind::Told) { 2 } else { 1 };
+    (content(note).len() > 8 * place).then(|| word(content(note), place))
 }
 
 pub(super) fn write_tuple(writer: &mut Writer, names: &PartNames, state: &State, tuple: &Tuple, until: i64) {
@@ -217,6 +238,13 @@ pub(super) fn write_tuple(writer: &mut Writer, names: &PartNames, state: &State,
         writer.small(0);
         writer.block(&tuple.since.to_le_bytes());
     }
+    for (place, part) in (0..).zip(&tuple.parts) {
+        if let Some(sets) = state.late_documents.get(&part.document) {
+            writer.large(LATE);
+            writer.small(place);
+            writer.block(&sets.iter().flat_map(|set| set.to_le_bytes()).collect::<Vec<u8>>());
+        }
+    }
 }
 
 /// A hash that all copies of a tuple share, whichever bucket wrote them. It leaves out the values, whose order differs,
@@ -240,7 +268,7 @@ pub(super) fn tuple_hash(record: &[u8]) -> Read<u128> {
 pub(super) fn read_tuple(record: &[u8], names: &PartNames, population: &Population, state: &mut State) -> Read<Tuple> {
     let mut reader = Reader::new(record);
     let (_until, source, version) = (reader.signed()?, names.sources.ids[&reader.large()?], reader.large()?);
-    let (mut parts, mut latest) = (SmallVec::new(), i64::MIN);
+    let (mut parts, mut latest) = (SmallVec::<[Part; 1]>::new(), i64::MIN);
     for _ in 0..reader.small()? {
         let (time, stream, id) = read_identity(&mut reader)?;
         let (root, text) = (reader.small()?, reader.option(read_text)?);
@@ -256,6 +284,9 @@ pub(super) fn read_tuple(record: &[u8], names: &PartNames, population: &Populati
         let (name, binding, key) = (reader.large()?, reader.small()?, reader.block()?);
         if name == SINCE {
             since = Reader::new(key).large()?;
+        } else if name == LATE {
+            let sets = key.as_chunks().0.iter().copied().map(u64::from_le_bytes).collect();
+            state.late_documents.extend(parts.get(binding as usize).map(|part: &Part| (part.document, sets)));
         } else if let Some(&operand) = names.operands.ids.get(&name) {
             cells.push(Cell { operand, binding, value: state.values.acquire_key(key), place: NOT_POSTED });
         }

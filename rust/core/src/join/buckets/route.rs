@@ -5,10 +5,13 @@ use super::plan::Plan;
 use super::record::{Identity, read_identity, write_identity};
 use crate::index::bytes::{Read, Reader, Writer};
 use crate::join::Settings;
+use crate::join::admission::sources_of;
+use crate::join::parts::SourceId;
 use crate::join::publish::{Message, Refusal, unbelievable};
 use crate::join::saved::write_witnesses;
 use crate::join::state::StateFull;
 use crate::join::witnesses::{UnitWitness, Witnesses};
+use std::collections::BTreeMap;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 /// The document's row had no timestamp, so it has the time of its arrival.
@@ -20,7 +23,7 @@ pub(super) const HOME: u8 = 2;
 pub(super) const COPIED: u8 = 4;
 /// They may find equal results from other tuples.
 pub(super) const REPEATS: u8 = 8;
-/// Not a document, only a timestamp for the watermark: every bucket gets the largest.
+/// Not a document, only a timestamp for the watermarks: every bucket gets the largest of each stream.
 pub(super) const CLOCK: u8 = 16;
 /// The document was refused for its size, and has only the roots of its tuples. Any bucket may lack it as a partner.
 pub(super) const REFUSED: u8 = 32;
@@ -36,26 +39,63 @@ pub(super) struct Entry<'p> {
     /// A hash of which buckets those are.
     pub(super) route: u64,
     pub(super) witnesses: &'p [u8],
+    /// A hash of the document itself.
+    pub(super) digest: u64,
+    /// The sources of all its witnesses, also of those that other buckets get, as little-endian numbers.
+    sources: &'p [u8],
     pub(super) flags: u8,
 }
 
 impl<'p> Entry<'p> {
+    fn without_content(document: Identity<'p>, flags: u8) -> Entry<'p> {
+        Entry { document, content: 0, route: 0, witnesses: &[], digest: 0, sources: &[], flags }
+    }
+
+    /// The sources of all witnesses of the document.
+    pub(super) fn sources(&self) -> impl Iterator<Item = SourceId> {
+        self.sources.as_chunks().0.iter().copied().map(u32::from_le_bytes)
+    }
+
     fn write(&self, writer: &mut Writer) {
         write_identity(writer, self.document);
         writer.large(self.content);
         writer.large(self.route);
         writer.block(self.witnesses);
+        writer.large(self.digest);
+        writer.block(self.sources);
         writer.bytes.push(self.flags);
     }
 
     pub(super) fn read(reader: &mut Reader<'p>) -> Read<Entry<'p>> {
         let (document, content, route) = (read_identity(reader)?, reader.large()?, reader.large()?);
-        Ok(Entry { document, content, route, witnesses: reader.block()?, flags: reader.take(1)?[0] })
+        let (witnesses, digest, sources) = (reader.block()?, reader.large()?, reader.block()?);
+        Ok(Entry { document, content, route, witnesses, digest, sources, flags: reader.take(1)?[0] })
     }
 }
 
-/// A parcel for each of `buckets` and for the serial bucket, and the documents that are refused.
-/// Takes messages until one parcel has `parcel_bytes`, or all have [`ROUTED_BYTES`]. The messages are
+/// The largest timestamp of some documents of one stream.
+#[derive(Debug)]
+pub struct Clock {
+    /// Of the clocks with the same key, buckets need only the one with the largest time.
+    pub key: Vec<u8>,
+    /// The timestamp.
+    pub time: i64,
+    /// What to add to the parcels of all buckets.
+    pub entry: Vec<u8>,
+}
+
+/// What [`route`] makes of some documents.
+#[derive(Debug)]
+pub struct Routed {
+    /// A parcel for each hash bucket, and one for the serial bucket.
+    pub parcels: Vec<Vec<u8>>,
+    /// The clocks that all buckets must get.
+    pub clocks: Vec<Clock>,
+    /// The documents that are refused, by number.
+    pub refused: Vec<(u32, Refusal)>,
+}
+
+/// Routes messages until one parcel has `parcel_bytes`, or all have [`ROUTED_BYTES`]. The messages are
 /// `undated` if they have the time of their arrival for want of another.
 ///
 /// # Errors
@@ -67,12 +107,12 @@ pub fn route<'m>(
     parcel_bytes: usize,
     undated: bool,
     messages: impl IntoIterator<Item = Read<Message<'m>>>,
-) -> Read<(Vec<Vec<u8>>, Refused)> {
+) -> Read<Routed> {
     let mut parcels: Vec<Writer> = (0..=buckets).map(|_| Writer::default()).collect();
     let (mut refused, mut targets, mut scratch) = (Vec::new(), Vec::new(), Writer::default());
     let (mut spans, undated) = (Vec::new(), UNDATED * u8::from(undated));
     // A timestamp that equals the arrival may still be moved, see `State::stamped`.
-    let mut latest = [None; 2];
+    let (mut latest, mut sources) = (BTreeMap::<(Option<&str>, bool), i64>::new(), Writer::default());
     let (mut total, mut largest) = (0, 0);
     for message in messages {
         let message = message?;
@@ -80,9 +120,11 @@ pub fn route<'m>(
             refused.push((message.number, refusal));
             continue;
         }
-        let Message { number, stream, id, time, arrival, witnesses, .. } = message;
-        let clock = &mut latest[usize::from(time == arrival)];
-        *clock = Some(time).max(*clock);
+        let Message { number, stream, id, time, arrival, digest, witnesses, .. } = message;
+        latest.entry((stream, time == arrival)).and_modify(|clock| *clock = time.max(*clock)).or_insert(time);
+        sources.bytes.clear();
+        sources_of(plan.population(), &witnesses).for_each(|source| sources.bytes.extend(source.to_le_bytes()));
+        let (document, sources) = ((time, stream, id), &sources.bytes[..]);
         let home = bucket_of(xxh3_64(id.as_bytes()), buckets);
         find_targets(plan, buckets, home, &witnesses, &mut targets);
         let first = targets[0].0;
@@ -93,8 +135,8 @@ pub fn route<'m>(
             if needed > limit {
                 refused.push((number, Refusal::Full(StateFull { needed, limit })));
                 if plan.population().has_deadlines() {
-                    let (witnesses, flags) = (&roots(&witnesses), REFUSED | undated);
-                    let entry = Entry { document: (time, stream, id), content: 0, route: 0, witnesses, flags };
+                    let witnesses = &roots(&witnesses);
+                    let entry = Entry { witnesses, sources, ..Entry::without_content(document, REFUSED | undated) };
                     parcels.iter_mut().for_each(|parcel| entry.write(parcel));
                 }
                 continue;
@@ -118,7 +160,7 @@ pub fn route<'m>(
         for (bucket, span) in spans.drain(..) {
             let flags = [(HOME, bucket == home), (COPIED, is_copied), (REPEATS, repeats)];
             let flags = undated + flags.into_iter().map(|(flag, is_set)| flag * u8::from(is_set)).sum::<u8>();
-            let entry = Entry { document: (time, stream, id), content, route, witnesses: &scratch.bytes[span], flags };
+            let entry = Entry { document, content, route, witnesses: &scratch.bytes[span], digest, sources, flags };
             entry.write(&mut parcels[bucket as usize]);
             total += entry.witnesses.len() + id.len();
             largest = largest.max(parcels[bucket as usize].bytes.len());
@@ -127,14 +169,14 @@ pub fn route<'m>(
             break;
         }
     }
-    for time in latest.into_iter().flatten() {
-        let entry = Entry { document: (time, None, ""), content: 0, route: 0, witnesses: &[], flags: CLOCK | undated };
-        parcels.iter_mut().for_each(|parcel| entry.write(parcel));
-    }
-    Ok((parcels.into_iter().map(|parcel| parcel.bytes).collect(), refused))
+    let clocks = latest.into_iter().map(|((stream, is_arrival), time)| {
+        let (mut entry, mut key) = (Writer::default(), Writer::default());
+        Entry::without_content((time, stream, ""), CLOCK | undated).write(&mut entry);
+        Entry::without_content((is_arrival.into(), stream, ""), undated).write(&mut key);
+        Clock { key: key.bytes, time, entry: entry.bytes }
+    });
+    Ok(Routed { parcels: parcels.into_iter().map(|parcel| parcel.bytes).collect(), clocks: clocks.collect(), refused })
 }
-
-type Refused = Vec<(u32, Refusal)>;
 
 /// One tuple for each source of a document, with nothing but its root.
 fn roots(witnesses: &Witnesses<'_>) -> Vec<u8> {

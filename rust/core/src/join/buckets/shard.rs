@@ -7,9 +7,11 @@ use super::keys::{Keys, Passing, Side, smallest_common};
 use super::marks::Origins;
 use super::plan::Plan;
 use super::record::{self, Kind};
+use super::retention::Retention;
 use super::segment::{Builder, Segment};
 use super::{Map, Set, bucket_of};
 use crate::index::bytes::{Read, Writer};
+use crate::join::flows::last_stream;
 use crate::join::parts::{QueryId, SourceId};
 use crate::join::state::StateFull;
 use crate::join::tuple::Tuple;
@@ -45,7 +47,7 @@ pub fn carry(
     plan: &Arc<Plan>,
     settings: Settings,
     moved: &[String],
-    watermark: i64,
+    retention: &Retention,
     void: &[u64],
     segment: &Segment,
 ) -> Read<Option<Vec<u8>>> {
@@ -57,6 +59,7 @@ pub fn carry(
     let has_deadlines = sources.iter().any(|source| plan.group(true).timed_windows.contains_key(source));
     let (mut builder, mut state) = (Builder::default(), State::new(settings));
     for (record, keys) in segment.records(void) {
+        let watermark = retention.of(plan, record, &keys);
         if let Some(kind) = record::kind(record) {
             if has_deadlines && matches!(kind, Kind::Told | Kind::Doubt) && record::until(record) >= watermark {
                 builder.add(keys, record);
@@ -84,7 +87,7 @@ pub fn carry(
                 }
                 // A bucket with a tuple of a document must never admit a duplicate of that document.
                 for document in tuple.parts.iter().map(|part| &state.documents[part.document]) {
-                    if document.time >= watermark {
+                    if document.time >= retention.of_seen(document.stream.as_deref()) {
                         let seen = record::seen((document.time, document.stream.as_deref(), &document.id));
                         builder.add([xxh3_64(&seen)], &seen);
                     }
@@ -271,8 +274,8 @@ impl Shard {
                 found.extend(segment.offsets().map(|offset| (number, offset)));
             }
             for key in &wanted {
-                let is_below =
-                    |offset| self.floors.of(*key).is_some_and(|floor| self.is_below(segment.record(offset), floor));
+                let floors = self.floors.of(*key);
+                let is_below = |offset| !floors.is_empty() && self.is_record_below(segment.record(offset), floors);
                 found.extend(segment.find(*key).filter(|offset| !is_below(*offset)).map(|offset| (number, offset)));
             }
         }
@@ -281,11 +284,13 @@ impl Shard {
         }
         found.sort_unstable();
         found.dedup();
-        let (is_serial, watermark) = (self.is_serial(), state.watermark().unwrap_or(i64::MIN));
+        let is_serial = self.is_serial();
+        let watermark =
+            |record| record::source(&plan, record).map_or(i64::MAX, |id| state.retained_from(population, id));
         let record = |(number, offset): (usize, usize)| self.segments[number].record(offset);
         found.retain(|place| {
             record::is_tuple(record(*place))
-                && record::is_live(&plan, is_serial, watermark, record(*place))
+                && record::is_live(&plan, is_serial, watermark(record(*place)), record(*place))
                 && !self.loaded.contains(&*place)
         });
         let mut hashes = Set::default();
@@ -325,24 +330,25 @@ impl Shard {
         Ok(loaded)
     }
 
-    /// Whether an earlier batch had the document of a [`record::seen`]; with a `route`, whether it went to those buckets.
-    pub(super) fn has_seen(&self, seen: &[u8], route: Option<u64>) -> bool {
+    /// The digest of the document of a [`record::seen`], if an earlier batch had it; with a `route`, only if it went to
+    /// those buckets.
+    pub(super) fn seen_digest(&self, seen: &[u8], route: Option<u64>) -> Option<u64> {
         let time = record::until(seen);
         let mut segments = self.segments.iter().filter(|segment| segment.latest_seen >= time).peekable();
-        segments.peek().is_some() && {
-            let key = route.map_or_else(|| xxh3_64(seen), |route| xxh3_64_with_seed(seen, route));
-            segments.any(|segment| segment.find(key).any(|offset| segment.record(offset) == seen))
-        }
+        segments.peek()?;
+        let key = route.map_or_else(|| xxh3_64(seen), |route| xxh3_64_with_seed(seen, route));
+        let records = segments.flat_map(|segment| segment.find(key).map(|offset| segment.record(offset)));
+        records.filter_map(|record| record::seen_digest(record, seen)).max()
     }
 
-    /// Adds what is new in the state and needed at this watermark.
-    pub(super) fn flush(&self, state: &State, watermark: i64, builder: &mut Builder) {
+    /// Adds what is new in the state and still needed.
+    pub(super) fn flush(&self, state: &State, retention: &Retention, builder: &mut Builder) {
         let mut scratch = Writer::default();
         for (_, tuple) in state.tuples.iter().filter(|(_, tuple)| tuple.serial > FIRST_NEW) {
             let until = self.plan.population().needed_until(tuple, &state.values).max(self.timed_until(tuple));
             let until = until.unwrap_or(i64::MIN);
             let keys = self.index_keys(&(tuple, &state.values));
-            if until >= watermark && !keys.is_empty() {
+            if until >= retention.of_tuples(last_stream(self.plan.population(), tuple.source)) && !keys.is_empty() {
                 scratch.bytes.clear();
                 record::write_tuple(&mut scratch, &self.plan.names, state, tuple, until);
                 let marks = self.origins.marks(tuple.parts.iter().map(|part| &*state.documents[part.document].id));
@@ -351,10 +357,14 @@ impl Shard {
                 builder.add(keys.into_iter().chain(marks).chain(tentative), &scratch.bytes);
             }
         }
-        for document in state.seen().filter(|(time, ..)| *time >= watermark) {
-            let record = record::seen(document);
-            let routed = self.origins.route(document.2).map(|route| xxh3_64_with_seed(&record, route));
-            builder.add(routed.into_iter().chain([xxh3_64(&record)]), &record);
+        for ((time, stream, id), digest) in state.seen() {
+            if *time >= retention.of_seen(stream.as_deref()) {
+                let mut record = record::seen((*time, stream.as_deref(), id));
+                let keys =
+                    [self.origins.route(id).map(|route| xxh3_64_with_seed(&record, route)), Some(xxh3_64(&record))];
+                record.extend(digest.to_le_bytes());
+                builder.add(keys.into_iter().flatten(), &record);
+            }
         }
     }
 }

@@ -143,7 +143,7 @@ impl State {
         let first_constant = first_right + shape.right.measure_count();
         for row in &lefts {
             let key = shape.left.key(row);
-            if self.shard.as_ref().is_some_and(|shard| !shard.may_decide(key, &self.values, left.time)) {
+            if self.shard.as_ref().is_some_and(|shard| !shard.may_decide(key, &self.values, left)) {
                 continue;
             }
             let from = rights.partition_point(|(_, right)| shape.right.key(right) < key);

@@ -16,6 +16,7 @@ use crate::join::names::Names;
 use crate::join::parts::OperandId;
 use crate::join::population::Population;
 use crate::join::state::State;
+use crate::join::stream_sets::StreamSetId;
 use crate::join::tuple::Tuple;
 use crate::join::values::{TupleId, ValueId};
 use std::collections::BTreeSet;
@@ -124,7 +125,10 @@ impl State {
     /// Moves the frontiers; returns whether it did. Unless documents follow, it does so only for the sake of a deadline.
     pub(super) fn move_frontiers(&mut self, population: &Population, outages: &Outages) -> bool {
         let (mut requests, mut awaited) = (BTreeSet::<Read>::new(), BTreeSet::<Read>::new());
+        let mut sets = BTreeSet::new();
         for (source, _) in population.parts().sources.iter() {
+            let watched = population.timed_readers(source).into_iter().flat_map(|readers| &readers.shapes);
+            sets.extend(watched.filter(|(awaited, _)| !awaited.is_next).map(|(_, shapes)| shapes[0].stream_set));
             if let Some(readers) = population.timed_readers(source).filter(|readers| !readers.requests.is_empty()) {
                 requests.extend(readers.requests.iter().cloned());
                 awaited.extend(reads(population, [source]));
@@ -134,7 +138,10 @@ impl State {
         let all = outages.read.iter().map(|(stream, time)| {
             let stream: Read = stream.as_deref().map(Arc::from);
             let known = || before.iter().find(|own| own.stream == stream).map(|own| own.time);
-            let time = time.or_else(known).or(self.watermark()).unwrap_or(i64::MIN);
+            let fed = sets.iter().filter_map(|id| self.watermarks.set(*id));
+            let fed = fed.filter(|set| self.watermarks.reaches(stream.as_deref(), set));
+            let time =
+                time.or_else(known).or_else(|| fed.map(|set| self.watermarks.of(set.id)).min()).unwrap_or(i64::MIN);
             Frontier { reach: stream.as_deref().map(|name| flows.with_derived(name)).unwrap_or_default(), stream, time }
         });
         let feeds = |own: &Frontier, streams: &BTreeSet<Read>| streams.iter().any(|read| own.feeds(read.as_deref()));
@@ -155,11 +162,14 @@ impl State {
         {
             return false;
         }
-        for timer in moves.into_iter().flat_map(|(from, to)| self.watches.held.within(from, to)).collect::<Vec<_>>() {
-            self.watches.held.remove(timer);
-            self.timers.insert(timer);
+        let released: Vec<_> = moves.into_iter().flat_map(|(from, to)| self.watches.held.within(from, to)).collect();
+        for (set, timer) in released {
+            self.watches.held.remove(set, timer);
+            self.timers.insert(set, timer);
         }
-        let (kept_since, watermark) = (self.frontiers.kept_since, self.watermark().unwrap_or(i64::MIN));
+        // The replies from the largest watermark on are all there.
+        let watermark = sets.iter().map(|set| self.watermarks.of(*set)).fold(i64::MIN, i64::max);
+        let kept_since = self.frontiers.kept_since;
         let unread = all.iter().filter(|own| feeds(own, &requests)).map(|own| own.time.min(watermark));
         let wanted = unread.chain(retried_until.map(|_| i64::MIN)).min();
         // What has been dropped does not come back.
@@ -186,7 +196,7 @@ impl State {
         let streams = reads(population, [watch.awaited.source]);
         let is_held = streams.iter().any(|stream| self.frontiers.of(stream.as_deref()) <= watch.due);
         if let Some(timer) = watch.timer(id).filter(|_| is_held) {
-            self.watches.held.insert(timer);
+            self.watches.held.insert(watch.stream_set, timer);
         }
         is_held
     }
@@ -307,6 +317,11 @@ impl State {
     /// The earliest due time of a timer, whether it is held or not.
     pub(in crate::join) fn first_due(&self) -> Option<i64> {
         [&self.timers, &self.watches.held].into_iter().filter_map(|own| Some(own.first()?.due)).min()
+    }
+
+    /// The same for one stream set.
+    pub(in crate::join) fn first_due_of(&self, set: StreamSetId) -> Option<i64> {
+        [&self.timers, &self.watches.held].into_iter().filter_map(|own| Some(own.first_of(set)?.due)).min()
     }
 
     /// The watermark, unless a deadline from before it is still open, or may still be opened.

@@ -13,7 +13,7 @@ use crate::join::passing::Fired;
 use crate::join::population::Population;
 use crate::join::publish::{Failure, Reason};
 use crate::join::state::{Found, State};
-use crate::join::values::TupleId;
+use crate::join::values::{TupleId, ValueId, text_of};
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,6 +30,8 @@ pub(super) struct Hit {
     pub(super) nodes: Given,
     /// The earliest version of the subscriptions for which it holds.
     since: u64,
+    /// The values that the edges of an absence compare.
+    key: SmallVec<[ValueId; 2]>,
 }
 
 /// What is due for a watch at one time.
@@ -165,7 +167,9 @@ impl State {
             self.tuples[tuple].bindings[layout.place(row, output.definition)].node
         });
         let nodes: Given = nodes.collect();
-        verdict.hits.extend(members.iter().map(|&(member, since)| Hit { member, right, nodes: nodes.clone(), since }));
+        let key = if right.is_none() { case.shape.left.key(row) } else { &[] };
+        let hit = |&(member, since)| Hit { member, right, nodes: nodes.clone(), since, key: SmallVec::from_slice(key) };
+        verdict.hits.extend(members.iter().map(hit));
         Some(())
     }
 
@@ -183,7 +187,7 @@ impl State {
     }
 
     fn report(&mut self, population: &Population, left: TupleId, due: i64, hit: Hit, fired: &mut Fired) {
-        let Hit { member, right, nodes, since } = hit;
+        let Hit { member, right, nodes, since, key } = hit;
         let since = since.max(self.tuples[left].since);
         let query = &population.queries()[member.query];
         let sides = [Some(&self.tuples[left]), right.map(|right| &self.tuples[right])];
@@ -201,14 +205,20 @@ impl State {
                 let mut link = Link::new(population, query, source, left, right, &nodes);
                 (link.version, link.since) = (link.version.min(newest), since);
                 let pair = self.shard.is_some().then(|| self.found(member.query, sides, nodes));
-                if self.shard.as_mut().zip(pair).is_none_or(|(shard, pair)| shard.is_new_link(source, &pair, due)) {
+                if self
+                    .shard
+                    .as_mut()
+                    .zip(pair)
+                    .is_none_or(|(shard, pair)| shard.is_new_link(source, &pair, query.stream_set, due))
+                {
                     fired.links.push(link);
                 }
             }
             _ => {
                 let found = self.found(member.query, sides, nodes);
                 let due = right.is_none().then_some(due);
-                fired.found.push(Found { version: found.version.min(newest), since, due, ..found });
+                let key = key.iter().map(|value| text_of(self.values.key(*value)).map(Arc::from)).collect();
+                fired.found.push(Found { version: found.version.min(newest), since, due, key, ..found });
             }
         }
     }

@@ -41,42 +41,67 @@ pub(in crate::join) enum HeardLate {
 }
 
 impl State {
-    /// Whether a timestamp is late, in a state in which absences see late documents.
-    pub(in crate::join) fn is_late_for_others(&self, time: i64) -> bool {
-        self.frontiers.is_used && self.watermark().is_some_and(|watermark| time < watermark)
-    }
-
-    /// Keeps what absences can use of a late document, for [`State::commit`] to show it to their watches.
+    /// Keeps what absences can use of a document that is late for all joins, for [`State::commit`] to show it to their
+    /// watches.
     pub(in crate::join) fn hear_late(
         &mut self,
         population: &Population,
         arrived: &Arrived<'_>,
         budget: &mut Budget,
     ) -> HeardLate {
-        let readers = || arrived.tuples.iter().filter_map(|witness| population.timed_readers(witness.source));
-        let opens = readers().any(TimedReaders::opens_absences)
-            && self.frontiers.has_replies_after(arrived.time)
-            && self.memory_bytes() + self.estimate(population, arrived) <= self.settings.state_bytes;
+        if !self.frontiers.is_used {
+            return HeardLate::Replies;
+        }
+        let opens = self.may_open_late(population, arrived) && self.has_room(population, &arrived.id, &arrived.tuples);
         let first = self.serial + 1;
         self.keep_late(population, arrived, budget, opens);
         if opens {
             self.watches.late.opening = first..self.serial + 1;
         }
-        let is_expected = self.frontiers.expects(arrived.stream.as_deref().unwrap_or_default(), arrived.time);
-        let is_served = |source: SourceId| {
-            population.timed_readers(source).is_some_and(|readers| {
-                readers.are_only_absences(&population.parts().sources[source])
-                    && (opens || !readers.opens_absences())
-                    && (is_expected || readers.requests.is_empty())
-            })
-        };
-        if !arrived.tuples.is_empty() && arrived.tuples.iter().all(|witness| is_served(witness.source)) {
+        if self.serves_late(population, arrived, opens) {
             HeardLate::All
         } else if opens {
             HeardLate::Requests
         } else {
             HeardLate::Replies
         }
+    }
+
+    /// The same for a document that other joins have accepted, whose tuples have the serials from `first` on. Returns
+    /// whether no reader misses the document.
+    pub(in crate::join) fn hear_partly_late(
+        &mut self,
+        population: &Population,
+        arrived: &Arrived<'_>,
+        first: u64,
+    ) -> bool {
+        let opens = self.frontiers.is_used && self.may_open_late(population, arrived);
+        if opens {
+            self.watches.late.opening = first..self.serial + 1;
+        }
+        self.frontiers.is_used && self.serves_late(population, arrived, opens)
+    }
+
+    /// Whether a late document has a request, and the state has all replies that may have followed it.
+    fn may_open_late(&self, population: &Population, arrived: &Arrived<'_>) -> bool {
+        let mut readers = arrived.tuples.iter().filter_map(|witness| population.timed_readers(witness.source));
+        readers.any(TimedReaders::opens_absences) && self.frontiers.has_replies_after(arrived.time)
+    }
+
+    /// Whether all joins for which a document is late are absences that can use the document all the same.
+    fn serves_late(&self, population: &Population, arrived: &Arrived<'_>, opens: bool) -> bool {
+        let is_expected = self.frontiers.expects(arrived.stream.as_deref().unwrap_or_default(), arrived.time);
+        let late = arrived.lateness.as_ref().map_or(&[][..], |late| &late.sets);
+        let is_served = |id: SourceId| {
+            let Some(source) = population.parts().sources.get(id) else { return true };
+            !late.iter().any(|set| source.stream_sets.contains_key(set))
+                || population.timed_readers(id).is_some_and(|readers| {
+                    readers.are_only_absences(source)
+                        && (opens || !readers.opens_absences())
+                        && (is_expected || readers.requests.is_empty())
+                })
+        };
+        !arrived.tuples.is_empty() && arrived.tuples.iter().all(|witness| is_served(witness.source))
     }
 
     /// Keeps the replies in a late document, and its requests if it `opens` deadlines.
@@ -105,6 +130,9 @@ impl State {
             return;
         }
         for (awaited, shapes) in readers.shapes.iter().filter(|(awaited, _)| !awaited.is_next) {
+            if !self.is_late_for(&self.tuples[id], shapes[0].stream_set) {
+                continue;
+            }
             self.open_watch(id, *awaited, shapes);
             if let Some(watch) = self.watches.find(id, *awaited) {
                 self.list_late(watch);

@@ -5,6 +5,7 @@ use super::watches::{IDLE, Partner, WATCH_BYTES, Watch, WatchId};
 use crate::join::parts::{OperandId, SourceId};
 use crate::join::population::Population;
 use crate::join::state::State;
+use crate::join::tuple::NOT_POSTED;
 use crate::join::values::TupleId;
 use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64;
@@ -61,12 +62,17 @@ impl State {
         if self.frontiers.keeps_replies() {
             self.keep_reply(population, readers, id);
         }
-        if self.is_late_for_others(time) {
+        if self.frontiers.is_used && self.is_late(&self.tuples[id]) {
             self.watch_late(population, readers, id);
-            return self.watches.hold_outlived(id);
+            if self.tuples[id].cells.iter().all(|cell| cell.place == NOT_POSTED) {
+                // It is late for all joins, so that only watches need it.
+                return self.watches.hold_outlived(id);
+            }
         }
         for (awaited, shapes) in &readers.shapes {
-            self.open_watch(id, *awaited, shapes);
+            if !self.is_late_for(&self.tuples[id], shapes[0].stream_set) {
+                self.open_watch(id, *awaited, shapes);
+            }
         }
         if time < self.newest {
             for right in self.neighbours(population, readers, id, &self.rarest_operands(readers, id, true), true) {
@@ -141,14 +147,15 @@ impl State {
 
     pub(super) fn open_watch(&mut self, id: TupleId, awaited: Awaited, shapes: &[Shape]) {
         let (left, mut shortest) = (&self.tuples[id], None);
-        let from = self.shard.as_ref().filter(|_| !awaited.is_next).map_or(0, |shard| shard.shortest_open(left.time));
+        let (set, shard) = (shapes[0].stream_set, self.shard.as_ref().filter(|_| !awaited.is_next));
+        let from = shard.map_or(0, |shard| shard.shortest_open(set, left.time));
         self.cases(shapes, awaited.is_next, left, &[], |case| case.shortest(from, &mut shortest));
         if let Some(shortest) = shortest.filter(|_| self.watches.find(id, awaited).is_none()) {
             let longest = shapes.iter().map(Shape::longest).fold(0, i64::max);
             let due = if awaited.is_next { IDLE } else { left.time.saturating_add(shortest) };
             let last = left.parts.last().map(|part| &self.documents[part.document]);
             let tie = last.map_or(0, |document| xxh3_64(document.id.as_bytes()) as u32);
-            let watch = self.add_watch(Watch::new(awaited, tie, due, left.time.saturating_add(longest)));
+            let watch = self.add_watch(Watch::new(awaited, set, tie, due, left.time.saturating_add(longest)));
             self.watches.attach(watch, id);
         }
     }
@@ -158,8 +165,11 @@ impl State {
         for is_next in [false, true] {
             let Some(id) = self.watches.find(left, Awaited { source, is_next }) else { continue };
             let watch = &self.watches.all[id];
-            let may_matter = if is_next {
-                time <= watch.end && self.tuples[left].time < time && !self.is_late_for_others(time)
+            let is_late = self.is_late_for(&self.tuples[right], watch.stream_set);
+            let may_matter = if is_late && (is_next || !self.frontiers.is_used) {
+                false
+            } else if is_next {
+                time <= watch.end && self.tuples[left].time < time
             } else if time <= self.tuples[left].time {
                 self.has_overtaken(id, right)
             } else {

@@ -10,7 +10,7 @@ use crate::join::flows::Read;
 use crate::join::parts::{SourceId, SourceKind};
 use crate::join::population::Population;
 use crate::join::state::State;
-use crate::join::timers::Task;
+use crate::join::time::timers::Task;
 use crate::join::tuple::Tuple;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -198,7 +198,8 @@ impl Pauses {
 impl State {
     /// Begins and ends pauses, and moves frontiers; returns whether that has changed anything that an answer may depend on.
     pub fn pause(&mut self, population: &Population, outages: &Outages) -> bool {
-        if let Some((window, watermark)) = population.longest_timed_window().zip(self.watermark()) {
+        self.follow(population);
+        if let Some((window, watermark)) = population.longest_timed_window().zip(self.watermarks.lowest()) {
             self.pauses.expire(window, self.fired_until(watermark).saturating_sub(KEPT_US));
         }
         let flows = self.flows(population);
@@ -266,14 +267,15 @@ impl State {
 
     /// The latest moment that the state knows of.
     pub(super) fn now(&self) -> i64 {
-        self.clock().max(self.pauses.now).unwrap_or(i64::MIN)
+        self.watermarks.clock().max(self.pauses.now).unwrap_or(i64::MIN)
     }
 
     /// When the first timer is due, once the pauses so far have postponed it.
     pub fn next_due(&self, population: &Population) -> Option<i64> {
         let mut first: Option<i64> = None;
-        for timers in [&self.timers, &self.watches.held] {
-            for timer in timers.iter() {
+        let all = [&self.timers, &self.watches.held].into_iter();
+        for queue in all.flat_map(|timers| timers.heads().map(|(_, set)| timers.of(set))) {
+            for timer in queue {
                 if first.is_some_and(|first| first <= timer.due) {
                     break;
                 }

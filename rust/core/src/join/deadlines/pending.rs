@@ -1,7 +1,8 @@
 //! The absences and `NEXT` pairs that one subscription waits for.
 
+use super::packed::Flat;
 use super::shapes::{Awaited, Member, Shape};
-use super::watches::WatchId;
+use super::watches::{Watch, WatchId};
 use crate::join::passing::Pending;
 use crate::join::population::Population;
 use crate::join::query::Subscription;
@@ -23,8 +24,10 @@ impl State {
             let shape = [Shape::new(population, &[(Member { query: step, is_link: false }, subscription.since)])];
             let mut known = BTreeSet::new();
             let awaiting = self.watches.all.iter().filter(|(_, watch)| watch.awaited == Awaited::by(&query.key));
-            let ids: Vec<u32> =
-                awaiting.map(|(id, _)| id).filter(|id| self.watched_sources(*id)[0] == source).collect();
+            let source_of = |own: &Watch| {
+                self.tuples.get(own.left).map_or_else(|| Flat::source_of(&own.packed), |left| left.source)
+            };
+            let ids: Vec<u32> = awaiting.filter(|(_, watch)| source_of(watch) == source).map(|(id, _)| id).collect();
             for id in ids {
                 self.unpack(population, id);
                 let watch = &self.watches.all[id];

@@ -4,7 +4,11 @@ use super::packed::Flat;
 use super::shapes::Awaited;
 use super::watches::{Partner, Watch};
 use crate::index::bytes::{Malformed, Read, Reader, Writer};
+use crate::join::flows::reads;
+use crate::join::population::Population;
 use crate::join::state::State;
+use crate::join::stream_sets::stream_set_id;
+use std::collections::BTreeMap;
 
 /// The kind of an absence whose timer pauses have postponed. Other absences have 0, and `NEXT` has 1.
 const DELAYED: u8 = 2;
@@ -80,9 +84,11 @@ impl State {
     /// Reads what [`State::write_watches`] wrote. `number` gives what a saved number has become, unless it is gone.
     pub(in crate::join) fn read_watches(
         &mut self,
+        population: &Population,
         reader: &mut Reader<'_>,
         number: impl Fn(Numbered, u32) -> Option<u32>,
     ) -> Read<()> {
+        let mut sets = BTreeMap::new();
         while !reader.is_empty() {
             let left = reader.option(Reader::small)?.and_then(|left| number(Numbered::Tuple, left));
             let packed =
@@ -97,7 +103,15 @@ impl State {
                 Ok(tuple.map(|tuple| Partner { tuple, is_waiting: kind == 1, credit }))
             })?;
             let Some(source) = source else { continue };
-            let watch = Watch::new(Awaited { source, is_next }, tie, due, end);
+            let Some(own) = left.map(|left| self.tuples[left].source).or(packed.as_ref().map(|flat| flat.source))
+            else {
+                continue;
+            };
+            let set = *sets.entry([own, source]).or_insert_with(|| stream_set_id(&reads(population, [own, source])));
+            if self.watermarks.set(set).is_none() {
+                continue;
+            }
+            let watch = Watch::new(Awaited { source, is_next }, set, tie, due, end);
             match (left, packed) {
                 (Some(left), None) => {
                     let id = self.add_watch(watch);

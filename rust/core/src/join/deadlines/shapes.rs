@@ -9,6 +9,7 @@ use crate::join::names::{Name, Names};
 use crate::join::parts::{OperandId, QueryId, Source, SourceId};
 use crate::join::population::Population;
 use crate::join::query::QueryKey;
+use crate::join::stream_sets::StreamSetId;
 use crate::xscl::ast::OperatorKind;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -30,6 +31,8 @@ pub(super) struct Shape {
     pub(super) left: Layout,
     pub(super) right: Layout,
     pub(super) form: Option<Arc<Form>>,
+    /// It is the same for all shapes with the same two sources.
+    pub(super) stream_set: StreamSetId,
     /// After window and version, a point has the bounds of the left block, of the right block, and of the condition.
     pub(super) members: Tree<Member>,
     /// The names of the right side's pattern nodes and key operands, once a doubt has asked for them.
@@ -60,7 +63,8 @@ impl Shape {
             points.extend(key.condition.iter().flat_map(|condition| condition.bounds()));
         }
         let members = Tree::new(members.iter().map(|(member, _)| *member).collect(), points);
-        Shape { left: layout(true), right: layout(false), form, members, names: OnceLock::new() }
+        let stream_set = query.stream_set;
+        Shape { left: layout(true), right: layout(false), form, stream_set, members, names: OnceLock::new() }
     }
 
     /// The longest window.

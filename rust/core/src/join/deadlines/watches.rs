@@ -1,19 +1,19 @@
 //! The watches of a state, their timers, and the tuples that they keep from expiring.
 
 use super::late::LateRequests;
-use super::packed::{Flat, Packed};
+use super::packed::Packed;
 use super::shapes::{Awaited, Member};
 use crate::join::node_choice::Given;
-use crate::join::parts::SourceId;
 use crate::join::slab::Slab;
 use crate::join::state::State;
-use crate::join::timers::{TIMER_BYTES, Task, Timer, Timers};
+use crate::join::stream_sets::StreamSetId;
+use crate::join::time::Queues;
+use crate::join::time::timers::{TIMER_BYTES, Task, Timer, Timers};
 use crate::join::tuple::{DocumentId, Tuple};
 use crate::join::values::TupleId;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use smallvec::SmallVec;
-use std::collections::BTreeSet;
 
 pub(super) type WatchId = u32;
 
@@ -43,6 +43,8 @@ pub(super) struct Watch {
     /// The left tuple if it is packed, and else empty.
     pub(super) packed: Box<[u8]>,
     pub(super) awaited: Awaited,
+    /// The streams of its left tuple and of the awaited source.
+    pub(super) stream_set: StreamSetId,
     /// Orders its timer among those of one due time.
     pub(super) tie: u32,
     /// When the next absence or pair is due. All earlier windows of an absence have fired, or have a partner.
@@ -54,8 +56,9 @@ pub(super) struct Watch {
 
 impl Watch {
     /// A watch that has yet to get its left tuple.
-    pub(super) fn new(awaited: Awaited, tie: u32, due: i64, end: i64) -> Watch {
-        Watch { left: TupleId::MAX, packed: Box::default(), awaited, tie, due, end, partners: Box::default() }
+    pub(super) fn new(awaited: Awaited, stream_set: StreamSetId, tie: u32, due: i64, end: i64) -> Watch {
+        let (packed, partners) = Default::default();
+        Watch { left: TupleId::MAX, packed, awaited, stream_set, tie, due, end, partners }
     }
 
     pub(super) fn timer(&self, id: WatchId) -> Option<Timer> {
@@ -88,7 +91,7 @@ pub struct Watches {
     /// The timers that are due, but wait for a frontier. They are not among the timers of the state.
     pub(in crate::join) held: Timers,
     /// The idle watches by their ends.
-    idle: BTreeSet<(i64, WatchId)>,
+    idle: Queues<(i64, WatchId)>,
     pins: HashMap<TupleId, Pin, FixedState>,
     /// Pins that [`State::release_unpinned`] takes from their tuples.
     pub(in crate::join) unpinned: Vec<TupleId>,
@@ -151,7 +154,7 @@ impl Watches {
     }
 
     pub(in crate::join) fn memory_bytes(&self) -> usize {
-        let own = self.all.count() * size_of::<Watch>() + self.idle.len() * TIMER_BYTES + self.packed.memory_bytes();
+        let own = self.all.count() * size_of::<Watch>() + self.idle.count() * TIMER_BYTES + self.packed.memory_bytes();
         own + self.held.memory_bytes()
             + (self.ids.len() + self.late.len()) * ENTRY_BYTES
             + self.partners * (size_of::<Partner>() + size_of::<(TupleId, Pin)>())
@@ -209,25 +212,46 @@ impl State {
     fn list(&mut self, id: WatchId) {
         let watch = &self.watches.all[id];
         match watch.timer(id) {
-            Some(timer) => self.timers.insert(timer),
-            None => _ = self.watches.idle.insert((watch.end, id)),
+            Some(timer) => self.timers.insert(watch.stream_set, timer),
+            None => self.watches.idle.insert(watch.stream_set, (watch.end, id)),
         }
     }
 
     fn unlist(&mut self, id: WatchId) {
         let watch = &self.watches.all[id];
         match watch.timer(id) {
-            Some(timer) => [&mut self.timers, &mut self.watches.held].into_iter().for_each(|own| own.remove(timer)),
-            None => _ = self.watches.idle.remove(&(watch.end, id)),
+            Some(timer) => {
+                self.timers.remove(watch.stream_set, timer);
+                self.watches.held.remove(watch.stream_set, timer);
+            }
+            None => _ = self.watches.idle.remove(watch.stream_set, (watch.end, id)),
         }
     }
 
-    /// Removes the idle watches that only a late document could concern.
-    pub(in crate::join) fn end_watches(&mut self, watermark: i64) {
-        while let Some((_, id)) = self.watches.idle.first().copied().filter(|(end, _)| *end < watermark) {
+    /// Removes the idle watches of a stream set that only a late document could concern.
+    pub(in crate::join) fn end_watches(&mut self, set: StreamSetId, watermark: i64) {
+        while let Some((_, id)) = self.watches.idle.first(set).filter(|(end, _)| *end < watermark) {
             self.remove_watch(id);
         }
         self.release_unpinned();
+    }
+
+    /// Removes the watches of the stream sets that no join reads any more, whose time would not pass.
+    pub(in crate::join) fn drop_orphaned_watches(&mut self) {
+        let is_gone = |set: &StreamSetId| self.watermarks.set(*set).is_none();
+        let idle = self.watches.idle.iter().filter(|(set, _)| is_gone(set)).flat_map(|(_, queue)| queue);
+        let mut orphans: Vec<WatchId> = idle.map(|(_, id)| *id).collect();
+        for timers in [&self.timers, &self.watches.held] {
+            for timer in timers.heads().map(|(_, set)| set).filter(is_gone).flat_map(|set| timers.of(set)) {
+                if let Task::Next(id) | Task::Absence(id) = timer.task() {
+                    orphans.push(id);
+                }
+            }
+        }
+        orphans.into_iter().for_each(|id| self.remove_watch(id));
+        self.release_unpinned();
+        self.watches.idle.shrink();
+        self.watches.held.shrink();
     }
 
     /// Lets go of the tuples that nothing needs any more, and packs those that only wait.
@@ -256,12 +280,5 @@ impl State {
     /// The same for all watches.
     pub(in crate::join) fn watched_tuples(&self) -> impl Iterator<Item = &Tuple> {
         self.watches.all.iter().map(|(id, _)| self.watched_tuple(id))
-    }
-
-    /// The left and the right source of a watch.
-    pub(in crate::join) fn watched_sources(&self, id: u32) -> [SourceId; 2] {
-        let watch = &self.watches.all[id];
-        let left = self.tuples.get(watch.left).map_or_else(|| Flat::source_of(&watch.packed), |left| left.source);
-        [left, watch.awaited.source]
     }
 }

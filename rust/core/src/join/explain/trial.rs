@@ -2,12 +2,12 @@
 
 use super::totals::crosses;
 use super::{GivenDocument, needed, taken_apart};
-use crate::join::passing::{Passing, pass};
+use crate::join::admission::UNKNOWN_CONTENT;
+use crate::join::passing::{Passing, Reach, pass};
 use crate::join::population::Population;
 use crate::join::publish::{Failure, Message, Outcome, Wanted, publish};
 use crate::join::query::Subscription;
 use crate::join::state::{Settings, State};
-use crate::join::timers::Until;
 use crate::join::totals::Judgement;
 use crate::xscl::ast::OperatorKind;
 use std::collections::BTreeMap;
@@ -27,6 +27,7 @@ pub(super) struct Trial {
 pub(super) fn trial(alone: &Population, subscription: &Subscription, documents: &[GivenDocument<'_>]) -> Trial {
     let mut state = State::new(Settings {
         lateness_us: i64::MAX,
+        has_clock: false,
         ahead_us: 0,
         ahead_us_by_stream: BTreeMap::new(),
         state_bytes: usize::MAX,
@@ -43,6 +44,7 @@ pub(super) fn trial(alone: &Population, subscription: &Subscription, documents: 
         version: alone.version(),
         arrival: i64::MAX,
         now: candidate.document.now(),
+        digest: UNKNOWN_CONTENT,
         witnesses,
     });
     let wanted = Wanted { counts_only: false, output_bytes: u64::MAX };
@@ -53,8 +55,8 @@ pub(super) fn trial(alone: &Population, subscription: &Subscription, documents: 
         let judgements = state.judgements(alone, subscription);
         return Trial { is_joined: judgements.iter().any(crosses), judgements, failures: outcome.failures };
     }
-    let (until, now) = (Until::Advance(i64::MAX), documents[0].document.now());
-    outcome.add(pass(alone, &mut state, Passing { until, number: 0, now, held: &[], limit: usize::MAX, wanted }));
+    let (reach, now) = (Reach::advance(i64::MAX), documents[0].document.now());
+    outcome.add(pass(alone, &mut state, Passing { reach, number: 0, now, limit: usize::MAX, wanted }));
     let own = &documents[..needed(alone, subscription).blocks];
     // Documents may share an id.
     let latest = own.iter().map(|document| document.time).max().unwrap_or_default();

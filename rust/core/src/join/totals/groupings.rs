@@ -7,6 +7,7 @@ use crate::join::names::{Name, Names};
 use crate::join::parts::{OperandId, QueryId, SourceId};
 use crate::join::population::Population;
 use crate::join::query::{Query, Subscription, Total};
+use crate::join::stream_sets::StreamSetId;
 use crate::xscl::ast::Aggregate;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -45,6 +46,7 @@ pub(super) struct Grouping {
     /// Sorted; there is at least one.
     pub(super) queries: Vec<QueryId>,
     pub(super) thresholds: Thresholds,
+    pub(super) stream_set: StreamSetId,
 }
 
 impl Grouping {
@@ -91,7 +93,8 @@ impl Groupings {
             let mut queries: Vec<QueryId> = conditions.iter().map(|(_, query)| *query).collect();
             queries.dedup();
             let list = groupings.0.entry(key.newest_operand()).or_default();
-            list.push(Arc::new(Grouping { key, queries, thresholds: Thresholds::new(conditions) }));
+            let stream_set = population.queries()[queries[0]].stream_set;
+            list.push(Arc::new(Grouping { key, queries, thresholds: Thresholds::new(conditions), stream_set }));
         }
         groupings
     }

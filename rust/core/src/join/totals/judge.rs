@@ -2,7 +2,7 @@
 
 use super::amount::{Amount, Decimal};
 use super::crossings::Crossed;
-use super::groupings::Groupings;
+use super::groupings::{Grouping, Groupings};
 use super::ledger::SeriesId;
 use super::moment::documents;
 use super::results::Crossing;
@@ -15,7 +15,7 @@ use crate::join::population::Population;
 use crate::join::publish::{Failure, Reason};
 use crate::join::query::Subscription;
 use crate::join::state::{Found, FoundDocument, State};
-use crate::join::timers::Task;
+use crate::join::time::timers::Task;
 use crate::join::values::{key_of, whole_texts, whole_value};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -68,6 +68,8 @@ fn found(step: &Step<'_>, key: &str, crossed: &[Crossed]) -> Vec<Found> {
             documents: SmallVec::new(),
             nodes: SmallVec::new(),
             crossing: Some(crossing.clone()),
+            key: Box::default(),
+            uncertainty: None,
         }
     });
     found.collect()
@@ -79,8 +81,8 @@ impl State {
         let Some(moment) = self.totals.take(id, time) else { return Fired::default() };
         let entry = &self.totals.entries[id];
         let (step, mut crossed) = (Step::new(&entry.series, time, &moment.rows), Vec::new());
-        let is_judged = self.shard.as_ref().is_none_or(|shard| shard.judges_total(&entry.key, time));
-        let thresholds = &self.totals.grouping(id).thresholds;
+        let Grouping { thresholds, stream_set, .. } = &**self.totals.grouping(id);
+        let is_judged = self.shard.as_ref().is_none_or(|shard| shard.judges_total(*stream_set, &entry.key, time));
         let (searches, outlook) =
             if is_judged { thresholds.find(&step, self.totals.version, &mut crossed) } else { (0, None) };
         crossed.retain(|one| moment.reported.binary_search(&one.condition).is_err());
@@ -138,7 +140,7 @@ impl State {
     fn open_moments(&mut self, population: &Population, subscription: &Subscription) -> Vec<(SeriesId, i64)> {
         self.totals.renew(population, &mut self.timers);
         let Some(grouping) = Groupings::of_query(population, subscription.last_step()) else { return Vec::new() };
-        let moments = self.timers.iter().filter_map(|timer| match timer.task() {
+        let moments = self.timers.of(grouping.stream_set).filter_map(|timer| match timer.task() {
             Task::Total(id) if self.totals.grouping(id).key == grouping.key => Some((id, timer.due)),
             _ => None,
         });

@@ -4,13 +4,14 @@ use super::crossings::Crossed;
 use super::groupings::{Grouping, GroupingKey, Groupings};
 use super::moment::{MOMENT_BYTES, Moment, Row};
 use super::series::Series;
-use crate::join::parts::SourceId;
 use crate::join::population::Population;
 use crate::join::slab::Slab;
-use crate::join::timers::{Task, Timer, Timers};
+use crate::join::stream_sets::StreamSetId;
+use crate::join::time::Queues;
+use crate::join::time::timers::{Task, Timer, Timers};
 use foldhash::fast::{FixedState, RandomState};
 use hashbrown::{HashMap, HashTable};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::hash::BuildHasher;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -40,11 +41,17 @@ pub(super) struct Entry {
     pub(super) series: Series,
     /// The series is trimmed once the watermark has passed this time.
     until: i64,
+    stream_set: StreamSetId,
 }
 
 impl Entry {
-    pub(super) fn timer(&self, id: SeriesId, time: i64) -> Timer {
+    fn timer(&self, id: SeriesId, time: i64) -> Timer {
         Timer::new(time, Task::Total(id), xxh3_64(self.key.as_bytes()) as u32)
+    }
+
+    /// Has the moment at a timestamp judged once time has passed it.
+    pub(super) fn set_timer(&self, id: SeriesId, time: i64, timers: &mut Timers) {
+        timers.insert(self.stream_set, self.timer(id, time));
     }
 }
 
@@ -55,7 +62,7 @@ pub struct Ledger {
     group_ids: HashMap<GroupingKey, u32, FixedState>,
     pub(super) entries: Slab<Entry>,
     pub(super) moments: BTreeMap<(SeriesId, i64), Moment>,
-    expiry: BTreeSet<(i64, SeriesId)>,
+    expiry: Queues<(i64, SeriesId)>,
     hasher: RandomState,
     /// The version of the population that the groups are of.
     pub(super) version: u64,
@@ -90,11 +97,6 @@ impl Ledger {
         open.map(|((id, time), _)| (*time, &*self.entries[*id].key))
     }
 
-    /// The source that a series reads.
-    pub(crate) fn source(&self, id: SeriesId) -> SourceId {
-        self.grouping(id).key.source
-    }
-
     pub(super) fn grouping(&self, id: SeriesId) -> &Arc<Grouping> {
         &self.groups[self.entries[id].group].grouping
     }
@@ -107,7 +109,9 @@ impl Ledger {
         let numbers: Vec<u32> = self.group_ids.values().copied().collect();
         for number in numbers {
             let group = &mut self.groups[number];
-            let Some(grouping) = Groupings::find(population, &group.grouping.key) else {
+            // The numbers in the key may have been given to the total of another stream.
+            let found = Groupings::find(population, &group.grouping.key);
+            let Some(grouping) = found.filter(|found| found.stream_set == group.grouping.stream_set) else {
                 let all: Vec<SeriesId> = group.series.iter().copied().collect();
                 all.into_iter().for_each(|id| self.remove(id, timers));
                 continue;
@@ -134,7 +138,8 @@ impl Ledger {
             return *known;
         }
         let series = Series::new(grouping.key.aggregate);
-        let id = entries.insert(Entry { group, key: key.into(), series, until: i64::MAX });
+        let stream_set = grouping.stream_set;
+        let id = entries.insert(Entry { group, key: key.into(), series, until: i64::MAX, stream_set });
         table.insert_unique(hash, id, |id| hasher.hash_one(&*entries[*id].key));
         self.bytes += SERIES_BYTES + key.len() + entries[id].series.memory_bytes();
         id
@@ -144,9 +149,9 @@ impl Ledger {
         let Some(entry) = self.entries.remove(id) else { return };
         while let Some(time) = self.first_moment(id) {
             self.take_moment(id, time);
-            timers.remove(entry.timer(id, time));
+            timers.remove(entry.stream_set, entry.timer(id, time));
         }
-        self.expiry.remove(&(entry.until, id));
+        self.expiry.remove(entry.stream_set, (entry.until, id));
         self.bytes -= SERIES_BYTES + entry.key.len() + entry.series.memory_bytes();
         self.values -= entry.series.len();
         let group = &mut self.groups[entry.group];
@@ -185,14 +190,14 @@ impl Ledger {
     fn add_to_moment(&mut self, id: SeriesId, time: i64, row: Row, is_past: bool, timers: &mut Timers) {
         let Some(moment) = self.moments.get_mut(&(id, time)) else {
             if !is_past {
-                timers.insert(self.entries[id].timer(id, time));
+                self.entries[id].set_timer(id, time, timers);
             }
             return self.insert(id, time, Moment { rows: vec![row], is_past, ..Moment::default() });
         };
         self.bytes += row.memory_bytes();
         moment.rows.push(row);
         if std::mem::take(&mut moment.is_appended) && moment.is_open() {
-            timers.insert(self.entries[id].timer(id, time));
+            self.entries[id].set_timer(id, time, timers);
         }
     }
 
@@ -207,7 +212,7 @@ impl Ledger {
         let passed: Vec<_> = passed.collect();
         for ((_, time), moment) in self.moments.range_mut((id, from)..=(id, last)) {
             if std::mem::take(&mut moment.is_appended) && moment.is_open() {
-                timers.insert(entry.timer(id, *time));
+                entry.set_timer(id, *time, timers);
             }
         }
         self.edit(id, |series| series.truncate(start));
@@ -258,10 +263,10 @@ impl Ledger {
 
     /// Has a series trimmed once the watermark has passed a time, unless that happens earlier anyway.
     pub(super) fn trim_after(&mut self, id: SeriesId, time: i64) {
-        let until = &mut self.entries[id].until;
+        let Entry { until, stream_set, .. } = &mut self.entries[id];
         if time < *until {
-            self.expiry.remove(&(std::mem::replace(until, time), id));
-            self.expiry.insert((time, id));
+            self.expiry.remove(*stream_set, (std::mem::replace(until, time), id));
+            self.expiry.insert(*stream_set, (time, id));
         }
     }
 
@@ -273,15 +278,15 @@ impl Ledger {
         }
     }
 
-    /// Forgets what no total at the watermark or later can need.
-    pub(crate) fn expire(&mut self, watermark: i64, timers: &mut Timers) {
-        if self.expiry.first().is_none_or(|(until, _)| *until >= watermark) {
+    /// Forgets what no total of a stream set can need at its watermark or later.
+    pub(crate) fn expire(&mut self, set: StreamSetId, watermark: i64, timers: &mut Timers) {
+        if self.expiry.first(set).is_none_or(|(until, _)| until >= watermark) {
             return;
         }
-        let floor = timers.first().map_or(watermark, |timer| timer.due.min(watermark));
-        while let Some((_, id)) = self.expiry.first().copied().filter(|(until, _)| *until < floor) {
+        let floor = timers.first_of(set).map_or(watermark, |timer| timer.due.min(watermark));
+        while let Some((_, id)) = self.expiry.first(set).filter(|(until, _)| *until < floor) {
             self.append_before(id, floor);
-            self.expiry.remove(&(std::mem::replace(&mut self.entries[id].until, i64::MAX), id));
+            self.expiry.remove(set, (std::mem::replace(&mut self.entries[id].until, i64::MAX), id));
             self.trim(id, floor, timers);
         }
     }

@@ -64,6 +64,9 @@ impl Rows {
         let operands = tuple.cells.chunk_by(|a, b| a.operand == b.operand).map(|cells| cells[0].operand);
         for grouping in operands.flat_map(|operand| groupings.listed_under(operand)) {
             let first = grouping.queries[0];
+            if state.is_late_for(tuple, grouping.stream_set) {
+                continue;
+            }
             if budget.is_left_out(&Payer::Query(first)) {
                 self.left_out.insert(first, grouping.clone());
             } else if grouping.thresholds.since() <= tuple.version {
@@ -151,8 +154,8 @@ impl State {
     pub(crate) fn count(&mut self, population: &Population, rows: Rows, number: u32) -> Vec<Failure> {
         let Rows { time, version, rows, unreadable, left_out } = rows;
         self.totals.renew(population, &mut self.timers);
-        let is_past = self.watermark().is_some_and(|watermark| time < watermark);
         for (grouping, key, row) in rows {
+            let is_past = time < self.watermarks.of(grouping.stream_set);
             let series = self.totals.series(&grouping, &key);
             self.totals.add(series, time, row, is_past, &mut self.timers);
         }

@@ -10,7 +10,7 @@ use super::series::Value;
 use crate::index::bytes::{Malformed, Read, Reader, Writer};
 use crate::join::names::Name;
 use crate::join::population::Population;
-use crate::join::timers::Timers;
+use crate::join::time::timers::Timers;
 use crate::xscl::ast::Aggregate;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -139,7 +139,7 @@ impl Ledger {
                 return Err(DISORDER);
             }
             if moment.is_open() {
-                timers.insert(self.entries[id].timer(id, time));
+                self.entries[id].set_timer(id, time, timers);
             }
             self.insert(id, time, moment);
         }

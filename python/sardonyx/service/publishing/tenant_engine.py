@@ -1,4 +1,4 @@
-"""`JoinEngine`: the joins of one tenant, with their own state, watermark, budgets and derived streams."""
+"""`TenantEngine`: the joins of one tenant, with their own state, watermarks, budgets and derived streams."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import pyarrow as pa
 
 from sardonyx import _core
 from sardonyx.broker import Broker
-from sardonyx.joins.session import Joined, sharing
+from sardonyx.joins.output import Joined, sharing
 from sardonyx.model import DeadLetter, Subscription
 from sardonyx.service.tenants.admission import Extent, extent_of
 from sardonyx.service.tenants.registry import Owner
@@ -19,7 +19,7 @@ from sardonyx.store.matching import Matches
 from sardonyx.store.tenants import Registration
 from sardonyx.subscriptions import tabular
 
-__all__ = ["JoinEngine", "Pattern"]
+__all__ = ["Pattern", "TenantEngine"]
 
 
 @dataclass(slots=True)
@@ -33,13 +33,14 @@ class Pattern:
     since: float = field(default_factory=time.monotonic)
 
 
-class JoinEngine:
+class TenantEngine:
     """Takes and returns stored ids and streams. For one thread, except for reading its attributes and `measure`."""
 
     def __init__(self, owner: Owner) -> None:
         assert owner.scope.tenant is not None
         self.owner, self.tenant = owner, owner.scope.tenant
         self.broker = Broker(owner.budget())
+        self.broker.joins.use_clock()
         self.subscriptions: dict[str, Subscription | None] = {}
         """Its joins and the readers of its derived streams, by stored id; None for one that is withheld."""
         self.extents: dict[str, Extent] = {}
@@ -49,7 +50,7 @@ class JoinEngine:
 
     def measure(self) -> None:
         """Update `state_bytes`."""
-        self.state_bytes = self.broker._session.state.stats()["join_state_bytes"]
+        self.state_bytes = self.broker.joins.stats()["join_state_bytes"]
 
     def update(self, rows: Sequence[Registration], report: Callable[[DeadLetter], None]) -> bool:
         """Hold exactly these subscriptions; returns whether that is a change. `report` gets those that are refused.
@@ -120,7 +121,7 @@ class JoinEngine:
         What is wrong with a document itself is not reported.
         """
         broker = self.broker
-        if not (joined.notifications or joined.dead_letters or joined.derived):
+        if not len(joined):
             return None
         notifications, letters = list(joined.notifications), list(joined.dead_letters)
         for shares, start, end in sharing(joined.budgets):

@@ -1,0 +1,226 @@
+"""`JoinEngine`: the only door to the core's join state. Every runner joins through it."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from typing import Any, NamedTuple
+
+import pyarrow as pa
+
+from sardonyx import _core
+from sardonyx.joins.output import JoinOutput, WarningLog
+from sardonyx.joins.progress import InputProgress
+from sardonyx.joins.reception import Arrived
+from sardonyx.joins.small_times import SmallTimes
+
+__all__ = ["JoinEngine", "Matching", "Pause", "StreamSet", "join_in_step"]
+
+
+class Matching(NamedTuple):
+    """How filters and transformations are asked in the same parse: these arguments of `Index.match_batch`."""
+
+    matcher: str
+    sharing: int
+    routing: _core.Index | None
+
+
+class StreamSet(NamedTuple):
+    """The streams that some joins read, which have a time of their own. Times are microseconds."""
+
+    stream_set_id: int
+    """A hash of the names of the streams, the same in every process."""
+    streams: Sequence[str | None]
+    """These streams, and those from which they are derived; None stands for every stream."""
+    clock_us: int | None
+    """The largest timestamp of the streams; None before their first document."""
+    watermark_us: int | None
+    """Documents before this time are late for the joins."""
+    next_deadline_us: int | None
+    """The earliest due time."""
+    has_absences: bool
+    """Whether any of the joins has `NOT FOLLOWED BY`."""
+
+    def reads(self, stream: str | None) -> bool:
+        """Whether the documents of a stream move its time."""
+        return None in self.streams or stream in self.streams
+
+
+class Pause(NamedTuple):
+    """What absences must allow for, if documents are stamped with their arrival or can be sent again."""
+
+    down: Sequence[tuple[int, int]]
+    """The starts and ends of the times in which no document could arrive."""
+    lasting: Sequence[tuple[str | None, int]]
+    """The streams (None: all) that pause now, each with the start of its pause. Other pauses end."""
+    dated: Sequence[str]
+    """The streams whose documents state their own time, and so are partners only within the plain window."""
+    read: Sequence[tuple[str | None, int | None]]
+    """The streams with sources, each with its frontier: the time up to which these have been read (None: as before)."""
+    documents_follow: bool
+    """Whether documents are about to be joined. Otherwise the frontiers move only for the sake of a deadline."""
+
+
+class JoinEngine:
+    """The joins of an index with their state: buffered witnesses, open deadlines, totals and watermarks.
+
+    Each set of streams that a join reads has its own watermark. A runner feeds the engine with documents, reports how
+    far its inputs have been read, and stores what comes out. All times are microseconds. Thread-safe; the properties
+    and `stats` do not wait for documents that are being joined.
+
+    >>> from sardonyx import Broker, Document
+    >>> broker = Broker()
+    >>> broker.register("unshipped", "/order[id->a] NOT FOLLOWED BY{a = b, 1 h} /ship[id->b]", language="xscl")
+    >>> _ = broker.publish(Document("o1", "<order><id>7</id></order>"))
+    >>> broker.joins.advance(2**62, 0).notifications["key"].to_pylist()
+    [['7']]
+    """
+
+    def __init__(self, index: _core.Index, settings: Mapping[str, Any], cost_limit: int) -> None:
+        """An empty state; `settings` are those of `JoinSettings.for_core`. Raises `SettingsError`."""
+        self.index, self.settings = index, dict(settings)
+        self.has_joined = False
+        """Whether it gets the documents of a `Broker`: it does from the first on that is published to a join."""
+        self._state = _core.JoinState(cost_limit=cost_limit, **settings)
+        self._small_times, self._warnings = SmallTimes(), WarningLog()
+
+    def use_clock(self, has_clock: bool = True) -> None:
+        """Declare whether the runner advances each stream set by a clock.
+
+        Otherwise a document also fires what is due for the joins of other streams, as an advance does.
+        """
+        self._state.use_clock(has_clock)
+
+    def join(
+        self, arrived: Arrived, together: bool = False, threads: int = 1, matching: Matching | None = None
+    ) -> JoinOutput:
+        """Join documents, each as a batch of its own or all `together`, so that none makes another late.
+
+        `arrived` is from a `Reception` with the same `ahead` and `timestamps`. With `matching`, only the output's
+        `matched` reports what cannot be parsed, and a document with a null id is not joined.
+        """
+        given = (*arrived.columns, together, threads, arrived.arrivals_us, arrived.now_us, arrived.trees, matching)
+        return self._output(self._state.publish(self.index, *given))
+
+    def join_witnesses(self, witnesses: pa.Table, arrival_us: int | None, *, as_written: bool = False) -> JoinOutput:
+        """Join what `Extractor.witnesses` gave with the same index, as one batch that arrived at `arrival_us`.
+
+        `as_written` is for the witnesses of releases up to 0.2.0, which kept thresholds in the paths of blocks.
+        """
+        return self._output(self._state.hear(self.index, witnesses, arrival_us=arrival_us, as_written=as_written))
+
+    def report_progress(self, inputs: Iterable[InputProgress]) -> bool:
+        """Replace the list of the inputs that are not caught up; returns whether that is a change.
+
+        The report is part of the saved state. It holds from the next document or advance on, and may count the
+        documents of the next batch if these are joined `together`.
+        """
+        return self._state.report_progress(self.index, list(inputs))
+
+    def advance(
+        self, time_us: int, now_us: int, held: Sequence[str] = (), limit: int | None = None,
+        stream_sets: Sequence[int] | None = None,
+    ) -> JoinOutput:  # fmt: skip
+        """Fire what is due before a time, but not past the progress of an input. No watermark moves.
+
+        Derived documents arrive at `now_us`. Deadlines that may depend on a `held` stream stay open, and so do those
+        that are not of the `stream_sets`, if these are given. No further deadline fires once there are `limit`
+        notifications, errors and derived documents.
+        """
+        return self._output(self._state.advance(self.index, time_us, now_us, list(held), limit, stream_sets))
+
+    def pause(self, now_us: int, pause: Pause) -> bool:
+        """Begin and end pauses, and move frontiers; returns whether anything has changed.
+
+        Pauses do not count towards the windows of absences, and absences wait for the frontiers. After the first call,
+        late documents can still open and end absences.
+        """
+        return self._state.pause(self.index, now_us, *pause)
+
+    def pauses(self, stream: str | None) -> list[tuple[int, int]]:
+        """The starts and ends of the pauses of a stream (None: of any), oldest first; none if the stream is dated."""
+        return self._state.pauses(stream)
+
+    def after_uptime(self, start_us: int, length_us: int) -> int:
+        """The moment that is `length_us` after `start_us`, if the times that were `Pause.down` do not count."""
+        return self._state.after_uptime(start_us, length_us)
+
+    def stream_sets(self) -> list[StreamSet]:
+        """The time of each set of streams that a join reads."""
+        return [StreamSet(*each) for each in self._state.stream_sets(self.index)]
+
+    def stream_sets_reading(self, streams: Collection[str | None]) -> list[int]:
+        """The ids of the stream sets whose time the documents of some streams move."""
+        return [each.stream_set_id for each in self.stream_sets() if any(map(each.reads, streams))]
+
+    def pending(self, subscription_id: str, limit: int) -> tuple[int, list[tuple[list[str], int]]]:
+        """How many things a subscription waits for, and the document ids and due times of the `limit` earliest."""
+        return self._state.pending(self.index, subscription_id, limit)
+
+    def due_before(self, time_us: int, most: int, stream_sets: Sequence[int] | None = None) -> int:
+        """How many deadlines an `advance` would fire, counted up to `most`."""
+        return self._state.due_before(time_us, most, stream_sets)
+
+    def next_due_us(self) -> int | None:
+        """As `next_deadline_us`, but postponed by the pauses so far."""
+        return self._state.next_due_us(self.index)
+
+    @property
+    def next_deadline_us(self) -> int | None:
+        """The earliest due time; None if nothing is pending."""
+        return self._state.next_deadline_us
+
+    @property
+    def open_deadlines(self) -> int:
+        """How many deadlines are open."""
+        return self.stats()["join_deadlines"]
+
+    @property
+    def clock_us(self) -> int | None:
+        """The largest timestamp of all streams; None before the first document."""
+        return self._state.clock_us
+
+    @property
+    def watermark_us(self) -> int | None:
+        """The largest watermark; None before the first document."""
+        return self._state.watermark_us
+
+    def stats(self) -> dict[str, int]:
+        """Counters and sizes, all named `join_...`; docs/internals/joins.md describes each."""
+        return self._state.stats()
+
+    def save(self) -> bytes:
+        """The state as bytes, for an engine of the same index or of a later generation."""
+        return self._state.save(self.index)
+
+    def restore(self, saved: bytes) -> tuple[list[str], list[str]]:
+        """Continue with what `save` gave. Raises `IndexFormatError`, and then nothing has changed.
+
+        Returns the ids of the saved joins whose state is dropped: those that have changed, and those that are missing.
+        """
+        dropped = self._state.restore(self.index, saved)
+        self.has_joined = self.clock_us is not None
+        return dropped
+
+    def _output(self, answer: Mapping[str, Any]) -> JoinOutput:
+        output = JoinOutput.of(answer)
+        self._small_times.see(self._state.clock_us)
+        if output.warnings:
+            self._warnings.add(Counter(output.warnings))
+        return output
+
+
+def join_in_step(
+    engines: Sequence[JoinEngine], readers: Sequence[Sequence[int]], arrived: Arrived, size_limit: int,
+    follow_up_limit: int,
+) -> tuple[int, dict[int, JoinOutput]]:  # fmt: skip
+    """`JoinEngine.join` for several engines; `readers` has for each document the places of the engines that get it.
+
+    All stop after the same document: when the notifications reach `size_limit` (see `Index.match_batch`), or when
+    `follow_up_limit` documents have caused errors or derived documents. Returns how many documents were joined, and by
+    its place the output of each engine that got any.
+    """
+    states = [(each._state, each.index) for each in engines]
+    given = (*arrived.columns, arrived.arrivals_us, arrived.now_us, arrived.trees)
+    count, answers = _core.join_in_step(states, readers, *given, size_limit, follow_up_limit)
+    return count, {at: engines[at]._output(answer) for at, answer in answers.items()}

@@ -1,0 +1,74 @@
+"""`Extractor`: reads the timestamps and witnesses of documents as joins do, without any state."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any, NamedTuple
+
+import pyarrow as pa
+
+from sardonyx import _core
+from sardonyx.joins.reception import payloads_of
+from sardonyx.model import Document, to_microseconds
+from sardonyx.settings import BrokerSettings, Limits
+
+__all__ = ["Extracted", "Extractor", "stated_times"]
+
+
+class Extracted(NamedTuple):
+    """What was read of some documents. In both tables, `document` is the position of a document."""
+
+    rows: pa.RecordBatch
+    """A row for each document that could be read, with its `timestamp_us`."""
+    errors: pa.RecordBatch
+    """Why the other documents could not be read, as from `Index.match_batch`."""
+
+
+class Extractor:
+    """The first stage of joins, which may run anywhere. Thread-safe."""
+
+    def __init__(self, settings: Mapping[str, Any]) -> None:
+        """`settings` are those of `JoinSettings.for_core`, with the `cost_limit`. Raises `SettingsError`."""
+        self.compiled = _core.JoinState(**settings)
+        """The settings as the core's buckets take them."""
+
+    def witnesses(self, index: _core.Index, *columns: Any) -> Extracted:
+        """The witnesses of documents, for `JoinEngine.join_witnesses`; `columns` are those of `Arrived.columns`."""
+        answer = self.compiled.witnesses(index, *columns)
+        return Extracted(answer["witnesses"], answer["errors"])
+
+    def with_witnesses(self, index: _core.Index, documents: Sequence[Document]) -> list[int]:
+        """The positions of the documents that have a witness for a join of an index."""
+        payloads, names, _, streams, _ = _columns(documents)
+        tables = self.compiled.witness_tables(index, payloads, names, pa.repeat(0, len(names)), streams)
+        positions: list[int] = tables["bindings"]["document"].unique().to_pylist()
+        return positions
+
+    def timestamps(self, documents: Sequence[Document], limits: Limits) -> Extracted:
+        """The timestamp of each document: its own, or else the one that the XPath of its stream finds."""
+        answer = self.compiled.timestamps(limits.for_core(), *_columns(documents))
+        return Extracted(answer["timestamps"], answer["errors"])
+
+
+def stated_times(settings: BrokerSettings, documents: Sequence[Document]) -> dict[int, int]:
+    """By position, the timestamps in microseconds of the documents that have one, or state one that joins can read.
+
+    >>> from sardonyx import JoinSettings
+    >>> settings = BrokerSettings(joins=JoinSettings(timestamps={"shop": "/*/@at"}))
+    >>> stated_times(settings, [Document("a", "<a/>", "shop"), Document("b", "<b at='2026-01-01'/>", "shop")])
+    {1: 1767225600000000}
+    """
+    times = {at: to_microseconds(each.timestamp) for at, each in enumerate(documents) if each.timestamp is not None}
+    declared = settings.joins.timestamps or ()
+    if unread := [at for at, each in enumerate(documents) if at not in times and each.stream in declared]:
+        extractor = Extractor(settings.joins.for_core() | {"cost_limit": settings.limits.cost_limit})
+        found = extractor.timestamps([documents[at] for at in unread], settings.limits).rows.to_pydict()
+        times |= {unread[at]: time_us for at, time_us in zip(found["document"], found["timestamp_us"], strict=True)}
+    return times
+
+
+def _columns(documents: Sequence[Document]) -> tuple[pa.Array, pa.Array, pa.Array, pa.Array, pa.Array | None]:
+    """As `Arrived.columns`, but without ids and without arrival times."""
+    payloads, texts = payloads_of(documents)
+    times = pa.array([each.timestamp and to_microseconds(each.timestamp) for each in documents], pa.int64())
+    return payloads, pa.repeat("", len(documents)), times, pa.array([d.stream for d in documents], pa.string()), texts

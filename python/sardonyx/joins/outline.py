@@ -1,0 +1,104 @@
+"""`JoinOutline`: the blocks, keys and clauses of a registered join, as the core has parsed them."""
+
+from __future__ import annotations
+
+from typing import Any, Literal, NamedTuple
+
+from sardonyx import _core
+
+__all__ = ["Block", "JoinOutline", "Node", "outline_of"]
+
+
+class Node(NamedTuple):
+    """What a variable or an operand stands for."""
+
+    block: int
+    """The number of its block, from 0."""
+    path: str
+    """XPath from the root of the block."""
+    names: tuple[str, ...]
+    """The local names on that path, beginning with the name of the root."""
+
+
+class Block(NamedTuple):
+    """A block, as XPath without variables."""
+
+    root: str
+    """Selects the block's roots."""
+    stream: str | None
+    """None if it reads every stream."""
+    filter: str
+    """Selects the roots that have a node for each variable and operand."""
+    name: str
+    """The local name of the root, or `document`."""
+    is_element: bool
+    """Whether the root is certain to be an element."""
+
+
+class JoinOutline(NamedTuple):
+    """The parts of a join. Window, keys and condition are those of its last operator, or of its total."""
+
+    blocks: tuple[Block, ...]
+    operators: tuple[Literal["join", "followed_by", "next", "absence"], ...]
+    window_us: int | None
+    """None for `INF`."""
+    keys: tuple[Node, ...]
+    """The left operand of each equality, or the operands of `GROUP`: one node for each value of `Notification.key`."""
+    condition: tuple[str | Node, ...]
+    """The text of `WHERE` in pieces, with nodes in place of variables."""
+    has_condition: bool
+    """Whether any operator has a `WHERE`."""
+    having: str | None
+    """What follows `HAVING`."""
+    aggregated: Node | None
+    """The operand of `sum` or `count`."""
+    has_constructor: bool
+    """Whether `SELECT` has an element constructor."""
+    reads_derived: bool
+    """Whether it reads a stream that a join publishes."""
+
+    @property
+    def streams(self) -> list[str | None]:
+        """The stream of each block."""
+        return [each.stream for each in self.blocks]
+
+    @property
+    def is_absence(self) -> bool:
+        """Whether its last operator is `NOT FOLLOWED BY`."""
+        return "absence" in self.operators
+
+    @property
+    def needs_time(self) -> bool:
+        """Whether it has answers that are known only once time has passed."""
+        return self.having is not None or self.is_absence or "next" in self.operators
+
+
+def outline_of(index: _core.Index, subscription_id: str) -> JoinOutline | None:
+    """The outline of a join; None for any other id. It parses the query again. Thread-safe.
+
+    >>> from sardonyx import Broker
+    >>> broker = Broker()
+    >>> broker.register("late", "shop/order[item/sku->a] NOT FOLLOWED BY{b = a, 1 h} /ship/sku->b", language="xscl")
+    >>> outline_of(broker.index, "late").keys
+    (Node(block=0, path='./item/sku', names=('order', 'item', 'sku')),)
+    """
+    if (found := index.join_outline(subscription_id)) is None:
+        return None
+    blocks = zip(found["blocks"], found["streams"], found["roots"], strict=True)
+    return JoinOutline(
+        tuple(Block(path, stream, *root) for path, stream, root in blocks),
+        tuple(found["operators"]),
+        found["window_us"],
+        tuple(map(_node, found["keys"])),
+        tuple(each if isinstance(each, str) else _node(each) for each in found["condition"]),
+        found["has_condition"],
+        found["having"],
+        found["aggregated"] and _node(found["aggregated"]),
+        found["has_constructor"],
+        found["reads_derived"],
+    )
+
+
+def _node(fields: Any) -> Node:
+    block, path, names = fields
+    return Node(block, path, tuple(names))

@@ -1,0 +1,218 @@
+"""What a `JoinEngine` has found: `JoinOutput` has it as Arrow tables, and `Joined` as Python objects."""
+
+from __future__ import annotations
+
+import logging
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from itertools import groupby, repeat
+from typing import Any, Literal, NamedTuple
+
+import pyarrow as pa
+
+from sardonyx import _core
+from sardonyx.joins.reception import Arrived
+from sardonyx.model import DeadLetter, Document, Notification, from_microseconds
+
+__all__ = ["JOIN_ERRORS", "JoinOutput", "JoinWarning", "Joined", "WarningLog", "sharing", "summarised"]
+
+JOIN_ERRORS = ("late_document", "future_timestamp", "state_limit", "timestamp")
+"""What is wrong with documents for joins alone; what else is wrong with them is reported where they are matched."""
+
+_WARNINGS = {
+    "conflict": (
+        "documents that joins ignored, because an earlier document with other content has the same stream, id and "
+        "timestamp: %s, such as %r. Give each event its own id"
+    ),
+    "lagging": (
+        "documents of joins with deadlines that are older than the documents of other streams: %s, such as %r. Those "
+        "streams fire their deadlines, perhaps before their partners come. Raise JoinSettings.lateness, or join the "
+        "streams separately. This is not logged again"
+    ),
+    "uncertain": (
+        "notifications of joins that may be false, because the state was too full to wait for a backlog: %s, such as "
+        "%r. Raise JoinSettings.state_bytes"
+    ),
+}
+_log = logging.getLogger("sardonyx")
+
+
+class JoinWarning(NamedTuple):
+    """Something that the user should know, although the answers follow the rules."""
+
+    kind: Literal["conflict", "lagging", "uncertain"]
+    subject: str
+    """The id of the document or notification that it is about."""
+
+
+def summarised(warnings: Counter[JoinWarning]) -> Counter[JoinWarning]:
+    """For each kind of warning, the first subject with the count of all."""
+    by_kind = (list(own) for _, own in groupby(sorted(warnings), lambda each: each.kind))
+    return Counter({own[0]: sum(warnings[each] for each in own) for own in by_kind})
+
+
+class WarningLog:
+    """Logs the warnings of one runner. Thread-safe."""
+
+    def __init__(self) -> None:
+        self._has_lagged = False
+
+    def add(self, warnings: Counter[JoinWarning]) -> None:
+        """Log one line for each kind of warning. A stream that lags goes on lagging, so that is logged once."""
+        for (kind, subject), count in summarised(warnings).items():
+            if kind != "lagging" or not self._has_lagged:
+                _log.warning(_WARNINGS[kind], f"{count:,}", subject)
+            self._has_lagged |= kind == "lagging"
+
+
+@dataclass(frozen=True, slots=True)
+class Joined:
+    """What documents joined with."""
+
+    notifications: tuple[Notification, ...]
+    """The notifications."""
+    derived: tuple[Document, ...]
+    """Results that are documents of derived streams; joins have received them already."""
+    origins: tuple[int, ...]
+    """For each of these the number of the document that it comes from, ascending."""
+    dead_letters: tuple[DeadLetter, ...]
+    """Documents that joins refused, and subscriptions that failed on one."""
+    repetitions: int
+    """Documents received before."""
+    budgets: tuple[int, ...] = ()
+    """For each derived document a number, for `sharing`: those of one document or of one deadline share a budget."""
+
+    def __len__(self) -> int:
+        """How many notifications, dead letters and derived documents it has; the `limit` of an advance counts these."""
+        return len(self.notifications) + len(self.dead_letters) + len(self.derived)
+
+
+class JoinOutput(NamedTuple):
+    """What some documents, or an advance, have led to.
+
+    In each table, `document` is the position of a document in its batch. For what a deadline causes, that is the
+    document which moved the watermark; in an advance it is 0.
+    """
+
+    notifications: pa.RecordBatch
+    """`document`, `subscription_id`, `notification_id`, `document_ids`, `nodes`, `timestamp_us`, `result`, `kind`,
+    `uncertainty`, and for absences and totals `time_us`, the due time, and `key`; see `Notification`."""
+    derived: pa.RecordBatch
+    """`document`, `stream`, `document_id`, `timestamp_us`, `payload`, and `budget`, which is equal for the derived
+    documents that share a budget."""
+    errors: pa.RecordBatch
+    """As from `Index.match_batch`, and `document_id`, which names the document that a failed deadline was about."""
+    repetitions: int
+    """How many documents had been joined before."""
+    warnings: Sequence[JoinWarning]
+    view: _core.View | None = None
+    """The subscriptions with which the documents were joined; None for witnesses."""
+    matched: Sequence[pa.RecordBatch] = ()
+    """The tables of `Index.match_batch`, if filters and transformations were asked in the same parse."""
+    marks: pa.Array | None = None
+    """In a bucket, the marks of each notification."""
+
+    @classmethod
+    def of(cls, answer: Mapping[str, Any]) -> JoinOutput:
+        """From the dictionary that the core gives."""
+        return cls(**{**answer, "warnings": [JoinWarning(*each) for each in answer["warnings"]]})
+
+    @property
+    def is_empty(self) -> bool:
+        """Whether it has no notification, derived document or error."""
+        return not (self.notifications.num_rows or self.derived.num_rows or self.errors.num_rows)
+
+    def uncertain(self) -> Counter[JoinWarning]:
+        """The warning about its uncertain notifications, if any, for a runner whose results cannot mark them."""
+        ids = self.notifications["notification_id"].filter(self.notifications["uncertainty"].is_valid())
+        return Counter({JoinWarning("uncertain", ids[0].as_py()): len(ids)} if len(ids) else {})
+
+    def named_errors(self, ids: pa.Array | None) -> pa.RecordBatch:
+        """The errors, with `document_id` filled in from the `ids` of the batch, and without `document`."""
+        errors, names = self.errors, self.errors["document_id"]
+        if ids is not None and names.null_count:
+            names = names.fill_null(ids.take(errors["document"]).cast(names.type))
+        return errors.drop_columns(["document", "document_id"]).append_column("document_id", names)
+
+    def objects(self, arrived: Arrived | int) -> Joined:
+        """As Python objects, given the documents, or the moment of the advance in microseconds.
+
+        What is wrong with a document altogether (not well-formed, ...) is left out; matching reports that.
+        """
+        if self.is_empty:
+            return Joined((), (), (), (), self.repetitions)
+        ids, now_us = (None, arrived) if isinstance(arrived, int) else (arrived.ids, arrived.now_us)
+        rows = self.derived.to_pylist()
+        made = [
+            Document(
+                row["document_id"],
+                row["payload"],
+                row["stream"],
+                from_microseconds(row["timestamp_us"]),
+                arrival=from_microseconds(now_us if isinstance(now_us, int) else now_us[row["document"]].as_py()),
+            )
+            for row in rows
+        ]
+        letters = [
+            DeadLetter(**error)
+            for error in self.named_errors(ids).to_pylist()
+            if error["kind"] in JOIN_ERRORS or error["subscription_id"] is not None
+        ]
+        return Joined(
+            tuple(_notifications(self.notifications)),
+            tuple(made),
+            tuple(row["document"] for row in rows),
+            tuple(letters),
+            self.repetitions,
+            tuple(row["budget"] for row in rows),
+        )
+
+
+def sharing(origins: Sequence[int]) -> Iterator[tuple[int, int, int]]:
+    """Among how many documents of one origin its budget is shared, and the rows, from and to, for which that is so.
+
+    >>> list(sharing([0, 1, 1, 1, 2, 3]))
+    [(1, 0, 1), (3, 1, 4), (1, 4, 6)]
+    """
+    counts, start = Counter(origins), 0
+    for count, rows in groupby(counts[origin] for origin in origins):
+        end = start + sum(1 for _ in rows)
+        yield count, start, end
+        start = end
+
+
+def _notifications(table: pa.RecordBatch) -> list[Notification]:
+    # Column by column: a row at a time takes several times as long, and there may be a hundred thousand.
+    if not table.num_rows:
+        return []
+    documents = table["document_ids"]
+    ids, ends = documents.values.to_pylist(), documents.offsets.to_pylist()
+    columns = [table[name].to_pylist() for name in ("subscription_id", "notification_id")]
+    results = table["result"]
+    texts: list[str | None] = [*results.dictionary.to_pylist(), None]
+    due: Iterable[datetime | None] = repeat(None)
+    kinds: Iterable[Any] = repeat("match")
+    keys: Iterable[tuple[str | None, ...]] = repeat(())
+    if (times := table["time_us"]).null_count < len(times):
+        due = (None if us is None else from_microseconds(us) for us in times.to_pylist())
+        kinds, keys = table["kind"].to_pylist(), (tuple(key or ()) for key in table["key"].to_pylist())
+    causes = table["uncertainty"]
+    uncertainties = causes.to_pylist() if causes.null_count < len(causes) else repeat(None)
+    return [
+        Notification(
+            document_id=ids[end - 1],
+            subscription_id=subscription_id,
+            notification_id=notification_id,
+            result=texts[-1 if text is None else text],
+            documents=tuple(ids[start:end]),
+            kind=kind,
+            due=time,
+            key=key,
+            uncertainty=uncertainty,
+        )
+        for start, end, subscription_id, notification_id, text, kind, time, key, uncertainty in zip(
+            ends, ends[1:], *columns, results.indices.to_pylist(), kinds, due, keys, uncertainties, strict=False
+        )
+    ]

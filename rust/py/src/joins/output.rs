@@ -1,0 +1,143 @@
+//! What joins have found, as Arrow tables.
+
+use super::add_errors;
+use crate::errors::{Failed, arrow_error};
+use crate::matches::ErrorTable;
+use arrow_array::builder::{ArrayBuilder, Int64Builder, LargeStringBuilder, ListBuilder, StringBuilder, UInt32Builder};
+use arrow_array::types::UInt32Type;
+use arrow_array::{ArrayRef, DictionaryArray, Int64Array, RecordBatch, StringArray};
+use arrow_pyarrow::ToPyArrow;
+use arrow_schema::ArrowError;
+use pyo3::prelude::*;
+use pyo3::sync::PyOnceLock;
+use pyo3::types::PyDict;
+use sardonyx_core::join::publish::{Outcome, Warning};
+use sardonyx_core::join::results::{Kind, Uncertainty, hexadecimal};
+use std::collections::HashMap;
+use std::sync::Arc;
+
+/// An outcome without the interpreter.
+pub(crate) struct Tables {
+    /// Notifications, derived documents and errors.
+    batches: [RecordBatch; 3],
+    repetitions: u64,
+    warnings: Vec<Warning>,
+}
+
+pub(crate) fn outcome_tables(outcome: Outcome, mut errors: ErrorTable) -> Result<Tables, Failed> {
+    add_errors(&outcome, &mut errors);
+    let notifications = notification_table(&outcome).map_err(arrow_error)?;
+    let derived = derived_table(&outcome).map_err(arrow_error)?;
+    let batches = [notifications, derived, error_table(&outcome, errors).map_err(arrow_error)?];
+    Ok(Tables { batches, repetitions: outcome.repetitions, warnings: outcome.warnings })
+}
+
+/// Errors that end with the failures of an outcome, and a column with the ids of the documents that timers failed on.
+fn error_table(outcome: &Outcome, errors: ErrorTable) -> Result<RecordBatch, ArrowError> {
+    let table = errors.finish()?;
+    let others = std::iter::repeat_n(None, table.num_rows() - outcome.failures.len());
+    let ids: StringArray =
+        others.chain(outcome.failures.iter().map(|failure| failure.document_id.as_deref())).collect();
+    let fields = table.schema_ref().fields().iter().zip(table.columns());
+    let columns = fields.map(|(field, column)| (field.name().as_str(), column.clone(), field.is_nullable()));
+    RecordBatch::try_from_iter_with_nullable(columns.chain([("document_id", Arc::new(ids) as ArrayRef, true)]))
+}
+
+pub(crate) fn outcome_dict(py: Python<'_>, tables: Tables) -> PyResult<Bound<'_, PyDict>> {
+    // Most calls find nothing, and exporting an empty table costs more than joining a document.
+    static EMPTY: [PyOnceLock<Py<PyAny>>; 3] = [const { PyOnceLock::new() }; 3];
+    let dict = PyDict::new(py);
+    for ((name, table), empty) in ["notifications", "derived", "errors"].into_iter().zip(tables.batches).zip(&EMPTY) {
+        if table.num_rows() == 0 {
+            dict.set_item(name, empty.get_or_try_init(py, || table.to_pyarrow(py).map(Bound::unbind))?)?;
+        } else {
+            dict.set_item(name, table.to_pyarrow(py)?)?;
+        }
+    }
+    dict.set_item("repetitions", tables.repetitions)?;
+    let warnings = tables.warnings.iter().map(|warning| match warning {
+        Warning::Conflict(document_id) => ("conflict", &**document_id),
+        Warning::Lagging(document_id) => ("lagging", &**document_id),
+    });
+    dict.set_item("warnings", warnings.collect::<Vec<_>>())?;
+    Ok(dict)
+}
+
+fn notification_table(outcome: &Outcome) -> Result<RecordBatch, ArrowError> {
+    let (count, all) = (outcome.notifications.len(), || outcome.notifications.iter().map(|(_, one)| one));
+    let mut documents = UInt32Builder::with_capacity(count);
+    let mut subscriptions = StringBuilder::with_capacity(count, 16 * count);
+    let mut names = StringBuilder::with_capacity(count, 32 * count);
+    let mut ids = ListBuilder::with_capacity(StringBuilder::with_capacity(2 * count, 32 * count), count);
+    let mut nodes = ListBuilder::with_capacity(UInt32Builder::with_capacity(2 * count), count);
+    let mut texts = LargeStringBuilder::with_capacity(count, 0);
+    let (mut keys, mut times) = (UInt32Builder::with_capacity(count), Int64Builder::with_capacity(count));
+    // Many subscriptions may share a result.
+    let mut places: HashMap<*const u8, u32> = HashMap::new();
+    for (number, notification) in &outcome.notifications {
+        documents.append_value(*number);
+        subscriptions.append_value(&notification.subscription_id);
+        names.append_value(hexadecimal(&notification.notification_id));
+        notification.documents.iter().for_each(|id| ids.values().append_value(id));
+        ids.append(true);
+        nodes.values().append_slice(&notification.nodes);
+        nodes.append(true);
+        keys.append_option(notification.result.as_ref().map(|text| {
+            let mut add = || {
+                texts.append_value(text);
+                texts.len() as u32 - 1
+            };
+            if Arc::strong_count(text) == 1 { add() } else { *places.entry(text.as_ptr()).or_insert_with(add) }
+        }));
+        times.append_value(notification.time);
+    }
+    let results = DictionaryArray::<UInt32Type>::try_new(keys.finish(), Arc::new(texts.finish()))?;
+    let kinds = StringArray::from_iter_values(all().map(|one| one.kind.name()));
+    let due: Int64Array = all().map(|one| (one.kind != Kind::Match).then_some(one.time)).collect();
+    let mut values = ListBuilder::with_capacity(StringBuilder::with_capacity(0, 0), count);
+    all().for_each(|one| {
+        values.append_option((one.kind != Kind::Match).then_some(one.key.iter().map(Option::as_deref)))
+    });
+    let uncertainties: StringArray = all().map(|one| one.uncertainty.map(Uncertainty::name)).collect();
+    let columns: Vec<(&str, ArrayRef, bool)> = vec![
+        ("document", Arc::new(documents.finish()), false),
+        ("subscription_id", Arc::new(subscriptions.finish()), false),
+        ("notification_id", Arc::new(names.finish()), false),
+        ("document_ids", Arc::new(ids.finish()), false),
+        ("nodes", Arc::new(nodes.finish()), false),
+        ("timestamp_us", Arc::new(times.finish()), false),
+        ("result", Arc::new(results), true),
+        ("kind", Arc::new(kinds), false),
+        ("time_us", Arc::new(due), true),
+        ("key", Arc::new(values.finish()), true),
+        ("uncertainty", Arc::new(uncertainties), true),
+    ];
+    RecordBatch::try_from_iter_with_nullable(columns)
+}
+
+fn derived_table(outcome: &Outcome) -> Result<RecordBatch, ArrowError> {
+    let mut documents = UInt32Builder::new();
+    let mut streams = StringBuilder::new();
+    let mut ids = StringBuilder::new();
+    let mut texts = LargeStringBuilder::new();
+    let mut times = Int64Builder::new();
+    let (mut budgets, mut budget) = (UInt32Builder::new(), 0);
+    for (number, derived) in &outcome.derived {
+        budget += u32::from(derived.is_first);
+        budgets.append_value(budget);
+        documents.append_value(*number);
+        streams.append_value(&derived.stream);
+        ids.append_value(&derived.id);
+        texts.append_value(&derived.text);
+        times.append_value(derived.time);
+    }
+    let columns: Vec<(&str, ArrayRef, bool)> = vec![
+        ("document", Arc::new(documents.finish()), false),
+        ("stream", Arc::new(streams.finish()), false),
+        ("document_id", Arc::new(ids.finish()), false),
+        ("timestamp_us", Arc::new(times.finish()), false),
+        ("payload", Arc::new(texts.finish()), false),
+        ("budget", Arc::new(budgets.finish()), false),
+    ];
+    RecordBatch::try_from_iter_with_nullable(columns)
+}
