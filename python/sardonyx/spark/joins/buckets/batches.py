@@ -57,7 +57,7 @@ class BatchLog:
         # Spark does not fsync its log, so after a power cut a batch id may name other documents.
         identity = {"content_hash": generation.content_hash, "offsets": _digest(offsets or b"")}
         if (found := self._read(batch_id)) is not None and identity.items() <= found.items():
-            return {"due": {}, "advance_us": None, "progress": ()} | found
+            return {"due": {}, "advance_us": None, "progress": []} | found
         before = self._read(batch_id - 1) or {}
         if batch_id > 0 and not before:
             if not self._allow_state_loss:
@@ -69,7 +69,8 @@ class BatchLog:
             if moved:
                 due["moved"] = sorted({*due.get("moved", ()), *moved})
         record = {"plan": plan, "buckets": before.get("buckets", buckets), "settings": self._settings, **identity}
-        record |= {"arrival_us": time.time_ns() // 1000, "advance_us": advance_us, "progress": progress, "due": due}
+        record |= {"arrival_us": time.time_ns() // 1000, "advance_us": advance_us, "due": due}
+        record["progress"] = list(map(list, progress))
         self._folder.write_json(f"batch-{batch_id}.json", record)
         self._clean(batch_id)
         return record
