@@ -63,13 +63,19 @@ class Told:
             ]
             for number in numbers
         }
+        faults = [self.faults(number) for number in numbers]
         known = {one.notification_id: one for told in made.values() for one in told}
         return join_runs.Outcome(
             told=[Counter(join_runs.signature(one, known) for one in made[number]) for number in numbers],
-            late=[sorted(row["document_id"] for row in self.faults(number)) for number in numbers],
+            late=[sorted(row["document_id"] for row in own if not _is_of_a_result(row)) for own in faults],
+            late_results=Counter(at for at, own in enumerate(faults) for row in own if _is_of_a_result(row)),
             repetitions=[self.repetitions.get(number, 0) for number in numbers],
             ids=[one.notification_id for number in numbers for one in made[number]],
         )
+
+
+def _is_of_a_result(row: dict[str, Any]) -> bool:
+    return "derived stream" in row["error"]["message"]
 
 
 def batches_of(scenario: Scenario) -> list[tuple[list[Action], tuple[Message, ...]]]:
@@ -91,6 +97,7 @@ def expected(scenario: Scenario, most: int = 20_000) -> join_runs.Outcome:
     published = [number for number, action in enumerate(scenario.actions) if action.messages]
     for name in ("told", "late", "repetitions", "open"):
         setattr(outcome, name, [getattr(outcome, name)[number] for number in published])
+    outcome.late_results = Counter({published.index(number): count for number, count in outcome.late_results.items()})
     return outcome
 
 

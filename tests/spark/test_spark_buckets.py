@@ -100,7 +100,7 @@ def test_a_pipeline_continues_where_it_began_to_join(spark, tmp_path, caplog, mo
     with configured(spark, STATE_STORE):
         run_pipeline(PipelineSettings(**places, joins_on="executors"), reports.append, spark)
     drop(tmp_path / "in", "ship", "<ship><id>1</id></ship>")
-    drop(tmp_path / "in", "late", "<order/>")
+    drop(tmp_path / "in", "late", "<order><id>2</id></order>")
     os.utime(tmp_path / "in" / "late", (time.time() - 3600,) * 2)
     run_pipeline(PipelineSettings(**places, joins_on="driver"), reports.append, spark)
     assert "starting the stream again" in caplog.text

@@ -28,7 +28,7 @@ from sardonyx.spark.joins import batch as joining
 from sardonyx.spark.joins import state as join_state
 
 SCENARIOS = PAIRS // 300
-LATENESS_US = 45_000_000
+LATENESS_US = 1_000_000
 MOST = 500_000
 COLUMNS = {name: name for name in ("payload", "document_id", "stream", "timestamp")}
 
