@@ -325,11 +325,11 @@ from sardonyx.spark.sites import second_stage
 
 folder, match = Path(sys.argv[1]).parent, second_stage.match_saved
 
-def slowly(*arguments):
+def slowly(*arguments, **options):
     (folder / "started").touch()
     while not (folder / "may-end").exists():
         time.sleep(0.1)
-    return match(*arguments)
+    return match(*arguments, **options)
 
 second_stage.match_saved = slowly
 second_stage.TASK_BYTES = 60
