@@ -30,6 +30,7 @@ DELTA = """
 builder = (
     builder.config("spark.jars.packages", "io.delta:delta-spark_4.1_2.13:4.4.1")
     .config("spark.sql.extensions", "io.delta.sql.DeltaSparkSessionExtension")
+    .config("spark.databricks.delta.snapshotPartitions", "2")
     .config("spark.sql.catalog.spark_catalog", "org.apache.spark.sql.delta.catalog.DeltaCatalog")
 )
 spark = builder.getOrCreate()
