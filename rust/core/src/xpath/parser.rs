@@ -423,8 +423,11 @@ impl<'r> Parsing<'r> {
         if minuses == 0 {
             return Ok(part);
         }
-        if let Expr::NumberConstant(slot) = self.parser.builder.query(part.id).expr(part.id) {
-            // A signed literal is a constant, so that `-3` and `3` share a signature.
+        if let Expr::NumberConstant(slot) = self.parser.builder.query(part.id).expr(part.id)
+            && (minuses.is_multiple_of(2)
+                || !matches!(self.parser.builder.constants[slot as usize], Constant::Number(0.0)))
+        {
+            // A signed literal is a constant, so that `-3` and `3` share a signature. Columns lose the sign of `-0`.
             if let (true, Constant::Number(value)) =
                 (minuses % 2 == 1, &mut self.parser.builder.constants[slot as usize])
             {
