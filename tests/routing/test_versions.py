@@ -209,6 +209,18 @@ def test_a_sender_without_table_versions_may_have_been_cut_off():
     assert pair.results(days_later=1) == []
 
 
+def test_a_former_version_does_not_answer_for_a_projection_that_only_passes_through():
+    paris, london = (Router(site, Sites(CHAIN), Broker()) for site in ("paris", "london"))
+    paris.learn(Interests.of("oslo", 1, tabular.table_of([former := _transformation(of(1, "$o/name"))])))
+    london.broker.register(former)
+    with london.editing("s"):
+        london.broker.register(present := _transformation(of(999, "$o/name")))
+    paris.learn(Interests.of("london", 1, tabular.table_of([present])))
+    (record,) = paris.route([Arrival(orders())])
+    passing = Arrival(replace(orders(), payload=record.value), "paris", None, dict(record.headers)["parts"].decode())
+    assert [one.topic for one in london.route([passing])] == ["link.oslo"]
+
+
 def test_a_forgotten_version_is_a_dead_letter_without_a_table_version_too(monkeypatch):
     monkeypatch.setattr(versions, "MOST_BYTES", -1)
     pair = Pair()

@@ -104,7 +104,9 @@ def answers(
     versions.watch(broker, answering, addressed)
     history = versions.history()  # after matching, so that it has every edit that the broker had
     positions = [part.table.position(site, one.arrival) for one, part in zip(documents, parts, strict=True)]
-    if rows := [row for row, position in enumerate(positions) if history.has_edits_since(_earliest(position))]:
+    # Where the sender's version is only an estimate, a part for other sites shows that no former version wanted it.
+    asked = (row for row, part in enumerate(parts) if positions[row].offset is not None or part.is_for(site))
+    if rows := [row for row in asked if history.has_edits_since(_earliest(positions[row]))]:
         candidates = history.candidates([_earliest(positions[row]) for row in rows], broker.settings)
         by_version, _, _ = _evaluate(candidates.broker, [documents[row] for row in rows], [parts[row] for row in rows])
         for row, said in zip(rows, by_version, strict=True):
