@@ -172,7 +172,7 @@ def test_a_service_between_two_queues(alone, extra, rabbitmq):
     with service(alone, {}, **settings) as client:
         # An MQTT topic keeps nothing until the source has subscribed.
         until(lambda: source.put([ORDER]) or "big" in client.get("/v1/notifications").text)
-        assert json.loads(*target.take(1))["subscription_id"] == "big"
+        assert json.loads(target.take(1)[0])["subscription_id"] == "big"
 
 
 @extras("kafka", "metrics")
