@@ -322,6 +322,12 @@ class JoinSettings(Settings, OldJoinSettings, frozen=True):
         "While no document arrives, the service and Spark streams let time pass, and report absences and totals. They "
         "wait so much longer than `lateness`, for documents that are still on their way.",
     )
+    hold_timeout: Duration = _setting(
+        timedelta(minutes=5),
+        "How long an input that is behind and makes no progress, such as a failing source, holds back the watermark of "
+        "its streams. Then time passes without it, and what fires past it is marked as uncertain. The service's "
+        "absences wait for a failing source however long it fails.",
+    )
     ahead: Duration = _setting(
         timedelta(hours=1),
         "How far the timestamp of a document may be ahead of its arrival. An hour allows for clock skew. A document "
@@ -357,7 +363,7 @@ class JoinSettings(Settings, OldJoinSettings, frozen=True):
 
     def for_core(self) -> dict[str, Any]:
         """The settings as the core takes them, times in microseconds."""
-        said = self.model_dump(exclude={"lateness", "grace", "ahead", "ahead_by_stream"})
+        said = self.model_dump(exclude={"lateness", "grace", "hold_timeout", "ahead", "ahead_by_stream"})
         by_stream = {stream: microseconds(time) for stream, time in (self.ahead_by_stream or {}).items()}
         times = {"lateness_us": microseconds(self.lateness), "ahead_us": microseconds(self.ahead)}
         return {**said, **times, "ahead_us_by_stream": by_stream}
