@@ -118,7 +118,7 @@ impl Parser {
         }
         let mut lexer = Lexer::new(text);
         let (token, at) = lexer.next()?;
-        let mut run = Parsing { parser: self, text, context, symbols, lexer, token, at, depth: 0 };
+        let mut run = Parsing { parser: self, text, context, symbols, lexer, token, at, depth: 0, divisors: 0 };
         if run.token == Token::End {
             return Err(run.error(XPathErrorKind::Syntax, "the expression is empty"));
         }
@@ -166,6 +166,8 @@ struct Parsing<'r> {
     token: Token<'r>,
     at: usize,
     depth: usize,
+    /// Within how many divisors it is. Only there does the sign of zero matter.
+    divisors: usize,
 }
 
 const OR: u8 = 1;
@@ -281,7 +283,10 @@ impl<'r> Parsing<'r> {
                 Operator::Compare(op) => self.comparison(left, op, level)?,
                 Operator::Arithmetic(op) => {
                     self.advance()?;
+                    let is_division = usize::from(op == ArithmeticOp::Divide);
+                    self.divisors += is_division;
                     let right = self.binary(level + 1)?;
+                    self.divisors -= is_division;
                     self.joined(left, right, Type::Number, Expr::Arithmetic(op, left.id, right.id))?
                 }
             };
@@ -425,6 +430,7 @@ impl<'r> Parsing<'r> {
         }
         if let Expr::NumberConstant(slot) = self.parser.builder.query(part.id).expr(part.id)
             && (minuses.is_multiple_of(2)
+                || self.divisors == 0
                 || !matches!(self.parser.builder.constants[slot as usize], Constant::Number(0.0)))
         {
             // A signed literal is a constant, so that `-3` and `3` share a signature. Columns lose the sign of `-0`.
