@@ -97,7 +97,8 @@ def test_install_commands_name_a_path_and_extras_that_exist(repository: Path) ->
 
 
 def test_generated_pages_are_fresh(generate: ModuleType) -> None:
-    assert generate.outdated() == [], "run `make docs`"
+    for name, page in generate.PAGES.items():
+        assert (generate.HERE / name).read_text(encoding="utf-8") == page(), f"{name}: run `make docs`"
 
 
 def test_every_command_and_setting_is_documented(generate: ModuleType, repository: Path) -> None:
