@@ -58,7 +58,8 @@ class Clocks:
     def remembered_from(self, stream: str | None) -> int:
         """The timestamp from which a stream's documents are known when they come again."""
         readers = [watermark for streams, watermark in self.watermarks.items() if streams & {stream, None}]
-        return min(readers, default=self.largest[None] - self.lateness_us)
+        own = self.largest.get(stream, self.largest[None]) - self.lateness_us
+        return min([*readers, own])
 
     def is_behind(self, message: Message) -> bool:
         """Whether a document is before the watermark of any join that reads its stream."""

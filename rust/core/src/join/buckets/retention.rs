@@ -20,6 +20,8 @@ pub struct Retention {
     by_set: Map<StreamSetId, i64>,
     /// For each stream that a join names, by its id: the watermark of its slowest reader.
     by_stream: Map<u64, i64>,
+    /// For each stream that has had a document, by its id: the watermark with which a new join of that stream would start.
+    starts: Map<u64, i64>,
     /// For the documents of the streams that no join reads.
     unread: i64,
     fired: Option<(i64, u64)>,
@@ -41,7 +43,10 @@ impl Retention {
         }
         let unread = watermarks.clock().map_or(i64::MIN, |clock| watermarks.behind(clock));
         let (highest, fired) = (watermarks.highest(), fired.map(|fired| (fired.rung, fired.mark)));
-        Retention { lowest: lowest.unwrap_or(unread).min(unread), highest, by_set, by_stream, unread, fired }
+        let starts: Map<u64, i64> =
+            watermarks.clocks().map(|(stream, clock)| (stream_id(Some(stream)), watermarks.behind(clock))).collect();
+        let lowest = starts.values().copied().chain(lowest).fold(unread, i64::min);
+        Retention { lowest, highest, by_set, by_stream, starts, unread, fired }
     }
 
     fn of_stream(&self, stream: Option<&str>) -> Option<i64> {
@@ -50,7 +55,8 @@ impl Retention {
 
     /// For the note that a document of a stream was seen.
     pub(super) fn of_seen(&self, stream: Option<&str>) -> i64 {
-        self.of_stream(stream).into_iter().chain(self.of_stream(None)).min().unwrap_or(self.unread)
+        let slowest = self.of_stream(stream).into_iter().chain(self.of_stream(None)).min().unwrap_or(self.unread);
+        self.starts.get(&stream_id(stream)).map_or(slowest, |start| slowest.min(*start))
     }
 
     /// For the tuples of a stream's blocks (None: of the blocks that read every stream).

@@ -214,11 +214,19 @@ impl Watermarks {
         (!stream.readers.is_empty()).then(|| self.behind(stream.slowest))
     }
 
-    /// A document of a stream before this time is late for all joins, so that its id need not be remembered.
+    /// A document of a stream before this time is late for all joins, also for those that are yet to be registered. So
+    /// its id need not be remembered.
     #[inline]
     pub fn remembered_from(&self, slot: StreamSlot) -> i64 {
         let slowest = self.slowest_reader(slot).into_iter().chain(self.slowest_reader(EVERY)).min();
-        slowest.unwrap_or_else(|| self.behind(self.streams[EVERY].clock))
+        let (slowest, own) = (slowest.unwrap_or_else(|| self.behind(self.streams[EVERY].clock)), &self.streams[slot]);
+        if own.name.is_some() && own.clock != NEVER { slowest.min(self.behind(own.clock)) } else { slowest }
+    }
+
+    /// The named streams that have had a document, each with its largest timestamp.
+    pub fn clocks(&self) -> impl Iterator<Item = (&str, i64)> {
+        let used = self.streams.iter().filter(|stream| stream.clock != NEVER);
+        used.filter_map(|stream| Some((stream.name.as_deref()?, stream.clock)))
     }
 
     /// Whether a document of a stream is behind the watermark of any join that reads the stream.
@@ -504,8 +512,7 @@ impl Watermarks {
         if self.clock().is_none() && self.progress.is_empty() {
             return writer;
         }
-        let clocks = self.streams.iter().filter(|stream| stream.clock != NEVER);
-        let clocks: BTreeSet<_> = clocks.filter_map(|stream| Some((stream.name.as_deref()?, stream.clock))).collect();
+        let clocks: BTreeSet<_> = self.clocks().collect();
         writer.length(clocks.len());
         for (name, clock) in clocks {
             writer.block(name.as_bytes());
