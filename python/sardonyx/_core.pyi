@@ -626,6 +626,7 @@ class JoinState:
         memory_bytes: int,
         results: bool,
         cost_limit: int,
+        grace_us: int = 0,
         ahead_us_by_stream: Mapping[str, int] | None = None,
         timestamps: Mapping[str, str] | None = None,
         namespaces: Namespaces | None = None,

@@ -222,8 +222,10 @@ class Notification:
     key: tuple[str | None, ...] = field(default=(), compare=False, repr=False)
     """For an absence, the value that each equality compares; None in place of a value of more than 64 bytes. For a
     total, the value of each operand of `GROUP`. Empty for a match."""
-    uncertainty: Literal["unread_input"] | None = field(default=None, compare=False, repr=False)
-    """Why an absence, a total or a pair of `NEXT` may be wrong: it fired before all inputs were read that far."""
+    uncertainty: Literal["unread_input", "tie"] | None = field(default=None, compare=False, repr=False)
+    """Why an absence, a total or a pair of `NEXT` may be wrong. `unread_input`: it fired before all inputs were read
+    that far. `tie`: a reply came with its request or at most `JoinSettings.grace` before it, which a window such as
+    `-10 s TO 1 h` admits; or several documents have the timestamp of the partner of `NEXT`."""
 
     @classmethod
     def of(cls, document_id: str, subscription_id: str, result: str | None = None, position: int = 0) -> Notification:

@@ -320,7 +320,8 @@ class JoinSettings(Settings, OldJoinSettings, frozen=True):
     grace: Duration = _setting(
         timedelta(seconds=10),
         "While no document arrives, the service and Spark streams let time pass, and report absences and totals. They "
-        "wait so much longer than `lateness`, for documents that are still on their way.",
+        "wait so much longer than `lateness`, for documents that are still on their way. An absence is marked as "
+        "uncertain if a reply came at most so long before its request.",
     )
     hold_timeout: Duration = _setting(
         timedelta(minutes=5),
@@ -366,7 +367,7 @@ class JoinSettings(Settings, OldJoinSettings, frozen=True):
         said = self.model_dump(exclude={"lateness", "grace", "hold_timeout", "ahead", "ahead_by_stream"})
         by_stream = {stream: microseconds(time) for stream, time in (self.ahead_by_stream or {}).items()}
         times = {"lateness_us": microseconds(self.lateness), "ahead_us": microseconds(self.ahead)}
-        return {**said, **times, "ahead_us_by_stream": by_stream}
+        return {**said, **times, "grace_us": microseconds(self.grace), "ahead_us_by_stream": by_stream}
 
 
 class BrokerSettings(Settings, OldBrokerSettings, frozen=True):

@@ -23,6 +23,8 @@ CHANGED = "S/order[id->a][n->p] NEXT{a = b WHERE p != q, 1 min} S/order[id->b][n
 TWICE = "S/order[id->k] GROUP{k, 1 min} HAVING count() >= 2"
 RESPELLED_TOTAL = 344
 """The seed of a scenario that registers a running total again, in another spelling."""
+RESENT_TO_A_NEW_JOIN = 724
+"""The seed of a scenario that sends a document again after a join of a slower stream was added."""
 LATE = JoinSettings(lateness=timedelta(seconds=3))
 
 
@@ -74,8 +76,8 @@ class Both:
 
 
 def scenarios(count):
-    for seed in dict.fromkeys((*range(SEED, SEED + count), RESPELLED_TOTAL)):
-        made = scenario_over_time(seed)
+    for seed in dict.fromkeys((*range(SEED, SEED + count), RESPELLED_TOTAL, RESENT_TO_A_NEW_JOIN)):
+        made = scenario_over_time(seed, pauses=True)
         try:
             join_runs.expected(made, most=600)
         except TooManyError:

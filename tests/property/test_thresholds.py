@@ -86,6 +86,7 @@ def test_a_document_is_one_unit_for_all_thresholds_and_kept_as_long_as_one_of_th
         publish("order", total, 0)
     assert broker.stats()["join_state_units"] == 2
     assert publish("ship", 0, 498) == ["s497", "s498", "s499"]
+    publish("other", 0, 499)  # until then, an order could tie with the shipment
     assert broker.stats()["join_state_units"] == 1
     assert broker.stats()["join_pairs"] == 2
 

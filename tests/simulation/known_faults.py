@@ -7,14 +7,9 @@ DERIVED = "rule 2: a derived stream is an input, whose progress is what its prod
 UPSTREAM = "rule 2: the progress of a pipeline or site is what its producer has completed"
 HOLD_ENDS = "rule 3: what fires past a failing input is marked as uncertain"
 SHRINKS = "the state shrinks to its windows, but replies are kept for the slowest stream of requests"
-LOWER_BOUND = "rule 5: a window may have a lower bound"
 MARKED_TIE = "rule 6: an absence that a tie has decided is marked as uncertain"
-ONE_PAUSE = "rule 6: one pause notifies once"
 
 KNOWN_FAULTS = {
-    (EVERY_RUNNER, "lower_bounds"): LOWER_BOUND,
-    (EVERY_RUNNER, "tied_pauses"): ONE_PAUSE,
-    ("engine", "marked_ties"): MARKED_TIE,
     ("service", "slow_clock"): SHRINKS,
     ("service", "batches"): PROGRESS,
     ("service", "backlogs"): PROGRESS,

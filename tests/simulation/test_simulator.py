@@ -41,7 +41,7 @@ def test_the_oracle_admits_ties_only_with_a_lower_bound():
     tie, overtaken = (("request", 5), ("reply", 5)), (("reply", 3), ("request", 5))
     assert absences("9 s", "reply", *tie) == (["request5"], 1)
     assert absences("0 s TO 9 s", "reply", *tie) == ([], 0)
-    assert absences("0 s TO 9 s", "reply", *overtaken) == (["request5"], 0)
+    assert absences("0 s TO 9 s", "reply", *overtaken) == (["request5"], 1)
     assert absences("-2 s TO 9 s", "reply", *overtaken) == ([], 0)
     assert absences("-2 s TO 9 s", "request", ("request", 3), ("request", 5)) == (["request5"], 0)
 

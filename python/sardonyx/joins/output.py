@@ -11,6 +11,7 @@ from itertools import groupby, repeat
 from typing import Any, Literal, NamedTuple
 
 import pyarrow as pa
+import pyarrow.compute as pc
 
 from sardonyx import _core
 from sardonyx.joins.reception import Arrived
@@ -31,6 +32,15 @@ _WARNINGS = {
         "streams fire their deadlines, perhaps before their partners come. Raise JoinSettings.lateness, or join the "
         "streams separately. This is not logged again"
     ),
+    "tie": (
+        "joins for which equal timestamps have prevented a pair, or decided a step of NEXT: %s, such as %r. A plain "
+        "window needs a later partner; FOLLOWED BY admits an equal timestamp with a window such as 0 s TO 1 h. This is "
+        "logged once for each join"
+    ),
+    "uncertain_tie": (
+        "notifications of joins that equal or nearly equal timestamps have decided: %s, such as %r. For a reply that "
+        "may come with its request or just before, write a window such as -10 s TO 1 h"
+    ),
     "uncertain": (
         "notifications of joins that may be false, because the state was too full to wait for a backlog: %s, such as "
         "%r. Raise JoinSettings.state_bytes"
@@ -42,9 +52,9 @@ _log = logging.getLogger("sardonyx")
 class JoinWarning(NamedTuple):
     """Something that the user should know, although the answers follow the rules."""
 
-    kind: Literal["conflict", "lagging", "uncertain"]
+    kind: Literal["conflict", "lagging", "tie", "uncertain", "uncertain_tie"]
     subject: str
-    """The id of the document or notification that it is about."""
+    """The id of the document, subscription or notification that it is about."""
 
 
 def summarised(warnings: Counter[JoinWarning]) -> Counter[JoinWarning]:
@@ -58,10 +68,13 @@ class WarningLog:
 
     def __init__(self) -> None:
         self._has_lagged = False
+        self._tied: set[JoinWarning] = set()
 
     def add(self, warnings: Counter[JoinWarning]) -> None:
         """Log one line for each kind of warning. A stream that lags goes on lagging, so that is logged once."""
-        for (kind, subject), count in summarised(warnings).items():
+        new = Counter({each: count for each, count in warnings.items() if each not in self._tied})
+        self._tied.update(each for each in new if each.kind == "tie")
+        for (kind, subject), count in summarised(new).items():
             if kind != "lagging" or not self._has_lagged:
                 _log.warning(_WARNINGS[kind], f"{count:,}", subject)
             self._has_lagged |= kind == "lagging"
@@ -125,9 +138,12 @@ class JoinOutput(NamedTuple):
         return not (self.notifications.num_rows or self.derived.num_rows or self.errors.num_rows)
 
     def uncertain(self) -> Counter[JoinWarning]:
-        """The warning about its uncertain notifications, if any, for a runner whose results cannot mark them."""
-        ids = self.notifications["notification_id"].filter(self.notifications["uncertainty"].is_valid())
-        return Counter({JoinWarning("uncertain", ids[0].as_py()): len(ids)} if len(ids) else {})
+        """The warnings about its uncertain notifications, for a runner whose results cannot mark them."""
+        causes, warnings = self.notifications["uncertainty"], Counter[JoinWarning]()
+        for cause in causes.drop_null().unique().to_pylist():
+            ids = self.notifications["notification_id"].filter(pc.equal(causes, cause))
+            warnings[JoinWarning("uncertain_tie" if cause == "tie" else "uncertain", ids[0].as_py())] = len(ids)
+        return warnings
 
     def named_errors(self, ids: pa.Array | None) -> pa.RecordBatch:
         """The errors, with `document_id` filled in from the `ids` of the batch, and without `document`."""

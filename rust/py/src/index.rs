@@ -387,7 +387,7 @@ impl Index {
             let view = self.subscriptions.view();
             Ok(view.joins.find(subscription_id).map(|join| {
                 let keys = join.steps.iter().map(|step| &view.joins.queries()[*step].key);
-                let window = keys.map(|key| key.window).max().unwrap_or(0);
+                let window = keys.map(|key| key.reach()).max().unwrap_or(0);
                 (join.reads.iter().map(ToString::to_string).collect(), (window != i64::MAX).then_some(window))
             }))
         })

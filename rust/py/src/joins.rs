@@ -178,8 +178,8 @@ impl Columns {
 #[pymethods]
 impl JoinState {
     #[new]
-    #[pyo3(signature = (*, lateness_us, ahead_us, state_bytes, memory_bytes, results, cost_limit, ahead_us_by_stream=None,
-                        timestamps=None, namespaces=None, ignore_namespaces=false))]
+    #[pyo3(signature = (*, lateness_us, ahead_us, state_bytes, memory_bytes, results, cost_limit, grace_us=0,
+                        ahead_us_by_stream=None,                        timestamps=None, namespaces=None, ignore_namespaces=false))]
     #[allow(clippy::too_many_arguments)] // they are Python's
     fn new(
         py: Python<'_>,
@@ -189,6 +189,7 @@ impl JoinState {
         memory_bytes: usize,
         results: bool,
         cost_limit: u64,
+        grace_us: i64,
         ahead_us_by_stream: Option<BTreeMap<String, i64>>,
         timestamps: Option<BTreeMap<String, String>>,
         namespaces: Option<&Bound<'_, PyMapping>>,
@@ -197,6 +198,7 @@ impl JoinState {
         let ahead_us_by_stream = ahead_us_by_stream.unwrap_or_default();
         let settings = Settings {
             lateness_us,
+            grace_us,
             has_clock: false,
             ahead_us,
             ahead_us_by_stream,

@@ -13,6 +13,7 @@ use sardonyx_core::join::buckets::Serial;
 use sardonyx_core::join::explain::{Explanation, GivenDocument, Needed, explain, needed};
 use sardonyx_core::join::outline::Outline;
 use sardonyx_core::join::parts::{DefinitionId, SourceKind};
+use sardonyx_core::join::query::LATER;
 use sardonyx_core::join::witnesses::UnitWitness;
 use sardonyx_core::xscl::ast::OperatorKind;
 use sardonyx_core::xscl::outline::{Node, Piece};
@@ -141,6 +142,7 @@ pub(crate) fn queries<'py>(py: Python<'py>, population: &Population) -> PyResult
         dict.set_item("template", 0)?;
         dict.set_item("operator", key.kind.name())?;
         dict.set_item("has_condition", key.condition.is_some())?;
+        dict.set_item("has_lower_bound", key.lower != LATER)?;
         dict.set_item("window_us", (key.window < i64::MAX).then_some(key.window))?;
         dict.set_item("left", nodes(&query.left.nodes))?;
         dict.set_item("right", nodes(&query.right.nodes))?;

@@ -111,6 +111,7 @@ def test_a_reply_counts_that_has_overtaken_its_request(past, tenant, is_failing,
     shop.poll(undated(order(1)), undated(order(2)))
     past.idle(72 + GRACE, shop.poll)
     assert [(name, outages) for name, _, outages in certain(past)] == [("o1", ())]
+    send(past, ship(8, 0))  # the replies before it have been kept for `grace`
     assert past.service.stages.publishing.deadlines.broker(past.account.scope.prefix).stats()["join_state_units"] < 3
 
 

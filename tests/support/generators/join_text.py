@@ -158,6 +158,9 @@ class _Writer:
             where = re.sub(r"\$", lambda _: self.of("", "", "$"), operator.where)
             equalities += f"{self.gap()}{self.word('WHERE')}{self.gap()}{where}"
         window = window_text(operator.window_us, self.random if self.varied else None)
+        if operator.lower_us is not None:
+            lower = window_text(abs(operator.lower_us), self.random if self.varied else None)
+            window = f"{'-' * (operator.lower_us < 0)}{lower} {self.word('TO')} {window}"
         inner = f"{self.of('', ' ')}{equalities}{self.of('', ' ')}, {window}{self.of('', ' ')}"
         return f"{self.word(kind)}{self.of('', ' ')}{{{inner}}}"
 

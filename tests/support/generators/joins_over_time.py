@@ -5,9 +5,11 @@ that many subscriptions share a shape and differ only in windows, thresholds and
 """
 
 import re
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
+from random import Random
 
+from tests.support.generators.join_text import to_text
 from tests.support.generators.joins import URI, Action, BlockDraft, Maker, Scenario
 from tests.support.oracles.join_queries import (
     Block,
@@ -22,6 +24,7 @@ from tests.support.oracles.join_queries import (
     variables_of,
 )
 from tests.support.oracles.join_reader import read
+from tests.support.oracles.joins import Plan
 
 NUMBERS = (("1", "2"), ("1", "2", "3"), ("1", "1.0", "2.50", "-1"), ("2", " 2 ", "x", ""))
 AMOUNTS = ("1", "1", "2", "3", "0.1", "0.20", "-1", "-2.5", "0", "+2", " 1 ", "1e1", "5e-1", "2.", ".5", "n/a", "")
@@ -62,9 +65,43 @@ DERIVED_BLOCKS = ("/*[.//id->k{n}][.//n->v{n}]", "/*[*[self::id or self::key][1]
 """Blocks for results: the first for copies of roots and for `SELECT`, the second for totals and for `SELECT`."""
 
 
-def scenario_over_time(seed: int) -> Scenario:
-    """The scenario of a seed. Two of three have advances between their batches, and most end with an advance."""
-    return (VariedMaker if seed % 2 else PlainMaker)(seed).scenario()
+def scenario_over_time(seed: int, pauses: bool = False) -> Scenario:
+    """The scenario of a seed. Two of three have advances between their batches, and most end with an advance.
+
+    Half have windows with lower bounds. The definition does not know the ids by which one witness of a pause is chosen,
+    so without `pauses` each witness is reported.
+    """
+    maker = (VariedMaker if seed % 2 else PlainMaker)(seed)
+    made = maker.scenario()
+    made = with_queries(made, maker.with_lower_bounds) if seed % 4 >= 2 else made
+    return made if pauses else with_queries(made, for_each_witness)
+
+
+def with_queries(made: Scenario, change: Callable[[Subscription], Query]) -> Scenario:
+    """A scenario with another query for each subscription."""
+
+    def changed(action: Action) -> Action:
+        if action.subscription is None or (query := change(action.subscription)) == action.subscription.query:
+            return action
+        text = to_text(query, Random(action.text))
+        return replace(action, subscription=replace(action.subscription, query=query), text=text)
+
+    return replace(made, actions=tuple(map(changed, made.actions)))
+
+
+def reports_pauses(subscription: Subscription) -> bool:
+    """Whether it is an absence without WHERE, whose two blocks select the same nodes and key."""
+    query = subscription.query
+    is_plain = query.is_absence and len(query.blocks) == 2 and query.operators[0].where is None
+    return is_plain and Plan(query).is_reflexive(1, subscription)
+
+
+def for_each_witness(subscription: Subscription) -> Query:
+    """The query of a subscription, such that each witness of a pause is reported."""
+    query = subscription.query
+    if not reports_pauses(subscription):
+        return query
+    return replace(query, operators=(replace(query.operators[0], where="true()"),))
 
 
 def among_released(seed: int) -> tuple[Scenario, Scenario]:
@@ -105,6 +142,17 @@ class _OverTime(Maker):
         steps = self.random.choice((0, 1, 1, 2, 2, 3, 3, 5, 10))
         window_us = steps * self.unit_us + self.random.choice((0, 0, 0, 0, 1, -1 if steps else 0))
         return None if not finite and self.chance(0.1) else window_us
+
+    def with_lower_bounds(self, subscription: Subscription) -> Query:
+        def bounded(operator: Operator) -> Operator:
+            if "FOLLOWED" not in operator.kind or self.chance(0.3):
+                return operator
+            lower_us = self.random.choice((-5, -2, -1, 0, 0, 0, 1, 2)) * self.unit_us + self.random.choice((0, 0, 0, 1))
+            return replace(
+                operator, lower_us=min(lower_us, 10**18 if operator.window_us is None else operator.window_us)
+            )
+
+        return replace(subscription.query, operators=tuple(map(bounded, subscription.query.operators)))
 
     def constants(self, text: str) -> str:
         return re.sub("#", lambda _: self.random.choice(("0", "1", "1", "2", "2", "1.5", "3")), text)

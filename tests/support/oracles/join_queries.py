@@ -96,6 +96,8 @@ class Operator:
     equalities: tuple[Equality, ...]
     window_us: int | None
     where: str | None = None
+    lower_us: int | None = None
+    """The lower bound of its window."""
 
     @property
     def tested(self) -> list[str]:

@@ -160,7 +160,9 @@ class _Reader:
         conditions, window = self.up_to("}").rsplit(",", 1)
         equalities, *where = re.split(r"\s(?:WHERE|where)\s", conditions, maxsplit=1)
         made = tuple(self.equality(part) for part in _conjuncts(equalities))
-        return Operator(kind, made, window_us(window.strip()), _with_dollars(where[0]) if where else None)
+        *lower, window = (part.strip() for part in re.split(r"\s(?:TO|to)\s", window))
+        lower_us = (-1 if lower[0][0] == "-" else 1) * window_us(lower[0].lstrip("- ")) if lower else None
+        return Operator(kind, made, window_us(window), _with_dollars(where[0]) if where else None, lower_us)
 
     def group(self) -> Group:
         self.need(r"\{")

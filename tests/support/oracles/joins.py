@@ -291,10 +291,38 @@ class Plan:
         stream = subscription.stream if block.stream is None else block.stream
         return not message.derived if stream is None else stream == message.stream
 
+    def is_reflexive(self, number: int, subscription: Subscription) -> bool:
+        """Whether a block and the one before it are written alike, and so are their keys."""
+        blocks = self.query.blocks[number - 1 : number + 1]
+        if len({subscription.stream if each.stream is None else each.stream for each in blocks}) > 1:
+            return False
+        marked = [
+            [_marked(blocks[self.block_of(each.variable) - number + 1].steps, each) for each in (one.left, one.right)]
+            for one in self.query.operators[number - 1].equalities
+            if min(self.block_of(one.left.variable), self.block_of(one.right.variable)) == number - 1
+        ]
+        return len(marked) == len(self.query.operators[number - 1].equalities) and all(a == b for a, b in marked)
+
     def holds(self, operator: Operator, left: Sequence[Row], right: Row) -> bool:
         """Whether the equalities of an operator hold between what stands left of it and a witness right of it."""
         nodes = bindings((*left, right))
         return all(value_of(each.left, nodes) == value_of(each.right, nodes) for each in operator.equalities)
+
+
+def _marked(steps: Sequence[Step], operand: Operand) -> Any:
+    """Steps without their variables, but for that of an operand."""
+    return [
+        (
+            step.separator,
+            step.test,
+            step.variable == operand.variable and (_marked(operand.path, operand), set(operand.normals)),
+            [
+                [each if isinstance(each, str) else _marked(each.steps, operand) for each in own]
+                for own in step.predicates
+            ],
+        )
+        for step in steps
+    ]
 
 
 def satisfies(operator: Operator, rows: Sequence[Row]) -> bool:
@@ -314,7 +342,8 @@ def in_time(operator: Operator, left_us: int, right_us: int) -> bool:
     """The table of docs/reference/xscl.md, section "Time"."""
     if operator.kind == "JOIN":
         return operator.window_us is None or abs(left_us - right_us) <= operator.window_us
-    return right_us > left_us and (operator.window_us is None or right_us - left_us <= operator.window_us)
+    lower_us = 1 if operator.lower_us is None else operator.lower_us
+    return right_us - left_us >= lower_us and (operator.window_us is None or right_us - left_us <= operator.window_us)
 
 
 # --- results ----------------------------------------------------------------------------------------------------------
@@ -598,7 +627,19 @@ class Reading:
             if in_time(operator, left_us, rows[0].message.timestamp_us)
             for row in rows
             if self.plan.holds(operator, left.rows, row)
+            if operator.kind == "JOIN" or row.message.timestamp_us > left_us or not self.is_left_too(number, left, row)
         ]
+
+    def is_left_too(self, number: int, left: Choice, right: Row) -> bool:
+        """Whether the document of a right witness is in the left side, or matches the left block with the same key."""
+        if any(row.message.key == right.message.key for row in left.rows):
+            return True
+        if number > 1:
+            return self.plan.is_reflexive(number, self.registered.subscription)
+        return self.plan.hears(self.query.blocks[0], self.registered.subscription, right.message) and any(
+            self.plan.holds(self.query.operators[0], (row,), right)
+            for row in self.definition.material.rows(self.plan, 0, right.message)
+        )
 
     def pairs(self, operator: Operator, left: Choice, partners: list[tuple[Row, int]]) -> Iterator[Choice]:
         """JOIN and FOLLOWED BY."""

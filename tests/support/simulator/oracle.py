@@ -2,6 +2,7 @@
 
 import re
 from collections import Counter
+from dataclasses import replace
 from functools import cache
 from typing import NamedTuple
 
@@ -9,12 +10,11 @@ from lxml import etree
 
 from tests.support.oracles import join_reader
 from tests.support.oracles.join_queries import Message, Subscription
-from tests.support.oracles.joins import Definition, Reading, canonical, value_of
+from tests.support.oracles.joins import Definition, Reading, canonical
 from tests.support.simulator.model import GRACE
 
 _US = 1_000_000
 _FOREVER_US = 10**18
-_LOWER_BOUND = re.compile(r"(-?\d+) s TO ")
 _COPY = re.compile(r"<copy>\{(.*)\}</copy>")
 _read = cache(join_reader.read)
 
@@ -45,13 +45,9 @@ class Oracle:
     def __init__(self, world):
         self._world = world
         self._definition = Definition(lateness_us=_FOREVER_US)
-        self._bounds = {}
         for query in world.queries:
             if query.language == "xscl":
-                plain = _LOWER_BOUND.sub("", query.text)
-                self._definition.register(Subscription(query.id, _read(plain), query.stream))
-                if bound := _LOWER_BOUND.search(query.text):
-                    self._bounds[query.id] = int(bound[1])
+                self._definition.register(Subscription(query.id, _read(query.text), query.stream))
         self._definition.publish(Message(each.id, each.stream, each.second * _US, each.xml) for each in world.events)
         self._definition.advance(_FOREVER_US)
         self._plain = self._definition.notifications()
@@ -60,14 +56,14 @@ class Oracle:
         """How often each answer is notified."""
         found = Counter(self._matches())
         for registered in self._definition.registered:
-            found += self._joined(registered, self._bounds.get(registered.subscription.id))
+            found += self._joined(registered, None)
         return found
 
     def decided_by_ties(self):
         """The absences that a lower bound of minus `grace` would have prevented."""
         found = set()
         for registered in self._definition.registered:
-            if registered.subscription.query.is_absence and registered.subscription.id not in self._bounds:
+            if registered.subscription.query.is_absence:
                 found.update(self._joined(registered, None) - self._joined(registered, -GRACE))
         return found
 
@@ -103,30 +99,10 @@ def reports_pauses(query_id):
 
 
 class _BoundedReading(Reading):
-    """A join whose last window has a lower bound, which is included."""
+    """A join whose last window reaches back at least to a lower bound."""
 
     def __init__(self, definition, registered, lower_us):
         super().__init__(definition, registered)
-        self._lower_us = lower_us
-
-    def partners(self, number, left):
-        if number < len(self.query.operators):
-            return super().partners(number, left)
-        operator = self.query.operators[-1]
-        return [
-            (row, batch)
-            for batch, rows in self.heard[number]
-            if self._lower_us <= (gap_us := rows[0].message.timestamp_us - left.timestamp_us) <= operator.window_us
-            for row in rows
-            if self.plan.holds(operator, left.rows, row) and (gap_us > 0 or not self._is_left_too(number, row))
-        ]
-
-    def _is_left_too(self, number, right):
-        """Whether the document of a right witness also matches the left block, with the same key."""
-        equalities = self.query.operators[-1].equalities
-        return any(
-            all(value_of(each.left, row.nodes) == value_of(each.right, right.nodes) for each in equalities)
-            for _, rows in self.heard[number - 1]
-            for row in rows
-            if row.message == right.message
-        )
+        *others, last = self.query.operators
+        last = replace(last, lower_us=min(lower_us, last.lower_us or 0))
+        self.query = replace(self.query, operators=(*others, last))

@@ -39,6 +39,8 @@ class JoinQuery(TypedDict):
     """Its operator; the reference evaluates only `JOIN` and `FOLLOWED BY`."""
     has_condition: NotRequired[bool]
     """Whether the operator has a `WHERE`, which the reference does not evaluate."""
+    has_lower_bound: NotRequired[bool]
+    """Whether the window has a lower bound, which the reference does not evaluate either."""
     window_us: int | None
     """Its window in microseconds; None: unlimited."""
     left: Sequence[tuple[int, int]]
@@ -244,9 +246,10 @@ class JoinReference:
 def _require_supported(query: JoinQuery) -> None:
     """Refuse a query that SQL would answer as if it were a plain join."""
     is_plain = query["operator"] in ("JOIN", "FOLLOWED BY")
-    if not is_plain or query.get("has_condition"):
+    if not is_plain or query.get("has_condition") or query.get("has_lower_bound"):
+        clause = "WHERE" if query.get("has_condition") else "a lower bound"
         raise ValueError(
-            f"query {query['query']} has {'WHERE' if is_plain else query['operator']}, but joins in SQL know only "
+            f"query {query['query']} has {clause if is_plain else query['operator']}, but joins in SQL know only "
             "JOIN and FOLLOWED BY with equalities; register the query with a Broker"
         )
 

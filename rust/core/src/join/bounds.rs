@@ -75,6 +75,11 @@ impl Measures {
         self.0.extend((0..).map(Dimension::of_condition).zip(measures));
     }
 
+    /// Whether they reach some bounds.
+    pub(super) fn reach(&self, bounds: &[Bound]) -> bool {
+        bounds.iter().all(|bound| self.get(bound.dimension).is_some_and(|measure| measure >= bound.least))
+    }
+
     fn get(&self, dimension: Dimension) -> Option<i64> {
         self.0.binary_search_by_key(&dimension, |(own, _)| *own).ok().map(|at| self.0[at].1)
     }

@@ -114,7 +114,7 @@ pub struct Purse {
 }
 
 impl Purse {
-    fn new(limit: u64) -> Purse {
+    pub(super) fn new(limit: u64) -> Purse {
         Purse { limit, spent: 0, share: u64::MAX, is_short: false, accounts: HashMap::default(), unbooked: Vec::new() }
     }
 

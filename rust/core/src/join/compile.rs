@@ -4,8 +4,8 @@ use super::bounds::{Bound, Dimension};
 use super::conditions::{Condition, Expression, Input, Need};
 use super::parts::{DefinitionId, DefinitionKey, OperandId, Parts, Reading, SourceId, SourceKind};
 use super::paths::{Bounds, PathId, Paths, join};
-use super::query::{Held, Output, QueryKey, Side, Total};
-use super::reduce::{Reduced, reduce};
+use super::query::{Held, LATER, Output, QueryKey, Side, Total};
+use super::reduce::{Reduced, is_reflexive, reduce};
 use crate::xpath::error::XPathError;
 use crate::xpath::parser::StaticContext;
 use crate::xscl::ast::{self, Aggregate, JoinQuery, NodeAt, Normal, Operator, OperatorKind, Select};
@@ -59,20 +59,29 @@ pub(super) struct Prepared<'q> {
     operator: &'q Operator,
     /// The expression of its condition, and what that reads of which nodes.
     condition: Option<(Expression, Vec<(NodeAt, Reading)>)>,
+    /// Whether each partner would also match the block left of the operator, with the same key.
+    is_reflexive: bool,
 }
 
 impl<'q> Prepared<'q> {
+    /// The operator with a number among those of a query.
     pub(super) fn new(
-        operator: &'q Operator,
+        blocks: &Blocks<'q>,
+        number: usize,
         paths: &mut Paths,
         context: &StaticContext<'_>,
     ) -> Result<Prepared<'q>, XPathError> {
+        let operator = &blocks.query.operators[number];
+        let may_look_back = operator.kind == OperatorKind::Absence || operator.lower_us.is_some();
+        let is_reflexive = may_look_back
+            && blocks.stream(number) == blocks.stream(number + 1)
+            && is_reflexive(blocks.query, number, context);
         let Some((expression, needs)) = operator.condition.as_ref().map(Expression::new) else {
-            return Ok(Prepared { operator, condition: None });
+            return Ok(Prepared { operator, condition: None, is_reflexive });
         };
         let read = |need: &Need| Ok((need.at, Reading::Whole(paths.intern_as_written(&need.path, context)?)));
         let readings = needs.iter().map(read).collect::<Result<_, XPathError>>()?;
-        Ok(Prepared { operator, condition: Some((expression, readings)) })
+        Ok(Prepared { operator, condition: Some((expression, readings)), is_reflexive })
     }
 }
 
@@ -111,6 +120,11 @@ impl<'q> Blocks<'q> {
         Blocks { query, reduced, used, stream }
     }
 
+    /// The stream that a block reads.
+    fn stream(&self, number: usize) -> Option<&str> {
+        self.query.blocks[number].stream.as_deref().or(self.stream.map(|stream| &**stream))
+    }
+
     /// The source of a block and the definitions of its nodes.
     pub(super) fn tuple(
         &self,
@@ -121,7 +135,7 @@ impl<'q> Blocks<'q> {
         held: &mut Held,
     ) -> Result<Tuple, XPathError> {
         let reduced = &self.reduced[number];
-        let stream = self.query.blocks[number].stream.as_deref().map(Arc::from).or_else(|| self.stream.cloned());
+        let stream = self.stream(number).map(Arc::from);
         // Parsed before anything is counted: what fails leaves nothing behind.
         let mut interned: Vec<((PathId, Bounds), PathId)> = Vec::with_capacity(reduced.nodes.len());
         let mut whole: Vec<String> = Vec::with_capacity(reduced.nodes.len());
@@ -247,7 +261,7 @@ pub(super) fn operand(
 
 /// A query of one operator.
 pub(super) fn pair(
-    Prepared { operator, condition }: Prepared<'_>,
+    Prepared { operator, condition, is_reflexive }: Prepared<'_>,
     left: &Tuple,
     right: &Tuple,
     given: &[NodeAt],
@@ -303,6 +317,8 @@ pub(super) fn pair(
     let key = QueryKey {
         kind: operator.kind,
         window: operator.window_us.unwrap_or(i64::MAX),
+        lower: operator.lower_us.filter(|lower| *lower > 0 || !is_reflexive).unwrap_or(LATER),
+        is_reflexive: is_reflexive && operator.kind == OperatorKind::Absence,
         edges: edges.into(),
         left: Some(left.source),
         right: right.source,
@@ -353,6 +369,8 @@ pub(super) fn single(tuple: &Tuple, given: &[NodeAt], parts: &Parts, held: Held)
     let key = QueryKey {
         kind: OperatorKind::Join,
         window: 0,
+        lower: LATER,
+        is_reflexive: false,
         edges: [].into(),
         left: None,
         right: tuple.source,

@@ -13,7 +13,7 @@ use super::frequent::Lists;
 use super::node_choice::{Given, NodeChoice};
 use super::parts::{EdgeId, QueryId, Source, SourceId};
 use super::population::Population;
-use super::query::Query;
+use super::query::{LATER, Query};
 use super::sets::{Decided, EMPTY, PossibleQuery, SetId, later};
 use super::state::{Arrived, Found, FoundDocument, Joined, State, StateFull};
 use super::tuple::{Cell, DocumentId, NOT_POSTED, Part, Tuple};
@@ -34,7 +34,9 @@ pub(super) struct Joining<'p> {
     pub(super) budget: &'p mut Budget,
     pub(super) joined: Joined,
     /// Tuples that wait for being joined: those of the document, then what was found with them.
-    waiting: VecDeque<Tuple>,
+    pub(super) waiting: VecDeque<Tuple>,
+    /// Those that have been joined, and are kept once all have.
+    pub(super) done: SmallVec<[Tuple; 2]>,
     /// Queries of one block that take part, by source.
     singles: HashMap<SourceId, Arc<[QueryId]>, FixedState>,
     /// What was given out already by queries that may give the same out twice, and whether it was reported.
@@ -43,8 +45,8 @@ pub(super) struct Joining<'p> {
 
 impl<'p> Joining<'p> {
     fn new(population: &'p Population, budget: &'p mut Budget, joined: Joined) -> Joining<'p> {
-        let (waiting, singles, given) = Default::default();
-        Joining { population, budget, joined, waiting, singles, given }
+        let (waiting, done, singles, given) = Default::default();
+        Joining { population, budget, joined, waiting, done, singles, given }
     }
 }
 
@@ -172,10 +174,9 @@ impl State {
     /// Joins the tuples that wait, and what chains find with them, and keeps them.
     fn join_waiting(&mut self, mut run: Joining<'_>) -> Result<Joined, StateFull> {
         let population = run.population;
-        let mut done = SmallVec::<[Tuple; 2]>::new();
         while let Some(tuple) = run.waiting.pop_front() {
             if let Err(full) = self.fetch(population, &tuple) {
-                done.into_iter().chain([tuple]).chain(run.waiting).for_each(|tuple| self.discard(tuple));
+                run.done.into_iter().chain([tuple]).chain(run.waiting).for_each(|tuple| self.discard(tuple));
                 return Err(full);
             }
             if self.shard.as_ref().is_none_or(|shard| shard.is_home) {
@@ -183,14 +184,14 @@ impl State {
             }
             if population.parts().sources.get(tuple.source).is_some_and(Source::may_pair) {
                 self.pairs(&mut run, &tuple, false);
-                // Seen from the left, what is older can only be right of a JOIN.
-                if population.has_joins() || tuple.time < self.newest {
+                if population.looks_back() || tuple.time <= self.newest {
                     self.pairs(&mut run, &tuple, true);
                 }
             }
-            done.push(tuple);
+            run.done.push(tuple);
         }
-        done.into_iter().for_each(|tuple| self.keep(population, tuple));
+        let siblings = run.done.len();
+        run.done.into_iter().for_each(|tuple| self.keep(population, tuple, siblings));
         Ok(run.joined)
     }
 
@@ -236,6 +237,7 @@ impl State {
         self.complete(run, lists, &touched, &payer);
         self.counters.pairs += touched.len() as u64;
         let mut last: Option<((SetId, u32), Arc<Decided>)> = None;
+        self.ties.begin(run.population);
         for other in touched.iter().copied() {
             if run.budget.cost.is_spent() {
                 return;
@@ -254,6 +256,9 @@ impl State {
                 last = Some((key, decided));
             }
             let Some((_, decided)) = &last else { continue };
+            if tuple.time == head.time {
+                self.probe_tied_pair(run.population, decided, tuple, other, is_left);
+            }
             if decided.has_bounds() {
                 self.bounded_pairs(run, decided, tuple, other, is_left);
             }
@@ -388,6 +393,21 @@ impl State {
         if self.is_late_for(left, query.stream_set) || self.is_late_for(right, query.stream_set) {
             return;
         }
+        if query.key.lower != LATER {
+            let gap = right.time.saturating_sub(left.time);
+            if !(query.key.lower..=query.key.window).contains(&gap) {
+                return;
+            }
+            if gap <= 0
+                && let Some(results) = self.without_twins(run, candidate.query, left, right)
+            {
+                let reports = self.shard.as_ref().is_none_or(|shard| shard.reports(candidate.query));
+                for nodes in results {
+                    self.give(run, candidate.query, Some((other, is_left)), tuple, nodes, reports);
+                }
+                return;
+            }
+        }
         let is_own = self.shard.as_mut().is_none_or(|shard| shard.owns(candidate.query, [left, right], &self.values));
         if !is_own && query.found.is_none() {
             return;
@@ -421,7 +441,18 @@ impl State {
         let version = tuples().map(|tuple| tuple.version).min().unwrap_or(0);
         let since = tuples().map(|tuple| tuple.since).max().unwrap_or(0);
         let (documents, key) = (documents.collect(), Box::default());
-        Found { query, version, since, due: None, documents, nodes, crossing: None, key, uncertainty: None }
+        Found {
+            query,
+            version,
+            since,
+            due: None,
+            documents,
+            nodes,
+            crossing: None,
+            key,
+            uncertainty: None,
+            only_for: None,
+        }
     }
 
     /// Gives nodes that satisfy a query to the chains that go on with them and, if `reports`, to its subscriptions.

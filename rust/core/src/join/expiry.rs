@@ -1,7 +1,7 @@
 //! What leaves the state when watermarks move, or when the last join of a stream set is removed.
 
 use super::population::Population;
-use super::state::State;
+use super::state::{Settings, State};
 use super::time::watermarks::StreamSlot;
 use super::values::TupleId;
 use std::cmp::Reverse;
@@ -12,31 +12,40 @@ type Entry = Reverse<(i64, TupleId, u64)>;
 
 /// For each stream, its tuples in the order in which they expire. A tuple that never expires is not listed.
 #[derive(Debug, Default)]
-pub(super) struct Expiry(Vec<BinaryHeap<Entry>>);
+pub(super) struct Expiry {
+    heaps: Vec<BinaryHeap<Entry>>,
+    /// Whether the state is too full to keep replies that could only make an absence uncertain.
+    is_tight: bool,
+}
 
 impl Expiry {
+    /// For how long replies are kept as near misses.
+    pub(super) fn grace(&self, settings: &Settings) -> i64 {
+        if self.is_tight { 0 } else { settings.grace_us }
+    }
+
     pub(super) fn push(&mut self, slot: StreamSlot, until: i64, tuple: TupleId, serial: u64) {
-        if self.0.len() <= slot {
-            self.0.resize_with(slot + 1, BinaryHeap::new);
+        if self.heaps.len() <= slot {
+            self.heaps.resize_with(slot + 1, BinaryHeap::new);
         }
-        self.0[slot].push(Reverse((until, tuple, serial)));
+        self.heaps[slot].push(Reverse((until, tuple, serial)));
     }
 
     /// Takes out a tuple of a stream that a watermark has passed; gives the tuple and its serial.
     fn pop(&mut self, slot: StreamSlot, watermark: i64) -> Option<(TupleId, u64)> {
-        let heap = self.0.get_mut(slot)?;
+        let heap = self.heaps.get_mut(slot)?;
         heap.peek().filter(|Reverse((until, ..))| *until < watermark)?;
         heap.pop().map(|Reverse((_, tuple, serial))| (tuple, serial))
     }
 
     /// Takes out the tuples after a serial.
     pub(super) fn truncate(&mut self, last_serial: u64) {
-        self.0.iter_mut().for_each(|heap| heap.retain(|Reverse((_, _, serial))| *serial <= last_serial));
+        self.heaps.iter_mut().for_each(|heap| heap.retain(|Reverse((_, _, serial))| *serial <= last_serial));
     }
 
     /// The serial of each tuple, with the last watermark at which the tuple is needed.
     pub(super) fn iter(&self) -> impl Iterator<Item = (u64, i64)> {
-        self.0.iter().flatten().map(|Reverse((until, _, serial))| (*serial, *until))
+        self.heaps.iter().flatten().map(|Reverse((until, _, serial))| (*serial, *until))
     }
 }
 
@@ -57,7 +66,7 @@ impl State {
         self.totals.renew(population, &mut self.timers);
         self.drop_orphaned_watches();
         self.timers.shrink();
-        for slot in 0..self.expiry.0.len() {
+        for slot in 0..self.expiry.heaps.len() {
             if self.watermarks.slowest_reader(slot).is_none() {
                 self.expire_tuples(slot, i64::MAX);
             }
@@ -80,6 +89,28 @@ impl State {
             && let Some(watermark) = self.watermarks.lowest()
         {
             self.doubts.expire(self.fired_until(watermark).saturating_sub(self.pauses.longest_delay(watermark)));
+        }
+    }
+
+    /// Lets go of the replies that are kept only as near misses, before they can cost a document its room.
+    #[inline]
+    pub(super) fn make_room(&mut self, population: &Population) {
+        let eighths = if self.expiry.is_tight { 6 } else { 7 };
+        let is_tight = population.has_deadlines() && self.memory_bytes() > self.settings.state_bytes / 8 * eighths;
+        if std::mem::replace(&mut self.expiry.is_tight, is_tight) || !is_tight {
+            return;
+        }
+        for slot in 0..self.expiry.heaps.len() {
+            let mut entries = std::mem::take(&mut self.expiry.heaps[slot]).into_vec();
+            for Reverse((until, id, serial)) in &mut entries {
+                let Some(tuple) = self.tuples.get(*id).filter(|kept| kept.serial == *serial) else { continue };
+                if let Some(look_back) = population.timed_readers(tuple.source).and_then(|own| own.look_back(0)) {
+                    let needed = population.needed_until(tuple, &self.values).unwrap_or(i64::MIN);
+                    *until = needed.max(tuple.time.saturating_add(look_back)).min(*until);
+                }
+            }
+            self.expiry.heaps[slot] = entries.into();
+            self.expire_tuples(slot, self.watermarks.slowest_reader(slot).unwrap_or(i64::MAX));
         }
     }
 

@@ -7,7 +7,7 @@ use super::compile::NO_PATH;
 use super::conditions::{Condition, Searched};
 use super::parts::{DefinitionId, EdgeId, OperandId, QueryId, Reading, SourceId, SourceKind};
 use super::population::Population;
-use super::query::Total;
+use super::query::{LATER, Total};
 use blake2::{Blake2b, Digest, digest::consts::U32};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -130,7 +130,8 @@ impl<'p> Names<'p> {
                 digest([&[u8::from(output.is_left)][..], &name])
             })
             .collect();
-        let form = format!("{:?} {}", key.kind, key.window);
+        let lower = if key.lower == LATER { String::new() } else { format!(" from {}", key.lower) };
+        let form = format!("{:?} {}{lower}", key.kind, key.window);
         let mut bounds: Vec<Name> = key
             .bounds
             .iter()

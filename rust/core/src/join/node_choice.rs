@@ -27,6 +27,8 @@ const CHOICE: u64 = 10;
 pub enum Checks {
     /// The thresholds of the blocks, the equalities and the condition.
     All,
+    /// The thresholds of the blocks and the equalities.
+    Blocks,
     /// The equalities.
     Equalities,
 }
@@ -235,7 +237,7 @@ impl<'u> NodeChoice<'u> {
                 });
             }
         }
-        for bound in query.key.bounds.iter().filter(|_| checks == Checks::All) {
+        for bound in query.key.bounds.iter().filter(|_| checks != Checks::Equalities) {
             let (is_left, operand) = (bound.dimension.is_left, bound.dimension.operand);
             // The bounds of roots have been checked when the query was found.
             let Some(at) = numbers.get(&(is_left, parts.operands[operand].definition)) else { continue };

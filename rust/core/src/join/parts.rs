@@ -60,7 +60,7 @@ pub struct Source {
     pub(super) groupings: OnceLock<Arc<Groupings>>,
     /// Windows of the queries that have it left of an operator, and how often.
     pub left: BTreeMap<i64, u32>,
-    /// The same for `JOIN`s that have it right.
+    /// How far the queries that have it right look back, and how often.
     pub right: BTreeMap<i64, u32>,
     /// The longest of the windows in `left` and `right`.
     longest: Option<i64>,
@@ -88,8 +88,9 @@ pub(super) struct BoundedReaders {
     pub(super) pairs: BoundIndex<()>,
 }
 
-/// How long a tuple right of a `FOLLOWED BY` is needed: as long as an earlier document is not late.
-pub(super) const AS_FOLLOWER: i64 = -1;
+/// How long a tuple right of a `FOLLOWED BY` is needed: as long as a document that is earlier, or ties with it, is not
+/// late.
+pub(super) const AS_FOLLOWER: i64 = 0;
 
 impl Source {
     /// Whether a `JOIN` or a `FOLLOWED BY` may read it.

@@ -1,5 +1,6 @@
 //! Passing time: fires the timers that are due, in order, and makes notifications of what they find.
 
+use super::deadlines::{Silence, Silences};
 use super::evaluate::Link;
 use super::population::Population;
 use super::publish::{Failure, Outcome, Wanted, tell_fired};
@@ -8,6 +9,7 @@ use super::state::{Found, State};
 use super::stream_sets::StreamSetId;
 use super::time::timers::{Task, Timer, Until};
 use super::time::watermarks::SetTime;
+use smallvec::SmallVec;
 use std::sync::Arc;
 
 /// How far time passes for each stream set. No timer fires past an input that holds its stream set.
@@ -69,6 +71,8 @@ pub struct Fired {
     pub document_id: Option<Arc<str>>,
     /// Results for subscriptions.
     pub found: Vec<Found>,
+    /// Those of them that report the pause of a key.
+    pub(super) silences: SmallVec<[Silence; 1]>,
     /// Results that chains go on with.
     pub(super) links: Vec<Link>,
     /// Subscriptions that are undecided. [`pass`] fills in the number of the document.
@@ -91,12 +95,13 @@ pub fn pass(population: &Population, state: &mut State, passing: Passing<'_>) ->
 }
 
 /// Fires a timer and the timers that tie with it. They are about the same document, and so may find the same: that is
-/// reported once, and chains go on with all of it at once.
+/// reported once, and chains go on with all of it at once. The timers of other witnesses of their pauses fire too.
 fn fire_ties(population: &Population, state: &mut State, mut due: Due, passing: &Passing<'_>, outcome: &mut Outcome) {
     let (mut chains, mut unpinned, time) = (Fired::default(), Vec::new(), due.timer.due);
     // An unread document at the time of a `NEXT` pair's partner would not be a nearer partner.
     let last_relevant = time - i64::from(matches!(due.timer.task(), Task::Next(_)));
     let is_unread = state.watermarks.is_unread(due.set, last_relevant);
+    let mut silences = Silences::default();
     loop {
         state.timers.remove(due.set, due.timer);
         let mut fired = state.fire(population, due);
@@ -109,9 +114,17 @@ fn fire_ties(population: &Population, state: &mut State, mut due: Due, passing: 
             chains.links.append(&mut fired.links);
             chains.document_id.clone_from(&fired.document_id);
         }
-        outcome.add(tell_fired(population, state, fired, time, passing));
-        let Some(next) = state.timers.after(due.set, due.timer).filter(|next| next.ties_with(due.timer)) else { break };
+        if fired.silences.is_empty() {
+            outcome.add(tell_fired(population, state, fired, time, passing));
+        } else {
+            silences.add(population, state, due.set, time, fired);
+        }
+        let tied = state.timers.first_tie(due.set, due.timer);
+        let Some(next) = tied.or_else(|| silences.next_timer(state, due.set)) else { break };
         due.timer = next;
+    }
+    for fired in silences.finish(population, state) {
+        outcome.add(tell_fired(population, state, fired, time, passing));
     }
     outcome.add(tell_fired(population, state, chains, time, passing));
     state.watches.forget_reported();

@@ -95,7 +95,8 @@ pub struct Population {
     query_ids: SharedMap<QueryKey, QueryId>,
     trie: SetTrie,
     forms: Forms,
-    joins: usize,
+    /// How many queries pair a left side with earlier tuples.
+    looking_back: usize,
     /// How many queries need time to pass.
     timed: usize,
     /// No window of these is longer.
@@ -161,7 +162,7 @@ impl Population {
             query_ids: SharedMap::default(),
             trie: SetTrie::default(),
             forms: Forms::default(),
-            joins: 0,
+            looking_back: 0,
             timed: 0,
             longest_timed: 0,
             bounded: 0,
@@ -229,9 +230,9 @@ impl Population {
         &self.stream_sets
     }
 
-    /// Whether any query has the operator `JOIN`.
-    pub fn has_joins(&self) -> bool {
-        self.joins > 0
+    /// Whether any query pairs a left side with earlier tuples.
+    pub fn looks_back(&self) -> bool {
+        self.looking_back > 0
     }
 
     /// Whether any query has answers that are known only once time has passed.
@@ -278,7 +279,7 @@ impl Population {
                 .flat_map(|(_, key)| [(key, true, key.left), (key, false, key.left.and(Some(key.right)))]);
             let own = sides.filter(|(key, is_left, side)| *side == Some(id) && !key.bounds_of(*is_left).is_empty());
             let pairs = BoundIndex::new(own.map(|(key, is_left, _)| {
-                let window = if is_left || key.kind == OperatorKind::Join { key.window } else { AS_FOLLOWER };
+                let window = if is_left { key.reach() } else { key.look_back().unwrap_or(AS_FOLLOWER) };
                 let alone =
                     |bound: &Bound| Bound { dimension: Dimension { is_left: false, ..bound.dimension }, ..*bound };
                 ((), window, key.bounds_of(is_left).iter().map(alone))
@@ -606,7 +607,8 @@ impl Population {
         let limits = QueryLimits { length_bytes: usize::MAX, cells: usize::MAX, ..self.limits };
         let context = StaticContext { namespaces: &borrowed, ignore_namespaces: false, limits };
         let blocks = Blocks::new(parsed, stream);
-        let operators = parsed.operators.iter().map(|operator| Prepared::new(operator, &mut self.paths, &context));
+        let operators =
+            (0..parsed.operators.len()).map(|number| Prepared::new(&blocks, number, &mut self.paths, &context));
         let operators = operators.collect::<Result<Vec<_>, _>>()?;
         let readings = parsed.total.as_ref().map(|own| total_readings(own, &mut self.paths, &context)).transpose()?;
         let mut held: Vec<Held> = Vec::new();
@@ -720,17 +722,11 @@ impl Population {
     fn count_reader(&mut self, id: QueryId, key: &QueryKey, is_added: bool) {
         let change = if is_added { 1 } else { -1 };
         let list = if is_added { add_sorted } else { remove_sorted };
-        let count = |windows: &mut BTreeMap<i64, u32>| {
-            let count = windows.entry(key.window).or_default();
-            *count = count.wrapping_add_signed(change);
-            if *count == 0 {
-                windows.remove(&key.window);
-            }
-        };
-        let is_join = key.left.is_some() && key.kind == OperatorKind::Join;
-        self.joins = self.joins.wrapping_add_signed(isize::from(is_join) * change as isize);
+        let looks_back = key.look_back().is_some() && !key.needs_time();
+        self.looking_back = self.looking_back.wrapping_add_signed(isize::from(looks_back) * change as isize);
         if is_added && key.needs_time() {
-            self.longest_timed = if self.timed == 0 { key.window } else { self.longest_timed.max(key.window) };
+            let span = key.window.saturating_add(key.look_back().unwrap_or(0));
+            self.longest_timed = if self.timed == 0 { span } else { self.longest_timed.max(span) };
         }
         let is_watched = key.left.is_some() && key.needs_time();
         self.timed = self.timed.wrapping_add_signed(isize::from(key.needs_time()) * change as isize);
@@ -751,9 +747,9 @@ impl Population {
             } else if key.left.is_none() {
                 list(&mut source.singles, id);
             } else if is_left {
-                count(&mut source.left);
-            } else if is_join {
-                count(&mut source.right);
+                stream_sets::count(&mut source.left, &key.reach(), is_added);
+            } else if let Some(look_back) = key.look_back() {
+                stream_sets::count(&mut source.right, &look_back, is_added);
             } else {
                 source.followers = source.followers.wrapping_add_signed(change);
             }

@@ -96,6 +96,8 @@ pub enum Warning {
     Conflict(Arc<str>),
     /// The document with this id is in time, but other streams are further ahead, and the runner has no clock.
     Lagging(Arc<str>),
+    /// Equal timestamps have prevented a pair of the subscription with this id, or decided a step of its chain.
+    Tie(Arc<str>),
 }
 
 /// Why a document was not heard.
@@ -260,6 +262,7 @@ pub fn publish(
         let Message { number, stream, id, time, arrival, now, version, digest, .. } = *message;
         let ((time, clock), slot) = (stamped(before, time, arrival), state.watermarks.enter(stream));
         latest = latest.max(Some((clock, number, now)));
+        state.make_room(population);
         let hold = state.watermarks.least_hold();
         if hold < i64::MAX && !state.has_room(population, id, &message.witnesses.tuples) {
             state.watermarks.end_holds();
@@ -417,6 +420,7 @@ fn within_budget(
                 state.doubt_results(population, &outcome.failures, time);
             }
             state.commit(population);
+            state.ties.warn(population, &mut outcome.warnings);
             rows.into_iter().for_each(|rows| outcome.failures.extend(state.count(population, rows, number)));
             return outcome;
         }
@@ -565,6 +569,7 @@ impl Hearing<'_> {
             let askers = if is_alone { &first() } else { &*known.entry(found.query).or_insert_with(first) };
             let is_there = |asker: &&Asker| {
                 (found.since..=found.version).contains(&population.subscriptions()[asker.number].since)
+                    && found.only_for.as_ref().is_none_or(|numbers| numbers.binary_search(&asker.number).is_ok())
             };
             for asker in askers.iter().filter(is_there) {
                 let payer = self.payer(asker.number);

@@ -17,6 +17,9 @@ use std::sync::Arc;
 /// Number of a subscription.
 pub type SubscriptionId = u32;
 
+/// The lower bound of a plain window: the partner is later.
+pub const LATER: i64 = 1;
+
 /// What makes two queries the same.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct QueryKey {
@@ -24,6 +27,10 @@ pub struct QueryKey {
     pub kind: OperatorKind,
     /// Its window in microseconds; `i64::MAX` has no end.
     pub window: i64,
+    /// The smallest gap from the left side to a partner; [`LATER`] in a plain window. `JOIN` has none.
+    pub lower: i64,
+    /// Whether it is an absence whose blocks select the same nodes and key, like two heartbeats.
+    pub is_reflexive: bool,
     /// What must be equal, sorted.
     pub edges: Box<[EdgeId]>,
     /// The source left of the operator; None in a query of one block.
@@ -68,6 +75,24 @@ impl QueryKey {
     /// Whether its answers are known only once time has passed.
     pub fn needs_time(&self) -> bool {
         self.total.is_some() || matches!(self.kind, OperatorKind::Next | OperatorKind::Absence)
+    }
+
+    /// How much earlier than the left side a partner may be; None if every partner is later.
+    pub fn look_back(&self) -> Option<i64> {
+        match self.kind {
+            OperatorKind::Join => self.left.map(|_| self.window),
+            _ => (self.lower <= 0).then_some(-self.lower),
+        }
+    }
+
+    /// The largest distance in time between the left side and a partner.
+    pub fn reach(&self) -> i64 {
+        self.window.max(-self.lower)
+    }
+
+    /// Whether it reports each pause of a key once, however many documents have begun that pause.
+    pub fn reports_pauses(&self) -> bool {
+        self.is_reflexive && self.condition.is_none()
     }
 
     /// The bounds on the tuple left of the operator, or on the other.

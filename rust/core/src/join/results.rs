@@ -53,6 +53,8 @@ impl Kind {
 pub enum Uncertainty {
     /// It fired although an input had not been read up to its due time.
     UnreadInput,
+    /// Equal or nearly equal timestamps have decided it.
+    Tie,
 }
 
 impl Uncertainty {
@@ -60,6 +62,7 @@ impl Uncertainty {
     pub fn name(self) -> &'static str {
         match self {
             Uncertainty::UnreadInput => "unread_input",
+            Uncertainty::Tie => "tie",
         }
     }
 }

@@ -8,7 +8,7 @@ use super::bounds::BoundIndex;
 use super::conditions::ConditionIndex;
 use super::parts::{EdgeId, QueryId, SourceId};
 use super::population::Population;
-use crate::xscl::ast::OperatorKind;
+use super::query::LATER;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use smallvec::SmallVec;
@@ -31,7 +31,7 @@ const IDLE_CLASSES: usize = 1024;
 /// A query that two tuples may satisfy.
 #[derive(Clone, Copy, Debug)]
 pub struct PossibleQuery {
-    /// Its window.
+    /// The largest distance in time between its two sides.
     pub window: i64,
     /// The query.
     pub query: QueryId,
@@ -44,9 +44,9 @@ pub struct PossibleQuery {
 /// The queries that a set of edges leads to, by operator and, within, from the longest window to the shortest.
 #[derive(Debug, Default)]
 pub struct Decided {
-    /// `FOLLOWED BY`
+    /// Those whose partners are later.
     pub followed: SmallVec<[PossibleQuery; 1]>,
-    /// `JOIN`
+    /// `JOIN`, and `FOLLOWED BY` that looks back.
     pub joined: Vec<PossibleQuery>,
     /// The same two for queries with bounds, which are in neither list.
     pub bounded: [BoundIndex<PossibleQuery>; 2],
@@ -308,25 +308,24 @@ impl Decisions {
         for id in self.queries(population, set) {
             let query = &population.queries()[id];
             let needs_nodes = share(&query.left.sensitive, left_slots) || share(&query.right.sensitive, right_slots);
-            let candidate = PossibleQuery { window: query.key.window, query: id, since: query.since, needs_nodes };
+            let candidate = PossibleQuery { window: query.key.reach(), query: id, since: query.since, needs_nodes };
             decided.newest = decided.newest.max(query.since);
             let publishes =
                 || query.subscriptions.iter().any(|number| population.subscriptions()[*number].publish.is_some());
             decided.is_plain &=
                 !needs_nodes && query.gives_roots && !query.repeats && query.found.is_none() && !publishes();
-            match query.key.kind {
-                kind if query.key.condition.is_some() => {
-                    decided.is_plain = false;
-                    conditioned[usize::from(kind == OperatorKind::Join)].push((candidate, id));
-                }
-                kind if !query.key.bounds.is_empty() => {
-                    decided.is_plain = false;
-                    let entry = (candidate, query.key.window, query.key.bounds.iter().copied());
-                    bounded[usize::from(kind == OperatorKind::Join)].push(entry);
-                }
-                OperatorKind::Join => decided.joined.push(candidate),
-                // The trie has no query that waits for time to pass.
-                _ => decided.followed.push(candidate),
+            decided.is_plain &=
+                query.key.lower == LATER && query.key.condition.is_none() && query.key.bounds.is_empty();
+            // The trie has no query that waits for time to pass.
+            let looks_back = query.key.look_back().is_some();
+            if query.key.condition.is_some() {
+                conditioned[usize::from(looks_back)].push((candidate, id));
+            } else if !query.key.bounds.is_empty() {
+                bounded[usize::from(looks_back)].push((candidate, candidate.window, query.key.bounds.iter().copied()));
+            } else if looks_back {
+                decided.joined.push(candidate);
+            } else {
+                decided.followed.push(candidate);
             }
         }
         let order = |candidate: &PossibleQuery| (std::cmp::Reverse(candidate.window), candidate.query);

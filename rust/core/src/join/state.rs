@@ -11,10 +11,12 @@ use super::frequent::{FREQUENT_BYTES, Frequent};
 use super::node_choice::Given;
 use super::parts::SourceId;
 use super::population::Population;
+use super::query::SubscriptionId;
 use super::results::Uncertainty;
 use super::sets::{Classes, Decisions};
 use super::slab::Slab;
 use super::stream_sets::StreamSetId;
+use super::ties::Ties;
 use super::time::timers::Timers;
 use super::time::watermarks::{StreamSlot, Watermarks};
 use super::totals::{Crossing, Ledger, Rows};
@@ -33,6 +35,8 @@ use std::sync::Arc;
 pub struct Settings {
     /// How far a timestamp may lie behind the largest one seen, in microseconds.
     pub lateness_us: i64,
+    /// An absence is uncertain if a document up to so much before its left side would otherwise be a partner.
+    pub grace_us: i64,
     /// Whether the runner advances the time of each stream set while no document comes. Otherwise a document fires the
     /// timers of all stream sets.
     pub has_clock: bool,
@@ -126,6 +130,8 @@ pub struct Found {
     pub key: Box<[Option<Arc<str>>]>,
     /// Why it may be wrong.
     pub uncertainty: Option<Uncertainty>,
+    /// If several witnesses begin the same pause: the sorted subscriptions for which this witness reports that pause.
+    pub only_for: Option<Box<[SubscriptionId]>>,
 }
 
 impl Found {
@@ -200,6 +206,7 @@ pub struct State {
     pub(super) pauses: Pauses,
     pub(super) frontiers: Frontiers,
     pub(super) doubts: Doubts,
+    pub(super) ties: Ties,
     pub(super) totals: Ledger,
     pub(super) watermarks: Watermarks,
     pub(super) expiry: Expiry,
@@ -248,6 +255,7 @@ impl State {
             pauses: Pauses::default(),
             frontiers: Frontiers::default(),
             doubts: Doubts::default(),
+            ties: Ties::default(),
             totals: Ledger::default(),
             expiry: Expiry::default(),
             seen: Seen::default(),
@@ -465,13 +473,14 @@ impl State {
         self.watermarks.slowest_reader(self.watermarks.slot(last_stream(population, source))).unwrap_or(i64::MIN)
     }
 
-    /// Keeps a tuple as long as something may join with it.
-    pub(super) fn keep(&mut self, population: &Population, tuple: Tuple) {
+    /// Keeps a tuple as long as something may join with it. Its document has so many tuples.
+    pub(super) fn keep(&mut self, population: &Population, tuple: Tuple, siblings: usize) {
         let stored_until = self.shard.as_ref().and_then(|shard| shard.timed_until(&tuple));
         let until = population.needed_until(&tuple, &self.values).max(stored_until);
-        if let Some(until) =
-            until.filter(|_| population.has_deadlines() && population.timed_readers(tuple.source).is_some())
-        {
+        if let Some(readers) = population.has_deadlines().then(|| population.timed_readers(tuple.source)).flatten() {
+            let grace = self.expiry.grace(&self.settings);
+            let look_back = readers.look_back(grace).filter(|_| readers.concerns_requests(siblings)).unwrap_or(0);
+            let until = until.unwrap_or(i64::MIN).max(tuple.time.saturating_add(look_back));
             let (serial, id) = (tuple.serial, self.keep_until(population, tuple, until));
             return self.fresh.push((serial, id));
         }

@@ -127,6 +127,11 @@ impl Tuple {
         self.cells_of(operand).find(|cell| cell.binding == binding).map(|cell| cell.value)
     }
 
+    /// Whether it has a document in common with another tuple.
+    pub fn shares_document(&self, other: &Tuple) -> bool {
+        self.parts.iter().any(|own| other.parts.iter().any(|part| part.document == own.document))
+    }
+
     /// What the state takes for it, values apart.
     pub fn kept_bytes(&self) -> usize {
         self.memory_bytes() + size_of::<Head>()

@@ -82,6 +82,8 @@ pub struct Operator {
     pub equalities: Vec<Equality>,
     /// Its `WHERE`.
     pub condition: Option<Condition>,
+    /// The lower bound of its window, which is included, in microseconds.
+    pub lower_us: Option<i64>,
     /// Its window, in microseconds; None: unlimited.
     pub window_us: Option<i64>,
 }

@@ -12,6 +12,7 @@ pub(super) struct OpenOperator<'t> {
     kind: OperatorKind,
     equalities: Vec<(OpenOperand<'t>, OpenOperand<'t>)>,
     condition: Option<OpenCondition<'t>>,
+    lower_us: Option<i64>,
     window_us: Option<i64>,
 }
 
@@ -60,14 +61,17 @@ impl<'t> Parser<'t> {
             if condition.is_some() { "a comma and a window" } else { "WHERE, AND, or a comma and a window," };
         self.expect(Kind::Comma, expected)?;
         let offset = self.offset();
-        let window_us = self.window()?;
+        let (lower_us, window_us) = match kind {
+            OperatorKind::FollowedBy | OperatorKind::Absence => self.bounded_window()?,
+            OperatorKind::Join | OperatorKind::Next => (None, self.window()?),
+        };
         if kind == OperatorKind::Absence && window_us.is_none() {
             let message = "NOT FOLLOWED BY reports when its window ends, which INF never does: give a finite window \
                            such as 2 d";
             return Err(self.error(XsclErrorKind::Unsupported, message, offset));
         }
         self.expect(Kind::CloseBrace, "}")?;
-        Ok(OpenOperator { kind, equalities, condition, window_us })
+        Ok(OpenOperator { kind, equalities, condition, lower_us, window_us })
     }
 
     /// A variable, perhaps with a path, in any number of functions; these are idempotent and can be exchanged.
@@ -130,7 +134,8 @@ impl<'t> Parser<'t> {
                 equalities.push(Equality { left, right });
             }
             let condition = operator.condition.map(|open| self.resolve_condition(open, number + 1)).transpose()?;
-            resolved.push(Operator { kind: operator.kind, equalities, condition, window_us: operator.window_us });
+            let OpenOperator { kind, lower_us, window_us, .. } = operator;
+            resolved.push(Operator { kind, equalities, condition, lower_us, window_us });
         }
         Ok(resolved)
     }

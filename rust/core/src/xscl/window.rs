@@ -26,6 +26,7 @@ const MOST_DECIMALS: usize = 13;
 /// More than any window; what is larger is not worth telling apart.
 const TOO_LONG: i128 = i64::MAX as i128 + 1;
 
+const NEGATIVE: &str = "a window can not be negative";
 const TOO_FINE: &str = "this window is finer than a microsecond";
 
 /// Microseconds of a decimal number of units.
@@ -89,18 +90,53 @@ fn duration(text: &str) -> Result<i128, &'static str> {
 }
 
 impl Parser<'_> {
-    /// A window, in microseconds; None: unlimited.
+    /// A window without a lower bound, in microseconds; None: unlimited.
     pub(super) fn window(&mut self) -> Outcome<Option<i64>> {
         let start = self.offset();
-        if self.text() == "-" {
-            return Err(self.error(XsclErrorKind::Syntax, "a window can not be negative", start));
+        match self.bounded_window()? {
+            (None, window) => Ok(window),
+            (Some(_), _) => {
+                let message = "only the windows of FOLLOWED BY and NOT FOLLOWED BY have a lower bound";
+                Err(self.error(XsclErrorKind::Unsupported, message, start))
+            }
         }
+    }
+
+    /// The lower bound of a window, if it has one, and its upper bound; None: unlimited.
+    pub(super) fn bounded_window(&mut self) -> Outcome<(Option<i64>, Option<i64>)> {
+        let (start, is_negative) = (self.offset(), self.text() == "-");
+        self.at += usize::from(is_negative);
+        let first = self.length();
+        let has_lower_bound = first.is_ok() && self.keyword("TO");
+        if is_negative && !has_lower_bound {
+            return Err(self.error(XsclErrorKind::Syntax, NEGATIVE, start));
+        }
+        if !has_lower_bound {
+            return Ok((None, first?));
+        }
+        let Some(lower) = first?.map(|length| if is_negative { -length } else { length }) else {
+            return Err(self.error(XsclErrorKind::Syntax, "the lower bound of a window must be finite", start));
+        };
+        if self.text() == "-" {
+            return Err(self.error(XsclErrorKind::Syntax, NEGATIVE, self.offset()));
+        }
+        let upper = self.length()?;
+        if upper.is_some_and(|upper| upper < lower) {
+            return Err(self.error(XsclErrorKind::Syntax, "the lower bound of this window is after its end", start));
+        }
+        Ok((Some(lower), upper))
+    }
+
+    /// A length of time, in microseconds; None: unlimited.
+    fn length(&mut self) -> Outcome<Option<i64>> {
+        let start = self.offset();
         let text = self.text();
         let micros = match self.kind() {
             Kind::Number => {
                 self.at += 1;
                 let unit = self.text();
-                let factor = if matches!(self.kind(), Kind::Word | Kind::And | Kind::Or | Kind::As) {
+                let factor = if matches!(self.kind(), Kind::Word | Kind::And | Kind::Or | Kind::As) && !self.is_at("TO")
+                {
                     let Some((_, factor)) = UNITS.iter().find(|(name, _)| *name == unit) else {
                         let message = format!("{unit:?} is no unit of time; units are us, ms, s, min, h and d");
                         return Err(self.error(XsclErrorKind::Syntax, message, self.offset()));
@@ -112,7 +148,8 @@ impl Parser<'_> {
                 };
                 exact(text, factor)
             }
-            Kind::Name => {
+            // After `TO`, the lexer may take a name for an operator.
+            Kind::Name | Kind::Word => {
                 self.at += 1;
                 if is_keyword(text, "INF") {
                     return Ok(None);

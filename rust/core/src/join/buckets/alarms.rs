@@ -183,7 +183,14 @@ impl Shard {
     /// The last watermark at which a stream needs a tuple to derive deadlines again.
     pub(crate) fn timed_until(&self, tuple: &Tuple) -> Option<i64> {
         let window = self.plan.group(self.is_serial()).timed_windows.get(&tuple.source).filter(|_| !self.is_table)?;
-        Some(if *window == i64::MAX { i64::MAX } else { tuple.time.saturating_add(*window) })
+        let span = window.saturating_add(self.look_back(tuple.source));
+        Some(if span == i64::MAX { span } else { tuple.time.saturating_add(span) })
+    }
+
+    /// How much later than a tuple of a source the left side of an absence may be, and still need that tuple.
+    pub(super) fn look_back(&self, source: SourceId) -> i64 {
+        let readers = self.plan.population_of(self.is_serial()).timed_readers(source);
+        readers.and_then(|readers| readers.look_back(self.grace)).unwrap_or(0)
     }
 
     /// Whether time has fired something with this id in an earlier batch.
@@ -192,7 +199,8 @@ impl Shard {
             && self.notes(Kind::Told, xxh3_64(id)).any(|record| record::content(record).starts_with(id))
     }
 
-    fn tell(&mut self, id: [u8; 16], set: StreamSetId, until: i64) {
+    /// Remembers, up to a watermark of a stream set, that something with this id has fired.
+    pub(crate) fn tell(&mut self, id: [u8; 16], set: StreamSetId, until: i64) {
         if !self.is_table {
             self.alarms.told.push((id, set, until, self.alarms.tentative.map(|(mark, _)| mark)));
         }

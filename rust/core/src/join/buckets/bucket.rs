@@ -173,7 +173,7 @@ impl Bucket {
         let Batch { number, buckets, arrival, output_bytes, watermarks, progress, segments, .. } = batch;
         let Batch { refuses_undated, fired, advance, void, .. } = batch;
         let (mut state, is_table) = (State::new(settings), segments.is_none());
-        state.shard = Some(Box::new(Shard::new(plan.clone(), number, buckets, segments)));
+        state.shard = Some(Box::new(Shard::new(plan.clone(), &state.settings, number, buckets, segments)));
         (state.serial, state.watermarks) = (FIRST_NEW, watermarks);
         state.watermarks.correct(arrival, state.settings.ahead_us);
         state.watermarks.report(progress);

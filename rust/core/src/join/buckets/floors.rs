@@ -116,7 +116,7 @@ impl Shard {
     pub(super) fn is_record_below(&self, record: &[u8], floors: &[(StreamSetId, i64)]) -> bool {
         record::is_tuple(record)
             && record::source(&self.plan, record).zip(record::time(record).ok()).is_some_and(|(source, time)| {
-                self.is_time_below(source, time, floors)
+                self.is_time_below(source, time.saturating_add(self.look_back(source)), floors)
                     && self.plan.population().parts().sources[source].totals.is_empty()
             })
     }

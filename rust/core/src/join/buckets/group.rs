@@ -78,6 +78,11 @@ impl Group {
         edges.clone()
     }
 
+    /// The key that a query of two blocks has got.
+    pub(super) fn key_of(&self, id: QueryId) -> Option<&[EdgeId]> {
+        self.chosen.get(&id).map(|number| &self.keys[*number].0[..])
+    }
+
     /// Adds a subscription with the key of each of its steps.
     pub(super) fn add(
         &mut self,
@@ -90,13 +95,14 @@ impl Group {
         let (parts, last) = (population.parts(), subscription.last_step());
         for (step, edges) in subscription.steps.iter().zip(keys) {
             let query = &population.queries()[*step].key;
+            let needs_twins = query.kind == OperatorKind::FollowedBy && query.lower <= 0;
             for source in query.left.into_iter().chain([query.right]) {
                 self.sources.entry(source).and_modify(|known| *known = since.min(*known)).or_insert(since);
                 if query.needs_time() {
                     let longest = self.timed_windows.entry(source).or_insert(query.window);
                     *longest = query.window.max(*longest);
                 }
-                if query.left.is_some() && population.queries()[last].repeats {
+                if query.left.is_some() && (needs_twins || population.queries()[last].repeats) {
                     self.repeating.insert(source);
                 }
             }
@@ -113,6 +119,7 @@ impl Group {
                     let side = &mut self.sides[id];
                     (side.is_routed, side.roles[role]) = (true, true);
                 }
+                self.sides[sides[0]].needs_twins |= needs_twins;
                 if *step == last {
                     self.owners.insert(last, sides);
                 }

@@ -113,6 +113,8 @@ pub(super) struct Side {
     /// Whether some query has it left of its operator, whether some has it right, and whether it is the whole key of a
     /// query with deadlines, which needs the tuples of both sides.
     pub(super) roles: [bool; 3],
+    /// Whether a query that has it left needs the [twins](crate::join::twins) of its partners.
+    pub(super) needs_twins: bool,
     root: Node,
 }
 
@@ -141,7 +143,7 @@ impl Side {
             }
             node.operands.push(index);
         }
-        Side { operands, is_routed: false, roles: [false; 3], root }
+        Side { operands, is_routed: false, roles: [false; 3], needs_twins: false, root }
     }
 
     /// One key for each choice of nodes that the pattern allows: `line[sku][count]` has one for each line.

@@ -3,7 +3,7 @@
 use super::alarms::{Alarms, Key, alarm};
 use super::floors::Floors;
 use super::hot::{HotKeys, describe};
-use super::keys::{Keys, Passing, Side, smallest_common};
+use super::keys::{Keys, Passing, Side, key_hash, smallest_common};
 use super::marks::Origins;
 use super::plan::Plan;
 use super::record::{self, Kind};
@@ -12,11 +12,11 @@ use super::segment::{Builder, Segment};
 use super::{Map, Set, bucket_of};
 use crate::index::bytes::{Read, Writer};
 use crate::join::flows::last_stream;
-use crate::join::parts::{QueryId, SourceId};
+use crate::join::parts::{EdgeId, QueryId, SourceId};
 use crate::join::state::StateFull;
 use crate::join::tuple::Tuple;
 use crate::join::upgrade::{Merger, upgraded};
-use crate::join::values::{TupleId, Values};
+use crate::join::values::{TupleId, ValueId, Values};
 use crate::join::{Population, Settings, State};
 use smallvec::SmallVec;
 use std::sync::Arc;
@@ -55,7 +55,7 @@ pub fn carry(
     let steps = moved.iter().filter_map(|id| population.find(id)).flat_map(|subscription| &subscription.steps);
     let queries = steps.map(|step| &population.queries()[*step].key);
     let sources: Set<SourceId> = queries.flat_map(|query| query.left.into_iter().chain([query.right])).collect();
-    let serial = Shard::new(plan.clone(), 1, 1, Some(Vec::new()));
+    let serial = Shard::new(plan.clone(), &settings, 1, 1, Some(Vec::new()));
     let has_deadlines = sources.iter().any(|source| plan.group(true).timed_windows.contains_key(source));
     let (mut builder, mut state) = (Builder::default(), State::new(settings));
     for (record, keys) in segment.records(void) {
@@ -104,6 +104,8 @@ pub(crate) struct Shard {
     pub(super) plan: Arc<Plan>,
     number: u32,
     buckets: u32,
+    /// [`Settings::grace_us`].
+    pub(super) grace: i64,
     pub(super) is_table: bool,
     pub(super) segments: Vec<Segment>,
     pub(super) alarms: Alarms,
@@ -132,7 +134,13 @@ pub(crate) struct Shard {
 
 impl Shard {
     /// A table has no segments.
-    pub(super) fn new(plan: Arc<Plan>, number: u32, buckets: u32, segments: Option<Vec<Segment>>) -> Shard {
+    pub(super) fn new(
+        plan: Arc<Plan>,
+        settings: &Settings,
+        number: u32,
+        buckets: u32,
+        segments: Option<Vec<Segment>>,
+    ) -> Shard {
         let (is_table, segments) = (segments.is_none(), segments.unwrap_or_default());
         let has_wide =
             [0, 1, TIMED].map(|role| segments.iter().any(|one| one.find(index_key(None, role)).next().is_some()));
@@ -141,6 +149,7 @@ impl Shard {
             plan,
             number,
             buckets,
+            grace: settings.grace_us,
             is_table,
             segments,
             alarms: Alarms::default(),
@@ -165,6 +174,21 @@ impl Shard {
 
     pub(super) fn has_key(&self, key: u64) -> bool {
         self.is_serial() || bucket_of(key, self.buckets) == self.number
+    }
+
+    /// Whether the key with some values belongs to this bucket.
+    pub(crate) fn has_values(&self, key: impl Iterator<Item = ValueId>, values: &Values) -> bool {
+        self.has_key(key_hash(key, values))
+    }
+
+    /// The equalities by which a query is partitioned; None in the serial bucket.
+    pub(crate) fn partition_of(&self, query: QueryId) -> Option<&[EdgeId]> {
+        self.plan.group(false).key_of(query).filter(|_| !self.is_serial())
+    }
+
+    /// Whether buckets of this kind report the results of a query.
+    pub(crate) fn reports(&self, query: QueryId) -> bool {
+        self.is_serial() || self.plan.group(false).owners.contains_key(&query)
     }
 
     /// Whether this bucket reports what a query finds in two tuples.
@@ -232,8 +256,10 @@ impl Shard {
                 self.hot.count(key, || describe(population, side, keyed, key));
             }
             let partners = if role == TIMED { TIMED } else { 1 - role };
-            wanted.push(index_key(key, partners));
-            wanted.extend(self.has_wide[partners].then(|| index_key(None, partners)));
+            for role in [partners].into_iter().chain((role == 0 && side.needs_twins).then_some(role)) {
+                wanted.push(index_key(key, role));
+                wanted.extend(self.has_wide[role].then(|| index_key(None, role)));
+            }
             timed.extend((role == TIMED).then_some(key));
         }
         if self.is_table {

@@ -83,12 +83,12 @@ impl<T: Copy> ConditionIndex<T> {
         let groups = members.into_iter().map(|(form, entries)| {
             let queries = || entries.iter().map(|(_, id)| &population.queries()[*id]);
             let points = queries().zip(0..).map(|(query, place)| {
-                (place, query.key.window, query.key.bounds.iter().copied().chain(condition_bounds(query)))
+                (place, query.key.reach(), query.key.bounds.iter().copied().chain(condition_bounds(query)))
             });
             Group {
                 form,
                 query: entries[0].1,
-                longest_window: queries().map(|query| query.key.window).fold(0, i64::max),
+                longest_window: queries().map(|query| query.key.reach()).fold(0, i64::max),
                 items: entries.iter().map(|(item, _)| *item).collect(),
                 places: BoundIndex::new(points),
             }

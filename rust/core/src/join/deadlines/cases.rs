@@ -2,10 +2,13 @@
 
 use super::rows::{Allowance, Row};
 use super::shapes::{Member, Shape};
-use super::tree::{Point, VERSION, WINDOW};
+use super::tree::{BOUNDS, LOWER, Point, VERSION, WINDOW, reaches};
 use super::watches::Partner;
+use crate::join::query::LATER;
 use crate::join::state::State;
 use crate::join::tuple::Tuple;
+use crate::join::twins::is_twin;
+use crate::join::values::ValueId;
 use smallvec::{SmallVec, smallvec};
 
 /// What a right witness with the key of a left one costs.
@@ -14,6 +17,7 @@ const MATCH: u64 = 10;
 const LEAST_ALLOWANCE: u64 = 10_000;
 
 /// A right witness with the key of the left one.
+#[derive(Clone)]
 pub(super) struct Match<'c> {
     /// The place of its tuple among the partners.
     pub(super) partner: usize,
@@ -25,6 +29,11 @@ pub(super) struct Match<'c> {
     pub(super) blocks: Point,
     /// Reaches those of them whose condition it satisfies too; None if it satisfies no condition.
     pub(super) satisfied: Option<Point>,
+    /// Each reaches the queries for which its document is a left witness with the same key, and so no partner.
+    twins: Vec<Point>,
+    /// Whether it is a *near miss*, which comes at most `grace` too early. That settles no query, but makes an absence
+    /// uncertain.
+    pub(super) is_near_miss: bool,
 }
 
 /// A left witness and the right witnesses with its key.
@@ -54,11 +63,22 @@ impl Case<'_> {
         let mut wanted = self.own.clone();
         wanted[WINDOW] = !from;
         wanted.iter_mut().zip(limits.into_iter().flatten()).for_each(|(own, limit)| *own = *limit.min(own));
-        let matches = self.matches.iter().filter(|found| found.row.is_some() && counts(found));
-        let settled =
-            matches.filter_map(|found| if self.is_next { Some(&found.blocks) } else { found.satisfied.as_ref() });
-        let settled: SmallVec<[&[i64]; 4]> = settled.map(|point| &point[..]).collect();
-        let visit = |member, point: &[i64]| visit(member, !point[WINDOW], point[VERSION].cast_unsigned());
+        let (mut settled, mut twinned) = (SmallVec::<[&[i64]; 4]>::new(), Vec::new());
+        for found in self.matches.iter().filter(|found| found.row.is_some() && counts(found)) {
+            match if self.is_next { Some(&found.blocks) } else { found.satisfied.as_ref() } {
+                Some(point) if found.twins.is_empty() => settled.push(point),
+                Some(point) => twinned.push((point, &found.twins)),
+                None => {}
+            }
+        }
+        let mut longest = i64::MAX;
+        let visit = |member, point: &[i64]| {
+            let is_twin = |twins: &[Point]| twins.iter().any(|twin| reaches(twin, point));
+            if !twinned.iter().any(|(own, twins)| reaches(own, point) && !is_twin(twins)) {
+                longest = visit(member, !point[WINDOW], point[VERSION].cast_unsigned());
+            }
+            longest
+        };
         self.allowance.charge(self.shape.members.search(&wanted, &settled, visit))
     }
 
@@ -82,7 +102,7 @@ impl Case<'_> {
         self.open(
             from,
             None,
-            |_| true,
+            |own| !own.is_near_miss,
             |_, window, _| *shortest.insert(shortest.map_or(window, |own| own.min(window))) - 1,
         )
     }
@@ -108,7 +128,8 @@ impl State {
                     let (right, credit) = (&self.tuples[right.tuple], right.credit);
                     let gap = right.time - left.time - credit;
                     let blocks = everything(shape, gap, right.version);
-                    Match { partner, gap, row: None, satisfied: Some(blocks.clone()), blocks }
+                    let satisfied = Some(blocks.clone());
+                    Match { partner, gap, row: None, satisfied, blocks, twins: Vec::new(), is_near_miss: false }
                 };
                 let matches: Vec<Match<'_>> = partners.iter().enumerate().map(unknown).collect();
                 each(&mut Case {
@@ -139,7 +160,7 @@ impl State {
                 .extend(shape.right.rows(&self.tuples[partner.tuple], allowance)?.into_iter().map(|row| (place, row)));
         }
         rights.sort_unstable_by(|(_, a), (_, b)| shape.right.key(a).cmp(shape.right.key(b)));
-        let first_right = VERSION + 1 + shape.left.measure_count();
+        let first_right = BOUNDS + shape.left.measure_count();
         let first_constant = first_right + shape.right.measure_count();
         for row in &lefts {
             let key = shape.left.key(row);
@@ -152,7 +173,13 @@ impl State {
                 allowance.charge(MATCH)?;
                 let tuple = &self.tuples[partners[*partner].tuple];
                 let gap = tuple.time - left.time - partners[*partner].credit;
+                let twins =
+                    if gap > 0 { Vec::new() } else { self.twins(shape, left, tuple, partners, key, allowance)? };
+                if twins.iter().any(|twin| reaches(twin, shape.members.corners(0).1)) {
+                    continue;
+                }
                 let mut blocks = everything(shape, gap, tuple.version);
+                blocks[LOWER] = gap.max(tuple.time - left.time);
                 put(&mut blocks[first_right..], shape.right.measures(right, &self.values));
                 let mut satisfied = Some(blocks.clone());
                 if let Some(form) = &shape.form {
@@ -166,13 +193,41 @@ impl State {
                         point
                     });
                 }
-                matches.push(Match { partner: *partner, gap, row: Some(right), blocks, satisfied });
+                let found =
+                    Match { partner: *partner, gap, row: Some(right), blocks, satisfied, twins, is_near_miss: false };
+                if (-self.settings.grace_us..=0).contains(&gap) && !shape.is_reflexive {
+                    let mut near = Match { is_near_miss: true, ..found.clone() };
+                    near.satisfied.iter_mut().for_each(|point| point[LOWER] = LATER);
+                    matches.push(near);
+                }
+                matches.push(found);
             }
             let mut own = everything(shape, 0, left.version);
-            put(&mut own[VERSION + 1..], shape.left.measures(row, &self.values));
+            put(&mut own[BOUNDS..], shape.left.measures(row, &self.values));
             each(&mut Case { shape, row: Some(row), matches: &matches, is_next, own, allowance })?;
         }
         Some(())
+    }
+
+    /// The [`Match::twins`] of a right tuple and a key. The twins are among the partners, or are that tuple itself.
+    fn twins(
+        &self,
+        shape: &Shape,
+        left: &Tuple,
+        right: &Tuple,
+        partners: &[Partner],
+        key: &[ValueId],
+        allowance: &mut Allowance,
+    ) -> Option<Vec<Point>> {
+        let mut points = Vec::new();
+        for twin in partners.iter().map(|own| &self.tuples[own.tuple]).filter(|own| is_twin(own, left.source, right)) {
+            for row in shape.left.rows(twin, allowance)?.iter().filter(|row| shape.left.key(row) == key) {
+                let mut point = everything(shape, 0, i64::MAX.cast_unsigned());
+                put(&mut point[BOUNDS..], shape.left.measures(row, &self.values));
+                points.push(point);
+            }
+        }
+        Some(points)
     }
 }
 

@@ -52,7 +52,7 @@ pub struct Frontiers {
     /// Whether the state has absences, and a runner that tells it of sources.
     pub(in crate::join) is_used: bool,
     all: Vec<Frontier>,
-    /// The replies by timestamp. Each is pinned.
+    /// The replies, each with the timestamp from which no request is concerned with it. Each is pinned.
     replies: BTreeSet<(i64, TupleId)>,
     by_value: BTreeSet<(ValueId, i64, TupleId)>,
     bytes: usize,
@@ -227,9 +227,11 @@ impl State {
     /// Keeps a tuple if it is a reply whose request may still be on its way.
     fn add_reply(&mut self, population: &Population, readers: &TimedReaders, id: TupleId) {
         let tuple = &self.tuples[id];
-        let is_needed = !readers.requests.is_empty()
-            && (self.frontiers.has_replies_after(tuple.time - 1) || self.may_overtake(population, id));
-        if is_needed && self.frontiers.replies.insert((tuple.time, id)) {
+        let end =
+            readers.look_back(self.settings.grace_us).map_or(tuple.time, |own| (tuple.time + 1).saturating_add(own));
+        let is_needed = readers.concerns_requests(self.documents[tuple.parts[0].document].tuples as usize)
+            && (self.frontiers.has_replies_after(end - 1) || self.may_overtake(population, id));
+        if is_needed && self.frontiers.replies.insert((end, id)) {
             self.frontiers.by_value.extend(tuple.cells.iter().map(|cell| (cell.value, tuple.time, id)));
             self.frontiers.bytes += tuple.kept_bytes();
             self.watches.pin(id);
@@ -247,7 +249,7 @@ impl State {
                 break;
             }
             if self.may_overtake(population, oldest) {
-                self.frontiers.forgotten = self.frontiers.forgotten.max(Some(time));
+                self.frontiers.forgotten = self.frontiers.forgotten.max(Some(self.tuples[oldest].time));
             }
             self.frontiers.kept_since = self.frontiers.kept_since.map(|since| since.max(time));
             self.drop_reply();
@@ -267,7 +269,8 @@ impl State {
 
     /// Lets go of the oldest reply.
     fn drop_reply(&mut self) {
-        let Some((time, id)) = self.frontiers.replies.pop_first() else { return };
+        let Some((_, id)) = self.frontiers.replies.pop_first() else { return };
+        let time = self.tuples[id].time;
         self.tuples[id].cells.iter().for_each(|cell| _ = self.frontiers.by_value.remove(&(cell.value, time, id)));
         self.frontiers.bytes -= self.tuples[id].kept_bytes();
         self.watches.unpinned.push(id);

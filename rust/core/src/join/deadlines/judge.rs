@@ -2,7 +2,8 @@
 
 use super::cases::{Case, Match};
 use super::meet::shapes_of;
-use super::shapes::{Member, Shape};
+use super::shapes::{Awaited, Member, Shape};
+use super::silences::Silence;
 use super::watches::{Partner, Watch, WatchId};
 use crate::join::budget::Excess;
 use crate::join::doubts::{of_definition, of_stream, of_value};
@@ -12,6 +13,7 @@ use crate::join::node_choice::Given;
 use crate::join::passing::Fired;
 use crate::join::population::Population;
 use crate::join::publish::{Failure, Reason};
+use crate::join::results::Uncertainty;
 use crate::join::state::{Found, State};
 use crate::join::values::{TupleId, ValueId, text_of};
 use smallvec::SmallVec;
@@ -31,8 +33,13 @@ pub(super) struct Hit {
     /// The earliest version of the subscriptions for which it holds.
     since: u64,
     /// The values that the edges of an absence compare.
-    key: SmallVec<[ValueId; 2]>,
+    pub(super) key: SmallVec<[ValueId; 2]>,
+    /// Whether a near miss would have prevented the absence, or another document ties with the partner of `NEXT`.
+    is_tied: bool,
 }
+
+/// Members of a shape, each with the version since which it is there.
+type Members = SmallVec<[(Member, u64); 4]>;
 
 /// What is due for a watch at one time.
 #[derive(Debug, Default)]
@@ -69,7 +76,7 @@ impl State {
         let last = self.tuples[left].parts.last().map(|part| self.documents[part.document].id.clone());
         let mut fired = Fired { document_id: last, ..Fired::default() };
         self.report_undecided(population, left, &undecided, &mut fired);
-        hits.into_iter().for_each(|hit| self.report(population, left, due, hit, &mut fired));
+        hits.into_iter().for_each(|hit| self.report(population, left, awaited, due, hit, &mut fired));
         if awaited.is_next {
             let mut partners: SmallVec<[Partner; 4]> = SmallVec::from_slice(&self.watches.all[id].partners);
             partners.iter_mut().for_each(|partner| partner.is_waiting &= self.tuples[partner.tuple].time > due);
@@ -94,13 +101,13 @@ impl State {
     ) -> Verdict {
         let (left, mut verdict) = (&self.tuples[watch.left], Verdict::default());
         self.cases(shapes, watch.awaited.is_next, left, &watch.partners, |case| {
-            let mut members: SmallVec<[(Member, u64); 4]> = SmallVec::new();
+            let mut members = Members::new();
             if !watch.awaited.is_next {
                 let shortest = &mut verdict.shortest;
                 case.open(
                     elapsed,
                     None,
-                    |_| true,
+                    |own| !own.is_near_miss,
                     |member, window, since| {
                         if window == elapsed {
                             members.push((member, since));
@@ -111,7 +118,7 @@ impl State {
                     },
                 )?;
                 let doubt = self.doubt_of(population, case, watch, due);
-                return self.add_hits(population, case, watch, None, &mut members, doubt, &mut verdict);
+                return self.add_hits(population, case, watch, None, elapsed, &mut members, doubt, &mut verdict);
             }
             for found in case.matches.iter().filter(|found| found.gap == elapsed && found.satisfied.is_some()) {
                 if watch.partners[found.partner].is_waiting {
@@ -125,7 +132,7 @@ impl State {
                             i64::MAX
                         },
                     )?;
-                    self.add_hits(population, case, watch, Some(found), &mut members, None, &mut verdict)?;
+                    self.add_hits(population, case, watch, Some(found), elapsed, &mut members, None, &mut verdict)?;
                 }
             }
             Some(())
@@ -143,7 +150,8 @@ impl State {
         case: &mut Case<'_>,
         watch: &Watch,
         found: Option<&Match<'_>>,
-        members: &mut SmallVec<[(Member, u64); 4]>,
+        elapsed: i64,
+        members: &mut Members,
         doubt: Option<Excess>,
         verdict: &mut Verdict,
     ) -> Option<()> {
@@ -168,15 +176,46 @@ impl State {
         });
         let nodes: Given = nodes.collect();
         let key = if right.is_none() { case.shape.left.key(row) } else { &[] };
-        let hit = |&(member, since)| Hit { member, right, nodes: nodes.clone(), since, key: SmallVec::from_slice(key) };
-        verdict.hits.extend(members.iter().map(hit));
+        let (key, certain) = (SmallVec::from_slice(key), self.certain_members(case, watch, found, elapsed)?);
+        verdict.hits.extend(members.iter().map(|&(member, since)| {
+            let is_tied = certain.as_ref().is_some_and(|certain| certain.binary_search(&(member, since)).is_err());
+            Hit { member, right, nodes: nodes.clone(), since, key: key.clone(), is_tied }
+        }));
         Some(())
+    }
+
+    /// The members that are due, and that no tie has decided, sorted; the inner None if the case has no tie.
+    fn certain_members(
+        &self,
+        case: &mut Case<'_>,
+        watch: &Watch,
+        found: Option<&Match<'_>>,
+        elapsed: i64,
+    ) -> Option<Option<Members>> {
+        let tuple = |own: &Match<'_>| &self.tuples[watch.partners[own.partner].tuple];
+        let is_rival = |own: &Match<'_>| match found {
+            Some(found) => own.gap == found.gap && !tuple(own).shares_document(tuple(found)),
+            None => own.is_near_miss,
+        };
+        if !case.matches.iter().any(is_rival) {
+            return Some(None);
+        }
+        let (from, longest) = if found.is_some() { (0, i64::MAX) } else { (elapsed, elapsed) };
+        let (counts, mut certain) =
+            (|own: &Match<'_>| found.is_none() || own.gap < elapsed || is_rival(own), Members::new());
+        case.open(from, found.and_then(|found| found.satisfied.as_ref()), counts, |member, _, since| {
+            certain.push((member, since));
+            longest
+        })?;
+        certain.sort_unstable();
+        Some(Some(certain))
     }
 
     /// The limit that a possible partner of a case has met, up to a due time.
     fn doubt_of(&self, population: &Population, case: &Case<'_>, watch: &Watch, due: i64) -> Option<Excess> {
         let row = case.row.filter(|_| !self.doubts.is_empty())?;
-        let find = |subject: u64| self.doubts.find(subject, self.tuples[watch.left].time + 1..=due);
+        let earliest = self.tuples[watch.left].time.saturating_add(case.shape.lowest());
+        let find = |subject: u64| self.doubts.find(subject, earliest..=due);
         let [definitions, operands] = case.shape.names(population);
         let streams = reads(population, [watch.awaited.source]).into_iter().flatten();
         let mut subjects = definitions.iter().map(of_definition).chain(streams.map(|stream| of_stream(&stream)));
@@ -186,8 +225,16 @@ impl State {
         subjects.find_map(find).or_else(|| of_values().flatten()).map(|doubt| doubt.excess(&self.settings))
     }
 
-    fn report(&mut self, population: &Population, left: TupleId, due: i64, hit: Hit, fired: &mut Fired) {
-        let Hit { member, right, nodes, since, key } = hit;
+    fn report(
+        &mut self,
+        population: &Population,
+        left: TupleId,
+        awaited: Awaited,
+        due: i64,
+        hit: Hit,
+        fired: &mut Fired,
+    ) {
+        let Hit { member, right, nodes, since, key, is_tied } = hit;
         let since = since.max(self.tuples[left].since);
         let query = &population.queries()[member.query];
         let sides = [Some(&self.tuples[left]), right.map(|right| &self.tuples[right])];
@@ -212,13 +259,21 @@ impl State {
                     .is_none_or(|(shard, pair)| shard.is_new_link(source, &pair, query.stream_set, due))
                 {
                     fired.links.push(link);
+                    if is_tied {
+                        self.ties.begin(population);
+                        self.ties.note(member.query);
+                    }
                 }
             }
             _ => {
                 let found = self.found(member.query, sides, nodes);
                 let due = right.is_none().then_some(due);
-                let key = key.iter().map(|value| text_of(self.values.key(*value)).map(Arc::from)).collect();
-                fired.found.push(Found { version: found.version.min(newest), since, due, key, ..found });
+                let texts = key.iter().map(|value| text_of(self.values.key(*value)).map(Arc::from)).collect();
+                if query.key.reports_pauses() && self.tuples[left].parts.len() == 1 {
+                    fired.silences.push(Silence { place: fired.found.len(), left, awaited, key });
+                }
+                let (version, uncertainty) = (found.version.min(newest), is_tied.then_some(Uncertainty::Tie));
+                fired.found.push(Found { version, since, due, key: texts, uncertainty, ..found });
             }
         }
     }

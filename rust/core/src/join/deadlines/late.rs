@@ -27,6 +27,11 @@ impl LateRequests {
     pub(super) fn len(&self) -> usize {
         self.by_value.len()
     }
+
+    /// The watches whose requests have a value.
+    pub(super) fn with_value(&self, value: ValueId) -> impl Iterator<Item = WatchId> {
+        self.by_value.range((value, 0)..=(value, WatchId::MAX)).map(|(_, watch)| *watch)
+    }
 }
 
 /// How much of a late document has been heard.
@@ -113,7 +118,9 @@ impl State {
         opens: bool,
     ) {
         let document = self.enter(arrived);
-        let is_needed = |readers: &TimedReaders| !readers.requests.is_empty() || (opens && readers.opens_absences());
+        let is_needed = |readers: &TimedReaders| {
+            readers.concerns_requests(arrived.tuples.len()) || (opens && readers.opens_absences())
+        };
         for witness in &arrived.tuples {
             if population.timed_readers(witness.source).is_some_and(is_needed) {
                 let tuple = self.tuple(population, arrived, witness, document, &mut budget.cost);
@@ -138,7 +145,7 @@ impl State {
                 self.list_late(watch);
             }
         }
-        let times = self.tuples[id].time + 1..=i64::MAX;
+        let times = self.tuples[id].time.saturating_add(self.shortest_gap(readers))..=i64::MAX;
         for reply in self.kept_replies(id, &self.rarest_operands(readers, id, true), times) {
             self.meet_watches(population, id, reply);
         }
@@ -168,7 +175,7 @@ impl State {
     /// The late requests that have a watch, and share a value of some operands with a reply.
     pub(super) fn late_requests(&self, reply: TupleId, operands: &[OperandId]) -> BTreeSet<TupleId> {
         let cells = operands.iter().flat_map(|operand| self.tuples[reply].cells_of(*operand));
-        let all = cells.flat_map(|cell| self.watches.late.by_value.range((cell.value, 0)..=(cell.value, WatchId::MAX)));
-        all.map(|(_, watch)| self.watches.all[*watch].left).collect()
+        let all = cells.flat_map(|cell| self.watches.late.with_value(cell.value));
+        all.map(|watch| self.watches.all[watch].left).collect()
     }
 }

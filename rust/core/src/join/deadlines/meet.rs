@@ -1,13 +1,16 @@
 //! What a new tuple does to watches: it opens its own, and becomes a partner of others.
 
-use super::shapes::{Awaited, Shape, TimedReaders};
+use super::cases::Match;
+use super::shapes::{Awaited, Member, Shape, TimedReaders};
 use super::watches::{IDLE, Partner, WATCH_BYTES, Watch, WatchId};
 use crate::join::parts::{OperandId, SourceId};
 use crate::join::population::Population;
 use crate::join::state::State;
 use crate::join::tuple::NOT_POSTED;
-use crate::join::values::TupleId;
+use crate::join::twins::is_twin;
+use crate::join::values::{TupleId, ValueId};
 use smallvec::SmallVec;
+use std::collections::BTreeSet;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// Packed tuples are counted up to so many, to find the rarest value of a key.
@@ -44,6 +47,7 @@ impl State {
     pub(in crate::join) fn watch(&mut self, population: &Population, id: TupleId) {
         let (source, time) = (self.tuples[id].source, self.tuples[id].time);
         let Some(readers) = population.timed_readers(source) else { return };
+        self.ties.begin(population);
         let operands = self.rarest_operands(readers, id, false);
         if self.watches.packed.count > 0 {
             let cells = operands.iter().flat_map(|operand| self.tuples[id].cells_of(*operand));
@@ -74,13 +78,13 @@ impl State {
                 self.open_watch(id, *awaited, shapes);
             }
         }
-        if time < self.newest {
-            for right in self.neighbours(population, readers, id, &self.rarest_operands(readers, id, true), true) {
+        if !self.frontiers.is_empty() && !readers.shapes.is_empty() {
+            for right in self.note_waiting(population, readers, id, &self.rarest_operands(readers, id, true)) {
                 self.meet_watches(population, id, right);
             }
         }
-        if !self.frontiers.is_empty() && !readers.shapes.is_empty() {
-            for right in self.note_waiting(population, readers, id, &self.rarest_operands(readers, id, true)) {
+        if !readers.shapes.is_empty() && time.saturating_add(self.shortest_gap(readers)) <= self.newest {
+            for right in self.neighbours(population, readers, id, &self.rarest_operands(readers, id, true), true) {
                 self.meet_watches(population, id, right);
             }
         }
@@ -95,11 +99,7 @@ impl State {
         is_left: bool,
     ) -> SmallVec<[OperandId; 2]> {
         let length = |operand: &&OperandId| -> usize {
-            let packed = |value| self.watches.packed.with_value(self.values.key(value)).take(MANY).count();
-            self.tuples[id]
-                .cells_of(**operand)
-                .map(|cell| self.values.postings(cell.value).len() + packed(cell.value))
-                .sum()
+            self.tuples[id].cells_of(**operand).map(|cell| self.holders(cell.value)).sum()
         };
         let keys = readers.keys[usize::from(is_left)].iter();
         let rarest = keys.filter_map(|key| if key.len() == 1 { key.first() } else { key.iter().min_by_key(length) });
@@ -107,6 +107,16 @@ impl State {
         operands.sort_unstable();
         operands.dedup();
         operands
+    }
+
+    /// About how many tuples have a value.
+    pub(super) fn holders(&self, value: ValueId) -> usize {
+        self.values.postings(value).len() + self.watches.packed.with_value(self.values.key(value)).take(MANY).count()
+    }
+
+    /// The smallest gap at which a right tuple means anything to some readers.
+    pub(super) fn shortest_gap(&self, readers: &TimedReaders) -> i64 {
+        readers.look_back(self.settings.grace_us).map_or(i64::from(!readers.has_next), |look_back| -look_back)
     }
 
     /// The tuples that share a value of some operands with a tuple and are within the longest window after it, if it `is_left`, or else
@@ -121,7 +131,7 @@ impl State {
     ) -> SmallVec<[TupleId; 4]> {
         let (tuple, mut found) = (&self.tuples[id], SmallVec::<[(i64, TupleId); 4]>::new());
         let longest = if self.has_plain_gaps() { readers.longest } else { i64::MAX };
-        let shortest = if is_left || self.watches.waited.is_empty() { 1 } else { i64::MIN };
+        let shortest = if is_left || self.watches.waited.is_empty() { self.shortest_gap(readers) } else { i64::MIN };
         for operand in operands.iter().copied() {
             let edges = &population.parts().operands[operand];
             let partners = if is_left { &edges.as_left } else { &edges.as_right };
@@ -168,10 +178,13 @@ impl State {
             let is_late = self.is_late_for(&self.tuples[right], watch.stream_set);
             let may_matter = if is_late && (is_next || !self.frontiers.is_used) {
                 false
+            } else if is_next && time == self.tuples[left].time {
+                self.probe_tied_next(population, id, right);
+                continue;
             } else if is_next {
                 time <= watch.end && self.tuples[left].time < time
             } else if time <= self.tuples[left].time {
-                self.has_overtaken(id, right)
+                self.has_overtaken(id, right) || self.is_within_look_back(population, left, right)
             } else {
                 time <= watch.end || !self.has_plain_gaps()
             };
@@ -181,15 +194,65 @@ impl State {
         }
     }
 
+    /// Whether a right tuple that is not later than a left tuple may matter to its absences all the same.
+    fn is_within_look_back(&self, population: &Population, left: TupleId, right: TupleId) -> bool {
+        let (left, right) = (&self.tuples[left], &self.tuples[right]);
+        let look_back = population.timed_readers(left.source).and_then(|own| own.look_back(self.settings.grace_us));
+        look_back.is_some_and(|look_back| left.time - right.time <= look_back) && !left.shares_document(right)
+    }
+
+    /// Notes the `NEXT` queries of a watch that a right tuple with the left tuple's timestamp would satisfy if it were later.
+    #[cold]
+    fn probe_tied_next(&mut self, population: &Population, id: WatchId, right: TupleId) {
+        let watch = &self.watches.all[id];
+        let (left, mut queries) = (&self.tuples[watch.left], Vec::new());
+        if left.shares_document(&self.tuples[right]) || !self.ties.may_probe() {
+            return;
+        }
+        let later = [Partner { tuple: right, is_waiting: false, credit: -1 }];
+        self.cases(shapes_of(population, left.source, watch.awaited), true, left, &later, |case| {
+            for satisfied in case.matches.iter().filter_map(|found| found.row.and(found.satisfied.as_ref())) {
+                let note = |member: Member, _, _| {
+                    queries.push(member.query);
+                    i64::MAX
+                };
+                case.open(0, Some(satisfied), |_| false, note)?;
+            }
+            Some(())
+        });
+        queries.into_iter().for_each(|query| self.ties.note(query));
+    }
+
+    /// The twins of a right tuple in a source, without that tuple itself.
+    fn twins_of(&self, population: &Population, source: SourceId, right: TupleId) -> BTreeSet<TupleId> {
+        let tuple = &self.tuples[right];
+        let Some(readers) = population.timed_readers(tuple.source) else { return BTreeSet::new() };
+        let operands = self.rarest_operands(readers, right, false);
+        let mut twins = self.posted_twins(source, tuple, &operands);
+        if self.frontiers.keeps_replies() {
+            let kept = self.kept_replies(right, &operands, tuple.time..=tuple.time).into_iter();
+            twins.extend(kept.filter(|id| is_twin(&self.tuples[*id], source, tuple)));
+        }
+        twins.remove(&right);
+        twins
+    }
+
     /// Makes a right tuple a partner of a watch, if it changes anything.
     fn meet(&mut self, population: &Population, id: WatchId, right: TupleId) {
         self.counters.pairs += 1;
         let watch = &self.watches.all[id];
         let (left, time, is_next) = (&self.tuples[watch.left], self.tuples[right].time, watch.awaited.is_next);
-        let (gap, new) = (self.gap(population, is_next, left, &self.tuples[right]), watch.partners.len());
+        let is_earlier = time <= left.time && !self.has_overtaken(id, right);
+        let gap = if is_earlier { time - left.time } else { self.gap(population, is_next, left, &self.tuples[right]) };
         let start = left.time + self.watches.delay(id);
         let from = if is_next { 0 } else { watch.due.saturating_sub(start) };
         let mut partners: SmallVec<[Partner; 4]> = SmallVec::from_slice(&watch.partners);
+        if is_earlier {
+            let twins = self.twins_of(population, left.source, right).into_iter();
+            let twins = twins.filter(|twin| watch.partners.iter().all(|own| own.tuple != *twin));
+            partners.extend(twins.map(|tuple| Partner { tuple, is_waiting: false, credit: 0 }));
+        }
+        let new = partners.len();
         partners.push(Partner { tuple: right, is_waiting: false, credit: time - left.time - gap });
         let mut meeting = Meeting::default();
         self.cases(shapes_of(population, left.source, watch.awaited), is_next, left, &partners, |case| {
@@ -201,11 +264,12 @@ impl State {
                     meeting.is_waiting = meeting.is_waiting
                         || (satisfied.is_some() && case.has_open(0, satisfied, |own| own.gap < gap)?);
                 } else if satisfied.is_some() && !meeting.is_useful {
-                    meeting.is_useful = case.has_open(from, satisfied, |own| own.partner != new)?;
+                    let counts = |own: &Match<'_>| own.partner != new && (found.is_near_miss || !own.is_near_miss);
+                    meeting.is_useful = case.has_open(from, satisfied, counts)?;
                 }
             }
-            meeting.is_open_later =
-                meeting.is_open_later || case.has_open(from.max(gap + 1), None, |own| own.gap <= gap)?;
+            meeting.is_open_later = meeting.is_open_later
+                || case.has_open(from.max(gap + 1), None, |own| own.gap <= gap && !own.is_near_miss)?;
             if is_next { Some(()) } else { case.shortest(from, &mut meeting.shortest) }
         });
         if !meeting.is_useful {

@@ -16,6 +16,7 @@ mod pending;
 mod rows;
 mod saved;
 mod shapes;
+mod silences;
 mod tree;
 mod watches;
 
@@ -24,4 +25,5 @@ pub(super) use late::HeardLate;
 pub use pauses::{Outages, Pauses};
 pub(super) use saved::Numbered;
 pub use shapes::TimedReaders;
+pub(super) use silences::{Silence, Silences};
 pub use watches::Watches;

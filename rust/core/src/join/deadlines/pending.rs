@@ -22,7 +22,7 @@ impl State {
             let query = &population.queries()[step];
             let Some(source) = query.key.left.filter(|_| query.key.needs_time()) else { continue };
             let shape = [Shape::new(population, &[(Member { query: step, is_link: false }, subscription.since)])];
-            let mut known = BTreeSet::new();
+            let (mut known, mut silences) = (BTreeSet::new(), BTreeSet::new());
             let awaiting = self.watches.all.iter().filter(|(_, watch)| watch.awaited == Awaited::by(&query.key));
             let source_of = |own: &Watch| {
                 self.tuples.get(own.left).map_or_else(|| Flat::source_of(&own.packed), |left| left.source)
@@ -37,7 +37,13 @@ impl State {
                         let parts = [watch.left].into_iter().chain(hit.right).flat_map(|id| &self.tuples[id].parts);
                         let documents = parts.map(|part| self.documents[part.document].id.clone()).collect();
                         let pending = Pending { due, documents };
-                        if !query.repeats || known.insert((pending.clone(), hit.nodes)) {
+                        let is_new = if query.key.reports_pauses() && pending.documents.len() == 1 {
+                            let key: Vec<_> = hit.key.iter().map(|value| self.values.key(*value).to_vec()).collect();
+                            silences.insert((due, key))
+                        } else {
+                            !query.repeats || known.insert((pending.clone(), hit.nodes))
+                        };
+                        if is_new {
                             count += 1;
                             first.push(pending);
                         }

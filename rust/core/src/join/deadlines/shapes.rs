@@ -1,14 +1,14 @@
 //! The `NEXT` and absence queries of a source, grouped so that each group is evaluated once for all of its queries.
 
 use super::rows::Layout;
-use super::tree::{Tree, VERSION, WINDOW};
+use super::tree::{LOWER, Tree, VERSION, WINDOW};
 use crate::join::bounds::Dimension;
 use crate::join::conditions::Form;
 use crate::join::flows::{Read, reads};
 use crate::join::names::{Name, Names};
 use crate::join::parts::{OperandId, QueryId, Source, SourceId};
 use crate::join::population::Population;
-use crate::join::query::QueryKey;
+use crate::join::query::{LATER, QueryKey};
 use crate::join::stream_sets::StreamSetId;
 use crate::xscl::ast::OperatorKind;
 use foldhash::fast::FixedState;
@@ -33,7 +33,9 @@ pub(super) struct Shape {
     pub(super) form: Option<Arc<Form>>,
     /// It is the same for all shapes with the same two sources.
     pub(super) stream_set: StreamSetId,
-    /// After window and version, a point has the bounds of the left block, of the right block, and of the condition.
+    /// See [`QueryKey::is_reflexive`].
+    pub(super) is_reflexive: bool,
+    /// After window, version and lower bound, a point has the bounds of the left block, of the right block, and of the condition.
     pub(super) members: Tree<Member>,
     /// The names of the right side's pattern nodes and key operands, once a doubt has asked for them.
     names: OnceLock<[Vec<Name>; 2]>,
@@ -58,18 +60,24 @@ impl Shape {
         let mut points = Vec::new();
         for (member, since) in members {
             let key = &population.queries()[member.query].key;
-            points.extend([!key.window, since.cast_signed()]);
+            points.extend([!key.window, since.cast_signed(), key.lower]);
             points.extend([true, false].iter().flat_map(|is_left| key.bounds_of(*is_left)).map(|bound| bound.least));
             points.extend(key.condition.iter().flat_map(|condition| condition.bounds()));
         }
         let members = Tree::new(members.iter().map(|(member, _)| *member).collect(), points);
-        let stream_set = query.stream_set;
-        Shape { left: layout(true), right: layout(false), form, stream_set, members, names: OnceLock::new() }
+        let (left, right, stream_set, is_reflexive) =
+            (layout(true), layout(false), query.stream_set, query.key.is_reflexive);
+        Shape { left, right, form, stream_set, is_reflexive, members, names: OnceLock::new() }
     }
 
     /// The longest window.
     pub(super) fn longest(&self) -> i64 {
         !self.members.corners(0).0[WINDOW]
+    }
+
+    /// The smallest lower bound.
+    pub(super) fn lowest(&self) -> i64 {
+        self.members.corners(0).0[LOWER]
     }
 
     /// Whether a member was there at a version.
@@ -122,8 +130,10 @@ pub struct TimedReaders {
     pub(super) requests: BTreeSet<Read>,
     /// The longest window.
     pub longest: i64,
+    /// How far the windows of the absences reach back; None if no earlier document matters to any of them.
+    look_back: Option<i64>,
     /// Whether any is a `NEXT`.
-    has_next: bool,
+    pub(super) has_next: bool,
     /// How many of the source's queries with bounds are among them.
     bounded: usize,
 }
@@ -141,9 +151,12 @@ impl TimedReaders {
             let key = &query.key;
             readers.longest = readers.longest.max(key.window);
             readers.has_next |= key.kind == OperatorKind::Next;
+            if key.kind == OperatorKind::Absence && !key.is_reflexive && key.lower <= LATER {
+                readers.look_back = readers.look_back.max(Some(key.look_back().unwrap_or(0)));
+            }
             let dimensions: Vec<Dimension> = key.bounds.iter().map(|bound| bound.dimension).collect();
             let form = key.condition.as_ref().map(|condition| &condition.form);
-            let shape = (key.left, Awaited::by(key), &key.edges, &key.outputs, dimensions, form);
+            let shape = (key.left, Awaited::by(key), &key.edges, &key.outputs, dimensions, form, key.is_reflexive);
             let number = *numbers.entry(shape).or_insert_with(|| {
                 for (is_left, _) in
                     [(false, Some(key.right)), (true, key.left)].iter().filter(|of| of.1 == Some(source))
@@ -171,6 +184,16 @@ impl TimedReaders {
             readers.shapes.entry(awaited).or_default().push(Shape::new(population, members));
         }
         readers
+    }
+
+    /// How much earlier than a request a reply may be, and still answer the request or make its absence uncertain.
+    pub(in crate::join) fn look_back(&self, grace: i64) -> Option<i64> {
+        self.look_back.map(|own| own.max(grace))
+    }
+
+    /// Whether a tuple of the source is a reply, or may be the twin of one among so many tuples of its document.
+    pub(in crate::join) fn concerns_requests(&self, tuples: usize) -> bool {
+        !self.requests.is_empty() || (self.look_back.is_some() && tuples > 1)
     }
 
     /// Whether the tuples of the source are requests: left sides of absences.

@@ -13,11 +13,15 @@ const LEAF: usize = 8;
 pub(super) const WINDOW: usize = 0;
 /// The axis of the version since which a query is asked. It never divides a node, since most tuples reach all versions.
 pub(super) const VERSION: usize = 1;
+/// The axis of the lower bound of the window, which a gap reaches.
+pub(super) const LOWER: usize = 2;
+/// The first axis of the thresholds.
+pub(super) const BOUNDS: usize = 3;
 
 /// A coordinate for each axis. It *reaches* the points that have no larger coordinate.
-pub(super) type Point = SmallVec<[i64; 6]>;
+pub(super) type Point = SmallVec<[i64; 8]>;
 
-fn reaches(limits: &[i64], point: &[i64]) -> bool {
+pub(super) fn reaches(limits: &[i64], point: &[i64]) -> bool {
     point.iter().zip(limits).all(|(own, limit)| own <= limit)
 }
 

@@ -25,7 +25,7 @@ const ENTRY_BYTES: usize = 48;
 /// What a new watch takes, with its timer.
 pub(super) const WATCH_BYTES: usize = size_of::<Watch>() + ENTRY_BYTES + TIMER_BYTES;
 
-/// A right tuple that settles some query of a watch.
+/// A right tuple that settles some query of a watch or is a near miss, or a [twin](crate::join::twins) of such a tuple.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Partner {
     pub(super) tuple: TupleId,

@@ -11,7 +11,7 @@ mod trial;
 use super::buckets::{Serial, serial_reason};
 use super::parts::{OperandId, Reading, SourceId, SourceKind};
 use super::population::Population;
-use super::query::{QueryKey, Subscription};
+use super::query::{LATER, QueryKey, Subscription};
 use super::time::duration;
 use super::totals::Judgement;
 use super::witnesses::{Published, Witnesses, witnesses};
@@ -168,8 +168,9 @@ impl Work<'_, '_> {
         }
         let mut lines = vec![self.block(0, first.left.unwrap_or(first.right))];
         let has_rows = is_given
-            && (parsed.operators.iter().zip(0..))
-                .any(|(operator, place)| operator.condition.is_some() || self.query(place).key.needs_time());
+            && (parsed.operators.iter().zip(0..)).any(|(own, place)| {
+                own.condition.is_some() || own.lower_us.is_some() || self.query(place).key.needs_time()
+            });
         let mut rows: Vec<Row<'_>> =
             if has_rows { self.choices(0, 0).into_iter().map(|choice| vec![choice]).collect() } else { Vec::new() };
         for (place, parsed) in parsed.operators.iter().enumerate() {
@@ -230,8 +231,9 @@ impl Work<'_, '_> {
     }
 
     fn window(&self, place: usize) -> String {
-        let window = self.query(place).key.window;
-        if window == i64::MAX { "INF".to_owned() } else { duration(window) }
+        let QueryKey { lower, window, .. } = self.query(place).key;
+        let upper = if window == i64::MAX { "INF".to_owned() } else { duration(window) };
+        if lower == LATER { upper } else { format!("{} TO {upper}", duration(lower)) }
     }
 
     fn time(&self, place: usize) -> Line {
@@ -242,7 +244,11 @@ impl Work<'_, '_> {
         }
         let before = self.documents[..=place].iter().map(|candidate| candidate.time).max().unwrap_or_default();
         let apart = self.documents[place + 1].time.saturating_sub(before);
-        let wanted = if key.kind == OperatorKind::Join { "|t1 - t2| <= T" } else { "0 < t2 - t1 <= T" };
+        let wanted = match (key.kind, key.lower) {
+            (OperatorKind::Join, _) => "|t1 - t2| <= T".to_owned(),
+            (_, LATER) => "0 < t2 - t1 <= T".to_owned(),
+            (_, lower) => format!("{} <= t2 - t1 <= T", duration(lower)),
+        };
         Line::new(0, text, is_in_time(key, apart), format!("{wanted}; t2 - t1 = {}", duration(apart)))
     }
 
@@ -295,7 +301,11 @@ impl Work<'_, '_> {
 
 /// Whether a right document that comes `gap` later than the left side is within the window of an operator.
 fn is_in_time(key: &QueryKey, gap: i64) -> bool {
-    if key.kind == OperatorKind::Join { gap.saturating_abs() <= key.window } else { 0 < gap && gap <= key.window }
+    if key.kind == OperatorKind::Join {
+        gap.saturating_abs() <= key.window
+    } else {
+        (key.lower..=key.window).contains(&gap)
+    }
 }
 
 /// The beginning of a value, in quotation marks.

@@ -3,6 +3,7 @@
 use super::choices::{Choice, Read, Row};
 use super::{Line, Work, is_in_time, listed, quoted};
 use crate::join::conditions::Expression;
+use crate::join::query::LATER;
 use crate::join::time::{duration, written};
 use crate::join::values::whole_texts;
 use crate::readings::{number_advice, numeric_references};
@@ -16,6 +17,8 @@ use std::rc::Rc;
 const SHOWN: usize = 10;
 /// What it costs to keep a pair, for each of its blocks.
 const PAIR: u64 = 5;
+
+const TWIN: &str = "it is not later, and matches the left block with the same key";
 
 /// A choice for the blocks left of an operator, and a choice for the block right of it.
 #[derive(Clone, Copy)]
@@ -51,6 +54,9 @@ impl<'o> Operator<'o, '_, '_> {
                 Some((left, right)) => Line::new(1, text, !pairs.is_empty(), self.values(Pair { left, right })),
                 None => Line::unjudged(1, text, "not evaluated, because no pair of nodes comes this far"),
             });
+        }
+        if !pairs.is_empty() && pairs.iter().all(|(left, right)| self.has_twin(Pair { left, right })) {
+            lines.push(Line::new(1, "a partner".to_owned(), false, TWIN.to_owned()));
         }
         pairs.retain(|(left, right)| self.is_in_time(Pair { left, right }));
         pairs.into_iter().map(|(left, right)| left.iter().chain([right]).cloned().collect()).collect()
@@ -149,8 +155,11 @@ impl<'o> Operator<'o, '_, '_> {
             let keys = rights.iter().map(|right| key_text(operands().map(|id| self.work.read(right, id))));
             return format!("it has the key {}", listed(keys));
         };
+        let lower = self.work.query(self.place).key.lower;
         match self.gap(pair) {
-            gap if gap <= 0 => format!("it is not later: t2 - t1 = {}", duration(gap)),
+            gap if gap <= 0 && lower == LATER => format!("it is not later: t2 - t1 = {}", duration(gap)),
+            gap if gap < lower => format!("it is before the lower bound: t2 - t1 = {}", duration(gap)),
+            _ if self.has_twin(pair) => TWIN.to_owned(),
             gap if gap > self.work.query(self.place).key.window => {
                 format!("it comes after the deadline: t2 - t1 = {}", duration(gap))
             }
@@ -163,7 +172,17 @@ impl<'o> Operator<'o, '_, '_> {
     }
 
     fn is_in_time(&self, pair: Pair<'_>) -> bool {
-        is_in_time(&self.work.query(self.place).key, self.gap(pair))
+        is_in_time(&self.work.query(self.place).key, self.gap(pair)) && !self.has_twin(pair)
+    }
+
+    /// Whether the right document is not later, and is left of the operator too, with the same key.
+    fn has_twin(&self, pair: Pair<'_>) -> bool {
+        let (work, document) = (self.work, pair.right.document);
+        let is_twin = |own: &Rc<Choice<'_>>| self.has_keys(Pair { left: &[own.clone()].into_iter().collect(), ..pair });
+        work.query(self.place).key.lower <= 0
+            && self.gap(pair) <= 0
+            && (pair.left.iter().any(|own| own.document == document)
+                || (self.place == 0 && work.choices(0, document).iter().any(is_twin)))
     }
 
     fn has_keys(&self, pair: Pair<'_>) -> bool {

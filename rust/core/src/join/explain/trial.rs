@@ -27,6 +27,7 @@ pub(super) struct Trial {
 pub(super) fn trial(alone: &Population, subscription: &Subscription, documents: &[GivenDocument<'_>]) -> Trial {
     let mut state = State::new(Settings {
         lateness_us: i64::MAX,
+        grace_us: 0,
         has_clock: false,
         ahead_us: 0,
         ahead_us_by_stream: BTreeMap::new(),

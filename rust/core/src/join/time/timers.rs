@@ -3,7 +3,6 @@
 use super::Queues;
 use crate::join::stream_sets::StreamSetId;
 use std::collections::BTreeSet;
-use std::ops::Bound::{Excluded, Unbounded};
 
 /// The highest bit of [`Timer::order`] and of [`Timer::task`].
 const FLAG: u32 = 1 << 31;
@@ -47,11 +46,6 @@ impl Timer {
             (_, 0) => Task::Absence(self.task),
             _ => Task::Total(self.task & !FLAG),
         }
-    }
-
-    /// Whether only the numbers of their tasks order two timers.
-    pub(in crate::join) fn ties_with(self, other: Timer) -> bool {
-        (self.due, self.order) == (other.due, other.order)
     }
 }
 
@@ -145,9 +139,9 @@ impl Timers {
         self.queues.iter().flat_map(move |(set, queue)| queue.range(from..to).map(move |timer| (set, *timer)))
     }
 
-    /// The timer of a stream set that follows a timer, which need not be set.
-    pub(in crate::join) fn after(&self, set: StreamSetId, timer: Timer) -> Option<Timer> {
-        self.queues.of(set)?.range((Excluded(timer), Unbounded)).next().copied()
+    /// The first timer of a stream set that differs from a timer only in its task. That timer need not be set.
+    pub(in crate::join) fn first_tie(&self, set: StreamSetId, timer: Timer) -> Option<Timer> {
+        self.queues.of(set)?.range(Timer { task: 0, ..timer }..=Timer { task: u32::MAX, ..timer }).next().copied()
     }
 
     /// Frees the queues of the stream sets that have no timer.

@@ -70,6 +70,7 @@ fn found(step: &Step<'_>, key: &str, crossed: &[Crossed]) -> Vec<Found> {
             crossing: Some(crossing.clone()),
             key: Box::default(),
             uncertainty: None,
+            only_for: None,
         }
     });
     found.collect()

@@ -1,0 +1,71 @@
+"""Ties on random scenarios: each rule against a query that says the same in other words."""
+
+from collections import Counter, defaultdict
+from dataclasses import replace
+from datetime import timedelta
+
+from sardonyx import Broker
+from tests.property.profiles import SEED, rounds
+from tests.support.drivers import join_runs
+from tests.support.generators.join_text import to_text
+from tests.support.generators.joins_over_time import for_each_witness, reports_pauses, scenario_over_time
+from tests.support.oracles.join_queries import Subscription
+from tests.support.oracles.join_reader import read
+
+
+def notifications(made, subscription, query, grace_us=0):
+    """What a query notifies of all documents, under the id of a subscription."""
+    settings = join_runs.settings(made.lateness_us, threads=1)
+    joins = settings.joins.model_copy(update={"grace": timedelta(microseconds=grace_us)})
+    broker = Broker(settings.model_copy(update={"joins": joins}))
+    join_runs.register(broker, join_runs.subscribed(subscription, to_text(replace(query, publish=None))))
+    found = []
+    for action in made.actions:
+        found += broker.publish_many(list(map(join_runs.document, action.messages)), together=made.together)
+    return [*found, *broker.advance(join_runs.timestamp(10**17))]
+
+
+@rounds(60, 2000)
+def test_an_absence_is_uncertain_if_minus_grace_would_have_prevented_it(count):
+    met = Counter()
+    for seed in range(SEED, SEED + count):
+        made = scenario_over_time(seed)
+        times = sorted({each.timestamp_us for each in made.messages})
+        grace_us = times[min(seed % 3, len(times) - 1)] - times[0] if times else 0
+        for subscription in (each.subscription for each in made.actions if each.subscription):
+            if not (query := subscription.query).is_absence or ((last := query.operators[-1]).lower_us or 0) > 1:
+                continue
+            wider = replace(last, lower_us=min(-grace_us, last.lower_us or 0))
+            certain = notifications(made, subscription, replace(query, operators=(*query.operators[:-1], wider)))
+            found = notifications(made, subscription, query, grace_us)
+            ids = {each.notification_id for each in found if each.uncertainty is None}
+            assert ids == {each.notification_id for each in certain}, (seed, to_text(query))
+            met.update(each.uncertainty for each in found)
+    assert met[None] > count < 10 * met["tie"], met
+
+
+PAUSES = (
+    "/*[id->a] NOT FOLLOWED BY{a = b, 1 s} /*[id->b]",
+    "/*[.//id->a][n->p] NOT FOLLOWED BY{a = b, 1 s} /*[.//id->b][n->q]",
+    "//line[id->a][n->p] NOT FOLLOWED BY{a = b AND p = q, 1 s} //line[id->b][n->q]",
+    "//*[n > 1][id->a] NOT FOLLOWED BY{a = b, 1 s} //*[n > 1][id->b]",
+)
+
+
+@rounds(40, 2000)
+def test_a_pause_notifies_once_under_the_smallest_id(count):
+    spared = 0
+    for seed in range(SEED, SEED + 2 * count, 2):
+        made, query = scenario_over_time(seed), read(PAUSES[seed // 2 % len(PAUSES)])
+        operator = replace(query.operators[0], window_us=made.lateness_us + seed % 3)
+        subscription = Subscription("silent", replace(query, operators=(operator,)))
+        assert reports_pauses(subscription)
+        witnesses = defaultdict(list)
+        for each in notifications(made, subscription, for_each_witness(subscription)):
+            witnesses[each.due, each.key].append(each.notification_id)
+        if any(None in key for _, key in witnesses):
+            continue  # long keys cannot be told apart
+        found = [each.notification_id for each in notifications(made, subscription, subscription.query)]
+        assert sorted(found) == sorted(map(min, witnesses.values())), seed
+        spared += sum(map(len, witnesses.values())) - len(found)
+    assert spared > count

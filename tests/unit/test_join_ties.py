@@ -1,0 +1,142 @@
+"""Equal timestamps: windows with a lower bound, uncertain notifications, warnings, and pauses."""
+
+from datetime import UTC, datetime, timedelta
+
+import pytest
+
+from sardonyx import Broker, BrokerSettings, Document, JoinSettings
+from sardonyx.errors import SardonyxError
+
+START = datetime(2026, 5, 1, tzinfo=UTC)
+END = START + timedelta(days=1)
+UNANSWERED = "/request[id->a] NOT FOLLOWED BY{{a = b, {}}} /reply[id->b]"
+ANSWERED = UNANSWERED.replace("NOT ", "")
+SILENT = "/beat[id->a] NOT FOLLOWED BY{{a = b, {}}} /beat[id->b]"
+CHANGED = "/state[id->a][is->p] NEXT{a = b WHERE p != q, 1 h} /state[id->b][is->q]"
+
+
+def joining(query, lateness="5 min", **settings):
+    broker = Broker(BrokerSettings(joins=JoinSettings(lateness=lateness, **settings)))
+    broker.register("j", query, language="xscl")
+    return broker
+
+
+def event(name, second, more="", number=0, key=7):
+    xml = f"<{name}><id>{key}</id>{more}</{name}>"
+    return Document(f"{name}{second}-{number}", xml, timestamp=START + timedelta(seconds=second))
+
+
+def played(query, *documents, **settings):
+    broker = joining(query, **settings)
+    return [*broker.publish_many(documents), *broker.advance(END)]
+
+
+@pytest.mark.parametrize("order", [1, -1])
+@pytest.mark.parametrize(
+    ("window", "gap", "is_partner"),
+    [
+        ("1 h", 0, False),
+        ("0 s TO 1 h", 0, True),
+        ("0 TO 3600", 0, True),
+        ("PT0S to PT1H", -1, False),
+        ("-1 min TO 1 h", -60, True),
+        ("-PT1M TO 1 h", -61, False),
+        ("-1 min TO 0 s", 1, False),
+        ("1 min TO 2 min", 59, False),
+        ("1 min TO 2 min", 60, True),
+        ("1 min TO 2 min", 120, True),
+    ],
+)
+def test_a_lower_bound_is_included(window, gap, is_partner, order):
+    documents = [event("request", 100), event("reply", 100 + gap)][::order]
+    assert len(played(ANSWERED.format(window), *documents)) == is_partner
+    assert len(played(UNANSWERED.format(window), *documents)) == (not is_partner)
+
+
+def test_a_reply_that_overtook_is_kept_without_lateness(tmp_path):
+    query = UNANSWERED.format("-1 min TO 1 h")
+    first, second = joining(query, "0 s"), joining(query, "0 s")
+    first.publish_many([event("reply", 0), event("other", 60)])
+    first.save_state(tmp_path / "state")
+    second.restore_state(tmp_path / "state")
+    assert [*second.publish(event("request", 60)), *second.advance(END)] == []
+
+
+@pytest.mark.parametrize(
+    ("query", "message"),
+    [
+        ("/a->x JOIN{x = y, 0 s TO 1 h} /b->y", "only the windows of FOLLOWED BY and NOT FOLLOWED BY"),
+        ("/a->x NEXT{x = y, 0 s TO 1 h} /b->y", "only the windows of FOLLOWED BY and NOT FOLLOWED BY"),
+        ("/a->x GROUP{x, 0 s TO 1 h} HAVING count() > 1", "only the windows of FOLLOWED BY and NOT FOLLOWED BY"),
+        (ANSWERED.format("2 h TO 1 h"), "is after its end"),
+        (ANSWERED.format("-INF TO 1 h"), "must be finite"),
+        (ANSWERED.format("-2 h TO -1 h"), "can not be negative"),
+        (UNANSWERED.format("0 s TO INF"), "give a finite window"),
+    ],
+)
+def test_wrong_lower_bounds_are_refused(query, message):
+    with pytest.raises(SardonyxError, match=message):
+        joining(query)
+
+
+def test_heartbeats_do_not_answer_each_other():
+    found = played(SILENT.format("-1 min TO 1 h"), event("beat", 0), event("beat", 5), event("beat", 5, number=1))
+    assert [(each.due, each.uncertainty) for each in found] == [(START + timedelta(seconds=3605), None)]
+
+
+@pytest.mark.parametrize(("level", "absences"), [(2, 0), (4, 2)])
+def test_only_a_document_that_passes_the_left_threshold_is_no_partner(level, absences):
+    query = "/m[v > 3][id->a] NOT FOLLOWED BY{a = b, 0 s TO 1 h} /m[v < 5][id->b]"
+    broker = joining(query)
+    broker.register("looser", query.replace("> 3", "> 0"), language="xscl")
+    broker.publish_many([event("m", 0, "<v>9</v>"), event("m", 0, f"<v>{level}</v>", number=1)])
+    assert sum(each.subscription_id == "j" for each in broker.advance(END)) == absences
+
+
+@pytest.mark.parametrize(("gap", "uncertainty"), [(0, "tie"), (-10, "tie"), (-11, None), (3601, None)])
+def test_an_absence_just_after_its_reply_is_uncertain(gap, uncertainty):
+    documents = sorted([event("reply", 100 + gap), event("request", 100)], key=lambda each: each.timestamp)
+    (found,) = played(UNANSWERED.format("1 h"), *documents, lateness="0 s")
+    assert found.uncertainty == uncertainty
+
+
+def test_next_pairs_whose_partners_tie_are_uncertain():
+    states = [(0, "new"), (1, "paid"), (1, "packed"), (2, "sent")]
+    found = played(CHANGED, *(event("state", at, f"<is>{name}</is>", name) for at, name in states))
+    assert {each.documents: each.uncertainty for each in found} == {
+        ("state0-new", "state1-paid"): "tie",
+        ("state0-new", "state1-packed"): "tie",
+        ("state1-paid", "state2-sent"): None,
+        ("state1-packed", "state2-sent"): None,
+    }
+
+
+@pytest.mark.parametrize("order", [1, -1])
+@pytest.mark.parametrize(
+    ("query", "warnings"),
+    [
+        (ANSWERED.format("1 h"), 1),
+        (ANSWERED.format("1 h").replace("FOLLOWED BY", "NEXT"), 1),
+        (ANSWERED.format("1 h").replace("a = b", "a = b WHERE a > 1"), 1),
+        (ANSWERED.format("1 h").replace("request[", "request[id > 1]["), 1),
+        (ANSWERED.format("1 h") + " JOIN{b = c, 1 h} /paid[id->c]", 1),
+        (ANSWERED.format("1 h").replace("a = b", "a = b WHERE a > 100"), 0),
+        (ANSWERED.format("0 s TO 1 h"), 0),
+    ],
+)
+def test_a_pair_that_a_tie_prevented_is_warned_of_once(query, warnings, order, caplog):
+    pairs = ([event("request", at, key=at), event("reply", at, key=at)][::order] for at in range(2, 5))
+    played(query, *(each for pair in pairs for each in pair), lateness="0 s")
+    assert sum("equal timestamps" in each and "'j'" in each for each in caplog.messages) == warnings
+
+
+@pytest.mark.parametrize("state_bytes", [2**30, 400_000], ids=["plain", "packed"])
+def test_one_pause_notifies_once(state_bytes):
+    broker = joining(SILENT.format("1 h"), "0 s", state_bytes=state_bytes)
+    beats = [event("beat", 0, number=f"{key}-{n}", key=key) for n in range(20) for key in range(20)]
+    assert not broker.publish_many([*beats, event("other", 1)]).dead_letters
+    assert broker.joins.pending("j", 0)[0] == 20
+    keys = []
+    while len(step := broker.joins.advance(2**62, 0, limit=1).notifications):
+        keys += step["key"].to_pylist()
+    assert sorted(keys) == sorted([str(key)] for key in range(20))
