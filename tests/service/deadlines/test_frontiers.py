@@ -111,7 +111,8 @@ def test_a_reply_counts_that_has_overtaken_its_request(past, tenant, is_failing,
     shop.poll(undated(order(1)), undated(order(2)))
     past.idle(72 + GRACE, shop.poll)
     assert [(name, outages) for name, _, outages in certain(past)] == [("o1", ())]
-    send(past, ship(8, 0))  # the replies before it have been kept for `grace`
+    for name in (8, 9):  # the replies within `grace` of the watermark have been kept
+        send(past, ship(name, 0))
     assert past.service.stages.publishing.deadlines.broker(past.account.scope.prefix).stats()["join_state_units"] < 3
 
 

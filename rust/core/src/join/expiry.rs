@@ -75,7 +75,7 @@ impl State {
 
     /// Moves the watermarks to their targets, and frees what they have passed. The timers before the targets have fired.
     pub(super) fn move_watermarks(&mut self) {
-        let moved = self.watermarks.commit(|set| self.timers.first_of(set).map(|timer| timer.due));
+        let moved = self.watermarks.commit(|watermarks, set| self.watches.open_from(&self.timers, watermarks, set));
         for slot in moved.streams {
             self.seen.expire(slot, self.watermarks.remembered_from(slot));
             self.expire_tuples(slot, self.watermarks.slowest_reader(slot).unwrap_or(i64::MAX));

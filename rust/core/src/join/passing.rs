@@ -180,7 +180,9 @@ impl State {
             }
         };
         // An earlier timer upstream may still publish a partner.
-        let is_earlier = |id: &StreamSetId| self.timers.first_of(*id).is_some_and(|other| other.due < timer.due);
+        let is_earlier = |id: &StreamSetId| {
+            self.watches.open_from(&self.timers, &self.watermarks, *id).is_some_and(|due| due < timer.due)
+        };
         (until.fires(timer) && !set.upstream.iter().any(is_earlier)).then_some(Due {
             timer,
             set: set.id,

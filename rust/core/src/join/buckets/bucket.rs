@@ -486,7 +486,7 @@ fn moved(before: &Watermarks, mut clocks: Vec<(i64, Option<&str>)>, is_table: bo
         after.observe_everywhere(latest);
     }
     let moved = after.aim();
-    after.commit(|_| None);
+    after.commit(|_, _| None);
     let others = after.passed_everywhere(latest, moved);
     (after, Some(others))
 }

@@ -13,13 +13,13 @@ use crate::index::bytes::{self, Reader, Writer};
 use crate::join::doubts::of_definition;
 use crate::join::flows::{Read, reads};
 use crate::join::names::Names;
-use crate::join::parts::OperandId;
+use crate::join::parts::{OperandId, SourceId};
 use crate::join::population::Population;
 use crate::join::state::State;
 use crate::join::stream_sets::StreamSetId;
 use crate::join::tuple::Tuple;
 use crate::join::values::{TupleId, ValueId};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
@@ -52,14 +52,16 @@ pub struct Frontiers {
     /// Whether the state has absences, and a runner that tells it of sources.
     pub(in crate::join) is_used: bool,
     all: Vec<Frontier>,
-    /// The replies, each with the timestamp from which no request is concerned with it. Each is pinned.
-    replies: BTreeSet<(i64, TupleId)>,
+    /// By source, the replies, each with the timestamp from which no request is concerned with it. Each is pinned.
+    replies: BTreeMap<SourceId, BTreeSet<(i64, TupleId)>>,
     by_value: BTreeSet<(ValueId, i64, TupleId)>,
     bytes: usize,
     /// The timestamp of the newest reply that may have overtaken its request, and for which there was no room.
     forgotten: Option<i64>,
     /// All replies with a later timestamp are kept. None while no late request is expected.
     kept_since: Option<i64>,
+    /// For the requests of some streams, replies are kept only after a later time.
+    kept_for: BTreeMap<Read, i64>,
     /// After downtime: until when publishers may repeat documents.
     retried_until: Option<i64>,
 }
@@ -80,14 +82,19 @@ impl Frontiers {
         !self.all.is_empty() || self.kept_since.is_some()
     }
 
-    /// Whether all replies after a timestamp are kept.
-    pub(super) fn has_replies_after(&self, time: i64) -> bool {
-        self.kept_since.is_some_and(|since| since <= time)
+    /// The time after which all replies to the requests of a block's stream are kept.
+    fn kept_after(&self, read: &Read) -> Option<i64> {
+        self.kept_since.map(|since| self.kept_for.get(read).map_or(since, |own| since.max(*own)))
+    }
+
+    /// Whether all replies to a request with a stream and a timestamp are kept.
+    pub(super) fn has_replies_after(&self, stream: Option<&str>, time: i64) -> bool {
+        [None, stream.map(Arc::from)].iter().all(|read| self.kept_after(read).is_some_and(|since| since <= time))
     }
 
     /// Whether a document of a stream with a timestamp is known to be possibly on its way.
     pub(super) fn expects(&self, stream: &str, time: i64) -> bool {
-        self.of(Some(stream)) <= time || (self.retried_until.is_some() && self.has_replies_after(time))
+        self.of(Some(stream)) <= time || (self.retried_until.is_some() && self.has_replies_after(Some(stream), time))
     }
 
     /// The frontiers as a section of a saved state; empty unless they are used.
@@ -104,6 +111,10 @@ impl Frontiers {
                 reach.iter().for_each(|stream| writer.block(stream.as_bytes()));
                 writer.signed(*time);
             }
+            for (stream, since) in &self.kept_for {
+                writer.option(stream.as_deref().map(str::as_bytes), Writer::block);
+                writer.signed(*since);
+            }
         }
         writer
     }
@@ -117,8 +128,20 @@ impl Frontiers {
             let reach = reader.list(|reader| reader.text().map(Arc::<str>::from))?.into_iter().collect();
             Ok(Frontier { stream, reach, time: reader.signed()? })
         })?;
-        Ok(Frontiers { is_used: true, all, forgotten, kept_since, retried_until, ..Frontiers::default() })
+        let mut kept_for = BTreeMap::new();
+        while !reader.is_empty() {
+            kept_for.insert(reader.option(Reader::text)?.map(Arc::from), reader.signed()?);
+        }
+        Ok(Frontiers { is_used: true, all, forgotten, kept_since, kept_for, retried_until, ..Frontiers::default() })
     }
+}
+
+/// The streams of the requests for which the tuples of a source are kept: as their replies, or as twins of their replies.
+fn requests_of(population: &Population, source: SourceId) -> impl Iterator<Item = Read> {
+    let readers = population.timed_readers(source);
+    let own = readers.filter(|readers| readers.opens_absences() && readers.look_back(0).is_some());
+    let awaiting = readers.into_iter().flat_map(|readers| readers.requests.iter().cloned());
+    awaiting.chain(own.into_iter().flat_map(move |_| reads(population, [source])))
 }
 
 impl State {
@@ -173,15 +196,26 @@ impl State {
         let unread = all.iter().filter(|own| feeds(own, &requests)).map(|own| own.time.min(watermark));
         let wanted = unread.chain(retried_until.map(|_| i64::MIN)).min();
         // What has been dropped does not come back.
+        let kept_for = requests.iter().filter_map(|read| {
+            let unread =
+                all.iter().filter(|own| own.feeds(read.as_deref())).map(|own| own.time.min(watermark)).min()?;
+            let wanted = retried_until.map_or(unread, |_| i64::MIN);
+            Some((read.clone(), wanted.max(self.frontiers.kept_after(read).unwrap_or(watermark))))
+        });
+        self.frontiers.kept_for = kept_for.collect();
         self.frontiers.kept_since = wanted.map(|wanted| wanted.max(kept_since.unwrap_or(watermark)));
         (self.frontiers.is_used, self.frontiers.all, self.frontiers.retried_until) = (is_used, all, retried_until);
         if kept_since.is_none() && wanted.is_some() {
             self.keep_replies(population);
         }
-        let overtaken = requests.iter().map(|read| self.overtaken_since(read.as_deref(), None));
-        let needed = overtaken.chain(self.frontiers.kept_since).fold(i64::MAX, i64::min);
-        while self.frontiers.replies.first().is_some_and(|(time, _)| *time <= needed) {
-            self.drop_reply();
+        for source in self.frontiers.replies.keys().copied().collect::<Vec<_>>() {
+            let since = |read: Read| {
+                self.overtaken_since(read.as_deref(), None).min(self.frontiers.kept_after(&read).unwrap_or(i64::MAX))
+            };
+            let needed = requests_of(population, source).map(since).fold(i64::MAX, i64::min);
+            while self.frontiers.replies.get(&source).and_then(BTreeSet::first).is_some_and(|(end, _)| *end <= needed) {
+                self.drop_reply(source);
+            }
         }
         self.release_unpinned();
         true
@@ -229,9 +263,10 @@ impl State {
         let tuple = &self.tuples[id];
         let end =
             readers.look_back(self.settings.grace_us).map_or(tuple.time, |own| (tuple.time + 1).saturating_add(own));
+        let is_awaited = |read: Read| self.frontiers.kept_after(&read).is_some_and(|since| since < end);
         let is_needed = readers.concerns_requests(self.documents[tuple.parts[0].document].tuples as usize)
-            && (self.frontiers.has_replies_after(end - 1) || self.may_overtake(population, id));
-        if is_needed && self.frontiers.replies.insert((end, id)) {
+            && (requests_of(population, tuple.source).any(is_awaited) || self.may_overtake(population, id));
+        if is_needed && self.frontiers.replies.entry(tuple.source).or_default().insert((end, id)) {
             self.frontiers.by_value.extend(tuple.cells.iter().map(|cell| (cell.value, tuple.time, id)));
             self.frontiers.bytes += tuple.kept_bytes();
             self.watches.pin(id);
@@ -244,15 +279,17 @@ impl State {
         // Replies that only late requests could need must not fill the state, so they then go faster than they come.
         let share = self.settings.state_bytes / SHARE;
         let mut surplus = if self.memory_bytes() > self.settings.state_bytes - share { 2 } else { 0 };
-        while let Some((time, oldest)) = self.frontiers.replies.first().copied() {
-            if self.frontiers.bytes <= share && (surplus == 0 || self.may_overtake(population, oldest)) {
+        while self.frontiers.bytes > share || surplus > 0 {
+            let firsts = self.frontiers.replies.values().filter_map(BTreeSet::first);
+            let Some((time, oldest)) = firsts.min().copied() else { break };
+            if self.frontiers.bytes <= share && self.may_overtake(population, oldest) {
                 break;
             }
             if self.may_overtake(population, oldest) {
                 self.frontiers.forgotten = self.frontiers.forgotten.max(Some(self.tuples[oldest].time));
             }
             self.frontiers.kept_since = self.frontiers.kept_since.map(|since| since.max(time));
-            self.drop_reply();
+            self.drop_reply(self.tuples[oldest].source);
             surplus = (surplus - 1).max(0);
         }
     }
@@ -267,9 +304,13 @@ impl State {
         }
     }
 
-    /// Lets go of the oldest reply.
-    fn drop_reply(&mut self) {
-        let Some((_, id)) = self.frontiers.replies.pop_first() else { return };
+    /// Lets go of the oldest reply of a source.
+    fn drop_reply(&mut self, source: SourceId) {
+        let Some(replies) = self.frontiers.replies.get_mut(&source) else { return };
+        let Some((_, id)) = replies.pop_first() else { return };
+        if replies.is_empty() {
+            self.frontiers.replies.remove(&source);
+        }
         let time = self.tuples[id].time;
         self.tuples[id].cells.iter().for_each(|cell| _ = self.frontiers.by_value.remove(&(cell.value, time, id)));
         self.frontiers.bytes -= self.tuples[id].kept_bytes();

@@ -90,7 +90,8 @@ impl State {
     /// Whether a late document has a request, and the state has all replies that may have followed it.
     fn may_open_late(&self, population: &Population, arrived: &Arrived<'_>) -> bool {
         let mut readers = arrived.tuples.iter().filter_map(|witness| population.timed_readers(witness.source));
-        readers.any(TimedReaders::opens_absences) && self.frontiers.has_replies_after(arrived.time)
+        readers.any(TimedReaders::opens_absences)
+            && self.frontiers.has_replies_after(arrived.stream.as_deref(), arrived.time)
     }
 
     /// Whether all joins for which a document is late are absences that can use the document all the same.

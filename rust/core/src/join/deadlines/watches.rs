@@ -9,6 +9,7 @@ use crate::join::state::State;
 use crate::join::stream_sets::StreamSetId;
 use crate::join::time::Queues;
 use crate::join::time::timers::{TIMER_BYTES, Task, Timer, Timers};
+use crate::join::time::watermarks::Watermarks;
 use crate::join::tuple::{DocumentId, Tuple};
 use crate::join::values::TupleId;
 use foldhash::fast::FixedState;
@@ -122,6 +123,12 @@ impl Watches {
         let left = std::mem::replace(&mut self.all[id].left, TupleId::MAX);
         self.ids.remove(&(left, self.all[id].awaited));
         self.pins.remove(&left);
+    }
+
+    /// The due time before which a stream set publishes nothing more. Its held timers count until a hold has ended.
+    pub(in crate::join) fn open_from(&self, timers: &Timers, watermarks: &Watermarks, set: StreamSetId) -> Option<i64> {
+        let held = self.held.first_of(set).filter(|_| !watermarks.has_lost_hold(set));
+        timers.first_of(set).into_iter().chain(held).map(|timer| timer.due).min()
     }
 
     /// Whether a watch needs a tuple.

@@ -373,6 +373,11 @@ impl Watermarks {
         if set.hold == i64::MAX { set.hold } else { self.behind(set.hold) }
     }
 
+    /// Whether the input of a stream set that is furthest behind does not hold its watermark.
+    pub fn has_lost_hold(&self, id: StreamSetId) -> bool {
+        self.set(id).is_some_and(|set| set.read < set.hold)
+    }
+
     /// Whether an input of a stream set may still have a document with a timestamp up to `time`.
     pub fn is_unread(&self, id: StreamSetId, time: i64) -> bool {
         !self.progress.is_empty()
@@ -482,12 +487,12 @@ impl Watermarks {
 
     /// Moves the watermarks to their targets, but not past an open timer of a stream set upstream, whose results would
     /// be late. `first_due` gives a stream set's first timer.
-    pub fn commit(&mut self, first_due: impl Fn(StreamSetId) -> Option<i64>) -> Moved {
+    pub fn commit(&mut self, first_due: impl Fn(&Watermarks, StreamSetId) -> Option<i64>) -> Moved {
         let mut moved = Moved::default();
-        for place in self.moving.drain(..) {
+        while let Some(place) = self.moving.pop() {
+            let open = self.sets[place as usize].upstream.iter().filter_map(|id| first_due(self, *id)).min();
             let set = &mut self.sets[place as usize];
             let Some(target) = set.target.take() else { continue };
-            let open = set.upstream.iter().filter_map(|id| first_due(*id)).min();
             let time = open.map_or(target, |due| due.saturating_add(self.lateness).min(target));
             if time.max(set.time) < target && !std::mem::replace(&mut set.is_pending, true) {
                 self.pending.push(place);
