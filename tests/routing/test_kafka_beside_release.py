@@ -15,6 +15,12 @@ RELEASE = "import sys; sys.path.insert(0, {!r}); from sardonyx.cli import main; 
 TITLES = "for $o in /order where $o/@n > {} return <t>{{count($o/item)}}</t>"
 
 
+def reported(worker):
+    """The sites whose progress reaches a site with one neighbour."""
+    (reports,) = worker.control.reports.values()
+    return reports.covered(list(worker.router.sites.neighbours), reports.end)[0].keys()
+
+
 @pytest.mark.soak
 @pytest.mark.timeout(2400)
 @pytest.mark.parametrize(
@@ -75,6 +81,9 @@ def test_a_site_of_the_release_routes_between_new_ones(cluster, tmp_path, releas
             exchange(workers, by_link=aggregates or not is_release)
             behind = set() if has_heartbeats or not is_release else {sites.prefix + "old", sites.prefix + "d"}
             until(lambda stale=behind: workers["a"].control.liveness.stale() == stale, "the expected heartbeats")
+            reporting = {sites.prefix + name for name in (("b",) if is_release else ("b", "old", "d"))}
+            if has_heartbeats:  # an earlier release than that leaves the last heartbeat in place
+                until(lambda roots=reporting: reported(workers["a"]) == roots, "only new sites hold joins")
             process.send_signal(signal.SIGINT)
             assert process.wait(120) == 0, sites.errors()
     assert "ERROR" not in (tmp_path / "errors").read_text()

@@ -25,8 +25,5 @@ KNOWN_FAULTS = {
     ("prefilter", "outages"): UPSTREAM,
     ("prefilter", "derived_streams"): DERIVED,
     ("prefilter", "marked_ties"): MARKED_TIE,
-    ("site", "batches"): PROGRESS,
-    ("site", "backlogs"): PROGRESS,
-    ("site", "outages"): UPSTREAM,
     ("site", "marked_ties"): MARKED_TIE,
 }

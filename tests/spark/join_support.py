@@ -27,7 +27,8 @@ from sardonyx.spark.column.task import WitnessTask
 from sardonyx.spark.joins import state as join_state
 from sardonyx.spark.joins.rows import joined_rows
 from sardonyx.spark.joins.state import DurableJoins, oldest_batch
-from sardonyx.spark.schemas import JOINED, arrow_type
+from sardonyx.spark.joins.timing import Timing
+from sardonyx.spark.schemas import JOINED, WITNESSES, arrow_type
 from sardonyx.spark.worker import IndexReference
 
 LIMITS = Limits()
@@ -154,7 +155,7 @@ class Driver:
     def publish(self, broker: Broker) -> None:
         publish_generation(broker, self.store)
 
-    def batch(self, number: int, documents: pa.RecordBatch) -> None:
+    def batch(self, number: int, documents: pa.RecordBatch, timing: Timing | None = None) -> None:
         generation = pin(self.store, self.checkpoint, number)
         if not generation.joins and oldest_batch(self.checkpoint) is None:
             self.told.rows[number] = pa.schema(list(arrow_type(JOINED))).empty_table()
@@ -163,13 +164,16 @@ class Driver:
         task = WitnessTask(index, {"cost_limit": LIMITS.cost_limit, **self.settings.for_core()}, self.now_us)
         columns = [documents[name] for name in ("payload", "document_id", "stream", "timestamp")]
         columns.append(pa.nulls(documents.num_rows, pa.string()))
-        parts = pa.chunked_array(list(task([tuple(columns)]))).combine_chunks()
+        parts = pa.chunked_array(list(task([tuple(columns)])), arrow_type(WITNESSES)).combine_chunks()
         found = dict(zip(("timestamp_us", "witnesses", "errors"), parts.flatten(), strict=True))
         rows = pa.table({"document_id": documents["document_id"], "stream": documents["stream"], **found})
-        assert pc.sum(pc.list_value_length(rows["errors"])).as_py() == 0
-        engine, witnesses, output, _ = self.joins.join(number, generation, self.now_us, rows)
+        assert pc.sum(pc.list_value_length(rows["errors"]), min_count=0).as_py() == 0
+        joined = self.joins.join(number, generation, self.now_us, rows, timing or Timing())
+        output, ids = joined.output, joined.witnesses["document_id"].combine_chunks()
         self.told.rows[number] = pa.Table.from_batches(
-            joined_rows(engine.index, witnesses["document_id"].combine_chunks(), output, NotificationIds(), self.now_us)
+            batch
+            for each in (output, *joined.advanced)
+            for batch in joined_rows(joined.engine.index, ids, each, NotificationIds(), self.now_us)
         )
         self.told.repetitions[number] = output.repetitions
         unpin(self.checkpoint, oldest_batch(self.checkpoint) or 0)

@@ -222,3 +222,46 @@ def test_a_killed_driver_reports_each_absence_under_one_id_and_none_falsely(tmp_
     assert first == second
     assert Counter(map(tuple, rows)) == Counter(map(tuple, replayed)) == wanted
     assert len(wanted) == 3
+
+
+@pytest.mark.parametrize(("joins_on", "trigger"), [("driver", "available_now"), ("driver", 0.1), ("executors", 0.1)])
+def test_a_backlog_of_files_makes_nothing_late_and_fires_nothing_early(spark, tmp_path, joins_on, trigger):
+    """The file that is read first has the latest document, and the replies are read last."""
+    if joins_on == "executors" and SPARK < (4, 0):
+        pytest.skip("needs Spark 4.0")
+    batches = [documents("order", [9], 60_000), ORDERS, SHIPS]
+    add_files(tmp_path / "in", *batches)
+    (oracle := Oracle(SETTINGS)).change(SUBSCRIPTIONS)
+    publish_generation(oracle.broker, tmp_path / "g")
+    found = Counter()
+    each = match_each_batch(
+        tmp_path / "g", tmp_path / "state", lambda *_: None, **COLUMNS, timestamp=sf.timestamp_micros("timestamp"),
+        write_joined=lambda joined, _: found.update(collected(joined)), joins=JoinSettings(grace="1 h"),
+        joins_on=joins_on,
+    )  # fmt: skip
+    source = spark.readStream.schema(SCHEMA).option("maxFilesPerTrigger", 1).parquet(str(tmp_path / "in"))
+    when = {"availableNow": True} if trigger == "available_now" else {"processingTime": "100 milliseconds"}
+    with configured(spark, STATE_STORE | {"spark.sql.shuffle.partitions": "1"}):
+        query = each.attach(source).trigger(**when).start()
+    try:
+        query.processAllAvailable()
+    finally:
+        query.stop()
+    assert found == oracle.publish([document for batch in batches for document in batch])
+    assert Counter(row[1] for row in found) == {"unshipped": 3, "too few": 4, "changed": 4, "sum": 3}
+
+
+def test_a_source_that_does_not_show_its_backlog_is_warned_of_once(spark, tmp_path, caplog):
+    (oracle := Oracle(SETTINGS)).change(SUBSCRIPTIONS[2:3])
+    publish_generation(oracle.broker, tmp_path / "g")
+    batches = []
+    each = match_each_batch(
+        tmp_path / "g", tmp_path / "state", lambda _, batch_id: batches.append(batch_id), payload=sf.lit("<a/>"),
+        document_id="value", timestamp="timestamp", write_joined=lambda *_: None,
+    )  # fmt: skip
+    query = each.attach(spark.readStream.format("rate-micro-batch").option("rowsPerBatch", 1).load()).start()
+    try:
+        wait_until(lambda: len(batches) > 1 or not query.isActive, 120, "two batches")
+    finally:
+        query.stop()
+    assert caplog.text.count("limits its batches and does not show what it leaves") == 1

@@ -39,8 +39,8 @@ def test_late_files_are_explained(spark, tmp_path, caplog):
     for modified_s, (name, content) in enumerate([("ship.xml", SHIP), ("order.xml", ORDER)], 1):
         drop(tmp_path / "in", name, content)
         os.utime(tmp_path / "in" / name, (modified_s, modified_s))
-    source = {"stream": "shop", "options": {"maxFilesPerTrigger": 1}}
-    assert run(spark, tmp_path, source, joins=DECLARED, checkpoint=f"{tmp_path}/state") == [(None, "late_document")]
+        rows = run(spark, tmp_path, {"stream": "shop"}, joins=DECLARED, checkpoint=f"{tmp_path}/state")
+    assert rows == [(None, "late_document")]
     (warning,) = [each.message for each in caplog.records if each.name == "sardonyx"]
     assert warning.startswith("batch 1: 1 late document joins nothing")
     assert "joins.lateness" in warning

@@ -125,9 +125,6 @@ def test_columns_of_other_formats_streams_and_timestamps(spark, folder):
         {"key": "x", "xml": "<ship", "topic": "S", "at": "2026-05-01T12:00:09Z"},
         {"key": 5, "xml": "<order/>", "topic": "S", "at": "yesterday"},
     ]
-    for number, line in enumerate(lines):
-        drop(folder / "in", f"{number}.json", json.dumps(line) + "\n")
-        os.utime(folder / "in" / f"{number}.json", (1_700_000_000 + number,) * 2)
     subscriptions = [
         {"id": "orders", "query": "/order", "stream": "S"},
         {"id": "shipped", "language": "xscl",
@@ -139,7 +136,11 @@ def test_columns_of_other_formats_streams_and_timestamps(spark, folder):
               "stream_column": "topic", "timestamp": "at", "options": {"maxFilesPerTrigger": "1"}}  # fmt: skip
     changes = {"source": source, "subscriptions": str(folder / "subscriptions.jsonl"), "joins": JoinSettings()}
     reports: list[BatchReport] = []
-    run_pipeline(settings(folder, **changes), reports.append, spark)
+    for number, line in enumerate(lines):
+        drop(folder / "in", f"{number}.json", json.dumps(line) + "\n")
+        os.utime(folder / "in" / f"{number}.json", (1_700_000_000 + number,) * 2)
+        if number in (1, 4):  # a file is late only after those of an earlier listing
+            run_pipeline(settings(folder, **changes), reports.append, spark)
     rows = spark.read.parquet(str(folder / "out")).collect()
     assert sorted((row.subscription_id or "", row.document_ids, row.error and row.error.kind) for row in rows) == [
         ("", None, "late_document"),

@@ -28,7 +28,7 @@ from sardonyx.spark.column.task import MatchTask
 from sardonyx.spark.column.udf import column_function
 from sardonyx.spark.joins import batch as joining
 from sardonyx.spark.joins import state as join_state
-from sardonyx.spark.joins.deadlines import without_kind
+from sardonyx.spark.joins.deadlines import chosen_columns
 from sardonyx.spark.pipeline.results import BY_OUTCOME, outcome_rows
 from sardonyx.spark.schemas import MATCHES
 from sardonyx.spark.streams.checkpoint import Checkpoint
@@ -106,7 +106,7 @@ def _complete(rows: DataFrame) -> DataFrame:
 
 
 def _of_joins(joined: DataFrame, generation: int, repetitions: int | None = None) -> DataFrame:
-    joined = joining.only_of_joins(without_kind(joined))
+    joined = joining.only_of_joins(chosen_columns(joined))
     known = {"outcome": sf.lit("batch"), "generation": sf.lit(generation), "repetitions": sf.lit(repetitions)}
     counts = joined.selectExpr("count_if(error IS NULL) notifications", *JOIN_COUNTS).withColumns(known)
     return _complete(outcome_rows(joined, generation)).union(_complete(counts))

@@ -7,7 +7,7 @@ import threading
 import time
 import uuid
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import closing, contextmanager, suppress
 from operator import methodcaller
 from typing import Any, TypeVar
@@ -70,6 +70,7 @@ __all__ = [
     "read_on",
     "reader",
     "received",
+    "request_high_watermarks",
     "resume",
     "send",
     "size_limits",
@@ -370,9 +371,16 @@ def high_watermarks(asked: AdminClient, topic: str, numbers: Iterable[int]) -> d
 
     Raises `KafkaException`.
     """
-    latest = OffsetSpec.latest()  # type: ignore[no-untyped-call]
-    found = asked.list_offsets({TopicPartition(topic, number): latest for number in numbers}, request_timeout=WAIT_S)
+    found = request_high_watermarks(asked, [TopicPartition(topic, number) for number in numbers], WAIT_S)
     return {place.partition: future.result().offset for place, future in found.items()}
+
+
+def request_high_watermarks(
+    asked: AdminClient, places: Iterable[TopicPartition], wait_s: float
+) -> dict[TopicPartition, Future[Any]]:
+    """The same for partitions of any topics, as futures of `ListOffsetsResultInfo`. Does not block."""
+    latest = OffsetSpec.latest()  # type: ignore[no-untyped-call]
+    return asked.list_offsets(dict.fromkeys(places, latest), request_timeout=wait_s)
 
 
 def place_of(message: Message) -> tuple[str, int, int]:

@@ -12,10 +12,10 @@ from sardonyx.inputs.bodies import contents, is_plain
 from sardonyx.inputs.documents import FileReader
 from sardonyx.inputs.messages import SERVICE, Message, MessageReader, header_texts
 from sardonyx.kafka.records import Received, Record, read_record
-from sardonyx.model import DeadLetter, Document, Notification
+from sardonyx.model import DeadLetter, Document, Notification, to_microseconds
 from sardonyx.settings import Limits
 
-__all__ = ["SERVICE", "Arrival", "arrivals", "dead_letter", "notification", "portions", "refusal"]
+__all__ = ["SERVICE", "Arrival", "arrivals", "dead_letter", "earliest_time_us", "notification", "portions", "refusal"]
 
 _PACKED_AT_ONCE = 16
 _BY_KEY = MessageReader(escapes_ids=False, refuses_unreadable_time=False, empty_fault=None)
@@ -99,6 +99,16 @@ def arrivals(
     return accepted, refused
 
 
+def earliest_time_us(records: Iterable[Received]) -> int | None:
+    """The smallest timestamp that the documents of some records get; None if there is none.
+
+    >>> earliest_time_us([Received(None, b"<a/>", [("timestamp", b"1970-01-01T00:00:02Z")], 0, 6, 9_000_000)])
+    2000000
+    """
+    times = (read_record(_BY_KEY, record, "").message.timestamp for record in records)
+    return min(map(to_microseconds, filter(None, times)), default=None)
+
+
 def portions(records: Iterable[Received]) -> Iterator[list[Received]]:
     """Records in their order, with only a few in each list that `arrivals` may unpack to many times their size."""
     portion, packed = [], 0
@@ -140,6 +150,7 @@ def notification(news: Notification) -> Record:
     documents = ", ".join(map(_quoted, news.documents))
     result = "null" if news.result is None else _quoted(news.result)
     timed = "" if news.due is None else f', "kind": "{news.kind}", "due": "{news.due.isoformat()}"'
+    timed += "" if news.uncertainty is None else f', "uncertainty": "{news.uncertainty}"'
     value = (
         f'{{"notification_id": "{news.notification_id}", "document_id": {_quoted(news.document_id)}, '
         f'"subscription_id": {_quoted(news.subscription_id)}, "result": {result}, "documents": [{documents}]{timed}}}'

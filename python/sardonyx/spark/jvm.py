@@ -1,13 +1,17 @@
-"""The running query in the JVM, for what PySpark has no API for. The functions raise `Py4JError`."""
+"""The JVM and its running query, for what PySpark has no API for. The functions raise `Py4JError`."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
+from functools import cache
+from importlib import resources
 from typing import Any
 
 from pyspark.sql import SparkSession
 
-__all__ = ["items", "query_with_id", "running_query"]
+from sardonyx.spark.portability import Py4JError
+
+__all__ = ["compiled", "items", "query_with_id", "running_query", "runs_until_stopped"]
 
 
 def query_with_id(spark: SparkSession, query_id: str) -> Any:
@@ -20,6 +24,23 @@ def running_query(spark: SparkSession) -> Any:
     """That of the query in whose `foreachBatch` it is called; None outside a stream."""
     query_id = spark.sparkContext.getLocalProperty("sql.streaming.queryId")
     return None if query_id is None else query_with_id(spark, query_id)
+
+
+def runs_until_stopped(spark: SparkSession) -> bool:
+    """Whether that query is known to wait for more data, unlike one with the trigger `availableNow`. Raises nothing."""
+    try:
+        query = running_query(spark)
+        return query is not None and query.trigger().getClass().getSimpleName() == "ProcessingTimeTrigger"
+    except (Py4JError, KeyError):
+        return False
+
+
+@cache
+def compiled(context: Any, package: str, name: str) -> Any:
+    """An instance of the class in the file `NAME.java` of a package, in the JVM of a `SparkContext`."""
+    compiler = context._jvm.org.codehaus.janino.SimpleCompiler()
+    compiler.cook((resources.files(package) / f"{name}.java").read_text(encoding="utf-8"))
+    return compiler.getClassLoader().loadClass(f"sardonyx.{name}").newInstance()
 
 
 def items(collection: Any) -> Iterator[Any]:

@@ -11,10 +11,12 @@ from sardonyx.fields import Fields
 __all__ = [
     "FIELD_ERRORS",
     "JOINED",
+    "JOINED_IN_FULL",
     "JOINED_WITH_KIND",
     "KIND_AND_DUE",
     "MATCHES",
     "REASON",
+    "UNCERTAINTY",
     "WITNESSES",
     "arrow_type",
     "field_types",
@@ -94,6 +96,12 @@ KIND_AND_DUE = _struct(("kind", _STRING), ("due", types.TimestampType()))
 
 JOINED_WITH_KIND = StructType([*JOINED, *KIND_AND_DUE])
 """The rows that joins give where subscriptions have deadlines."""
+
+UNCERTAINTY = _struct(("uncertainty", _STRING))
+"""`Notification.uncertainty`: why a notification may be false, or null. Rows have it only if it is asked for."""
+
+JOINED_IN_FULL = StructType([*JOINED_WITH_KIND, *UNCERTAINTY])
+"""The rows of joins with all optional columns."""
 
 WITNESSES = _struct(("timestamp_us", _LONG), ("witnesses", BinaryType()), ("errors", _UNDECIDED))
 """What a document has to join with, as the core writes it, and what went wrong on the way."""

@@ -59,6 +59,17 @@ class Catalog:
         found = self.request([topic], site)[topic].result()
         return str(found.topic_id), len(found.partitions)
 
+    def ends(self, topics: Iterable[str]) -> dict[str, tuple[str, dict[int, int]]]:
+        """The id of some topics of this site, and their high watermarks by partition. Raises `KafkaException`."""
+        found = {topic: future.result() for topic, future in self.request(topics).items()}
+        places = [clients.TopicPartition(topic, each.id) for topic in found for each in found[topic].partitions]
+        with self._lock:
+            asked = clients.request_high_watermarks(self._client(None), places, TIMEOUT_S)
+        ends: dict[str, tuple[str, dict[int, int]]] = {topic: (str(each.topic_id), {}) for topic, each in found.items()}
+        for place, future in asked.items():
+            ends[place.topic][1][place.partition] = future.result().offset
+        return ends
+
 
 class TopicWatch:
     """Notices re-created topics without blocking its caller. Not thread-safe."""

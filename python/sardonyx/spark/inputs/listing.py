@@ -7,14 +7,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping
-from functools import cache
-from importlib import resources
-from typing import Any, NamedTuple
+from typing import NamedTuple
 from urllib.parse import unquote
 
 from pyspark.sql import SparkSession
 
 from sardonyx.spark.hadoop import is_glob
+from sardonyx.spark.jvm import compiled
 from sardonyx.system.storage.copies import TemporaryPath
 from sardonyx.system.storage.hadoop import HadoopFileSystem
 
@@ -66,7 +65,7 @@ def listing(spark: SparkSession, source: str, options: Mapping[str, str]) -> Ite
     """The entries of a file, folder or glob pattern. Needs classic Spark; raises `OSError` and the JVM's errors."""
     files, lines = HadoopFileSystem(spark, source, options), TemporaryPath.named("listing")
     path = files.java.makeQualified(files.path(source))
-    _compiled(spark.sparkContext).write(files.java, path, is_glob(source), str(lines))
+    compiled(spark.sparkContext, __package__, "FileListing").write(files.java, path, is_glob(source), str(lines))
     with open(lines, encoding="utf-8", newline="\n") as file:
         for line in file:
             kind, depth, size, modified_ms, encoded = line[:-1].split(" ", 4)
@@ -80,10 +79,3 @@ def without_authority(uri: str) -> str:
     ('/in/a b.xml', '/in/a.xml')
     """
     return uri[found.end() :] if (found := _AUTHORITY.match(uri)) else uri
-
-
-@cache
-def _compiled(context: Any) -> Any:
-    compiler = context._jvm.org.codehaus.janino.SimpleCompiler()
-    compiler.cook((resources.files(__package__) / "FileListing.java").read_text(encoding="utf-8"))
-    return compiler.getClassLoader().loadClass("sardonyx.FileListing").newInstance()

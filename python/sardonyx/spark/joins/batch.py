@@ -6,7 +6,8 @@ import logging
 import os
 import time
 import warnings
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from datetime import UTC, datetime
 from itertools import islice
@@ -19,9 +20,7 @@ from pyspark.sql import functions as sf
 
 from sardonyx import compat
 from sardonyx.joins.engine import JoinEngine
-from sardonyx.joins.extraction import Extractor
-from sardonyx.joins.output import JOIN_ERRORS, WarningLog
-from sardonyx.joins.progress import InputProgress
+from sardonyx.joins.output import JOIN_ERRORS, JoinOutput, JoinWarning, WarningLog
 from sardonyx.model import to_microseconds
 from sardonyx.notification_ids import IdRule, NotificationIds
 from sardonyx.settings import JoinSettings, Limits
@@ -33,11 +32,13 @@ from sardonyx.spark.column.udf import column_function
 from sardonyx.spark.joins import JoinsOn, check_joins_on
 from sardonyx.spark.joins.buckets.table import join_in_buckets
 from sardonyx.spark.joins.columns import witness_columns
-from sardonyx.spark.joins.deadlines import OPEN_DEADLINES, has_deadlines, without_kind
+from sardonyx.spark.joins.deadlines import OPEN_DEADLINES, chosen_columns, has_deadlines
 from sardonyx.spark.joins.frames import joined_frame
 from sardonyx.spark.joins.rows import error_rows, joined_rows
+from sardonyx.spark.joins.settings import worker_settings
 from sardonyx.spark.joins.state import DurableJoins, engine_of, witness_table
 from sardonyx.spark.joins.timestamps import EventTimes, is_absent, is_undated, undated_rows
+from sardonyx.spark.joins.timing import JoinTimes, Timing
 from sardonyx.spark.portability import to_arrow
 from sardonyx.system.storage import Location, open_folder
 
@@ -69,6 +70,7 @@ def join(
     joins_on: JoinsOn = "executors",
     arrival: datetime | None = None,
     until: datetime | None = None,
+    with_uncertainty: bool = False,
 ) -> DataFrame:
     """Join all documents of a DataFrame, and return the notifications as rows.
 
@@ -83,7 +85,8 @@ def join(
     If a subscription has deadlines (`NEXT`, `NOT FOLLOWED BY`, `GROUP`), the rows have the further columns `kind` and
     `due`. The documents count as complete through `until` (UTC if it has no zone), by default their largest timestamp,
     and all that is due by then fires. `schema["due"].metadata["open_deadlines"]` of the result counts the deadlines
-    that are still open, and the logger `sardonyx` warns of them.
+    that are still open, and the logger `sardonyx` warns of them. It also warns of notifications that may be false,
+    unless `with_uncertainty` adds the column `uncertainty`, which is `Notification.uncertainty`.
 
     It runs eagerly. Rows with an `error` are documents that could not be joined.
     `joins_on="executors"` joins in one hash bucket for each shuffle partition, and warns of hot keys. With `"driver"`,
@@ -104,9 +107,7 @@ def join(
             "no timestamp is given: all documents get the same event time, now",
             stacklevel=compat.caller_level(),
         )
-    settings["lateness_us"] = 0
-    state, arrival_us = {"cost_limit": limits.cost_limit, **settings}, to_microseconds(arrival or datetime.now(UTC))
-    Extractor(state)  # reports a mistake here, and not in a worker
+    state, arrival_us = worker_settings(joins, limits), to_microseconds(arrival or datetime.now(UTC))
     task = WitnessTask(ShippedIndex(population.generation, limits).reference(documents.sparkSession), state, arrival_us)
     columns = witness_columns(payload, document_id, stream, timestamp)
     until_us, is_timed = None if until is None else to_microseconds(until), has_deadlines(population.generation)
@@ -114,21 +115,24 @@ def join(
         message = "until has no effect, because no subscription has NOT FOLLOWED BY, NEXT or GROUP"
         warnings.warn(message, stacklevel=compat.caller_level())
 
-    def run(lateness_us: int) -> tuple[DataFrame, int, int | None]:
-        """The rows, the number of open deadlines, and the largest timestamp."""
+    def run(lateness_us: int) -> tuple[DataFrame, int, int | None, Counter[JoinWarning]]:
+        """The rows, the number of open deadlines, the largest timestamp, and the warnings about uncertain rows."""
         own = replace(task, state={**state, "lateness_us": lateness_us})
         if joins_on == "executors":
             return join_in_buckets(documents.select(*columns), own, ids, until_us, has_deadlines=is_timed)
         engine = engine_of(population.generation, {**settings, "lateness_us": lateness_us}, limits)
-        joined = _join_on_driver(documents.select(*columns), own, ids, until_us, engine)
-        return joined, engine.open_deadlines, engine.clock_us
+        joined, uncertain = _join_on_driver(documents.select(*columns), own, ids, until_us, engine)
+        return joined, engine.open_deadlines, engine.clock_us, uncertain
 
-    rows, still_open, clock_us = run(0)
-    if not is_timed:
-        return without_kind(rows)
-    if until_us is not None and clock_us is not None and until_us < clock_us:
+    rows, still_open, clock_us, uncertain = run(0)
+    if is_timed and until_us is not None and clock_us is not None and until_us < clock_us:
         # The watermark has fired what is due after `until`. With this lateness it ends there.
-        rows, still_open, _ = run(clock_us - until_us)
+        rows, still_open, _, uncertain = run(clock_us - until_us)
+    if not with_uncertainty:
+        WarningLog().add(uncertain)
+    rows = chosen_columns(rows, with_kind=is_timed, with_uncertainty=with_uncertainty)
+    if not is_timed:
+        return rows
     if still_open:
         _LOG.warning(
             "deadlines that are still open at %s: %s. If the documents are complete through a later time, give it as "
@@ -140,9 +144,12 @@ def join(
 
 def _join_on_driver(
     documents: DataFrame, task: WitnessTask, ids: NotificationIds, until_us: int | None, engine: JoinEngine
-) -> DataFrame:
-    """Join documents that have the columns of `WitnessTask`, and fire what is due by `until_us`."""
-    parts, arrival_us = _witnesses(documents, task).persist(), task.arrival_us
+) -> tuple[DataFrame, Counter[JoinWarning]]:
+    """Join documents that have the columns of `WitnessTask`, and fire what is due by `until_us`.
+
+    Returns the rows, and the warnings about the uncertain ones.
+    """
+    parts, arrival_us, uncertain = _witnesses(documents, task).persist(), task.arrival_us, Counter[JoinWarning]()
     try:
         rows = _errors(parts)
         order = ("timestamp_us", "stream", "document_id")
@@ -151,13 +158,15 @@ def _join_on_driver(
         for table in _chunks(readable.select(*order, "timestamp", "witnesses").orderBy(*order).toLocalIterator()):
             chunk = witness_table(_only_dated(table, task.state["timestamps"], rows) if is_dated else table)
             output = engine.join_witnesses(chunk, arrival_us)
+            uncertain += output.uncertain()
             rows += joined_rows(engine.index, chunk["document_id"].combine_chunks(), output, ids, arrival_us)
     finally:
         parts.unpersist()
     if (clock_us := engine.clock_us) is not None:
         output = engine.advance((clock_us if until_us is None else until_us) + 1, arrival_us)
+        uncertain += output.uncertain()
         rows += joined_rows(engine.index, None, output, ids, arrival_us)
-    return joined_frame(documents.sparkSession, rows)
+    return joined_frame(documents.sparkSession, rows), uncertain
 
 
 def only_of_joins(joined: DataFrame) -> DataFrame:
@@ -182,16 +191,17 @@ class BatchJoins:
 
         With `optional_timestamps`, a null timestamp always means the current time, as for a `Broker`.
         """
-        self._settings = settings.for_core()
-        self._limits = limits
+        self._settings = worker_settings(settings, limits)
         self._ids = NotificationIds(notification_ids)
         self._durable = DurableJoins(directory, checkpoint, settings, limits)
         self._times = EventTimes(open_folder(checkpoint, "checkpoint"), self._settings["lateness_us"])
         self._optional_timestamps = optional_timestamps
         self.stats: Mapping[str, int | None] = {}
         """The last batch: `repetitions` (documents joined before), and `watermark_us` and `JoinEngine.stats`."""
-        self.times: tuple[int | None, int | None] | None = None
-        """The largest timestamp and the first deadline after the last batch, in microseconds."""
+        self.times: JoinTimes | None = None
+        """The largest timestamps and the first deadlines after the last batch."""
+        self.uncertain = Counter[JoinWarning]()
+        """The warnings about the uncertain rows of the last batch, for a sink that cannot mark them."""
 
     def joined(
         self,
@@ -199,16 +209,11 @@ class BatchJoins:
         batch_id: int,
         index: ShippedIndex,
         columns: tuple[str | Column | None, ...],
-        advance_us: int | None = None,
-        progress: Sequence[InputProgress] = (),
+        timing: Timing | None = None,
     ) -> DataFrame:
-        """The rows of `schemas.JOINED_WITH_KIND` for a batch; `columns` are payload, document id, stream and timestamp.
-
-        A batch without documents may have `advance_us`, before which it fires deadlines. `progress` has the inputs that
-        are not caught up after the batch.
-        """
-        arrival_us = time.time_ns() // 1000
-        task = WitnessTask(index.reference(), {"cost_limit": self._limits.cost_limit, **self._settings}, arrival_us)
+        """The rows of `schemas.JOINED_IN_FULL` for a batch; `columns` are payload, id, stream and timestamp."""
+        arrival_us, timing = time.time_ns() // 1000, timing or Timing()
+        task = WitnessTask(index.reference(), self._settings, arrival_us)
         parts = _witnesses(batch.select(*witness_columns(*columns)), task).persist()
         try:
             rows = _errors(parts)
@@ -222,14 +227,19 @@ class BatchJoins:
         if has_undated and (has_dated or (self._times.was_dated(batch_id) and not is_absent(batch, columns[3]))):
             witnesses = _only_dated(witnesses, declared, rows)
         self._times.note(batch_id, has_dated=has_dated, has_undated=has_undated)
-        engine, witnesses, output, first_us = self._durable.join(
-            batch_id, index.generation, arrival_us, witnesses, advance_us, progress
+        engine, witnesses, output, first_us, advanced = self._durable.join(
+            batch_id, index.generation, arrival_us, witnesses, timing
         )
-        WarningLog().add(output.uncertain())
         document_ids = witnesses["document_id"].combine_chunks() if witnesses else None
         rows += joined_rows(engine.index, document_ids, output, self._ids, first_us)
+        for each in advanced:
+            rows += joined_rows(engine.index, None, each, self._ids, first_us)
+        self.uncertain = sum(map(JoinOutput.uncertain, (output, *advanced)), Counter())
         self.stats = {"watermark_us": engine.watermark_us, **engine.stats(), "repetitions": output.repetitions}
-        self.times = engine.clock_us, engine.next_deadline_us
+        if timing.has_clock:
+            self.times = {each.stream_set_id: (each.clock_us, each.next_deadline_us) for each in engine.stream_sets()}
+        else:
+            self.times = {None: (engine.clock_us, engine.next_deadline_us)}
         return joined_frame(batch.sparkSession, rows)
 
 

@@ -1,4 +1,4 @@
-"""What joins with deadlines add to the rows of a table or stream: the columns `kind` and `due`."""
+"""What joins with deadlines add to the rows of a table or stream: the columns `kind`, `due` and `uncertainty`."""
 
 from __future__ import annotations
 
@@ -6,9 +6,9 @@ from pyspark.sql import DataFrame
 
 from sardonyx import _core
 from sardonyx.generations import Generation
-from sardonyx.spark.schemas import KIND_AND_DUE
+from sardonyx.spark.schemas import KIND_AND_DUE, UNCERTAINTY
 
-__all__ = ["OPEN_DEADLINES", "has_deadlines", "without_kind"]
+__all__ = ["OPEN_DEADLINES", "chosen_columns", "has_deadlines"]
 
 OPEN_DEADLINES = "open_deadlines"
 """In the metadata of the column `due` of a joined table: how many deadlines were still open at its end."""
@@ -19,6 +19,6 @@ def has_deadlines(generation: Generation) -> bool:
     return bool(generation.joins) and _core.Index.load(generation.path, verify=False).has_deadlines
 
 
-def without_kind(rows: DataFrame) -> DataFrame:
-    """Rows of `schemas.JOINED_WITH_KIND` as rows of `schemas.JOINED`, which the sinks of older programs expect."""
-    return rows.drop(*KIND_AND_DUE.names)
+def chosen_columns(rows: DataFrame, *, with_kind: bool = False, with_uncertainty: bool = False) -> DataFrame:
+    """Rows of `schemas.JOINED_IN_FULL` without the optional columns that a sink does not expect."""
+    return rows.drop(*(() if with_kind else KIND_AND_DUE.names), *(() if with_uncertainty else UNCERTAINTY.names))

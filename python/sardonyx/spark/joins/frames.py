@@ -12,32 +12,32 @@ from pyspark.sql import functions as sf
 from pyspark.sql.types import ArrayType, StructField, StructType
 
 from sardonyx.spark.portability import from_arrow
-from sardonyx.spark.schemas import JOINED_WITH_KIND, arrow_type
+from sardonyx.spark.schemas import JOINED_IN_FULL, arrow_type
 from sardonyx.spark.worker import OUTPUT_BYTES, ROW_BYTES, row_bytes, spans, structs
 
 __all__ = ["FLAT", "ROWS", "joined_frame"]
 
-FLAT = pa.schema(list(arrow_type(JOINED_WITH_KIND)))
+FLAT = pa.schema(list(arrow_type(JOINED_IN_FULL)))
 ROWS = FLAT.set(FLAT.get_field_index("result"), pa.field("result", pa.dictionary(pa.uint32(), pa.large_string())))
-"""`schemas.JOINED_WITH_KIND` outside Spark: `result` is dictionary-encoded, since thousands of joins may share one."""
+"""`schemas.JOINED_IN_FULL` outside Spark: `result` is dictionary-encoded, since thousands of joins may share one."""
 
 GROUP_ROWS = 4096
 """Most rows that are sent with one copy of their result."""
 
-_OTHERS = StructType([field for field in JOINED_WITH_KIND.fields if field.name != "result"])
-_GROUPS = StructType([JOINED_WITH_KIND["result"], StructField("rows", ArrayType(_OTHERS))])
+_OTHERS = StructType([field for field in JOINED_IN_FULL.fields if field.name != "result"])
+_GROUPS = StructType([JOINED_IN_FULL["result"], StructField("rows", ArrayType(_OTHERS))])
 
 
 def joined_frame(spark: SparkSession, batches: Iterable[pa.RecordBatch]) -> DataFrame:
-    """Batches of `ROWS` as rows of `schemas.JOINED_WITH_KIND`. Executors expand large results, row by row."""
+    """Batches of `ROWS` as rows of `schemas.JOINED_IN_FULL`. Executors expand large results, row by row."""
     full = [batch for batch in batches if batch.num_rows]
     if not full:
-        return from_arrow(spark, FLAT.empty_table(), JOINED_WITH_KIND)
+        return from_arrow(spark, FLAT.empty_table(), JOINED_IN_FULL)
     weights = sum(pc.sum(row_bytes(batch, "result")).as_py() - ROW_BYTES * batch.num_rows for batch in full)
     if weights <= OUTPUT_BYTES:
-        return from_arrow(spark, pa.Table.from_batches(full).cast(FLAT), JOINED_WITH_KIND)
+        return from_arrow(spark, pa.Table.from_batches(full).cast(FLAT), JOINED_IN_FULL)
     groups = pa.Table.from_batches([part for batch in full for part in _grouped(batch)])
-    return from_arrow(spark, groups, _GROUPS).select("result", sf.inline("rows")).select(*JOINED_WITH_KIND.names)
+    return from_arrow(spark, groups, _GROUPS).select("result", sf.inline("rows")).select(*JOINED_IN_FULL.names)
 
 
 def _grouped(rows: pa.RecordBatch) -> Iterator[pa.RecordBatch]:

@@ -4,8 +4,7 @@ Layout, below a stream's checkpoint:
 
     sardonyx-joins/state-N.bin        the state before batch N
     sardonyx-joins/batch-N.arrow      what the documents of batch N have to join with, with the generation, the
-                                      settings, their arrival and the progress of the inputs; or the time to which a
-                                      batch without documents advanced
+                                      settings, their arrival and its `Timing`
 
 Both hold a hash of the rest: a damaged file is an error, and never leads to another answer.
 
@@ -22,7 +21,7 @@ import logging
 import re
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from hashlib import blake2b
 from typing import Any, NamedTuple
 
@@ -31,12 +30,12 @@ import pyarrow as pa
 from sardonyx import _core
 from sardonyx.errors import GenerationError, IndexFormatError, JoinStateError
 from sardonyx.generations import Generation, pinned
-from sardonyx.joins.engine import JoinEngine
-from sardonyx.joins.extraction import Extractor
+from sardonyx.joins.engine import JoinEngine, Pause
 from sardonyx.joins.output import JoinOutput
 from sardonyx.joins.progress import InputProgress
 from sardonyx.joins.restarts import dropped_state_warnings
 from sardonyx.settings import JoinSettings, Limits
+from sardonyx.spark.joins.timing import Advance, Timing
 from sardonyx.system.storage import Folder, Location, open_folder
 
 __all__ = ["DurableJoins", "JoinedBatch", "engine_of", "moved", "oldest_batch", "witness_table"]
@@ -60,6 +59,7 @@ _METADATA = b"sardonyx"
 _HASH_BYTES = 16
 _NUMBERING = 2
 """How a logged batch numbers pattern nodes. Releases up to 0.2.0 name none, and have a node for each threshold."""
+_UNTIMED = Timing()
 
 
 def witness_table(rows: pa.Table) -> pa.Table:
@@ -103,6 +103,17 @@ class JoinedBatch(NamedTuple):
     output: JoinOutput
     arrival_us: int | None
     """When its documents first arrived."""
+    advanced: Sequence[JoinOutput] = ()
+    """What the idle time of single stream sets has fired after the documents."""
+
+
+class _Outage(NamedTuple):
+    """From the end of an input's hold until that input has caught up, a frontier keeps absences waiting for it."""
+
+    streams: Sequence[str]
+    """The streams so far. Their documents state their own time, which the outage does not shift."""
+    is_over: bool
+    """Whether the batch is its last."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,15 +125,43 @@ class _Written:
     arrival_us: int | None
     witnesses: pa.Table
     as_written: bool = False
-    advance_us: int | None = None
-    progress: Sequence[InputProgress] = ()
+    timing: Timing = _UNTIMED
+    outage: _Outage | None = None
 
-    def run(self, engine: JoinEngine) -> JoinOutput:
-        """Join the documents, or advance if there are none."""
-        engine.report_progress(self.progress)
-        if self.advance_us is None or self.arrival_us is None:
-            return engine.join_witnesses(self.witnesses, self.arrival_us, as_written=self.as_written)
-        return engine.advance(self.advance_us, self.arrival_us)
+    def run(self, engine: JoinEngine) -> JoinedBatch:
+        """Join the documents, and let time pass."""
+        timing, now_us = self.timing, self.arrival_us or 0
+        engine.use_clock(timing.has_clock)
+        engine.report_progress(timing.progress)
+        if self.outage is not None:
+            engine.pause(now_us, Pause((), (), self.outage.streams, [(None, None)], documents_follow=True))
+        if timing.advance_us is None or self.arrival_us is None:
+            output = engine.join_witnesses(self.witnesses, self.arrival_us, as_written=self.as_written)
+        else:
+            output = engine.advance(timing.advance_us, now_us)
+        if self.outage is not None:  # only now: the documents may be late replies to what the frontier releases
+            read = [] if self.outage.is_over else [(None, _frontier_us(timing.progress, self.settings))]
+            engine.pause(now_us, Pause((), (), self.outage.streams, read, documents_follow=True))
+        return JoinedBatch(engine, self.witnesses, output, self.arrival_us, _advance(engine, timing.advances, now_us))
+
+
+def _frontier_us(progress: Sequence[InputProgress], settings: Mapping[str, Any]) -> int | None:
+    """The time before which no input has an unread document; None if that is unknown."""
+    times = [each.read_up_to_us for each in progress if each.read_up_to_us is not None]
+    return None if len(times) < len(progress) else min(times, default=2**62) - int(settings["lateness_us"])
+
+
+def _advance(engine: JoinEngine, advances: Sequence[Advance], now_us: int) -> list[JoinOutput]:
+    """Let time pass for the stream sets that are still idle."""
+    sets = {each.stream_set_id: each for each in engine.stream_sets()} if advances else {}
+    idle = [each for each in advances if (own := sets.get(each.stream_set_id)) and own.clock_us == each.clock_us]
+    # A stream set has the streams of those that publish to it, and their results come first.
+    idle.sort(key=lambda each: len(sets[each.stream_set_id].streams))
+    return [
+        engine.advance(time_us, now_us, stream_sets=[set_id])
+        for set_id, _, time_us in idle
+        if engine.due_before(time_us, 1, [set_id])
+    ]
 
 
 class DurableJoins:
@@ -138,30 +177,38 @@ class DurableJoins:
         self._engine: JoinEngine | None = None
         self._next: int | None = None
         """The batch that `_engine` is ready for."""
-        # A mistake in the settings is reported here, and not by a worker.
-        Extractor(self._settings | {"cost_limit": limits.cost_limit})
+        self._outage: _Outage | None = None
+        """That of the batch before it."""
         self._folder.sweep(re.compile(r"state-[0-9]+\.bin|batch-[0-9]+\.arrow").fullmatch)
 
     def join(
-        self, batch_id: int, generation: Generation, arrival_us: int, rows: pa.Table, advance_us: int | None = None,
-        progress: Sequence[InputProgress] = (),
-    ) -> JoinedBatch:  # fmt: skip
+        self, batch_id: int, generation: Generation, arrival_us: int, rows: pa.Table, timing: Timing = _UNTIMED
+    ) -> JoinedBatch:
         """Join a batch, which is pinned to a generation.
 
         `rows` are the batch's documents with their witnesses. Where the batch has been joined before, what was written
         then is used again, provided that it is of the same documents: as if they arrived when they did first, with
-        the `progress` of that time. A batch without documents may fire what is due before `advance_us`.
+        the `timing` of that time.
         """
         engine = self._before(batch_id, generation)
         self._engine = None
-        new = _Written(
-            generation.content_hash, self._settings, arrival_us, witness_table(rows), False, advance_us, progress
-        )
-        written = self._written(batch_id, new)
-        engine = moved(engine, generation, written.settings, self._limits)
-        output = written.run(engine)
-        self._engine, self._next = engine, batch_id + 1
-        return JoinedBatch(engine, written.witnesses, output, written.arrival_us)
+        new = _Written(generation.content_hash, self._settings, arrival_us, witness_table(rows), timing=timing)
+        written = self._written(batch_id, replace(new, outage=self._outage_of(new, engine)))
+        joined = written.run(moved(engine, generation, written.settings, self._limits))
+        self._engine, self._next, self._outage = joined.engine, batch_id + 1, written.outage
+        return joined
+
+    def _outage_of(self, batch: _Written, engine: JoinEngine) -> _Outage | None:
+        """The outage that a batch begins or continues, given the state before it."""
+        progress, before = batch.timing.progress, None if self._outage is None or self._outage.is_over else self._outage
+        all_hold = all(each.holds for each in progress)
+        if all_hold and before is None:
+            return None
+        named = (stream for each in engine.stream_sets() for stream in each.streams)
+        streams = {*(before.streams if before else ()), *named, *batch.witnesses["stream"].unique().to_pylist()}
+        frontier_us, watermark_us = _frontier_us(progress, batch.settings), engine.watermark_us
+        is_over = all_hold and frontier_us is not None and (watermark_us is None or frontier_us >= watermark_us)
+        return _Outage(sorted({stream or "" for stream in streams}), is_over)
 
     def _before(self, batch_id: int, generation: Generation) -> JoinEngine:
         """The state before a batch; what is no longer needed is dropped, and what will be is written."""
@@ -169,6 +216,7 @@ class DurableJoins:
             engine = self._engine
         elif self._numbers("state", "bin"):
             engine = self._rebuilt(batch_id, generation)
+            self._outage = None if (last := self._read(batch_id - 1)) is None else last.outage
         else:
             engine = engine_of(generation, self._settings, self._limits)
         # Also after a restart: a scheduled job may never run two batches in one process.
@@ -237,8 +285,8 @@ class DurableJoins:
             "settings": written.settings,
             "arrival_us": written.arrival_us,
             "numbering": _NUMBERING,
-            "advance_us": written.advance_us,
-            "progress": written.progress,
+            **written.timing._asdict(),
+            "outage": written.outage,
         }
         schema = _WITNESSES.with_metadata({_METADATA: json.dumps(about).encode()})
         out = pa.BufferOutputStream()
@@ -264,7 +312,10 @@ class DurableJoins:
         about = json.loads(table.schema.metadata[_METADATA])
         known = about["content_hash"], about["settings"], about["arrival_us"]
         progress = [InputProgress(*each) for each in about.get("progress", ())]
-        return _Written(*known, table, "numbering" not in about, about.get("advance_us"), progress)
+        advances = [Advance(*each) for each in about.get("advances", ())]
+        timing = Timing(progress, about.get("advance_us"), about.get("has_clock", False), advances)
+        outage = _Outage(*about["outage"]) if about.get("outage") else None
+        return _Written(*known, table, "numbering" not in about, timing, outage)
 
     def _unusable(self, place: Folder, reason: str) -> JoinStateError:
         return JoinStateError(

@@ -14,8 +14,8 @@ By outcome (`SinkSettings.by_outcome`):
     refused/generation=N.jsonl            subscriptions that a generation refused
 
 The rows of a pipeline with `fields` have further columns, whose Spark schema is in `_SARDONYX_FIELDS`, as JSON. That
-file also lists `kind` and `due`, once a batch has had subscriptions with deadlines. In the layout by outcome,
-notifications and dead letters share the column `kind`.
+file also lists `kind` and `due`, once a batch has had subscriptions with deadlines, and `uncertainty`. In the layout by
+outcome, notifications and dead letters share the column `kind`.
 """
 
 from __future__ import annotations
@@ -108,8 +108,8 @@ def read_results(spark: SparkSession, path: str | os.PathLike[str], file_format:
     The columns are `document_id`, `subscription_id`, `notification_id`, `result`, `document_ids` and `error` (null for
     notifications), then `batch_id`, `generation` and the `offset` of an error, each null where it was not stored:
     only the layout of release 3cc8c1a has the last two. `kind` and `due` follow if subscriptions have had deadlines,
-    and then the pipeline's `fields`. `file_format` is the sink's; by default it is detected. Thread-safe. Raises
-    `SettingsError` with Spark Connect, and if the directory holds no results.
+    and then `uncertainty` and the `fields`, if the pipeline has had these. `file_format` is the sink's; by default it
+    is detected. Thread-safe. Raises `SettingsError` with Spark Connect, and if the directory holds no results.
 
         read_results(spark, "results").where("error IS NULL")
     """

@@ -27,12 +27,14 @@ _TYPES = {field.name: re.sub(r"(\w+):", r"`\1`:", field.dataType.simpleString())
 """The members of structs are quoted, because a session may reserve words such as `column`."""
 
 
-def result_rows(matched: DataFrame, joined: DataFrame | None = None, has_fields: bool = False) -> DataFrame:
+def result_rows(
+    matched: DataFrame, joined: DataFrame | None = None, has_fields: bool = False, with_uncertainty: bool = False
+) -> DataFrame:
     """Notifications and faults as rows of `schemas.JOINED`, followed by their document's fields if it `has_fields`.
 
     `matched` has the columns `document_id` and `matches`, and perhaps `error`, which says why there is no payload;
     `joined` is what joins gave of the same documents, and its fields are null. If it has `kind` and `due`, all rows
-    have these columns, before the fields.
+    have these columns, before the fields. `with_uncertainty` adds the column `uncertainty` between these.
     """
     notification = _row(subscription_id="n.subscription_id", notification_id="n.notification_id", result="n.result")
     reason = ", ".join(f"u.`{name}`" for name in REASON.names)
@@ -46,7 +48,7 @@ def result_rows(matched: DataFrame, joined: DataFrame | None = None, has_fields:
     if has_fields:
         unread = _row(error="struct(f.kind, f.message, NULL, NULL)")
         arrays.append(f"transform(matches.field_errors, f -> {unread})")
-    fields = ["matches.fields.*"] if has_fields else []
+    fields = ["string(NULL) AS uncertainty"] * with_uncertainty + ["matches.fields.*"] * has_fields
     results = matched.selectExpr("document_id", f"inline(concat({', '.join(arrays)}))", *fields)
     if joined is None:
         return results

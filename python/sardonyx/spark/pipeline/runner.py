@@ -226,6 +226,7 @@ def _run_once(
                 joins_on=settings.joins_on or "executors",
                 arrival=settings.arrival,
                 until=settings.until,
+                with_uncertainty=settings.with_uncertainty,
             )
         )
     unseen, streams = FieldAdvice(fields), StreamAdvice(settings)
@@ -401,7 +402,8 @@ def _run_stream(
             settings.arrival,
             settings.allow_empty_subscriptions,
         )
-        each = _PipelineBatch(settings.subscriptions, checkpoint, handle, columns, *options, *more, fields=fields)
+        named: dict[str, Any] = {"fields": fields, "with_uncertainty": settings.with_uncertainty}
+        each = _PipelineBatch(settings.subscriptions, checkpoint, handle, columns, *options, *more, **named)
         each._profile, each.sink_grows = _profile_fields(settings), settings.sink.format in _GROWING_FORMATS
     each.checkpoint.check_start()
     last_begun = each.checkpoint.last_batch
@@ -458,7 +460,7 @@ def _observed_results(
 ) -> DataFrame:
     """`result_rows`, whose evaluation fills `counts`."""
     observed = matched.observe(counts, *metrics, *([] if joined is None else advice.metrics()))
-    return result_rows(observed, joined, bool(settings.fields))
+    return result_rows(observed, joined, bool(settings.fields), settings.with_uncertainty)
 
 
 def _ensure_observed(results: DataFrame, counts: Observation) -> None:

@@ -18,7 +18,7 @@ from sardonyx.profiles import Profile
 from sardonyx.settings import Dtd, JoinSettings, Limits, Settings
 from sardonyx.spark.column.population import given_joins, given_limits
 from sardonyx.spark.joins import JoinsOn
-from sardonyx.spark.schemas import JOINED_WITH_KIND, REASON
+from sardonyx.spark.schemas import JOINED_WITH_KIND, REASON, UNCERTAINTY
 from sardonyx.spark.subscriptions import is_store
 
 __all__ = ["PipelineSettings", "SinkSettings", "SourceSettings"]
@@ -242,6 +242,11 @@ class PipelineSettings(Settings, frozen=True):
         description="Where joins run. Default: `executors` without a checkpoint, `driver` for a new stream. An "
         "existing checkpoint continues as it began.",
     )
+    with_uncertainty: bool = Field(
+        default=False,
+        description="Give the results the column `uncertainty`, which says why a notification of a join may be false. "
+        "Without it, such notifications are only logged.",
+    )
     limits: Limits = Field(
         default_factory=lambda: given_limits(None),
         description="Limits on documents and queries.",
@@ -281,7 +286,8 @@ class PipelineSettings(Settings, frozen=True):
         """The compiled `fields`, if there are any; raises `SettingsError`, which names the field."""
         if not self.fields:
             return None
-        if taken := [name for name in self.fields if name.lower() in _RESULT_COLUMNS]:
+        columns = _RESULT_COLUMNS.union(UNCERTAINTY.names if self.with_uncertainty else ())
+        if taken := [name for name in self.fields if name.lower() in columns]:
             raise SettingsError(f"field {taken[0]!r}: the results have a column of this name; rename the field")
         options, profile = self.field_options, self.source.profile
         namespaces = {
@@ -321,6 +327,7 @@ class PipelineSettings(Settings, frozen=True):
             "a sink of the format kafka, with the option topic": self.sink.format == "kafka"
             and "topic" in self.sink.options,
             "no joins_on, since the service joins": self.joins_on is None,
+            "no with_uncertainty, since the service joins": not self.with_uncertainty,
             "no fields, since it writes whole documents": not self.fields,
         }
         if self.prefilter and (missing := [what for what, is_given in needs.items() if not is_given]):

@@ -22,7 +22,7 @@ from sardonyx.spark.pipeline.messages import as_messages, kafka_record_bytes
 from sardonyx.spark.pipeline.results import Owner, outcome_rows, store_fields, stored_fields
 from sardonyx.spark.pipeline.rows import EXACT_TIMES
 from sardonyx.spark.pipeline.settings import FILE_FORMATS, PipelineSettings, SinkSettings, SourceSettings
-from sardonyx.spark.schemas import KIND_AND_DUE, field_types
+from sardonyx.spark.schemas import KIND_AND_DUE, UNCERTAINTY, field_types
 from sardonyx.spark.streams.checkpoint import Checkpoint
 
 __all__ = ["Sink", "open_sink"]
@@ -51,6 +51,8 @@ def open_sink(spark: SparkSession, settings: PipelineSettings, checkpoint: Check
     """
     sink, directory, table = settings.sink, None, None
     fields = StructType() if (typed := settings.typed_fields()) is None else field_types(typed)
+    if settings.with_uncertainty:
+        fields = StructType([*UNCERTAINTY, *fields])
     if sink.location is not None and sink.format in ("delta", *FILE_FORMATS):
         directory = HadoopPath(spark, sink.location, sink.options)
         if sink.overwrite:
@@ -143,7 +145,7 @@ class Sink:
         """Make sure that the sink is this run's, before a batch is pinned."""
 
     def write(self, results: DataFrame, batch_id: int, matcher: Matcher) -> None:  # noqa: ARG002
-        """Write the rows of a batch, with the columns of `schemas.JOINED`, perhaps `kind` and `due`, and fields."""
+        """Write the rows of a batch, with the columns of `schemas.JOINED`, perhaps the optional ones, and fields."""
         sink = self._settings
         if sink.format == "console":
             results.write.save(format="noop", mode="append")  # for the counts: `show` stops at the rows it prints
@@ -170,7 +172,7 @@ class Sink:
             writer = writer.mode("append")
             if sink.format == "delta":
                 writer = writer.options(txnAppId=self._checkpoint.stream_id, txnVersion=str(batch_id))
-                if "due" in rows.columns:  # the first subscription with deadlines may come while the stream runs
+                if {"due", "uncertainty"} & {*rows.columns}:  # these columns may come while the stream runs
                     writer = writer.options(mergeSchema="true")
         writer.format(sink.format).options(**_writer_options(sink)).save(sink.path)
 

@@ -66,6 +66,15 @@ class SiteCheckpoint:
         offsets = {name: {int(number): offset for number, offset in its.items()} for name, its in found.items()}
         return first + last + 1, offsets
 
+    def ends(self, number: int) -> list[dict[int, int]]:
+        """Where a batch of the current query ends in each source, and batch -1 where that query began."""
+        assert self._state is not None, "it has begun"
+        found = [offsets for _, offsets in self._state["sources"]]
+        if number >= 0:
+            logged = zip(found, self._offsets(number), strict=False)
+            found = [next(iter(source.values()), start) for start, source in logged]
+        return [{int(partition): offset for partition, offset in offsets.items()} for offsets in found]
+
     def begin(self, first_batch: int, starts: Mapping[str, Mapping[int, int]]) -> Folder:
         """Record a new query with the starting offsets of its sources, and return the folder for Spark."""
         former = self._folder()

@@ -36,6 +36,7 @@ from sardonyx.routing.kafka.admin.state import has_workers
 from sardonyx.routing.kafka.catalog import Catalog, TopicWatch, recreated_error
 from sardonyx.routing.kafka.control.plane import Control
 from sardonyx.routing.kafka.control.subscriptions import held_by_router
+from sardonyx.routing.kafka.control.upstream import Upstream
 from sardonyx.routing.kafka.data.dispatcher import Dispatcher
 from sardonyx.routing.kafka.data.ledger import Ledger, committed_progress, document_offsets
 from sardonyx.routing.kafka.data.outbox import Outbox
@@ -46,12 +47,14 @@ from sardonyx.routing.shards import Handover
 from sardonyx.spark.column.shipping import ShippedIndex
 from sardonyx.spark.joins.batch import BatchJoins, only_of_joins
 from sardonyx.spark.joins.state import oldest_batch
+from sardonyx.spark.joins.timing import Timing
 from sardonyx.spark.kafka import checkpoint_id
 from sardonyx.spark.portability import SCALA, Py4JError, require_classic, to_arrow
 from sardonyx.spark.session import local_session
 from sardonyx.spark.sites.checkpoint import SiteCheckpoint
 from sardonyx.spark.sites.indexes import LatestHistory, LatestIndex
 from sardonyx.spark.sites.offsets import GroupOffsets
+from sardonyx.spark.sites.progress import Offsets, SiteProgress
 from sardonyx.spark.sites.second_stage import SecondStage
 from sardonyx.spark.sites.sources import Input, find_inputs, read_stream
 from sardonyx.spark.sites.task import DOCUMENT_COLUMNS, ROUTED, RouteTask
@@ -133,6 +136,8 @@ class SparkRunner:
             settings.notification_ids,
             optional_timestamps=True,
         )
+        self._upstream = Upstream(settings, self._control.reports)
+        self._input_progress = SiteProgress(settings, self._upstream)
         self._inputs: list[Input] = []
         self._offsets: dict[str, dict[int, int]] = {}
         """By site and partition the next offset to route, as in `RouteTask.positions`."""
@@ -166,7 +171,7 @@ class SparkRunner:
         self._reader = clients.consumer(self.settings.cluster(), self.settings.group)
         try:
             self._open_spark_sockets()
-            self._control.lead_on_spark()
+            self._control.lead_on_spark(self._trigger_s)
             self._control.start()
             self._dispatcher.start()
             if self.settings.shards is None:
@@ -181,6 +186,7 @@ class SparkRunner:
         finally:
             self._dispatcher.close()
             self._control.close()
+            self._upstream.close()
             self._reader.close()
 
     def _open_spark_sockets(self) -> None:
@@ -311,11 +317,19 @@ class SparkRunner:
             if ended.is_set() or self._failure is not None:
                 raise InterruptedError("the query is being stopped")  # returning would let Spark commit the batch
             try:
-                advance_us = self._idle.time_us() if self._idle.ticks.is_alone(number) else None
-                self._handle(batch, first_batch + number, advance_us)
+                timing = self._idle.timing(is_tick=self._idle.ticks.is_alone(number), has_clock=True)
+                starts, ends = self._ends(number - 1), self._ends(number)
+                if has_joins := self._has_joins():
+                    timing = timing._replace(progress=self._input_progress.report(starts, ends, AT_ONCE))
+                moved = ends if number == 0 or ends != starts else None
+                self._handle(batch, first_batch + number, timing if has_joins else None, moved)
             except (SettingsError, KafkaException) as error:
                 self._failure = error
                 raise
+
+    def _ends(self, number: int) -> Offsets:
+        """The offsets after a batch of the running query."""
+        return dict(zip(self._inputs, self._checkpoint.ends(number), strict=True))
 
     def _confirm_inputs(self) -> None:
         """Raise `KafkaException` unless what was just read is from the topics that the offsets belong to."""
@@ -324,10 +338,13 @@ class SparkRunner:
             if str(found.result().topic_id) != one.topic_id:
                 raise recreated_error([one.topic])
 
-    def _handle(self, batch: DataFrame, batch_id: int, advance_us: int | None) -> None:
-        """Route a batch and commit all that comes of it, unless that was done before; see `BatchJoins.joined`."""
+    def _handle(self, batch: DataFrame, batch_id: int, timing: Timing | None, ends: Offsets | None) -> None:
+        """Route a batch and commit all that comes of it, unless that was done before.
+
+        `timing` is None without joins, and `ends` for a batch that has only ticks.
+        """
         self._dispatcher.tend()
-        has_joins = self._has_joins()
+        has_joins = timing is not None
         if has_joins:
             batch = batch.persist()
         try:
@@ -337,8 +354,9 @@ class SparkRunner:
                 routed = to_arrow(batch.mapInArrow(task.records, ROUTED))["routed"]
                 self._confirm_inputs()
                 is_whole = routed.null_count == 0
-                joined = self._joined(batch, batch_id, task, advance_us) if has_joins and is_whole else []
-                self._commit(routed.drop_null(), joined, batch_id if is_whole else None, task.handover)
+                joined = self._joined(batch, batch_id, task, timing) if timing is not None and is_whole else []
+                last_id, last_ends = (batch_id, ends) if is_whole else (None, None)
+                self._commit(routed.drop_null(), joined, last_id, task.handover, last_ends)
             # Only now: a batch that Kafka has not committed is not repeated, so its deadlines must tick again.
             self._idle.note(self._joins.times if has_joins else None)
         finally:
@@ -369,7 +387,7 @@ class SparkRunner:
             history=self._history.shipped() if handover is None else None,
         )
 
-    def _joined(self, batch: DataFrame, batch_id: int, task: RouteTask, advance_us: int | None) -> list[Record]:
+    def _joined(self, batch: DataFrame, batch_id: int, task: RouteTask, timing: Timing) -> list[Record]:
         """What joins say of a batch."""
         index = self._indexes["population"].shipped()
         generation = pin(self._home / "population", self._home, batch_id)
@@ -377,16 +395,20 @@ class SparkRunner:
             index = ShippedIndex(generation, self.settings.limits, transient=True)
         documents = batch.mapInArrow(task.documents, DOCUMENT_COLUMNS)
         columns = ("payload", "document_id", "stream", "timestamp")
-        rows = to_arrow(only_of_joins(self._joins.joined(documents, batch_id, index, columns, advance_us))).to_pylist()
+        rows = to_arrow(only_of_joins(self._joins.joined(documents, batch_id, index, columns, timing))).to_pylist()
         needed = oldest_batch(self._home)
         unpin(self._home, batch_id if needed is None else needed)
         return [_record(row) for row in rows]
 
     def _commit(
-        self, routed: pa.ChunkedArray, joined: list[Record], batch_id: int | None, handover: Handover | None = None
-    ) -> None:
-        """Write what `RouteTask.records` has returned, and how far that is; `batch_id` if it ends the batch."""
-        if not len(routed) and not joined and time.monotonic() < self._refresh_at:
+        self, routed: pa.ChunkedArray, joined: list[Record], batch_id: int | None, handover: Handover | None = None,
+        ends: Offsets | None = None,
+    ) -> None:  # fmt: skip
+        """Write what `RouteTask.records` has returned, and how far that is; `batch_id` if it ends the batch.
+
+        The `ends` of a batch are past the markers of transactions, as the offsets in reports of progress are.
+        """
+        if not (len(routed) or joined or ends) and time.monotonic() < self._refresh_at:
             return
         counts: Counter[str] = Counter()
         read = {site: dict(offsets) for site, offsets in self._offsets.items()}
@@ -397,6 +419,8 @@ class SparkRunner:
                 counts[f"from {site}"] += number
                 read[site][partition] = offset
             records += map(Record._make, made)
+        for one, offsets in (ends or {}).items():
+            read[one.site] |= {number: max(end, read[one.site].get(number, 0)) for number, end in offsets.items()}
         documents, *links = self._inputs
         positions = {}
         for one in links:
@@ -458,10 +482,10 @@ class SparkRunner:
 
 
 def _record(row: Mapping[str, Any]) -> Record:
-    """A row of `schemas.JOINED_WITH_KIND` as a record, as `Router.route` makes them."""
+    """A row of `schemas.JOINED_IN_FULL` as a record, as `Router.route` makes them."""
     about = {name: row[name] for name in ("document_id", "subscription_id")}
     if row["error"] is not None:
         return refusal(DeadLetter(**row["error"], **about))
-    made = {name: row[name] for name in ("notification_id", "result", "kind")}
+    made = {name: row[name] for name in ("notification_id", "result", "kind", "uncertainty")}
     made["due"] = row["due"] and row["due"].astimezone(UTC)
     return notification(Notification(**about, **made, documents=tuple(row["document_ids"] or ())))

@@ -1,8 +1,11 @@
-"""The progress of a stream's Kafka partitions, so that a backlog makes no document late and fires no deadline early.
+"""The progress of a stream's sources, so that a backlog makes no document late and fires no deadline early.
 
 With `maxOffsetsPerTrigger`, a batch takes an equal share of each partition's offsets, not of its time. A partition that
 is behind after a batch holds the watermark at a timestamp from an earlier batch: joins on the executors need the report
 before they have seen their batch. That timestamp is only in memory, so a restart holds the watermark one batch longer.
+
+With `maxFilesPerTrigger`, a batch takes files by their modification times, which say nothing about event time. So the
+watermark stays where it is until all files of one listing are read. Files that come meanwhile belong to the next one.
 """
 
 from __future__ import annotations
@@ -22,7 +25,8 @@ from sardonyx.spark.column.shipping import ShippedIndex
 from sardonyx.spark.column.task import WitnessTask
 from sardonyx.spark.column.udf import column_function
 from sardonyx.spark.joins.columns import witness_columns
-from sardonyx.spark.jvm import items, running_query
+from sardonyx.spark.joins.settings import worker_settings
+from sardonyx.spark.jvm import compiled, items, running_query
 from sardonyx.spark.portability import Py4JError, is_connect
 
 __all__ = ["PARTITION_COLUMNS", "Backlog"]
@@ -33,33 +37,61 @@ PARTITION_COLUMNS = ("topic", "partition")
 Partition = tuple[str, int]
 
 _CONSEQUENCE = "so a backlog can make documents late and fire deadlines early"
+_REMEDY = "Let a batch take all that has arrived, or cover the disorder with JoinSettings.lateness"
+_ADMISSION_CONTROL = "org.apache.spark.sql.connector.read.streaming.SupportsAdmissionControl"
 _LOG = logging.getLogger("sardonyx")
 
 
 class Backlog:
-    """Follows the Kafka sources of the stream in whose `foreachBatch` it is called. Not thread-safe."""
+    """Follows the sources of the stream in whose `foreachBatch` it is called. Not thread-safe."""
 
     def __init__(self, settings: JoinSettings, limits: Limits) -> None:
-        self._settings: dict[str, Any] = {"cost_limit": limits.cost_limit, **settings.for_core()}
+        self._settings = worker_settings(settings, limits)
         self._behind: list[Partition] = []
         self._read_up_to: dict[Partition, int] = {}
-        self._has_warned = False
+        self._last_files: dict[int, Any] = {}
+        """By the hash of a source, the last file of the listing that it is reading."""
+        self.is_unknown = False
+        """Whether a source may have, or has had, a backlog that holds nothing. The user has been warned."""
 
     def progress(self, batch: DataFrame) -> list[InputProgress]:
-        """What joins are to be told before a batch. A partition may carry any stream."""
+        """What joins are to be told before a batch. A partition or a folder may carry any stream."""
+        self._behind, has_files = [], False
+        if is_connect(batch.sparkSession):
+            self._warn(f"Spark Connect does not show how far a source has been read, {_CONSEQUENCE}. {_REMEDY}")
+            return []
         try:
-            self._behind = list(_behind(batch.sparkSession))
+            for source, end in _limited_sources(batch.sparkSession):
+                kind = source.getClass().getSimpleName()
+                if kind == "KafkaMicroBatchStream":
+                    self._behind += _behind(source, end)
+                elif kind == "FileStreamSource":
+                    has_files |= self._has_unread_files(batch.sparkSession, source)
+                else:
+                    self._warn(f"{kind} limits its batches and does not show what it leaves, {_CONSEQUENCE}. {_REMEDY}")
         except (Py4JError, KeyError) as error:  # Spark has no public API for it
-            self._warn(f"cannot see how far Spark has read Kafka ({str(error).splitlines()[0]}), {_CONSEQUENCE}")
+            self._warn(f"cannot see how far Spark has read its sources ({str(error).splitlines()[0]}), {_CONSEQUENCE}")
         if self._behind and not {*PARTITION_COLUMNS} <= {*batch.columns}:
+            self._behind = []
             self._warn(
                 f"Kafka has a backlog, but the stream lacks the columns topic and partition, {_CONSEQUENCE}. Keep "
                 "these columns, or remove the option maxOffsetsPerTrigger"
             )
-        if not self._behind:
-            return []
-        is_known = all(each in self._read_up_to for each in self._behind)
-        return [InputProgress(None, min(self._read_up_to[each] for each in self._behind) if is_known else None)]
+        if has_files or not all(each in self._read_up_to for each in self._behind):
+            return [InputProgress(None, None)]
+        return [InputProgress(None, min(self._read_up_to[each] for each in self._behind))] if self._behind else []
+
+    def _has_unread_files(self, spark: SparkSession, source: Any) -> bool:
+        """Whether the batch leaves files of the source's current listing unread."""
+        files = compiled(spark.sparkContext, __package__, "UnreadFiles")
+        key = source.hashCode()
+        if (last := self._last_files.pop(key, None)) is None:
+            last = files.last(source)
+        elif not files.isUnread(source, last):
+            return False
+        if last is not None:
+            self._last_files[key] = last
+        return last is not None
 
     def note(self, documents: DataFrame, index: ShippedIndex, columns: tuple[str | Column | None, ...]) -> None:
         """After `progress` for the same cached batch: find out how far the partitions that are behind have been read.
@@ -82,27 +114,30 @@ class Backlog:
         self._read_up_to |= found
 
     def _warn(self, message: str) -> None:
-        """Log why nothing is held, once."""
-        if not self._has_warned:
+        """Log why a source holds nothing, once."""
+        if not self.is_unknown:
             _LOG.warning("%s", message)
-        self._behind, self._has_warned = [], True
+        self.is_unknown = True
 
 
-def _behind(spark: SparkSession) -> Iterator[Partition]:
-    """The partitions of which the current batch leaves records unread."""
-    if is_connect(spark) or (query := running_query(spark)) is None:
+def _limited_sources(spark: SparkSession) -> Iterator[tuple[Any, Any]]:
+    """The sources of the running query that limit their batches, each with the offset at which this batch ends."""
+    if (query := running_query(spark)) is None:
         return
-    for source in items(query.sources()):
-        if source.getClass().getSimpleName() != "KafkaMicroBatchStream":
-            continue
-        if source.getDefaultReadLimit().getClass().getSimpleName() == "ReadAllAvailable":
-            continue
-        if (end := query.availableOffsets().get(source)).isDefined():
-            try:
-                latest = _offsets(source.reportLatestOffset())
-            except Py4JError:  # a batch that is replayed after a restart has not asked Kafka, and Spark fails on a null
-                latest = {}
-            yield from (each for each, offset in _offsets(end.get()).items() if offset < latest.get(each, offset + 1))
+    can_limit = spark._jvm.java.lang.Class.forName(_ADMISSION_CONTROL)  # type: ignore[union-attr]
+    for source in filter(can_limit.isInstance, items(query.sources())):
+        is_limited = source.getDefaultReadLimit().getClass().getSimpleName() != "ReadAllAvailable"
+        if is_limited and (end := query.availableOffsets().get(source)).isDefined():
+            yield source, end.get()
+
+
+def _behind(source: Any, end: Any) -> Iterator[Partition]:
+    """The partitions of a Kafka source that have records after an offset."""
+    try:
+        latest = _offsets(source.reportLatestOffset())
+    except Py4JError:  # a batch that is replayed after a restart has not asked Kafka, and Spark fails on a null
+        latest = {}
+    yield from (each for each, offset in _offsets(end).items() if offset < latest.get(each, offset + 1))
 
 
 def _offsets(offset: Any) -> dict[Partition, int]:

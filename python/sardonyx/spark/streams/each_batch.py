@@ -16,6 +16,7 @@ from pyspark.sql.streaming.readwriter import DataStreamWriter
 
 from sardonyx.fields import Fields, GivenFields, given_fields
 from sardonyx.generations import Generation, clean, pin, pinned, pinned_arrival, unpin
+from sardonyx.joins.output import WarningLog
 from sardonyx.notification_ids import IdRule, NotificationIds, chosen_rule
 from sardonyx.settings import JoinSettings, Limits
 from sardonyx.spark.column.functions import Matcher, as_timestamp
@@ -24,8 +25,10 @@ from sardonyx.spark.joins import JoinsOn
 from sardonyx.spark.joins.batch import BatchJoins, only_of_joins
 from sardonyx.spark.joins.buckets.batches import RETAINED_BATCHES
 from sardonyx.spark.joins.buckets.stream import BucketJoins, check_spark
-from sardonyx.spark.joins.deadlines import has_deadlines, without_kind
+from sardonyx.spark.joins.deadlines import chosen_columns, has_deadlines
 from sardonyx.spark.joins.state import oldest_batch
+from sardonyx.spark.joins.timing import Timing
+from sardonyx.spark.jvm import runs_until_stopped
 from sardonyx.spark.portability import is_connect, uses_connect
 from sardonyx.spark.streams.backlog import Backlog
 from sardonyx.spark.streams.checkpoint import Checkpoint
@@ -65,6 +68,7 @@ def match_each_batch(
     allow_empty_subscriptions: bool = False,
     fields: GivenFields = None,
     with_kind: bool | None = None,
+    with_uncertainty: bool = False,
 ) -> EachBatch:
     """Make a function for `DataStreamWriter.foreachBatch` that follows subscriptions while they change.
 
@@ -83,11 +87,12 @@ def match_each_batch(
     `fields`, are those of `matcher` and `Matcher`.
 
     While a Kafka source with `maxOffsetsPerTrigger` catches up, joins wait for its slowest partition, provided that the
-    stream keeps the columns `topic` and `partition`.
+    stream keeps the columns `topic` and `partition`. With `maxFilesPerTrigger`, they wait for all files of a listing.
 
     Deadlines fire without documents only in a stream that was started with `EachBatch.attach` from its first batch on.
     `write` and `write_joined` are called for such a batch only if it has joined rows. `with_kind` says whether joined
     rows have the columns `kind` and `due`; by default they do if a subscription had deadlines in the first batch.
+    `with_uncertainty` adds the column `uncertainty`; without it, notifications that may be false are only logged.
 
     If the subscription source is unreadable, is being overwritten or has become empty, the previous subscriptions stay
     active; `allow_empty_subscriptions` takes up an empty one. The logger `sardonyx` reports that, subscriptions
@@ -125,6 +130,7 @@ def match_each_batch(
         has_own_reader=True,
         fields=given_fields(fields),
         with_kind=with_kind,
+        with_uncertainty=with_uncertainty,
     )
     each.checkpoint.mark_new()
     return each
@@ -157,6 +163,7 @@ class EachBatch:
         has_own_reader: bool = False,
         fields: Fields | None = None,
         with_kind: bool | None = None,
+        with_uncertainty: bool = False,
     ) -> None:
         """`handle` gets the matched batch, the joined rows (None without joins) and the batch's number.
 
@@ -177,7 +184,8 @@ class EachBatch:
         self._arrival = arrival
         self._fields = fields
         self._limits = limits
-        self._join_settings, self._with_kind = joins, with_kind
+        self._join_settings, self._with_kind, self._with_uncertainty = joins, with_kind, with_uncertainty
+        self._warnings = WarningLog()
         self._idle: IdleTime | None = None
         self._backlog = None if joins is None else Backlog(joins, limits)
         self._has_ticks = False
@@ -290,10 +298,17 @@ class EachBatch:
             self._column = key, column.alias("matches")
         return self._column[1]
 
+    def _has_clock(self, spark: SparkSession, batch_id: int) -> bool:
+        """Whether the ticks of this query will let time pass for each stream set by itself."""
+        has_ticks = isinstance(self._joins, BatchJoins) and bool(self.checkpoint.logs.offsets(batch_id))
+        return has_ticks and runs_until_stopped(spark)
+
     def _process(self, batch: DataFrame, batch_id: int) -> None:
         is_tick = self._idle is not None and self._idle.ticks.is_alone(batch_id)
         # First of all: documents may arrive while subscriptions are compiled, so that time is no silence.
-        advance_us = self._idle.time_us() if self._idle is not None and is_tick else None
+        timing = Timing()
+        if self._idle is not None:
+            timing = self._idle.timing(is_tick=is_tick, has_clock=self._has_clock(batch.sparkSession, batch_id))
         latest, self._problem = self._followed.refresh()
         if self._problem is not None:
             _LOG.warning(self._problem)
@@ -315,23 +330,29 @@ class EachBatch:
             batch = batch.persist()  # it is read for joins and for the result
         try:
             documents, joined, backlog = batch, None, self._backlog if generation.joins else None
-            progress = () if backlog is None else backlog.progress(batch)
+            if backlog is not None:
+                timing = timing._replace(progress=backlog.progress(batch))
+                if backlog.is_unknown:  # a stream set without documents may have them in that backlog
+                    timing = timing._replace(has_clock=False, advances=timing.advances if is_tick else ())
             if isinstance(joins, BucketJoins):
                 offsets = self.checkpoint.logs.offsets(batch_id)
-                documents, joined = joins.run(batch, batch_id, offsets, index, advance_us, progress)
+                documents, joined = joins.run(batch, batch_id, offsets, index, timing)
             if self._skips(documents, batch_id):
                 return
             # A stateful operator of the user's gives rows without new input, and must run in every batch.
             if is_tick and documents.count():
-                is_tick, advance_us = False, None
+                is_tick, timing = False, timing._replace(advance_us=None)
             if isinstance(joins, BatchJoins):
-                joined = joins.joined(batch, batch_id, index, self._columns, advance_us, progress)
+                joined = joins.joined(batch, batch_id, index, self._columns, timing)
             if backlog is not None:
                 backlog.note(documents, index, self._columns)
             if self._idle is not None:
                 self._idle.note(None if joins is None else joins.times)
+            if joins is not None and not self._with_uncertainty:
+                self._warnings.add(joins.uncertain)
             if joined is not None:
-                joined = only_of_joins(joined if self._has_kind(generation) else without_kind(joined))
+                chosen = {"with_kind": self._has_kind(generation), "with_uncertainty": self._with_uncertainty}
+                joined = only_of_joins(chosen_columns(joined, **chosen))
             if not is_tick or (joined is not None and not joined.isEmpty()):
                 arrival_us = pinned_arrival(self._home, batch_id) or time.time_ns() // 1000
                 arrived = documents.selectExpr("*", f"timestamp_micros({arrival_us}) AS {_PINNED}")

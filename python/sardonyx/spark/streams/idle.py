@@ -1,8 +1,10 @@
 """Letting the time of joins pass while a stream gets no documents, by the rule in `sardonyx.joins.idle`.
 
 While deadlines are open, a thread of the driver counts the time for which the query runs, and writes a tick when the
-first deadline is due. Only a batch that has nothing but ticks advances, so a backlog is always joined first. The time
-of the advance is logged with that batch, like its documents.
+first deadline is due. The time of an advance is logged with its batch, like the documents.
+
+On the driver each stream set has its own idle time, which passes in any batch. The buckets on the executors share one,
+and so do the joins of a query that ends by itself. That one passes only in a batch that has nothing but ticks.
 """
 
 from __future__ import annotations
@@ -18,6 +20,7 @@ from pyspark.errors import PySparkException
 
 from sardonyx.joins.idle import Idle, Uptime
 from sardonyx.settings import JoinSettings
+from sardonyx.spark.joins.timing import Advance, JoinTimes, Timing
 from sardonyx.spark.portability import Py4JError
 from sardonyx.spark.streams.logs import SparkLogs
 from sardonyx.spark.streams.ticks import Ticks, unshared
@@ -34,7 +37,8 @@ LONGEST_PAUSE_S = 10.0
 """Ticks are `JoinSettings.grace` apart, but at most this time. Spark logs the name of each tick for good."""
 
 _FILE = "sardonyx-idle.json"
-"""`uptime_us`, the two fields of `idle`, and the time of the first deadline as `next_us`."""
+"""`uptime_us`, the two fields of `idle`, and the time of the first deadline as `next_us`. Where stream sets have their
+own idle times, `stream_sets` has the id, `idle` and `next_us` of each."""
 
 _LATEST: WeakValueDictionary[str, IdleTime] = WeakValueDictionary()
 """By checkpoint. A restarted query keeps its id, so an earlier watcher would take the query for its own."""
@@ -53,8 +57,10 @@ class IdleTime:
         self.ticks, self._settings = ticks, settings
         self._home, self._logs = unshared(home, ticks.spark), SparkLogs(unshared(ticks.logs.folder, ticks.spark))
         saved = self._saved()
-        self._uptime, self._idle = Uptime(STALL_US, saved.get("uptime_us", 0)), Idle(*saved.get("idle", ()))
-        self._next_us: int | None = saved.get("next_us")
+        self._uptime = Uptime(STALL_US, saved.get("uptime_us", 0))
+        rows = saved.get("stream_sets") or [(None, saved.get("idle", ()), saved.get("next_us"))]
+        self._sets: dict[int | None, tuple[Idle, int | None]] = {key: (Idle(*idle), due) for key, idle, due in rows}
+        """The idle time and the first deadline, by the keys of `JoinTimes`."""
         self._lock, self._closed = threading.Lock(), threading.Event()
         self._is_watching = self._awaits_batch = False
         self._save_at = self._tick_at = time.monotonic()
@@ -62,21 +68,49 @@ class IdleTime:
         self._last_progress: str | None = None
         self._watch()
 
-    def time_us(self) -> int | None:
-        """The time to advance to in a batch that has only ticks; None before the first document."""
+    def timing(self, *, is_tick: bool, has_clock: bool) -> Timing:
+        """How far time has passed when a batch begins; `is_tick` if it has only ticks."""
         with self._lock:
-            return self._idle.time_us(self._settings, self._uptime.total_us)
+            times = self._times_us()
+            clocks = {key: idle.clock_us for key, (idle, _) in self._sets.items()} if self._is_due() else {}
+        advances = [
+            Advance(key, clock_us, times[key])
+            for key, clock_us in clocks.items()
+            if has_clock and key is not None and clock_us is not None
+        ]
+        return Timing((), times.get(None) if is_tick else None, has_clock, advances)
 
-    def note(self, times: tuple[int | None, int | None] | None) -> None:
-        """Record the largest timestamp and the first deadline after a batch, if known, before Spark commits it."""
+    def note(self, times: JoinTimes | None) -> None:
+        """Record the times of the joins after a batch, if known, before Spark commits it."""
         with self._lock:
-            clock_us, next_us = times or (self._idle.clock_us, self._next_us)
-            before = self._idle, self._next_us
-            self._idle, self._next_us = self._idle.seeing(clock_us, self._uptime.total_us), next_us
+            before, had_deadlines = self._sets, self._has_deadlines()
+            if times is not None:
+                self._sets = {key: (self._seeing(key, clock_us), due) for key, (clock_us, due) in times.items()}
             self._awaits_batch = False
-            if before != (self._idle, next_us) and (next_us is not None or before[1] is not None):
+            if before != self._sets and (had_deadlines or self._has_deadlines()):
                 self._save()
             self._watch()
+
+    def _seeing(self, key: int | None, clock_us: int | None) -> Idle:
+        """A stream set without an idle time continues the shared one, and the other way round."""
+        known = self._sets.get(key) or self._sets.get(None)
+        idle = known[0] if known else self._latest() if key is None else Idle()
+        return idle.seeing(clock_us, self._uptime.total_us)
+
+    def _latest(self) -> Idle:
+        """The idle time of the largest timestamp."""
+        return max((idle for idle, _ in self._sets.values() if idle.clock_us is not None), default=Idle())
+
+    def _times_us(self) -> dict[int | None, int]:
+        """The times to advance to, after the first document."""
+        times = ((key, idle.time_us(self._settings, self._uptime.total_us)) for key, (idle, _) in self._sets.items())
+        return {key: time_us for key, time_us in times if time_us is not None}
+
+    def _has_deadlines(self) -> bool:
+        return any(due is not None for _, due in self._sets.values())
+
+    def _is_due(self) -> bool:
+        return any((due := self._sets[key][1]) is not None and due < now for key, now in self._times_us().items())
 
     def close(self) -> None:
         """Stop counting and ticking."""
@@ -84,7 +118,7 @@ class IdleTime:
             self._closed.set()
 
     def _watch(self) -> None:
-        if self._next_us is not None and not self._is_watching:
+        if self._has_deadlines() and not self._is_watching:
             self._is_watching = True
             self._uptime.pause()
             threading.Thread(target=self._run, name="sardonyx-idle", daemon=True).start()
@@ -97,20 +131,19 @@ class IdleTime:
             except (Py4JError, PySparkException, OSError):  # Spark is being stopped, or cannot be asked just now
                 query, is_up, has_backlog = None, False, False
             with self._lock:
-                if self._next_us is None or self._closed.is_set():
+                if not self._has_deadlines() or self._closed.is_set():
                     self._is_watching = False
                     return
                 if query is None:
                     self._uptime.pause()
                     self._awaits_batch = False
                 elif is_up:
-                    self._count(self._next_us, has_backlog)
+                    self._count(has_backlog)
 
-    def _count(self, next_us: int, has_backlog: bool) -> None:
+    def _count(self, has_backlog: bool) -> None:
         """Count the time since the query was last seen to run, and tick if a deadline is due."""
         self._uptime.tick(time.monotonic_ns() // 1000)
-        time_us, now = self._idle.time_us(self._settings, self._uptime.total_us), time.monotonic()
-        is_due = time_us is not None and next_us < time_us
+        is_due, now = self._is_due(), time.monotonic()
         try:
             if now >= self._save_at:
                 self._save()
@@ -147,4 +180,8 @@ class IdleTime:
 
     def _save(self) -> None:
         self._save_at = time.monotonic() + SAVE_S
-        self._home.write_json(_FILE, {"uptime_us": self._uptime.total_us, "idle": self._idle, "next_us": self._next_us})
+        next_us = min((due for _, due in self._sets.values() if due is not None), default=None)
+        saved: dict[str, Any] = {"uptime_us": self._uptime.total_us, "idle": self._latest(), "next_us": next_us}
+        if None not in self._sets:
+            saved["stream_sets"] = [(key, *each) for key, each in self._sets.items()]
+        self._home.write_json(_FILE, saved)

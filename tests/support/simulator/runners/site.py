@@ -3,7 +3,7 @@
 import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from datetime import datetime
 from pathlib import Path
 from unittest import mock
@@ -35,9 +35,8 @@ class SiteRunner(Runner):
             names = [each.name for each in scenario.world.inputs]
             sites = Sites(Path(folder), self._cluster.servers, [("here", "there")], partitions=len(names))
             given = yaml.safe_load(sites.files["here"].read_text())
-            sites.files["here"].write_text(
-                yaml.safe_dump(given | {"joins": {"lateness": f"{scenario.world.lateness} s"}})
-            )
+            joins = {"lateness": f"{scenario.world.lateness} s", "grace": "2 s"}
+            sites.files["here"].write_text(yaml.safe_dump(given | {"joins": joins}))
             sites.register("here", *(query.subscription for query in (*scenario.world.queries, *records.SENTINELS)))
             self._replay(scenario, sites, names)
             return Outcome([_notified(each) for each in sites.read("here")], _dead_letters(sites))
@@ -55,16 +54,20 @@ class SiteRunner(Runner):
             notified = [(name, document) for document, name in sites.heard("here")]
             return records.is_complete(scenario, notified, _dead_letters(sites))
 
-        with self._on_spark(sites), sites.running("there") as workers:
-            until(lambda: knows_all(workers["there"].router), "the neighbour knows what the site wants")
-        events = records.appended(scenario)
-        records.produce(self._cluster.servers, events, place)
-        if not scenario.all(Outage):
-            with sites.running("there"):
-                until(lambda: is_routed("there"), "the neighbour has forwarded all")
-        with self._on_spark(sites, records.batch_size(scenario, events)):
-            until(lambda: is_routed("here"), "the site has read its own partitions")
-            with sites.running("there"):
+        events, has_outage = records.appended(scenario), bool(scenario.all(Outage))
+        with ExitStack() as neighbour:
+            there = neighbour.enter_context(sites.running("there"))["there"]
+            with sites.running("here") as workers:
+                (reports,) = workers["here"].control.reports.values()
+                until(lambda: knows_all(there.router) and reports.end.offsets, "the sites have heard of each other")
+            if has_outage:
+                neighbour.close()
+            records.produce(self._cluster.servers, events, place)
+            until(lambda: has_outage or is_routed("there"), "the neighbour has forwarded all")
+            with self._on_spark(sites, records.batch_size(scenario, events)):
+                if has_outage:
+                    until(lambda: is_routed("here"), "the site has read its own partitions")
+                    neighbour.enter_context(sites.running("there"))
                 until(is_complete, "the site is past all events")
                 time.sleep(_SETTLING_SECONDS)
 
@@ -103,7 +106,6 @@ def _dead_letters(sites):
 
 
 def _notified(record):
-    """No field says that a notification is uncertain."""
     documents, due = tuple(record["documents"] or [record["document_id"]]), record.get("due")
     kind = record.get("kind", "match")
     return Notified(
@@ -113,4 +115,5 @@ def _notified(record):
         documents,
         record["result"],
         due and datetime.fromisoformat(due),
+        "uncertainty" in record,
     )

@@ -32,6 +32,7 @@ class SparkRunner(Runner):
                     "checkpoint": str(folder / "state"),
                     "joins": {"lateness": f"{scenario.world.lateness} s"},
                     "joins_on": self.name,
+                    "with_uncertainty": True,
                 }
                 self._cluster.on_spark(run_pipeline, settings)
                 if restart is not None:
@@ -72,9 +73,6 @@ def _read_outcome(results):
 
 
 def _notified(row):
-    """No column says that a notification is uncertain."""
     documents, due = tuple(row["document_ids"] or [row["document_id"]]), row.get("due")
-    kind = row.get("kind") or "match"
-    return Notified(
-        row["notification_id"], row["subscription_id"], kind, documents, row["result"], due and due.astimezone(UTC)
-    )
+    known = row["notification_id"], row["subscription_id"], row.get("kind") or "match", documents, row["result"]
+    return Notified(*known, due and due.astimezone(UTC), row["uncertainty"] is not None)

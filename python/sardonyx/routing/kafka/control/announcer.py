@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import ExitStack, closing, suppress
 from dataclasses import replace
 
@@ -25,6 +25,7 @@ from sardonyx.routing.kafka.control.registrations import LINGER_MS
 from sardonyx.routing.kafka.control.tables import InterestsTopic, Records, RoutesTopic
 from sardonyx.routing.kafka.progress import Progress
 from sardonyx.routing.kafka.settings import SiteSettings
+from sardonyx.routing.progress_reports import LinkReports
 from sardonyx.routing.sites import Sites
 
 __all__ = ["Announcer"]
@@ -56,6 +57,8 @@ class Announcer:
         self.projection = True
         """Whether the site accepts projections while no other site is outdated; set it before `run`."""
         self._outdated: tuple[str, ...] = ()
+        self.reports = {name: LinkReports(settings.site) for name in sites.neighbours[settings.site]}
+        """What each neighbour has reported of its progress, which only the leader reads."""
 
     def run(self, aggregates: bool) -> None:
         """Announce whenever this process leads, until it is stopped. With `aggregates` the site has `routes`."""
@@ -78,7 +81,7 @@ class Announcer:
         topics = [settings.topic(name) for name in ("registrations", "interests", "routes")[: 2 + aggregates]]
         watch = TopicWatch(self._catalog, topics)
         with ExitStack() as stack:
-            term = stack.enter_context(closing(_Term(settings, self._sites, self._catalog, aggregates)))
+            term = stack.enter_context(closing(_Term(settings, self._sites, self._catalog, aggregates, self.reports)))
             term.adopt_links(self._progress)
             by_link, demand = term.by_link(), self._demand
             if demand is None or by_link != (demand.aggregator is not None) or not self._fits(demand, term):
@@ -140,7 +143,10 @@ class Announcer:
 class _Term:
     """What a process knows while it leads. After a `KafkaException` it no longer equals the topics."""
 
-    def __init__(self, settings: SiteSettings, sites: Sites, catalog: Catalog, aggregates: bool) -> None:
+    def __init__(
+        self, settings: SiteSettings, sites: Sites, catalog: Catalog, aggregates: bool,
+        reports: Mapping[str, LinkReports],
+    ) -> None:  # fmt: skip
         self._settings, self._sites, self._aggregates = settings, sites, aggregates
         self._writer = clients.producer({"linger.ms": LINGER_MS} | settings.cluster(), f"{settings.group}-control")
         self._known, self._routes = InterestsTopic(), RoutesTopic(settings.neighbours if aggregates else ())
@@ -167,7 +173,7 @@ class _Term:
         # Announcements whose parts have expired or were deleted are written again in full: readers ignore them.
         for site in [site for site in self._known.by_site if not self._known.is_whole(site)]:
             del self._known.by_site[site]
-        self._neighbours = [Neighbour(settings, catalog, name) for name in settings.neighbours]
+        self._neighbours = [Neighbour(settings, catalog, name, reports[name]) for name in settings.neighbours]
 
     def close(self) -> None:
         clients.concurrently(Neighbour.close, self._neighbours)

@@ -14,6 +14,7 @@ from sardonyx.routing.kafka.control.announcements import HEARTBEAT, STATE
 from sardonyx.routing.kafka.control.following import Follower, taken
 from sardonyx.routing.kafka.control.tables import InterestsTopic, SealedTable
 from sardonyx.routing.kafka.settings import SiteSettings
+from sardonyx.routing.progress_reports import LinkReports
 
 __all__ = ["ALL", "Neighbour"]
 
@@ -24,8 +25,9 @@ ALL = {entries.SILENT_KEY: entries.SILENT}
 class Neighbour:
     """Not thread-safe. Its methods raise `KafkaException`."""
 
-    def __init__(self, settings: SiteSettings, catalog: Catalog, name: str) -> None:
-        self._settings, self.name = settings, name
+    def __init__(self, settings: SiteSettings, catalog: Catalog, name: str, reports: LinkReports) -> None:
+        """It keeps the `reports` of the neighbour's progress up to date."""
+        self._settings, self.name, self._reports = settings, name, reports
         self._fingerprint = settings.sites.fingerprint
         self._watch = TopicWatch(catalog, [settings.topic("interests", name)], name)
         self._connect()
@@ -50,12 +52,17 @@ class Neighbour:
         """Read on; returns the sites of which it has a new, complete announcement."""
         if self._watch.recreated():
             self._reconnect()
-        before = self.known.state.get(HEARTBEAT)
-        sites = taken(self.known.take, self._follower.poll(0)) - {STATE}
+        before, was_current = self.known.state.get(HEARTBEAT), self._follower.is_current
+        changed = taken(self.known.take, self._follower.poll(0))
+        sites = changed - {STATE}
         if self.known.state.get(HEARTBEAT) != before:
             agreed, heartbeat = self._agrees(), self.known.heartbeat()
             self._heartbeat = heartbeat and heartbeat.received_at(round(time.time(), 3))
             self._has_news |= agreed != self._agrees()
+        if self._follower.is_current and (STATE in changed or not was_current):
+            # A site that has gone back to an earlier release leaves its last reports behind.
+            is_outdated = self._heartbeat is not None and self._heartbeat.outdated is None
+            self._reports.see({} if is_outdated else self.known.state, is_news=was_current)
         self._has_news |= bool(sites)
         return [site for site in sorted(sites) if self.known.is_whole(site)]
 

@@ -1,6 +1,7 @@
 """What a process of a site knows: the site's own subscriptions and sources, and what other sites want.
 
-All processes of a site follow its topics `registrations`, `interests` and `routes`; one of them also announces.
+All processes of a site follow its topics `registrations`, `interests` and `routes`; one of them also announces, and
+reports the progress of the site.
 """
 
 from __future__ import annotations
@@ -36,6 +37,7 @@ from sardonyx.routing.kafka.control.following import (
 )
 from sardonyx.routing.kafka.control.former_links import require_new_topics, unrerouted
 from sardonyx.routing.kafka.control.liveness import Liveness
+from sardonyx.routing.kafka.control.reporter import Reporter
 from sardonyx.routing.kafka.control.subscriptions import LocalSubscriptions
 from sardonyx.routing.kafka.control.tables import Acknowledgements, RoutesTopic
 from sardonyx.routing.kafka.progress import Progress
@@ -47,7 +49,7 @@ __all__ = ["Control"]
 
 
 class Control:
-    """Keeps a router up to date on a thread, and announces on another one while it `leads`."""
+    """Keeps a router up to date on a thread, and announces and reports on other ones while it `leads`."""
 
     def __init__(
         self,
@@ -89,6 +91,9 @@ class Control:
         """The offset in `registrations` before which all is applied, with the markers of transactions."""
         self.liveness = Liveness(settings, router.sites)
         self._announcer = Announcer(settings, router.sites, self._catalog, self._stop, self.liveness.workers, progress)
+        self.reports = self._announcer.reports
+        """What each neighbour has reported of its progress, while this process leads."""
+        self._reporter = Reporter(settings, self._catalog, self.reports)
         self._threads: list[threading.Thread] = []
         self._failure: BaseException | None = None
         self.sources: dict[str, Mapping[str, Any]] = {}
@@ -108,9 +113,10 @@ class Control:
     def leads(self, leads: bool) -> None:
         self._announcer.leads = leads
 
-    def lead_on_spark(self) -> None:
-        """Lead for good, as the only process of the site."""
+    def lead_on_spark(self, trigger_s: float) -> None:
+        """Lead for good, as the only process of the site, whose batches are so many seconds apart."""
         self._announcer.leads = self._announcer.on_spark = True
+        self._reporter.patience_s += 2 * trigger_s
 
     def start(self) -> None:
         """Wait until the router knows what the topics hold now."""
@@ -131,6 +137,8 @@ class Control:
                 self._router.table.withdrawn_at = dict.fromkeys(self._router.sites.neighbours, time.time())
             self._announcer.projection = accepts_projections(self._settings, self._lag_s)
             self._spawn("announcer", partial(self._announcer.run, aggregates))
+            if self.reports:
+                self._spawn("reporter", partial(self._reporter.run, lambda: self.leads, self._stop))
 
     def _spawn(self, name: str, work: Callable[[], None]) -> None:
         def run() -> None:
@@ -153,7 +161,8 @@ class Control:
         """End the threads."""
         self._stop.set()
         for thread in self._threads:
-            thread.join()
+            # A report is worth no wait for a Kafka that does not answer.
+            thread.join(clients.CLOSE_S if thread.name == "sardonyx-reporter" else None)
 
     def _run(self) -> None:
         watch = TopicWatch(self._catalog, [*self._topics, self._settings.topic("links")])

@@ -14,7 +14,7 @@ from pyspark.sql.types import LongType, StructField, StructType
 
 from sardonyx.joins.output import JoinWarning
 from sardonyx.spark.joins.buckets.task import REPEATED, REPORT, UNIQUE, unpack
-from sardonyx.spark.schemas import JOINED_WITH_KIND
+from sardonyx.spark.schemas import JOINED_IN_FULL
 
 __all__ = [
     "bucket_count",
@@ -31,7 +31,8 @@ __all__ = [
 DEFAULT_BUCKETS = 200
 
 _COPY = """row_number() OVER (
-    PARTITION BY document_id, subscription_id, notification_id, error.kind, mark ORDER BY error.message
+    PARTITION BY document_id, subscription_id, notification_id, error.kind, mark
+    ORDER BY error.message, uncertainty NULLS LAST
 )"""
 """Numbers the rows that several buckets give for one notification or dead letter. A `Broker` gives the first."""
 
@@ -43,16 +44,16 @@ def bucket_count(spark: SparkSession) -> int:
 
 
 def evaluate(packets: DataFrame) -> tuple[DataFrame, list[dict[str, Any]]]:
-    """Compute cached packets; returns their rows of `schemas.JOINED_WITH_KIND`, and a report from each bucket."""
+    """Compute cached packets; returns their rows of `schemas.JOINED_IN_FULL`, and a report from each bucket."""
 
     def of_kind(kind: int) -> DataFrame:
         return packets.where(f"kind = {kind}").selectExpr("content")
 
     reports = [json.loads(row[0]) for row in of_kind(REPORT).collect()]
     valid_rows = partial(unpack, void=void_marks(reports))
-    rows = of_kind(UNIQUE).mapInArrow(valid_rows, JOINED_WITH_KIND)
+    rows = of_kind(UNIQUE).mapInArrow(valid_rows, JOINED_IN_FULL)
     if any(report["has_repeated"] for report in reports):
-        schema = StructType([*JOINED_WITH_KIND, StructField("mark", LongType())])
+        schema = StructType([*JOINED_IN_FULL, StructField("mark", LongType())])
         repeated = of_kind(REPEATED).mapInArrow(partial(valid_rows, with_mark=True), schema)
         rows = rows.union(repeated.selectExpr("*", f"{_COPY} AS copy").where("copy = 1").drop("mark", "copy"))
     return rows, reports
@@ -84,14 +85,13 @@ def latest_time(reports: Sequence[Mapping[str, Any]]) -> int | None:
     return max((report["clock_us"] for report in reports if report["clock_us"] is not None), default=None)
 
 
-def warnings_of(reports: Sequence[Mapping[str, Any]]) -> Counter[JoinWarning]:
-    """The warnings of all buckets. Each bucket names one subject for each kind, which stands for all of them."""
+def warnings_of(reports: Sequence[Mapping[str, Any]], field: str = "warnings") -> Counter[JoinWarning]:
+    """The `warnings` of all buckets, or those about `uncertain` rows.
+
+    Each bucket names one subject for each kind, which stands for all of them.
+    """
     return sum(
-        (
-            Counter({JoinWarning(kind, subject): count})
-            for report in reports
-            for kind, subject, count in report["warnings"]
-        ),
+        (Counter({JoinWarning(kind, subject): count}) for report in reports for kind, subject, count in report[field]),
         Counter(),
     )
 

@@ -10,7 +10,7 @@ import importlib
 import logging
 import time
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
@@ -19,8 +19,7 @@ from pyspark.sql import Column, DataFrame, SparkSession
 
 from sardonyx.errors import MissingExtraError, SettingsError
 from sardonyx.generations import Generation
-from sardonyx.joins.extraction import Extractor
-from sardonyx.joins.output import WarningLog
+from sardonyx.joins.output import JoinWarning, WarningLog
 from sardonyx.joins.progress import InputProgress
 from sardonyx.joins.small_times import SmallTimes
 from sardonyx.notification_ids import NotificationIds
@@ -42,7 +41,9 @@ from sardonyx.spark.joins.buckets.results import (
 )
 from sardonyx.spark.joins.buckets.task import PACKETS, BucketTask
 from sardonyx.spark.joins.columns import witness_columns
+from sardonyx.spark.joins.settings import worker_settings
 from sardonyx.spark.joins.timestamps import EventTimes, is_absent
+from sardonyx.spark.joins.timing import JoinTimes, Timing
 from sardonyx.spark.portability import SPARK, is_connect
 from sardonyx.system.storage import Folder
 
@@ -77,8 +78,7 @@ class BucketJoins:
         allow_state_loss: bool,
         pinned: Callable[[int], Generation | None],
     ) -> None:
-        core = {"cost_limit": limits.cost_limit, **settings.for_core()}
-        Extractor(core)  # reports a mistake here, and not in a worker
+        core = worker_settings(settings, limits)
         self._log = BatchLog(checkpoint, core, allow_state_loss, pinned)
         self._small_times, self._warnings = SmallTimes(), WarningLog()
         self._times = EventTimes(checkpoint, core["lateness_us"])
@@ -90,8 +90,10 @@ class BucketJoins:
         self._next_warning = time.monotonic()
         self.stats: Mapping[str, int | None] = {}
         """The sums over all buckets after the last batch."""
-        self.times: tuple[int | None, int | None] | None = None
+        self.times: JoinTimes | None = None
         """The largest timestamp, and a time before which no deadline is due; None until the buckets have run."""
+        self.uncertain = Counter[JoinWarning]()
+        """As `BatchJoins.uncertain`."""
 
     def attach(
         self, documents: DataFrame, columns: tuple[str | Column | None, ...], ticks: DataFrame | None
@@ -131,16 +133,16 @@ class BucketJoins:
             )
 
     def run(
-        self, batch: DataFrame, batch_id: int, offsets: bytes | None, index: ShippedIndex, advance_us: int | None,
-        progress: Sequence[InputProgress],
-    ) -> tuple[DataFrame, DataFrame | None]:  # fmt: skip
+        self, batch: DataFrame, batch_id: int, offsets: bytes | None, index: ShippedIndex, timing: Timing
+    ) -> tuple[DataFrame, DataFrame | None]:
         """Evaluate a cached batch; returns its documents, and its joined rows unless there has never been a join.
 
-        `advance_us` and `progress` are those of `BatchJoins.joined`.
+        Stream sets have no clocks of their own here.
         """
         spark, former, task = batch.sparkSession, self._plan, None
         spent, self._repairs = self._repairs, []
-        record = self._log.record(batch_id, offsets, index.generation, bucket_count(spark), advance_us, progress)
+        buckets = bucket_count(spark)
+        record = self._log.record(batch_id, offsets, index.generation, buckets, timing.advance_us, timing.progress)
         if (name := record["plan"]) is not None:
             if self._plan is None or self._plan[0] != name:
                 self._plan = name, spark.sparkContext.broadcast(self._log.plan(name))
@@ -161,7 +163,7 @@ class BucketJoins:
         if reports:
             kinds = {name: any(report[name] for report in reports) for name in ("has_dated", "has_undated")}
             self._times.note(batch_id, **kinds)
-            self.times = latest_time(reports), next_deadline(reports)
+            self.times = {None: (latest_time(reports), next_deadline(reports))}
         if must_fire_again(reports):
             _LOG.warning(
                 "batch %s repeats a document with other content or keys, so its deadlines fire with the next batch",
@@ -169,6 +171,7 @@ class BucketJoins:
             )
         self._small_times.see(latest_time(reports))
         self._warnings.add(warnings_of(reports))
+        self.uncertain = warnings_of(reports, "uncertain")
         counts: Counter[str] = Counter()
         for report in reports:
             counts.update(report["counts"])

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import warnings
+from collections import Counter
 from dataclasses import replace
 
 from pyspark import StorageLevel
 from pyspark.sql import DataFrame
 
 from sardonyx import compat
-from sardonyx.joins.output import WarningLog
+from sardonyx.joins.output import JoinWarning, WarningLog
 from sardonyx.joins.small_times import SmallTimes
 from sardonyx.notification_ids import NotificationIds
 from sardonyx.spark.column.task import WitnessTask
@@ -29,10 +30,11 @@ __all__ = ["join_in_buckets"]
 
 def join_in_buckets(
     documents: DataFrame, witnesses: WitnessTask, ids: NotificationIds, until_us: int | None, *, has_deadlines: bool
-) -> tuple[DataFrame, int, int | None]:
+) -> tuple[DataFrame, int, int | None, Counter[JoinWarning]]:
     """Join documents that have the columns of `WitnessTask` at once, and fire what is due by `until_us`.
 
-    Returns the rows, which the executors hold, the number of deadlines that are still open, and the largest timestamp.
+    Returns the rows, which the executors hold, the number of deadlines that are still open, the largest timestamp,
+    and the warnings about uncertain rows.
     """
     advance_us = None if until_us is None else until_us + 1
     task = BucketTask(witnesses, bucket_count(documents.sparkSession), ids, advance_us=advance_us)
@@ -46,7 +48,8 @@ def join_in_buckets(
     WarningLog().add(warnings_of(reports))
     if warning := hot_key_warning(reports, task.buckets):
         warnings.warn(warning, stacklevel=compat.caller_level())
-    return rows, sum(report["open_deadlines"] for report in reports), latest_time(reports)
+    still_open = sum(report["open_deadlines"] for report in reports)
+    return rows, still_open, latest_time(reports), warnings_of(reports, "uncertain")
 
 
 def _held(frame: DataFrame) -> DataFrame:

@@ -160,7 +160,7 @@ class BucketTask:
         settings, is_dated = Extractor(self.witnesses.state).compiled, self.was_dated or DATED in signs
         batch = (parcels, number, self.buckets, self.witnesses.arrival_us, is_dated)
         bucket = plan.bucket(settings, *batch, time, segments, self.progress, self.advance_us, void)
-        has_repeated, warnings = False, Counter[JoinWarning]()
+        has_repeated, warnings, uncertain = False, Counter[JoinWarning](), Counter[JoinWarning]()
         while chunk := bucket.next_chunk(2 * PACKET_BYTES):
             if chunk["undated"]:
                 letters = _marked(undated_rows(chunk["document_ids"].take(chunk["undated"])))
@@ -171,6 +171,7 @@ class BucketTask:
             ):
                 warnings = summarised(warnings + Counter(output.warnings))
                 if not output.is_empty:
+                    uncertain = summarised(uncertain + output.uncertain())
                     has_repeated |= kind == REPEATED
                     yield from ((label, kind, content) for content in _pack(self._rows(chunk, output)))
         summary = bucket.finish()
@@ -179,6 +180,7 @@ class BucketTask:
             "has_dated": DATED in signs,
             "has_undated": UNDATED in signs,
             "warnings": [(*warning, count) for warning, count in warnings.items()],
+            "uncertain": [(*warning, count) for warning, count in uncertain.items()],
             "void": summary["void"].hex(),
             "tentative": summary["tentative"].hex(),
         }

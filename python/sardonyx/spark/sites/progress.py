@@ -1,0 +1,92 @@
+"""`SiteProgress`: how far a site on Spark has read its partitions and its links, for its joins.
+
+A link stands for the sites behind it, each with the time that it has completed. A topic about which nobody reports
+holds the watermark only while the site has a backlog of it, at the time of its next records.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Mapping
+from datetime import timedelta
+
+from sardonyx.joins.progress import Backlog, Holds, InputProgress
+from sardonyx.kafka import clients
+from sardonyx.kafka.clients import LOG
+from sardonyx.routing.kafka import SiteSettings
+from sardonyx.routing.kafka.control.upstream import Upstream
+from sardonyx.routing.progress_reports import SILENT_S, LinkEnd
+from sardonyx.settings import microseconds
+from sardonyx.spark.sites.sources import Input
+
+__all__ = ["Offsets", "SiteProgress"]
+
+NOTICE_S = 15.0
+"""After so long without news of a site's progress, the operator is told."""
+
+Offsets = Mapping[Input, Mapping[int, int]]
+
+_ANY_STREAM = (None,)
+
+
+class SiteProgress:
+    """Not thread-safe."""
+
+    def __init__(self, settings: SiteSettings, upstream: Upstream) -> None:
+        self._settings, self._upstream, self._holds = settings, upstream, Holds(settings.joins)
+        self._ahead_us = microseconds(max((settings.joins.ahead_by_stream or {}).values(), default=timedelta(0)))
+        self._unknown_since: dict[str, float] = {}
+        self._waited_for: set[str] = set()
+        """The inputs of which the operator has been told."""
+
+    def report(self, starts: Offsets, ends: Offsets, most: int) -> list[InputProgress]:
+        """For a batch between these offsets, which takes at most so many of each input. Raises `KafkaException`."""
+
+        def backlogs(one: Input) -> dict[str, Backlog]:
+            taken = sum(end - starts[one].get(number, 0) for number, end in ends[one].items())
+            # Spark rounds the share of each partition down.
+            return self._backlogs(one, ends[one], is_cut=taken + len(ends[one]) > most)
+
+        behind = {name: each for found in clients.concurrently(backlogs, ends) for name, each in found.items()}
+        ended = self._holds.ended
+        progress = self._holds.report(behind, time.monotonic_ns() // 1000)
+        self._tell(behind, self._holds.ended - ended)
+        return progress
+
+    def _backlogs(self, one: Input, offsets: Mapping[int, int], is_cut: bool) -> dict[str, Backlog]:
+        """Of an input after a batch, by the name of a site or of the topic; `is_cut` if the batch has left some."""
+        position, found = dict(offsets) if is_cut else None, {}
+        if one.neighbour is not None:
+            completed = self._upstream.completed(one.neighbour, LinkEnd(one.topic_id, offsets), -1 if is_cut else 0)
+            found = {root: Backlog(_ANY_STREAM, self._allowing_ahead(us), position) for root, us in completed.items()}
+            if len(found) == len(self._upstream.roots(one.neighbour)):
+                return found
+        if is_cut and (next_us := self._upstream.next_time_us(one.neighbour, offsets)) is not None:
+            found[f"{one.topic} at {one.neighbour or self._settings.site}"] = Backlog(_ANY_STREAM, next_us, position)
+        return found
+
+    def _allowing_ahead(self, time_us: int | None) -> int | None:
+        """A site that is caught up reports the present time, which must not hold streams that are about the future."""
+        is_present = time_us is not None and time_us >= (time.time() - 2 * SILENT_S) * 1e6
+        return time_us + self._ahead_us if time_us is not None and is_present else time_us
+
+    def _tell(self, behind: Mapping[str, Backlog], ended: set[str]) -> None:
+        """Log that joins wait for an input, that its hold has `ended` just now, and that it is back."""
+        site, now = self._settings.site, time.monotonic()
+        unknown = (name for name, each in behind.items() if each.read_up_to_us is None and each.position is None)
+        self._unknown_since = {name: self._unknown_since.get(name, now) for name in unknown}
+        failing = {name for name, since in self._unknown_since.items() if now >= since + NOTICE_S} | self._holds.ended
+        if new := sorted(failing - self._waited_for - ended):
+            LOG.warning(
+                "%s: joins wait for %s, whose progress is unknown: check its workers, and those of the sites between",
+                site, ", ".join(new),
+            )  # fmt: skip
+        if ended:
+            LOG.warning(
+                "%s: %s has made no progress for %s (joins.hold_timeout). Absences still wait for it. Other joins go "
+                "on without it: their notifications are marked as uncertain, and its documents may become late",
+                site, ", ".join(sorted(ended)), self._settings.joins.hold_timeout,
+            )  # fmt: skip
+        if back := sorted(self._waited_for - failing):
+            LOG.info("%s: %s makes progress again", site, ", ".join(back))
+        self._waited_for = failing

@@ -1,0 +1,59 @@
+package sardonyx;
+
+import java.lang.reflect.Method;
+import org.apache.hadoop.conf.Configuration;
+import org.apache.hadoop.fs.Path;
+import org.apache.spark.paths.SparkPath;
+import scala.Product;
+import scala.collection.Iterable;
+import scala.collection.Iterator;
+
+/**
+ * Asks a FileStreamSource which files it has yet to read; backlog.py uses the answers.
+ *
+ * <p>A file is a Product that begins with its path and ends with its modification time. Compiled at run time by Spark's
+ * Janino, which has neither generics nor lambdas.
+ */
+public class UnreadFiles {
+    /** The file of the current listing that the source will read last; null if it has taken them all. */
+    public Object last(Object source) throws Exception {
+        Object listing = call(source, "allFilesForTriggerAvailableNow");
+        Iterator files = ((Iterable) (listing == null ? call(source, "fetchAllFiles") : listing)).iterator();
+        Object seen = call(source, "seenFiles");
+        Method isNewFile = isNewFile(seen);
+        Object last = null;
+        while (files.hasNext()) {
+            Product file = (Product) files.next();
+            if (isNew(isNewFile, seen, file)) {
+                last = file;
+            }
+        }
+        return last;
+    }
+
+    /** Whether the source will still read a file that `last` has returned. */
+    public boolean isUnread(Object source, Object file) throws Exception {
+        Object seen = call(source, "seenFiles");
+        return isNew(isNewFile(seen), seen, (Product) file) && exists(source, (Product) file);
+    }
+
+    private boolean exists(Object source, Product file) throws Exception {
+        Path path = ((SparkPath) file.productElement(0)).toPath();
+        return path.getFileSystem((Configuration) call(source, "hadoopConf")).exists(path);
+    }
+
+    private Method isNewFile(Object seen) throws Exception {
+        return seen.getClass().getMethod("isNewFile", new Class[] {SparkPath.class, Long.TYPE});
+    }
+
+    private boolean isNew(Method isNewFile, Object seen, Product file) throws Exception {
+        Object[] arguments = {file.productElement(0), file.productElement(file.productArity() - 1)};
+        return ((Boolean) isNewFile.invoke(seen, arguments)).booleanValue();
+    }
+
+    private Object call(Object source, String name) throws Exception {
+        Method method = source.getClass().getDeclaredMethod(name, new Class[0]);
+        method.setAccessible(true);
+        return method.invoke(source, new Object[0]);
+    }
+}
