@@ -17,13 +17,10 @@ KNOWN_FAULTS = {
     ("service", "long_outages"): HOLD_ENDS,
     ("service", "derived_streams"): DERIVED,
     ("service", "marked_ties"): MARKED_TIE,
-    ("driver", "marked_ties"): MARKED_TIE,
-    ("executors", "marked_ties"): MARKED_TIE,
     ("prefilter", "partitions"): UPSTREAM,
     ("prefilter", "batches"): UPSTREAM,
     ("prefilter", "backlogs"): UPSTREAM,
     ("prefilter", "outages"): UPSTREAM,
     ("prefilter", "derived_streams"): DERIVED,
     ("prefilter", "marked_ties"): MARKED_TIE,
-    ("site", "marked_ties"): MARKED_TIE,
 }

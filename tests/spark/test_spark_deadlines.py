@@ -265,3 +265,29 @@ def test_a_source_that_does_not_show_its_backlog_is_warned_of_once(spark, tmp_pa
     finally:
         query.stop()
     assert caplog.text.count("limits its batches and does not show what it leaves") == 1
+
+
+@pytest.mark.parametrize("joins_on", ["driver", "executors"])
+def test_uncertain_rows_of_a_table_are_marked_or_warned_of(spark, tmp_path, caplog, joins_on):
+    add_files(tmp_path / "in", ORDERS[:2] + documents("ship", [0], 0))
+    frame = spark.read.schema(SCHEMA).parquet(str(tmp_path / "in"))
+    given = {**COLUMNS, "timestamp": sf.timestamp_micros("timestamp"), "until": START + timedelta(hours=1)}
+    marked = join(frame, SUBSCRIPTIONS[:1], **given, joins_on=joins_on, with_uncertainty=True)
+    assert {row.document_id: row.uncertainty for row in marked.collect()} == {"order0": "tie", "order1": None}
+    assert "timestamps have decided" not in caplog.text
+    assert join(frame, SUBSCRIPTIONS[:1], **given, joins_on=joins_on).columns == marked.columns[:-1]
+    assert "timestamps have decided: 1" in caplog.text
+
+
+def test_a_running_pipeline_keeps_its_columns_and_warns_until_uncertainty_is_asked_for(spark, tmp_path, caplog):
+    drop(tmp_path, "s.json", json.dumps([{"id": "unshipped", "query": QUERIES["unshipped"], "language": "xscl"}]))
+    source = {"path": f"{tmp_path}/in", "format": "parquet", "timestamp": "timestamp_micros(timestamp)"}
+    places = {"subscriptions": f"{tmp_path}/s.json", "sink": f"{tmp_path}/out", "checkpoint": f"{tmp_path}/state"}
+    for number, is_asked in enumerate([False, True]):
+        tied = [*documents("order", [number], 9000 * number), *documents("ship", [number], 9000 * number)]
+        add_files(tmp_path / "in", tied + documents("later", [number], 9000 * number + 5000))
+        settings = PipelineSettings(source=source, **places, fields={"n": "/*/n"}, with_uncertainty=is_asked)
+        run_pipeline(settings, spark=spark)
+        results = read_results(spark, tmp_path / "out")
+        assert ("uncertainty" in results.columns, caplog.text.count("timestamps have decided")) == (is_asked, 1)
+    assert {row.document_id: row.uncertainty for row in results.collect()} == {"order0": None, "order1": "tie"}

@@ -13,19 +13,21 @@ import yaml
 from sardonyx.routing.kafka import SiteSettings
 from sardonyx.routing.kafka.admin.status import status
 from tests.routing.kafka_sites import Sites, knows_all, until
-from tests.support.simulator.disturbances import Outage
+from tests.support.simulator.disturbances import HOLD_TIMEOUT, Outage
 from tests.support.simulator.outcome import Notified, Outcome
 from tests.support.simulator.runners import records
 from tests.support.simulator.runners.protocol import Runner
 
 _REMOTE_INPUT = "depot"
 _SETTLING_SECONDS = 3
+_LONG_OUTAGE_SECONDS = 15
+"""Long enough for a tick after the hold has ended."""
 
 
 class SiteRunner(Runner):
     name = "site"
     has_clock = True
-    unsupported = frozenset({"tenants", "long_outages", "restarts", "edits"})
+    unsupported = frozenset({"tenants", "restarts", "edits"})
 
     def __init__(self, cluster):
         self._cluster = cluster
@@ -35,7 +37,8 @@ class SiteRunner(Runner):
             names = [each.name for each in scenario.world.inputs]
             sites = Sites(Path(folder), self._cluster.servers, [("here", "there")], partitions=len(names))
             given = yaml.safe_load(sites.files["here"].read_text())
-            joins = {"lateness": f"{scenario.world.lateness} s", "grace": "2 s"}
+            joins = {"lateness": f"{scenario.world.lateness} s"}
+            joins |= {"hold_timeout": "1 s"} if _has_long_outage(scenario) else {}
             sites.files["here"].write_text(yaml.safe_dump(given | {"joins": joins}))
             sites.register("here", *(query.subscription for query in (*scenario.world.queries, *records.SENTINELS)))
             self._replay(scenario, sites, names)
@@ -67,6 +70,7 @@ class SiteRunner(Runner):
             with self._on_spark(sites, records.batch_size(scenario, events)):
                 if has_outage:
                     until(lambda: is_routed("here"), "the site has read its own partitions")
+                    time.sleep(_LONG_OUTAGE_SECONDS * _has_long_outage(scenario))
                     neighbour.enter_context(sites.running("there"))
                 until(is_complete, "the site is past all events")
                 time.sleep(_SETTLING_SECONDS)
@@ -78,6 +82,10 @@ class SiteRunner(Runner):
             yield
         finally:
             self._cluster.on_spark(_stop)
+
+
+def _has_long_outage(scenario):
+    return any(each.end - each.start > HOLD_TIMEOUT for each in scenario.all(Outage))
 
 
 _running = []
