@@ -396,7 +396,10 @@ impl Index {
     fn join_outline<'py>(&self, py: Python<'py>, subscription_id: &str) -> PyResult<Option<Bound<'py, PyDict>>> {
         let found = work(py, || {
             let view = self.subscriptions.view();
-            Ok(view.joins.find(subscription_id).map(|join| sardonyx_core::join::outline::outline(&view.joins, join)))
+            Ok(view
+                .joins
+                .find(subscription_id)
+                .map(|join| sardonyx_core::join::plan::outline::outline(&view.joins, join)))
         })?;
         found.map(|outline| crate::joins_explained::outline_dict(py, &outline)).transpose()
     }
@@ -405,7 +408,7 @@ impl Index {
         work(py, || {
             let view = self.subscriptions.view();
             let join = view.joins.find(subscription_id);
-            Ok(join.map(|join| sardonyx_core::join::meaning::meaning(&view.joins, join).to_vec()))
+            Ok(join.map(|join| sardonyx_core::join::plan::meaning::meaning(&view.joins, join).to_vec()))
         })
     }
 

@@ -27,14 +27,16 @@ use pyo3::prelude::*;
 use pyo3::pybacked::PyBackedBytes;
 use pyo3::types::{PyBytes, PyDict, PyMapping};
 use sardonyx_core::index::bytes::Read;
-use sardonyx_core::join::budget::Excess;
-use sardonyx_core::join::passing::Reach;
-use sardonyx_core::join::publish::{Message, Outcome, Reason, Refusal, Wanted};
-use sardonyx_core::join::saved::{encode_witnesses, message};
-use sardonyx_core::join::session::{Given, How, Session, Unreadable};
+use sardonyx_core::join::Population;
+use sardonyx_core::join::engine::passing::Reach;
+use sardonyx_core::join::engine::publish::{Message, Outcome, Refusal, Wanted};
+use sardonyx_core::join::engine::saved::{encode_witnesses, message};
+use sardonyx_core::join::engine::session::{Given, How, Session, Unreadable};
+use sardonyx_core::join::engine::upgrade::Upgrade;
+use sardonyx_core::join::plan::budget::Excess;
 use sardonyx_core::join::state::Settings;
+use sardonyx_core::join::state::found::Reason;
 use sardonyx_core::join::time::Clocks;
-use sardonyx_core::join::{Population, Upgrade};
 use sardonyx_core::subscriptions;
 use sardonyx_core::xpath::alternatives::IGNORING;
 use std::borrow::Cow;
@@ -441,7 +443,14 @@ impl JoinState {
         read: Vec<(Option<String>, Option<i64>)>,
         documents_follow: bool,
     ) -> PyResult<bool> {
-        let outages = sardonyx_core::join::Outages { now: now_us, down, lasting, dated, read, documents_follow };
+        let outages = sardonyx_core::join::operators::deadlines::Outages {
+            now: now_us,
+            down,
+            lasting,
+            dated,
+            read,
+            documents_follow,
+        };
         work(py, || Ok(self.session.pause(index.subscriptions().joins(), &outages)))
     }
 

@@ -112,6 +112,7 @@ def test_a_reply_counts_that_has_overtaken_its_request(past, tenant, is_failing,
     past.idle(72 + GRACE, shop.poll)
     assert [(name, outages) for name, _, outages in certain(past)] == [("o1", ())]
     for name in (8, 9):  # the replies within `grace` of the watermark have been kept
+        past.idle(9, shop.poll)
         send(past, ship(name, 0))
     assert past.service.stages.publishing.deadlines.broker(past.account.scope.prefix).stats()["join_state_units"] < 3
 

@@ -3,7 +3,7 @@
 use super::View;
 use super::screening::{Screen, Suspect};
 use crate::index::{self, Segment, Signature};
-use crate::join::query::Shape;
+use crate::join::plan::query::Shape;
 use crate::transform::expression_warning;
 use crate::xpath::ast::{Cell, ConstantRef, Expr, Function, Query};
 use crate::xpath::display::Printer;

@@ -16,7 +16,7 @@ use sardonyx_core::budget::Budget;
 use sardonyx_core::document::{Document, Locator, Parsed, Source};
 use sardonyx_core::fields::{self, Record};
 use sardonyx_core::index::Snapshot;
-use sardonyx_core::join::session::{Extract, Session};
+use sardonyx_core::join::engine::session::{Extract, Session};
 use sardonyx_core::matcher::{DocumentInput, Failure, Matches, SizeLimit, process_documents, process_first_documents};
 use sardonyx_core::subscriptions::View;
 use sardonyx_core::transform;

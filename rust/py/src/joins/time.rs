@@ -6,8 +6,8 @@ use crate::index::{Index, View};
 use crate::matches::ErrorTable;
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
-use sardonyx_core::join::passing::{Passing, Reach};
-use sardonyx_core::join::publish::Wanted;
+use sardonyx_core::join::engine::passing::{Passing, Reach};
+use sardonyx_core::join::engine::publish::Wanted;
 use sardonyx_core::join::time::watermarks::Progress;
 use std::sync::Arc;
 

@@ -7,7 +7,7 @@ use crate::matchers::Matcher;
 use crate::matches::ErrorTable;
 use arrow_array::RecordBatch;
 use pyo3::prelude::*;
-use sardonyx_core::join::session::{How, TakenApart};
+use sardonyx_core::join::engine::session::{How, TakenApart};
 use sardonyx_core::subscriptions::View;
 
 /// The arguments `matcher`, `sharing` and `routing` of `Index.match_batch`.

@@ -12,26 +12,23 @@
 //! undo. So all that fires after the documents of a batch has a *tentative* mark, which is void if any other mark is. The
 //! next batch then loads the same keys, and fires again.
 
-use super::keys::{key_hash, total_key};
+use super::keys::total_key;
+use super::partition::{shard_of, take_shard};
 use super::record::{self, Kind};
 use super::segment::Builder;
 use super::shard::{Shard, TIMED, index_key};
 use super::{Map, Set};
 use crate::index::bytes::{Reader, Writer};
-use crate::join::State;
-use crate::join::budget::{Budget, Limits};
-use crate::join::doubts::Doubt;
-use crate::join::parts::{QueryId, SourceId};
-use crate::join::population::Population;
-use crate::join::publish::{Failure, Outcome};
-use crate::join::results::notification_id;
-use crate::join::state::Found;
-use crate::join::stream_sets::StreamSetId;
+use crate::join::engine::Engine;
+use crate::join::engine::publish::Outcome;
+use crate::join::plan::parts::SourceId;
+use crate::join::plan::population::Population;
+use crate::join::plan::stream_sets::StreamSetId;
+use crate::join::state::doubts::Doubt;
+use crate::join::state::found::Failure;
+use crate::join::state::partition::Partition;
 use crate::join::time::timers::Task;
 use crate::join::time::watermarks::Watermarks;
-use crate::join::totals::Rows;
-use crate::join::tuple::Tuple;
-use crate::join::values::{TupleId, ValueId, Values};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed, xxh3_128};
 
 /// Under this a segment lists its doubts.
@@ -88,13 +85,13 @@ pub(super) struct Alarms {
     pub(super) tentative: Option<(u64, u64)>,
     /// The ids of what has fired, each with its stream set, the last watermark at which it can be derived again, and its
     /// mark.
-    told: Vec<([u8; 16], StreamSetId, i64, Option<u64>)>,
+    pub(super) told: Vec<([u8; 16], StreamSetId, i64, Option<u64>)>,
     /// The records of the doubts that were loaded.
     doubts: Set<Vec<u8>>,
 }
 
 impl Alarms {
-    fn done(&self, set: StreamSetId) -> i64 {
+    pub(super) fn done(&self, set: StreamSetId) -> i64 {
         self.done.get(&set).copied().unwrap_or(i64::MIN)
     }
 
@@ -134,45 +131,7 @@ fn failure_id(failure: &Failure) -> [u8; 16] {
 }
 
 impl Shard {
-    /// Whether this bucket may have to decide a left witness of `NEXT` or of an absence, given by its key and tuple.
-    pub(crate) fn may_decide(&self, key: &[ValueId], values: &Values, left: &Tuple) -> bool {
-        let key = key_hash(key.iter().copied(), values);
-        (self.has_key(key) || self.plan.group(self.is_serial()).has_partial_keys) && !self.is_below(Some(key), left)
-    }
-
-    /// The shortest window that may still be open for a left witness with this timestamp.
-    pub(crate) fn shortest_open(&self, set: StreamSetId, time: i64) -> i64 {
-        self.alarms.done(set).saturating_sub(time).max(0)
-    }
-
-    /// Whether this bucket reports what is due at a time for a query and a key, or for the chains that go on with the
-    /// query. Without a key, the question is whether the query is undecided.
-    pub(crate) fn decides(
-        &self,
-        (query, is_link): (QueryId, bool),
-        key: Option<&[ValueId]>,
-        values: &Values,
-        due: i64,
-    ) -> bool {
-        let set = self.plan.population().queries()[query].stream_set;
-        let Some(key) = key else { return due >= self.alarms.done(set) };
-        let is_own = |places: &Vec<usize>| self.has_key(key_hash(places.iter().map(|place| key[*place]), values));
-        let partitions = self.plan.group(self.is_serial()).partitions.get(&(query, is_link));
-        self.judges(set, key_hash(key.iter().copied(), values), due)
-            && partitions.is_some_and(|all| all.iter().any(is_own))
-    }
-
-    /// Whether the key of a total, as one whole value, belongs to this bucket.
-    pub(crate) fn has_total(&self, key: &str) -> bool {
-        self.has_key(total_key(key))
-    }
-
-    /// Whether a timestamp of such a key is judged in this batch.
-    pub(crate) fn judges_total(&self, set: StreamSetId, key: &str, time: i64) -> bool {
-        self.judges(set, total_key(key), time)
-    }
-
-    fn judges(&self, set: StreamSetId, key: u64, due: i64) -> bool {
+    pub(super) fn judges(&self, set: StreamSetId, key: u64, due: i64) -> bool {
         due >= self.alarms.done(set) && self.is_loaded(Some(key))
     }
 
@@ -180,40 +139,10 @@ impl Shard {
         self.is_table || self.alarms.loaded.contains_key(&key) || self.alarms.loaded.contains_key(&None)
     }
 
-    /// The last watermark at which a stream needs a tuple to derive deadlines again.
-    pub(crate) fn timed_until(&self, tuple: &Tuple) -> Option<i64> {
-        let window = self.plan.group(self.is_serial()).timed_windows.get(&tuple.source).filter(|_| !self.is_table)?;
-        let span = window.saturating_add(self.look_back(tuple.source));
-        Some(if span == i64::MAX { span } else { tuple.time.saturating_add(span) })
-    }
-
     /// How much later than a tuple of a source the left side of an absence may be, and still need that tuple.
     pub(super) fn look_back(&self, source: SourceId) -> i64 {
         let readers = self.plan.population_of(self.is_serial()).timed_readers(source);
         readers.and_then(|readers| readers.look_back(self.grace)).unwrap_or(0)
-    }
-
-    /// Whether time has fired something with this id in an earlier batch.
-    pub(crate) fn has_told(&self, id: &[u8; 16]) -> bool {
-        self.alarms.is_passing
-            && self.notes(Kind::Told, xxh3_64(id)).any(|record| record::content(record).starts_with(id))
-    }
-
-    /// Remembers, up to a watermark of a stream set, that something with this id has fired.
-    pub(crate) fn tell(&mut self, id: [u8; 16], set: StreamSetId, until: i64) {
-        if !self.is_table {
-            self.alarms.told.push((id, set, until, self.alarms.tentative.map(|(mark, _)| mark)));
-        }
-    }
-
-    /// Whether a pair that is due becomes a tuple of a source for the first time.
-    pub(crate) fn is_new_link(&mut self, source: SourceId, pair: &Found, set: StreamSetId, due: i64) -> bool {
-        let id = notification_id(&format!("\0{}", self.plan.names.source(source)), pair);
-        let is_new = !self.has_told(&id);
-        if is_new {
-            self.tell(id, set, due);
-        }
-        is_new
     }
 
     /// Remembers what passing time has told, and drops the failures that an earlier batch has reported. No timer after
@@ -252,23 +181,27 @@ impl Shard {
     }
 
     /// The first open deadline of each loaded key.
-    fn first_deadlines(&self, state: &State) -> Map<Key, i64> {
+    fn first_deadlines(&self, engine: &Engine) -> Map<Key, i64> {
         let mut first: Map<Key, i64> = Map::default();
         let mut open = |key: Key, due: i64| _ = first.entry(key).and_modify(|own| *own = due.min(*own)).or_insert(due);
-        for (_, timer) in state.timers.iter() {
+        for (_, timer) in engine.state.timers.iter() {
             if let Task::Next(watch) | Task::Absence(watch) = timer.task() {
-                self.timed_keys(&(state.watched_tuple(watch), &state.values)).for_each(|key| open(key, timer.due));
+                self.timed_keys(&(
+                    &engine.state.tuples[engine.deadlines.watches.left_tuple(watch)],
+                    &engine.state.values,
+                ))
+                .for_each(|key| open(key, timer.due));
             }
         }
-        state.totals.open_keys().for_each(|(time, key)| open(Some(total_key(key)), time));
+        engine.totals.open_keys().for_each(|(time, key)| open(Some(total_key(key)), time));
         first.retain(|key, _| self.is_loaded(*key));
         first
     }
 
     /// Adds the records by which later batches go on with the deadlines. Gives the time of the first alarm that has yet
     /// to ring.
-    pub(super) fn flush_alarms(&mut self, state: &State, builder: &mut Builder) -> Option<i64> {
-        let first = self.first_deadlines(state);
+    pub(super) fn flush_alarms(&mut self, engine: &Engine, builder: &mut Builder) -> Option<i64> {
+        let first = self.first_deadlines(engine);
         for (key, due) in &first {
             let (index_keys, record) = alarm(*due, *key);
             builder.add(index_keys, &record);
@@ -286,7 +219,8 @@ impl Shard {
                 record::note(Kind::Told, *until, |writer| writer.bytes.extend(id.iter().chain(&set.to_le_bytes())));
             builder.add([xxh3_64(id)].into_iter().chain(*mark), &record);
         }
-        for record in state.doubts.iter().map(doubt_record).filter(|record| !self.alarms.doubts.contains(record)) {
+        for record in engine.state.doubts.iter().map(doubt_record).filter(|record| !self.alarms.doubts.contains(record))
+        {
             builder.add([DOUBTS], &record);
         }
         let stored = self.segments.iter().filter_map(|segment| segment.first_alarm(self.alarms.rung));
@@ -296,58 +230,41 @@ impl Shard {
     }
 }
 
-impl State {
-    /// Shows tuples that were loaded to the operators with deadlines.
-    pub(super) fn recall(&mut self, population: &Population, mut loaded: Vec<TupleId>) {
-        if loaded.is_empty() || !population.has_deadlines() {
-            return;
-        }
-        let limits = Limits { cost: u64::MAX, output: u64::MAX, state: u64::MAX, room: u64::MAX };
-        let mut budget = Budget::new(population, limits, Vec::new());
-        loaded.sort_by_key(|id| self.tuples[*id].time);
-        for id in loaded {
-            let mut rows = Rows::default();
-            rows.read(population, self, &self.tuples[id], &mut budget);
-            if !rows.is_empty() {
-                self.count(population, rows, 0);
-            }
-            if !self.shard.as_ref().is_some_and(|shard| shard.is_settled(&self.tuples[id], &self.values)) {
-                self.watch(population, id);
-            }
-        }
-    }
-
+impl Engine {
     /// Loads the tuples of some keys, whatever they take: their deadlines cannot be refused as a document can.
     pub(super) fn load_keys(&mut self, population: &Population, keys: Vec<Key>) {
-        let Some(mut shard) = self.shard.take_if(|_| !keys.is_empty()) else { return };
+        if keys.is_empty() {
+            return;
+        }
+        let mut shard = take_shard(&mut self.state.partition);
         shard.load_floors(&keys);
         let wanted = keys.iter().copied().chain([None]).map(|key| index_key(key, TIMED)).collect();
-        let loaded = shard.load(population, self, wanted, keys.contains(&None), usize::MAX);
+        let loaded = shard.load(population, &mut self.state, wanted, keys.contains(&None), usize::MAX);
         shard.alarms.load(keys);
-        self.shard = Some(shard);
+        self.state.partition = Some(shard);
         self.recall(population, loaded.expect("there is no limit"));
     }
 
     /// Notes that what earlier batches have left has fired up to some watermarks. Of the keys that were loaded for that,
     /// only those with open deadlines can be needed again.
     pub(super) fn resume(&mut self, done: Map<StreamSetId, i64>) {
-        let Some(mut shard) = self.shard.take() else { return };
+        let mut shard = take_shard(&mut self.state.partition);
         let open = shard.first_deadlines(self);
         shard.alarms.loaded.values_mut().for_each(|is_needed| *is_needed = false);
         shard.alarms.load(open.into_keys());
         shard.alarms.done = done;
-        self.shard = Some(shard);
+        self.state.partition = Some(shard);
     }
 
     /// Loads the doubts of earlier batches.
     pub(super) fn load_doubts(&mut self) {
-        let Some(shard) = &mut self.shard else { return };
-        let used = self.watermarks.sets().iter().filter(|set| set.clock().is_some());
+        let shard = shard_of(&mut self.state.partition);
+        let used = self.state.watermarks.sets().iter().filter(|set| set.clock().is_some());
         let done = used.map(|set| shard.alarms.done(set.id)).min().unwrap_or(i64::MIN);
         let live = shard.notes(Kind::Doubt, DOUBTS).filter(|record| record::until(record) >= done);
         for doubt in live.filter_map(|record| Doubt::read(&mut Reader::new(record::content(record))).ok()) {
-            self.doubts.insert(doubt);
+            self.state.doubts.insert(doubt);
         }
-        shard.alarms.doubts = self.doubts.iter().map(doubt_record).collect();
+        shard.alarms.doubts = self.state.doubts.iter().map(doubt_record).collect();
     }
 }

@@ -4,6 +4,7 @@ use super::Map;
 use super::alarms::{Fired, FiredUntil};
 use super::floors::Floors;
 use super::marks::Marks;
+use super::partition::{shard_of, take_shard};
 use super::plan::Plan;
 use super::record;
 use super::retention::Retention;
@@ -11,14 +12,15 @@ use super::route::{CLOCK, COPIED, Entry, HOME, REFUSED, REPEATS, UNDATED};
 use super::segment::{Builder, Bytes, Segment};
 use super::shard::{FIRST_NEW, Shard};
 use crate::index::bytes::{Read, Reader};
-use crate::join::admission::differ;
-use crate::join::passing::{Passing, Reach, pass};
-use crate::join::publish::{LateScope, Outcome, Reason, Refusal, Wanted, Warning, hear_all};
-use crate::join::saved::decode_witnesses;
-use crate::join::state::Arrived;
-use crate::join::stream_sets::StreamSetId;
+use crate::join::engine::Engine;
+use crate::join::engine::passing::{Passing, Reach, pass};
+use crate::join::engine::publish::{LateScope, Outcome, Refusal, Wanted, Warning, hear_all};
+use crate::join::engine::saved::decode_witnesses;
+use crate::join::plan::stream_sets::StreamSetId;
+use crate::join::state::admission::differ;
+use crate::join::state::found::Reason;
+use crate::join::state::{Arrived, Settings, State};
 use crate::join::time::watermarks::{Progress, Watermarks};
-use crate::join::{Settings, State};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
@@ -135,7 +137,7 @@ enum Step {
 /// A bucket at work: call [`Bucket::next_chunk`] until it gives `None`, then [`Bucket::finish`].
 pub struct Bucket {
     plan: Arc<Plan>,
-    state: State,
+    engine: Engine,
     /// The watermarks of the batch before, while the state has earlier ones.
     resumed: Option<Watermarks>,
     /// The watermarks after this batch.
@@ -172,11 +174,12 @@ impl Bucket {
     pub fn new(plan: Arc<Plan>, settings: Settings, batch: Batch, parcels: Bytes) -> Read<Bucket> {
         let Batch { number, buckets, arrival, output_bytes, watermarks, progress, segments, .. } = batch;
         let Batch { refuses_undated, fired, advance, void, .. } = batch;
-        let (mut state, is_table) = (State::new(settings), segments.is_none());
-        state.shard = Some(Box::new(Shard::new(plan.clone(), &state.settings, number, buckets, segments)));
-        (state.serial, state.watermarks) = (FIRST_NEW, watermarks);
-        state.watermarks.correct(arrival, state.settings.ahead_us);
-        state.watermarks.report(progress);
+        let (mut engine, is_table) = (Engine::new(settings), segments.is_none());
+        engine.state.partition =
+            Some(Box::new(Shard::new(plan.clone(), &engine.state.settings, number, buckets, segments)));
+        (engine.state.serial, engine.state.watermarks) = (FIRST_NEW, watermarks);
+        engine.state.watermarks.correct(arrival, engine.state.settings.ahead_us);
+        engine.state.watermarks.report(progress);
         let bytes = (*parcels).as_ref();
         let (mut reader, mut pending, mut clocks) = (Reader::new(bytes), Vec::new(), Vec::new());
         while !reader.is_empty() {
@@ -185,10 +188,10 @@ impl Bucket {
             if flags & CLOCK == 0 {
                 pending.push((time, offset));
             } else if !refuses_undated || flags & UNDATED == 0 {
-                clocks.push((state.stamped(time, arrival).1, stream));
+                clocks.push((engine.state.stamped(time, arrival).1, stream));
             }
         }
-        let (after, others) = moved(&state.watermarks, clocks, is_table);
+        let (after, others) = moved(&engine.state.watermarks, clocks, is_table);
         pending.sort_unstable();
         for run in pending.chunk_by_mut(|a, b| a.0 == b.0) {
             run.sort_by_cached_key(|(_, offset)| Entry::read(&mut Reader::new(&bytes[*offset..])).ok());
@@ -199,7 +202,7 @@ impl Bucket {
         let (last, first_copy) = Default::default();
         let mut bucket = Bucket {
             plan,
-            state,
+            engine,
             resumed: None,
             after,
             parcels,
@@ -224,7 +227,7 @@ impl Bucket {
     /// Adds the steps in which time passes, after a batch that has `fired` so far. The documents of this batch fire the
     /// timers of all stream sets up to the watermark `others`.
     fn plan_time(&mut self, fired: Option<&Fired>, others: Option<i64>, advance: Option<i64>) {
-        let (before, plan) = (&self.state.watermarks, self.plan.clone());
+        let (before, plan) = (&self.engine.state.watermarks, self.plan.clone());
         let again = fired.filter(|fired| self.void.binary_search(&fired.mark).is_ok());
         // By stream set: from where this batch fires, and where the batch before should have ended.
         let (mut from, mut done) = (Map::default(), Map::default());
@@ -248,14 +251,14 @@ impl Bucket {
         let shard = self.shard();
         (shard.alarms.done, shard.alarms.rung, shard.floors) =
             (from.clone(), rung, Floors::new(epoch, plan.population()));
-        self.state.load_doubts();
+        self.engine.load_doubts();
         // The batch before has left deadlines if it had a void mark, or a larger lateness.
         if again.is_some() || from != done {
-            self.resumed = Some(self.state.watermarks.clone());
-            self.state.watermarks.rewind(|set| from[&set]);
-            self.state.watermarks.aim_at(|set| done[&set]);
+            self.resumed = Some(self.engine.state.watermarks.clone());
+            self.engine.state.watermarks.rewind(|set| from[&set]);
+            self.engine.state.watermarks.aim_at(|set| done[&set]);
             let keys = again.map(|again| self.shard().loaded_by(again.mark)).unwrap_or_default();
-            self.state.load_keys(plan.population_of(self.is_serial), keys);
+            self.engine.load_keys(plan.population_of(self.is_serial), keys);
             let others = again.and_then(|again| again.others);
             let end = done.values().copied().chain(others).fold(i64::MIN, i64::max).saturating_add(1);
             self.steps = [Step::Ring(end), Step::Pass(Reach::Targets { others }), Step::Resume, Step::Documents].into();
@@ -285,17 +288,17 @@ impl Bucket {
                 Step::Documents => bytes += self.next_document(&mut chunk)?,
                 Step::Ring(end) => {
                     let keys = self.shard().ring(end);
-                    self.state.load_keys(population, keys);
+                    self.engine.load_keys(population, keys);
                 }
                 Step::Pass(reach) => bytes += self.pass(reach, &mut chunk),
-                Step::Aim => self.state.watermarks.aim_at(|set| self.after.of(set)),
-                Step::Expire => self.state.move_watermarks(),
+                Step::Aim => self.engine.state.watermarks.aim_at(|set| self.after.of(set)),
+                Step::Expire => self.engine.move_watermarks(),
                 Step::Resume => {
-                    self.resumed.take().into_iter().for_each(|before| self.state.watermarks.return_to(before));
-                    self.state.resume(self.fired_until().map(|(set, until)| (set, until.certain)).collect());
+                    self.resumed.take().into_iter().for_each(|before| self.engine.state.watermarks.return_to(before));
+                    self.engine.resume(self.fired_until().map(|(set, until)| (set, until.certain)).collect());
                 }
                 Step::Tentative => {
-                    let serial = self.state.serial;
+                    let serial = self.engine.state.serial;
                     self.shard().alarms.tentative = self.summary.fired.as_ref().map(|fired| (fired.mark, serial));
                 }
             }
@@ -312,8 +315,8 @@ impl Bucket {
         let mut outcome = self.join(&entry, chunk)?;
         let expires = self.is_table && self.pending.len().is_multiple_of(EXPIRY_DOCUMENTS);
         if let Some(largest) = self.summary.clock.filter(|_| expires) {
-            self.state.watermarks.observe_everywhere(time.min(largest).min(self.arrival - 1));
-            self.state.watermarks.aim();
+            self.engine.state.watermarks.observe_everywhere(time.min(largest).min(self.arrival - 1));
+            self.engine.state.watermarks.aim();
             self.steps.push_front(Step::Expire);
             self.steps.push_front(Step::Pass(Reach::Targets { others: None }));
         }
@@ -327,7 +330,7 @@ impl Bucket {
         let may_repeat = entry.flags & REPEATS != 0 && !self.is_serial;
         let traced = if may_repeat { &mut chunk.repeated } else { &mut chunk.unique };
         let readers = self.is_serial.then(|| self.plan.population());
-        let origins = &mut self.state.shard.as_mut().expect("the state of a bucket has a shard").origins;
+        let origins = &mut shard_of(&mut self.engine.state.partition).origins;
         traced.marks.extend(outcome.notifications.iter().map(|(_, one)| origins.trace(one, readers)));
         traced.outcome.add(outcome);
         Ok(bytes)
@@ -335,24 +338,24 @@ impl Bucket {
 
     /// Adds some of what is due to a chunk, and repeats the step if there may be more. Gives the size of what it adds.
     fn pass(&mut self, reach: Reach<'static>, chunk: &mut Chunk) -> usize {
-        if self.state.next_timer(reach).is_none() {
+        if self.engine.next_timer(reach).is_none() {
             return 0;
         }
         self.steps.push_front(Step::Pass(reach));
         let (plan, number) = (self.plan.clone(), chunk.ids.len() as u32);
         let passing = Passing { reach, number, now: self.arrival, limit: PASSED, wanted: self.wanted };
         self.shard().alarms.is_passing = true;
-        let mut outcome = pass(plan.population_of(self.is_serial), &mut self.state, passing);
+        let mut outcome = pass(plan.population_of(self.is_serial), &mut self.engine, passing);
         let group = plan.group(self.is_serial);
         outcome.failures.retain(|failure| group.members.contains_key(&failure.subscription_id));
-        let State { shard, watermarks, .. } = &mut self.state;
+        let State { partition, watermarks, .. } = &mut self.engine.state;
         let end = match reach {
             Reach::Advance { time, .. } => Some(time),
             Reach::Targets { others } => {
                 watermarks.moving().map(|set| watermarks.target(set)).fold(others, Option::max)
             }
         };
-        shard.iter_mut().for_each(|shard| shard.note_told(&mut outcome, watermarks, end.unwrap_or(i64::MIN)));
+        shard_of(partition).note_told(&mut outcome, watermarks, end.unwrap_or(i64::MIN));
         self.shard().alarms.is_passing = false;
         let (mark, bytes) = (self.shard().alarms.tentative.map(|(mark, _)| mark), size(&outcome));
         chunk.ids.push(None);
@@ -367,12 +370,12 @@ impl Bucket {
     }
 
     fn shard(&mut self) -> &mut Shard {
-        self.state.shard.as_mut().expect("the state of a bucket has a shard")
+        shard_of(&mut self.engine.state.partition)
     }
 
     /// Adds a document to the chunk, and joins it unless it is undated, late or a duplicate.
     fn join(&mut self, entry: &Entry<'_>, chunk: &mut Chunk) -> Read<Outcome> {
-        let (time, stream) = (self.state.stamped(entry.document.0, self.arrival).0, entry.document.1);
+        let (time, stream) = (self.engine.state.stamped(entry.document.0, self.arrival).0, entry.document.1);
         let (number, id) = (chunk.ids.len() as u32, Arc::<str>::from(entry.document.2));
         let seen = record::seen((time, stream, &id));
         let mark = xxh3_64_with_seed(&seen, entry.content ^ self.arrival.cast_unsigned());
@@ -384,9 +387,9 @@ impl Bucket {
             return Ok(outcome);
         }
         self.summary.documents += u64::from(reports);
-        let (plan, slot) = (self.plan.clone(), self.state.watermarks.enter(stream));
+        let (plan, slot) = (self.plan.clone(), self.engine.state.watermarks.enter(stream));
         let population = plan.population_of(self.is_serial);
-        let lateness = self.state.lateness(population, slot, time, entry.sources());
+        let lateness = self.engine.state.lateness(population, slot, time, entry.sources());
         let late = lateness.as_ref().filter(|_| reports).map(|late| (number, Refusal::late(time, late, false)));
         if lateness.as_ref().is_some_and(|late| late.is_for_all) {
             self.summary.late += u64::from(reports);
@@ -397,10 +400,10 @@ impl Bucket {
         let mut arrived = Arrived { stream, id, time, version, digest, slot, lateness, tuples: Vec::new() };
         if entry.flags & REFUSED != 0 {
             arrived.tuples = decode_witnesses(population, entry.witnesses)?.0.tuples;
-            self.state.doubt_refused(population, &arrived);
+            self.engine.state.doubt_refused(population, &arrived);
             return Ok(outcome);
         }
-        let is_remembered = time >= self.state.watermarks.remembered_from(slot);
+        let is_remembered = time >= self.engine.state.watermarks.remembered_from(slot);
         let stored = self.shard().seen_digest(&seen, None).filter(|_| is_remembered);
         if self.first_copy.0 != seen {
             self.first_copy = (seen.clone(), stored.unwrap_or(digest));
@@ -425,7 +428,7 @@ impl Bucket {
             self.summary.tuples += witnesses.tuples.len() as u64;
             arrived.tuples = witnesses.tuples;
             let (now, unsearched) = (self.arrival, witnesses.unsearched);
-            outcome = hear_all(population, &mut self.state, number, &arrived, now, unsearched, self.wanted);
+            outcome = hear_all(population, &mut self.engine, number, &arrived, now, unsearched, self.wanted);
             let members = &plan.group(self.is_serial).members;
             outcome.failures.retain(|failure| members.contains_key(&failure.subscription_id));
             // Only the bucket that gets all copies of a document reports what is wrong with the document itself.
@@ -438,7 +441,10 @@ impl Bucket {
                 outcome.refused.extend(late);
             }
         }
-        if reports && arrived.lateness.is_none() && self.state.lags(self.plan.population(), time, entry.sources()) {
+        if reports
+            && arrived.lateness.is_none()
+            && self.engine.state.lags(self.plan.population(), time, entry.sources())
+        {
             outcome.warnings.push(Warning::Lagging(arrived.id.clone()));
         }
         outcome.warnings.extend(is_conflict.then_some(Warning::Conflict(arrived.id)));
@@ -449,19 +455,19 @@ impl Bucket {
     /// Ends the batch.
     pub fn finish(self) -> Summary {
         let done: Vec<(StreamSetId, i64)> = self.fired_until().map(|(set, until)| (set, until.done)).collect();
-        let Bucket { mut state, mut summary, after, is_table, is_serial, .. } = self;
-        done.iter().for_each(|(set, watermark)| state.end_watches(*set, *watermark));
-        let Some(mut shard) = state.shard.take() else { return summary };
+        let Bucket { mut engine, mut summary, after, is_table, is_serial, .. } = self;
+        done.iter().for_each(|(set, watermark)| engine.watching().end_watches(*set, *watermark));
+        let mut shard = take_shard(&mut engine.state.partition);
         if is_table {
-            summary.open_deadlines = state.timers.count() as u64;
+            summary.open_deadlines = engine.state.timers.count() as u64;
         } else if summary.clock.is_some() {
             let mut builder = Builder::default();
             if let Some(fired) = &mut summary.fired {
-                summary.next_deadline = shard.flush_alarms(&state, &mut builder);
-                shard.flush_floors(&state, done.into_iter(), &mut builder);
+                summary.next_deadline = shard.flush_alarms(&engine, &mut builder);
+                shard.flush_floors(&engine, done.into_iter(), &mut builder);
                 fired.rung = shard.alarms.rung;
             }
-            shard.flush(&state, &Retention::new(&after, summary.fired.as_ref()), &mut builder);
+            shard.flush(&engine.state, &Retention::new(&after, summary.fired.as_ref()), &mut builder);
             summary.segment = builder.finish();
         }
         summary.loaded = shard.loaded.len() as u64;

@@ -11,12 +11,13 @@ use super::alarms::Key;
 use super::record::{self, Kind, word};
 use super::segment::Builder;
 use super::shard::{Shard, TIMED, index_key};
-use crate::join::flows::last_stream;
-use crate::join::parts::SourceId;
-use crate::join::stream_sets::{StreamSetId, stream_id};
-use crate::join::tuple::Tuple;
-use crate::join::values::Values;
-use crate::join::{Population, State};
+use crate::join::engine::Engine;
+use crate::join::plan::flows::last_stream;
+use crate::join::plan::parts::SourceId;
+use crate::join::plan::population::Population;
+use crate::join::plan::stream_sets::{StreamSetId, stream_id};
+use crate::join::state::partition::Partition;
+use crate::join::state::tuple::Tuple;
 use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -61,7 +62,7 @@ pub(super) struct Floors {
     /// Floors are void once [`Fired::epoch`](super::Fired::epoch) or the stream sets change.
     seed: u64,
     /// By the index key of the tuples.
-    known: Map<u64, KeyFloors>,
+    pub(super) known: Map<u64, KeyFloors>,
 }
 
 impl Floors {
@@ -121,15 +122,10 @@ impl Shard {
             })
     }
 
-    /// Whether a tuple is below the floors of all its keys.
-    pub(super) fn is_settled(&self, tuple: &Tuple, values: &Values) -> bool {
-        !self.floors.known.is_empty() && self.timed_keys(&(tuple, values)).all(|key| self.is_below(key, tuple))
-    }
-
     /// Adds new floors, which are at most the watermarks `done`. The state has no watch that these have ended.
     pub(super) fn flush_floors(
         &self,
-        state: &State,
+        Engine { state, deadlines, .. }: &Engine,
         done: impl Iterator<Item = (StreamSetId, i64)>,
         builder: &mut Builder,
     ) {
@@ -139,7 +135,7 @@ impl Shard {
         let keys = |tuple| self.timed_keys(&(tuple, &state.values));
         let (mut watermarks, mut waiting) = (Map::default(), Map::default());
         done.for_each(|(set, watermark)| lower(&mut watermarks, self.plan.components.by_set[&set], watermark));
-        for tuple in state.watched_tuples() {
+        for tuple in deadlines.watches.left_tuples().map(|id| &state.tuples[id]) {
             keys(tuple).for_each(|key| lower(&mut waiting, (key, self.component(tuple.source)), tuple.time));
         }
         let floor = |key: Key, component: StreamSetId| {

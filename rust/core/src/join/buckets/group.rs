@@ -3,10 +3,10 @@
 use super::keys::{Keyed, Side};
 use super::shard::TIMED;
 use super::{Map, Set};
-use crate::join::Population;
-use crate::join::parts::{EdgeId, OperandId, Parts, QueryId, SourceId};
-use crate::join::query::{QueryKey, Subscription};
-use crate::join::trie::SetTrie;
+use crate::join::plan::parts::{EdgeId, OperandId, Parts, QueryId, SourceId};
+use crate::join::plan::population::Population;
+use crate::join::plan::query::{QueryKey, Subscription};
+use crate::join::plan::trie::SetTrie;
 use crate::xscl::ast::OperatorKind;
 use std::sync::Arc;
 

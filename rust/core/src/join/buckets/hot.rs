@@ -2,9 +2,9 @@
 
 use super::Map;
 use super::keys::Side;
-use crate::join::Population;
-use crate::join::tuple::Tuple;
-use crate::join::values::{Values, text_of};
+use crate::join::plan::population::Population;
+use crate::join::state::tuple::Tuple;
+use crate::join::state::values::{Values, text_of};
 use xxhash_rust::xxh3::xxh3_64;
 
 const COUNTERS: usize = 256;

@@ -2,11 +2,13 @@
 //!
 //! A key is the sum of the hashes of its values, so it depends neither on the order of the equalities nor on the query.
 
-use crate::join::bounds::{Bound, measure_of};
-use crate::join::parts::{DefinitionId, OperandId, Parts};
-use crate::join::tuple::Tuple;
-use crate::join::values::{ValueId, Values, key_of, whole_texts, whole_value};
-use crate::join::witnesses::{Binding, UnitWitness};
+use crate::join::extract::witnesses::{Binding, UnitWitness};
+use crate::join::plan::bounds::Bound;
+use crate::join::plan::parts::{DefinitionId, OperandId, Parts};
+use crate::join::plan::whole::{whole_texts, whole_value};
+use crate::join::state::measures::measure_of;
+use crate::join::state::tuple::Tuple;
+use crate::join::state::values::{ValueId, Values, key_of};
 use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -113,7 +115,7 @@ pub(super) struct Side {
     /// Whether some query has it left of its operator, whether some has it right, and whether it is the whole key of a
     /// query with deadlines, which needs the tuples of both sides.
     pub(super) roles: [bool; 3],
-    /// Whether a query that has it left needs the [twins](crate::join::twins) of its partners.
+    /// Whether a query that has it left needs the [twins](crate::join::state::twins) of its partners.
     pub(super) needs_twins: bool,
     root: Node,
 }

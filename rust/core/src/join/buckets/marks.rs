@@ -6,8 +6,8 @@
 //! mark *void*. Results with a void mark are dropped before anybody reads them, and tuples before the next batch.
 
 use super::Map;
-use crate::join::Population;
-use crate::join::results::{Notification, hexadecimal};
+use crate::join::engine::results::{Notification, hexadecimal};
+use crate::join::plan::population::Population;
 use smallvec::SmallVec;
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
 //! Joins partitioned into hash buckets, which run independently. See decision 0033 in `docs/internals/decisions.md`.
 //!
 //! A [`Plan`] gives each query a partition key. [`route`] sends each tuple to the buckets of its key values, and a
-//! [`Bucket`] joins one batch of them with the ordinary [`State`](super::State). Earlier batches are in immutable
+//! [`Bucket`] joins one batch of them with the ordinary [`Engine`](super::engine::Engine). Earlier batches are in immutable
 //! [`Segment`]s, from which only the partners of new tuples are loaded, and the keys whose deadlines are due.
 //!
 //! Streams keep plans and segments in their checkpoints. So their encodings, the key hashes, [`bucket_of`] and the
@@ -14,6 +14,7 @@ mod group;
 mod hot;
 mod keys;
 mod marks;
+mod partition;
 mod plan;
 mod record;
 mod retention;
@@ -28,7 +29,6 @@ pub use plan::{Plan, Serial, serial_reason};
 pub use retention::Retention;
 pub use route::{Clock, Routed, route};
 pub use segment::{Bytes, Segment};
-pub(super) use shard::Shard;
 pub use shard::carry;
 
 type Map<K, V> = hashbrown::HashMap<K, V, foldhash::fast::FixedState>;

@@ -6,16 +6,16 @@
 use super::Map;
 use super::plan::{Plan, Written};
 use crate::index::bytes::{Read, Reader, Writer};
-use crate::join::admission::UNKNOWN_CONTENT;
-use crate::join::names::{Name, Names};
-use crate::join::parts::{Parts, SourceId};
-use crate::join::saved::{read_text, write_text};
-use crate::join::state::name_hash;
-use crate::join::stream_sets::StreamSetId;
+use crate::join::engine::saved::{read_text, write_text};
+use crate::join::extract::witnesses::Binding;
+use crate::join::plan::names::{Name, Names};
+use crate::join::plan::parts::{Parts, SourceId};
+use crate::join::plan::population::Population;
+use crate::join::plan::stream_sets::StreamSetId;
+use crate::join::state::admission::UNKNOWN_CONTENT;
+use crate::join::state::tuple::{Cell, NOT_POSTED, Part, Tuple};
+use crate::join::state::{State, name_hash};
 use crate::join::time::MOMENTS;
-use crate::join::tuple::{Cell, NOT_POSTED, Part, Tuple};
-use crate::join::witnesses::Binding;
-use crate::join::{Population, State};
 use smallvec::SmallVec;
 use xxhash_rust::xxh3::Xxh3Default;
 

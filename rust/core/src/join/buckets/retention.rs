@@ -4,8 +4,8 @@ use super::Map;
 use super::alarms::{Fired, loaded_key};
 use super::plan::Plan;
 use super::record::{self, Kind};
-use crate::join::flows::last_stream;
-use crate::join::stream_sets::{StreamSetId, stream_id};
+use crate::join::plan::flows::last_stream;
+use crate::join::plan::stream_sets::{StreamSetId, stream_id};
 use crate::join::time::watermarks::Watermarks;
 
 /// The watermarks from which a bucket needs its records.

@@ -2,8 +2,8 @@
 
 use super::alarms::{Alarms, Key, alarm};
 use super::floors::Floors;
-use super::hot::{HotKeys, describe};
-use super::keys::{Keys, Passing, Side, key_hash, smallest_common};
+use super::hot::HotKeys;
+use super::keys::{Keys, Side};
 use super::marks::Origins;
 use super::plan::Plan;
 use super::record::{self, Kind};
@@ -11,13 +11,14 @@ use super::retention::Retention;
 use super::segment::{Builder, Segment};
 use super::{Map, Set, bucket_of};
 use crate::index::bytes::{Read, Writer};
-use crate::join::flows::last_stream;
-use crate::join::parts::{EdgeId, QueryId, SourceId};
-use crate::join::state::StateFull;
-use crate::join::tuple::Tuple;
-use crate::join::upgrade::{Merger, upgraded};
-use crate::join::values::{TupleId, ValueId, Values};
-use crate::join::{Population, Settings, State};
+use crate::join::engine::upgrade::{Merger, upgraded};
+use crate::join::plan::flows::last_stream;
+use crate::join::plan::parts::SourceId;
+use crate::join::plan::population::Population;
+use crate::join::state::partition::Partition;
+use crate::join::state::tuple::Tuple;
+use crate::join::state::values::{TupleId, Values};
+use crate::join::state::{Settings, State, StateFull};
 use smallvec::SmallVec;
 use std::sync::Arc;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
@@ -25,7 +26,7 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 /// New tuples have serials above this, and loaded ones below: [`State::undo`] leaves those alone.
 pub(super) const FIRST_NEW: u64 = 1 << 62;
 /// The keys of tuples with more values are cached.
-const FEW_CELLS: usize = 32;
+pub(super) const FEW_CELLS: usize = 32;
 /// About what a loaded tuple takes beyond its record.
 const LOADED_BYTES: usize = 256;
 
@@ -100,10 +101,10 @@ pub fn carry(
 }
 
 #[derive(Debug)]
-pub(crate) struct Shard {
+pub(super) struct Shard {
     pub(super) plan: Arc<Plan>,
-    number: u32,
-    buckets: u32,
+    pub(super) number: u32,
+    pub(super) buckets: u32,
     /// [`Settings::grace_us`].
     pub(super) grace: i64,
     pub(super) is_table: bool,
@@ -117,9 +118,9 @@ pub(crate) struct Shard {
     /// In the serial bucket, their [`record::tuple_hash`]es: [`carry`] can bring it several copies of a tuple.
     loaded_hashes: Set<u128>,
     /// What was loaded of the records of earlier releases.
-    merger: Merger,
+    pub(super) merger: Merger,
     /// Whether there are wide tuples to load, by role.
-    has_wide: [bool; 3],
+    pub(super) has_wide: [bool; 3],
     /// What loading everything takes, once a wide tuple has asked for it.
     all_bytes: Option<usize>,
     /// The same for index keys that did not fit.
@@ -129,7 +130,7 @@ pub(crate) struct Shard {
     pub(super) hot: HotKeys,
     pub(super) origins: Origins,
     /// Whether the current document's queries of one block run here.
-    pub(crate) is_home: bool,
+    pub(super) is_home: bool,
 }
 
 impl Shard {
@@ -176,49 +177,12 @@ impl Shard {
         self.is_serial() || bucket_of(key, self.buckets) == self.number
     }
 
-    /// Whether the key with some values belongs to this bucket.
-    pub(crate) fn has_values(&self, key: impl Iterator<Item = ValueId>, values: &Values) -> bool {
-        self.has_key(key_hash(key, values))
-    }
-
-    /// The equalities by which a query is partitioned; None in the serial bucket.
-    pub(crate) fn partition_of(&self, query: QueryId) -> Option<&[EdgeId]> {
-        self.plan.group(false).key_of(query).filter(|_| !self.is_serial())
-    }
-
-    /// Whether buckets of this kind report the results of a query.
-    pub(crate) fn reports(&self, query: QueryId) -> bool {
-        self.is_serial() || self.plan.group(false).owners.contains_key(&query)
-    }
-
-    /// Whether this bucket reports what a query finds in two tuples.
-    pub(crate) fn owns(&mut self, query: QueryId, tuples: [&Tuple; 2], values: &Values) -> bool {
-        if self.is_serial() {
-            return true;
-        }
-        let group = self.plan.group(false);
-        let Some(sides) = group.owners.get(&query) else { return false };
-        let compute = |role: usize| group.sides[sides[role]].keys(&(tuples[role], values));
-        let population = self.plan.population();
-        let uncached = [0, 1].map(|role| {
-            // Records of earlier releases are listed only under the keys of the nodes that pass.
-            if self.merger.has_made(tuples[role]) {
-                let bounds = population.queries()[query].key.bounds_of(role == 0);
-                return Some(group.sides[sides[role]].keys(&Passing::new(tuples[role], values, bounds)));
-            }
-            if tuples[role].cells.len() <= FEW_CELLS {
-                return Some(compute(role));
-            }
-            self.cached_keys.entry((tuples[role].serial, sides[role])).or_insert_with(|| compute(role));
-            None
-        });
-        let cached = |role: usize| &self.cached_keys[&(tuples[role].serial, sides[role])];
-        let [left, right] = [0, 1].map(|role| uncached[role].as_ref().unwrap_or_else(|| cached(role)));
-        smallest_common(left, right).is_some_and(|key| self.has_key(key))
-    }
-
     /// The keys of a tuple in this bucket, sorted and once for each role; `None` where it is wide.
-    fn own_keys<'a>(&self, plan: &'a Plan, tuple: &'a (&Tuple, &Values)) -> SmallVec<[(Key, usize, &'a Side); 4]> {
+    pub(super) fn own_keys<'a>(
+        &self,
+        plan: &'a Plan,
+        tuple: &'a (&Tuple, &Values),
+    ) -> SmallVec<[(Key, usize, &'a Side); 4]> {
         let (group, mut own) = (plan.group(self.is_serial()), SmallVec::<[_; 4]>::new());
         for side in group.sides_of(tuple) {
             let keys = side.keys(tuple);
@@ -245,44 +209,19 @@ impl Shard {
         self.own_keys(&self.plan, tuple).into_iter().map(|(key, role, _)| index_key(key, role)).collect()
     }
 
-    /// Loads the stored tuples that a new one may join, or none if the state has no room for all.
-    fn fetch(&mut self, population: &Population, state: &mut State, tuple: &Tuple) -> Result<Vec<TupleId>, StateFull> {
-        let plan = self.plan.clone();
-        let (mut wanted, mut timed, mut is_wide) = (SmallVec::new(), SmallVec::<[Key; 2]>::new(), false);
-        let (keyed, mut counted) = ((tuple, &state.values), None);
-        for (key, role, side) in self.own_keys(&plan, &keyed) {
-            is_wide |= key.is_none();
-            if let Some(key) = key.filter(|key| tuple.parts.len() == 1 && counted.replace(*key) != Some(*key)) {
-                self.hot.count(key, || describe(population, side, keyed, key));
-            }
-            let partners = if role == TIMED { TIMED } else { 1 - role };
-            for role in [partners].into_iter().chain((role == 0 && side.needs_twins).then_some(role)) {
-                wanted.push(index_key(key, role));
-                wanted.extend(self.has_wide[role].then(|| index_key(None, role)));
-            }
-            timed.extend((role == TIMED).then_some(key));
-        }
-        if self.is_table {
-            return Ok(Vec::new());
-        }
-        let limit = state.settings().state_bytes;
-        self.load_floors(&timed);
-        self.load(population, state, wanted, is_wide, limit).inspect(|_| self.alarms.load(timed))
-    }
-
-    /// Loads the tuples under some index keys, or all if `is_wide`; none if the state would then exceed the limit.
+    /// Loads the tuples under some index keys, or all if `is_wide`; none if the state would then take more than `room`.
     pub(super) fn load(
         &mut self,
         population: &Population,
         state: &mut State,
         mut wanted: SmallVec<[u64; 4]>,
         is_wide: bool,
-        limit: usize,
+        room: usize,
     ) -> Result<Vec<TupleId>, StateFull> {
         let (plan, mut loaded) = (self.plan.clone(), Vec::new());
         let check = |bytes: usize| {
-            let needed = state.memory_bytes() + bytes;
-            if bytes > 0 && needed > limit { Err(StateFull { needed, limit }) } else { Ok(()) }
+            let (excess, limit) = ((state.memory_bytes() + bytes).saturating_sub(room), state.settings.state_bytes);
+            if bytes > 0 && excess > 0 { Err(StateFull { needed: limit + excess, limit }) } else { Ok(()) }
         };
         if let Some(bytes) = self.all_bytes.filter(|bytes| is_wide || *bytes == 0) {
             check(bytes)?;
@@ -392,15 +331,5 @@ impl Shard {
                 builder.add(keys.into_iter().flatten(), &record);
             }
         }
-    }
-}
-
-impl State {
-    /// In a bucket, loads the stored tuples that a new one may join, or none if there is no room for all.
-    pub(crate) fn fetch(&mut self, population: &Population, tuple: &Tuple) -> Result<(), StateFull> {
-        let Some(mut shard) = self.shard.take() else { return Ok(()) };
-        let loaded = shard.fetch(population, self, tuple);
-        self.shard = Some(shard);
-        loaded.map(|loaded| self.recall(population, loaded))
     }
 }

@@ -2,9 +2,9 @@
 
 use super::Work;
 use crate::document::NodeId;
-use crate::join::parts::{DefinitionId, OperandId, Reading};
-use crate::join::query::Query;
-use crate::join::witnesses::UnitWitness;
+use crate::join::extract::witnesses::UnitWitness;
+use crate::join::plan::parts::{DefinitionId, OperandId, Reading};
+use crate::join::plan::query::Query;
 use std::rc::Rc;
 
 /// What a bound node costs in a choice.

@@ -2,7 +2,7 @@
 
 use super::{WORK, Work};
 use crate::document::Document;
-use crate::join::paths::join;
+use crate::join::plan::paths::join;
 use crate::xpath::alternatives::IGNORING;
 use crate::xpath::ast::Constant;
 use crate::xpath::clauses::explain_clauses;

@@ -2,10 +2,10 @@
 
 use super::choices::{Choice, Read, Row};
 use super::{Line, Work, is_in_time, listed, quoted};
-use crate::join::conditions::Expression;
-use crate::join::query::LATER;
+use crate::join::plan::conditions::Expression;
+use crate::join::plan::query::LATER;
+use crate::join::plan::whole::whole_texts;
 use crate::join::time::{duration, written};
-use crate::join::values::whole_texts;
 use crate::readings::{number_advice, numeric_references};
 use crate::xpath::evaluate::number;
 use crate::xscl::ast::{Condition, OperatorKind};

@@ -1,8 +1,8 @@
 //! What the given documents add up to, and where a total crosses its threshold.
 
 use super::{Line, listed, quoted};
+use crate::join::operators::totals::Judgement;
 use crate::join::time::written;
-use crate::join::totals::Judgement;
 use crate::xscl::ast::Total;
 
 /// Most timestamps that are shown without a crossing, and most crossings.

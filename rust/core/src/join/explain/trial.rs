@@ -2,13 +2,15 @@
 
 use super::totals::crosses;
 use super::{GivenDocument, needed, taken_apart};
-use crate::join::admission::UNKNOWN_CONTENT;
-use crate::join::passing::{Passing, Reach, pass};
-use crate::join::population::Population;
-use crate::join::publish::{Failure, Message, Outcome, Wanted, publish};
-use crate::join::query::Subscription;
-use crate::join::state::{Settings, State};
-use crate::join::totals::Judgement;
+use crate::join::engine::Engine;
+use crate::join::engine::passing::{Passing, Reach, pass};
+use crate::join::engine::publish::{Message, Outcome, Wanted, publish};
+use crate::join::operators::totals::Judgement;
+use crate::join::plan::population::Population;
+use crate::join::plan::query::Subscription;
+use crate::join::state::Settings;
+use crate::join::state::admission::UNKNOWN_CONTENT;
+use crate::join::state::found::Failure;
 use crate::xscl::ast::OperatorKind;
 use std::collections::BTreeMap;
 
@@ -25,7 +27,7 @@ pub(super) struct Trial {
 
 /// Publishes at least one document to a population of one subscription, and lets all time pass.
 pub(super) fn trial(alone: &Population, subscription: &Subscription, documents: &[GivenDocument<'_>]) -> Trial {
-    let mut state = State::new(Settings {
+    let mut engine = Engine::new(Settings {
         lateness_us: i64::MAX,
         grace_us: 0,
         has_clock: false,
@@ -50,14 +52,14 @@ pub(super) fn trial(alone: &Population, subscription: &Subscription, documents: 
     });
     let wanted = Wanted { counts_only: false, output_bytes: u64::MAX };
     let mut outcome = Outcome::default();
-    publish(alone, &mut state, &mut messages.collect::<Vec<_>>(), wanted, &mut outcome);
+    publish(alone, &mut engine, &mut messages.collect::<Vec<_>>(), wanted, &mut outcome);
     let last = &alone.queries()[subscription.last_step()].key;
     if last.total.is_some() {
-        let judgements = state.judgements(alone, subscription);
+        let judgements = engine.counting().judgements(alone, subscription);
         return Trial { is_joined: judgements.iter().any(crosses), judgements, failures: outcome.failures };
     }
     let (reach, now) = (Reach::advance(i64::MAX), documents[0].document.now());
-    outcome.add(pass(alone, &mut state, Passing { reach, number: 0, now, limit: usize::MAX, wanted }));
+    outcome.add(pass(alone, &mut engine, Passing { reach, number: 0, now, limit: usize::MAX, wanted }));
     let own = &documents[..needed(alone, subscription).blocks];
     // Documents may share an id.
     let latest = own.iter().map(|document| document.time).max().unwrap_or_default();

@@ -5,5 +5,5 @@ pub mod timers;
 mod timestamps;
 pub mod watermarks;
 
-pub(super) use queues::Queues;
+pub(crate) use queues::Queues;
 pub use timestamps::{Clocks, MOMENTS, duration, written};

@@ -1,6 +1,6 @@
 //! Ordered queues, of which each stream set has its own.
 
-use crate::join::stream_sets::StreamSetId;
+use crate::join::plan::stream_sets::StreamSetId;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A sorted queue of distinct items for each stream set.

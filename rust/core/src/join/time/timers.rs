@@ -1,7 +1,7 @@
 //! The timers of a state: everything that waits for time to pass, in the order in which it fires.
 
-use super::Queues;
-use crate::join::stream_sets::StreamSetId;
+use super::queues::Queues;
+use crate::join::plan::stream_sets::StreamSetId;
 use std::collections::BTreeSet;
 
 /// The highest bit of [`Timer::order`] and of [`Timer::task`].
@@ -75,7 +75,7 @@ impl Until {
 }
 
 /// What a timer takes in a B-tree whose nodes are half full.
-pub(in crate::join) const TIMER_BYTES: usize = 2 * size_of::<Timer>();
+pub(crate) const TIMER_BYTES: usize = 2 * size_of::<Timer>();
 
 /// The timers of each stream set, earliest first.
 #[derive(Debug, Default)]
@@ -134,22 +134,22 @@ impl Timers {
     }
 
     /// The timers that are due from one time on, and before another, by stream set.
-    pub(in crate::join) fn within(&self, from: i64, to: i64) -> impl Iterator<Item = (StreamSetId, Timer)> {
+    pub(crate) fn within(&self, from: i64, to: i64) -> impl Iterator<Item = (StreamSetId, Timer)> {
         let [from, to] = [from, to.max(from)].map(|due| Timer { due, order: 0, task: 0 });
         self.queues.iter().flat_map(move |(set, queue)| queue.range(from..to).map(move |timer| (set, *timer)))
     }
 
     /// The first timer of a stream set that differs from a timer only in its task. That timer need not be set.
-    pub(in crate::join) fn first_tie(&self, set: StreamSetId, timer: Timer) -> Option<Timer> {
+    pub(crate) fn first_tie(&self, set: StreamSetId, timer: Timer) -> Option<Timer> {
         self.queues.of(set)?.range(Timer { task: 0, ..timer }..=Timer { task: u32::MAX, ..timer }).next().copied()
     }
 
     /// Frees the queues of the stream sets that have no timer.
-    pub(in crate::join) fn shrink(&mut self) {
+    pub(crate) fn shrink(&mut self) {
         self.queues.shrink();
     }
 
-    pub(in crate::join) fn memory_bytes(&self) -> usize {
+    pub(crate) fn memory_bytes(&self) -> usize {
         self.count() * TIMER_BYTES
     }
 }

@@ -1,5 +1,7 @@
 //! Timestamps of documents, in microseconds of UTC.
 
+pub use crate::timestamps::MOMENTS;
+
 use crate::document::Document;
 use crate::timestamps::parse_timestamp;
 use crate::xpath::ast::{Cell, Constant, ConstantRef, ExprId, Query};
@@ -9,8 +11,6 @@ use crate::xpath::parser::{Parser, QueryLimits, StaticContext};
 use crate::xpath::symbols::{DocumentSymbols, Symbols};
 use chrono::{DateTime, SecondsFormat};
 use std::collections::BTreeMap;
-
-pub use crate::timestamps::MOMENTS;
 
 /// How much of a text that is no timestamp an error repeats.
 const SHOWN_CHARACTERS: usize = 100;

@@ -7,9 +7,10 @@
 //! Time moves in three steps. [`Watermarks::observe`] notes the timestamps of documents, [`Watermarks::aim`] gives stream
 //! sets a *target*, and once the timers before the targets have fired, [`Watermarks::commit`] moves the watermarks.
 
-use crate::index::bytes::{self, Reader, Writer};
-use crate::join::flows::Read;
-use crate::join::stream_sets::{StreamSetId, StreamSets};
+use crate::index::bytes;
+use crate::index::bytes::{Reader, Writer};
+use crate::join::plan::flows::Read;
+use crate::join::plan::stream_sets::{StreamSetId, StreamSets};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use smallvec::SmallVec;
@@ -70,9 +71,9 @@ pub struct SetTime {
     /// These streams, and those from which they are derived; sorted.
     inputs: Vec<StreamSlot>,
     /// The stream sets whose results may reach it.
-    pub(in crate::join) upstream: Vec<StreamSetId>,
+    pub(crate) upstream: Vec<StreamSetId>,
     /// The most joins on a way to its streams. At equal due times, the timers of the lower rank fire first.
-    pub(in crate::join) rank: u32,
+    pub(crate) rank: u32,
     /// The largest timestamp of its inputs.
     clock: i64,
     time: i64,
@@ -237,12 +238,12 @@ impl Watermarks {
 
     /// Whether it has the stream sets of a population.
     #[inline]
-    pub(in crate::join) fn follows(&self, stream_sets: &StreamSets) -> bool {
+    pub(crate) fn follows(&self, stream_sets: &StreamSets) -> bool {
         self.fingerprint == stream_sets.fingerprint()
     }
 
     /// Adopts the stream sets of a population. A new stream set starts at the current time of its streams.
-    pub(in crate::join) fn follow(&mut self, stream_sets: &StreamSets) {
+    pub(crate) fn follow(&mut self, stream_sets: &StreamSets) {
         let mut known = std::mem::take(&mut self.restored);
         known.extend(self.sets.drain(..).map(|set| (set.id, (set.clock, set.time))));
         let (all, single) = (stream_sets.sorted(), self.single.take().map(|clock| (clock, clock)));
@@ -542,7 +543,7 @@ impl Watermarks {
     ///
     /// # Errors
     /// For bytes that were not saved so.
-    pub(in crate::join) fn restore(
+    pub(crate) fn restore(
         lateness: i64,
         clock: Option<i64>,
         saved: Option<&[u8]>,

@@ -1,0 +1,95 @@
+//! What leaves the state when watermarks move, or when the last join of a stream set is removed.
+
+use super::Engine;
+use crate::join::plan::population::Population;
+use crate::join::time::watermarks::StreamSlot;
+use std::cmp::Reverse;
+
+impl Engine {
+    /// Adopts the stream sets of a population, and frees what only removed stream sets needed. This must precede any
+    /// other use of the state with that population.
+    #[inline]
+    pub(crate) fn follow(&mut self, population: &Population) {
+        if !self.state.watermarks.follows(population.stream_sets()) {
+            self.change_stream_sets(population);
+        }
+    }
+
+    fn change_stream_sets(&mut self, population: &Population) {
+        // A new stream set may be slower. It must not find ids that a saved state would have left out.
+        self.state.seen.expire_all(|slot| self.state.watermarks.remembered_from(slot));
+        self.state.watermarks.follow(population.stream_sets());
+        self.totals.renew(population, &mut self.state.timers);
+        self.watching().drop_orphaned_watches();
+        self.state.timers.shrink();
+        for slot in 0..self.state.expiry.heaps.len() {
+            if self.state.watermarks.slowest_reader(slot).is_none() {
+                self.expire_tuples(slot, i64::MAX);
+            }
+        }
+    }
+
+    /// Moves the watermarks to their targets, and frees what they have passed. The timers before the targets have fired.
+    pub(crate) fn move_watermarks(&mut self) {
+        let moved = self
+            .state
+            .watermarks
+            .commit(|watermarks, set| self.deadlines.watches.open_from(&self.state.timers, watermarks, set));
+        for slot in moved.streams {
+            self.state.seen.expire(slot, self.state.watermarks.remembered_from(slot));
+            self.expire_tuples(slot, self.state.watermarks.slowest_reader(slot).unwrap_or(i64::MAX));
+        }
+        for (set, watermark) in moved.sets.iter().copied() {
+            self.watching().end_watches(set, watermark);
+            self.totals.expire(set, watermark, &mut self.state.timers);
+        }
+        if !self.state.doubts.is_empty()
+            && !moved.sets.is_empty()
+            && let Some(watermark) = self.state.watermarks.lowest()
+        {
+            self.state.doubts.expire(
+                self.deadlines
+                    .fired_until(&self.state.timers, watermark)
+                    .saturating_sub(self.deadlines.pauses.longest_delay(watermark)),
+            );
+        }
+    }
+
+    /// Lets go of the replies that are kept only as near misses, before they can cost a document its room.
+    #[inline]
+    pub(crate) fn make_room(&mut self, population: &Population) {
+        let eighths = if self.state.expiry.is_tight { 6 } else { 7 };
+        let is_tight =
+            population.has_deadlines() && self.memory_bytes() > self.state.settings.state_bytes / 8 * eighths;
+        if std::mem::replace(&mut self.state.expiry.is_tight, is_tight) || !is_tight {
+            return;
+        }
+        for slot in 0..self.state.expiry.heaps.len() {
+            let mut entries = std::mem::take(&mut self.state.expiry.heaps[slot]).into_vec();
+            for Reverse((until, id, serial)) in &mut entries {
+                let Some(tuple) = self.state.tuples.get(*id).filter(|kept| kept.serial == *serial) else { continue };
+                if let Some(look_back) = population.timed_readers(tuple.source).and_then(|own| own.look_back(0)) {
+                    let needed = population.needed_until(tuple, &self.state.values).unwrap_or(i64::MIN);
+                    *until = needed.max(tuple.time.saturating_add(look_back)).min(*until);
+                }
+            }
+            self.state.expiry.heaps[slot] = entries.into();
+            self.expire_tuples(slot, self.state.watermarks.slowest_reader(slot).unwrap_or(i64::MAX));
+        }
+    }
+
+    fn expire_tuples(&mut self, slot: StreamSlot, watermark: i64) {
+        while let Some((tuple, serial)) = self.state.expiry.pop(slot, watermark) {
+            if self.state.tuples.get(tuple).is_none_or(|kept| kept.serial != serial) {
+                continue;
+            }
+            if self.deadlines.watches.is_pinned(tuple) {
+                self.deadlines.watches.hold_outlived(tuple);
+                self.watching().release_unpinned();
+            } else {
+                self.state.counters.expired += 1;
+                self.state.expire(tuple);
+            }
+        }
+    }
+}

@@ -1,0 +1,164 @@
+//! Takes a document, or what a timer has found, through all operators.
+
+use super::Engine;
+use crate::join::operators::pairs::{BLOCK, Joined, Joining, Link, TUPLE};
+use crate::join::operators::totals::Rows;
+use crate::join::plan::budget::{Budget, Limits, Payer};
+use crate::join::plan::population::Population;
+use crate::join::state::tuple::Tuple;
+use crate::join::state::values::TupleId;
+use crate::join::state::{Arrived, StateFull};
+
+impl Engine {
+    /// Joins a document with the state, and keeps what may join with later ones. Also gives what the document adds to
+    /// totals, which counts only once it cannot be undone any more.
+    ///
+    /// The document must have been admitted. What is beyond the budget is left out, and [`Budget::settle`] tells of it.
+    ///
+    /// # Errors
+    /// If the document has no room in the state; then nothing of it is kept or joined.
+    pub fn join(
+        &mut self,
+        population: &Population,
+        arrived: &Arrived<'_>,
+        budget: &mut Budget,
+        counts_only: bool,
+    ) -> Result<(Joined, Rows), StateFull> {
+        self.pairs.decisions.renew(population.version(), budget.queries_left_out(), self.state.settings.memory_bytes);
+        let mut rows = Rows::default();
+        let joined = Joined { counts_only, ..Joined::default() };
+        if arrived.tuples.is_empty() {
+            self.state.note(arrived);
+            return Ok((joined, rows));
+        }
+        let limit = self.state.settings.state_bytes;
+        let needed = self.memory_bytes() + self.estimate(population, &arrived.id, &arrived.tuples);
+        if needed > limit {
+            return Err(StateFull { needed, limit });
+        }
+        let document = self.state.enter(arrived);
+        let mut run = Joining::new(population, budget, joined);
+        for witness in &arrived.tuples {
+            let payer = Payer::reader(population, witness.source);
+            if run.budget.cost.charge(payer, TUPLE + witness.bindings.len() as u64) {
+                let tuple = self.state.tuple(population, arrived, witness, document, &mut run.budget.cost);
+                rows.read(population, &self.state, &tuple, run.budget);
+                run.waiting.push_back(tuple);
+            }
+        }
+        let needed = needed + rows.most_bytes();
+        if needed > limit {
+            run.waiting.into_iter().for_each(|tuple| self.state.discard(tuple));
+            self.state.leave(document);
+            return Err(StateFull { needed, limit });
+        }
+        let joined = self.join_waiting(run);
+        self.state.leave(document);
+        joined.inspect(|_| self.state.note(arrived)).map(|joined| (joined, rows))
+    }
+
+    /// Lets chains go on with what timers found, as [`State::join`] does with what a document found.
+    pub(crate) fn join_links(
+        &mut self,
+        population: &Population,
+        links: &[Link],
+        budget: &mut Budget,
+        counts_only: bool,
+    ) -> Result<Joined, StateFull> {
+        self.pairs.decisions.renew(population.version(), budget.queries_left_out(), self.state.settings.memory_bytes);
+        let mut run = Joining::new(population, budget, Joined { counts_only, ..Joined::default() });
+        for link in links {
+            let payer = Payer::Chain(link.source);
+            if !run.budget.is_left_out(&payer) && run.budget.cost.charge(payer, TUPLE + BLOCK * link.parts.len() as u64)
+            {
+                self.pairing().add_link(&mut run, link.clone());
+            }
+        }
+        self.join_waiting(run)
+    }
+
+    /// In a bucket, loads the stored tuples that a new one may join, or none if there is no room for all.
+    fn fetch(&mut self, population: &Population, tuple: &Tuple) -> Result<(), StateFull> {
+        let Some(mut partition) = self.state.partition.take() else { return Ok(()) };
+        let room = self.state.settings.state_bytes.saturating_sub(self.operator_bytes());
+        let loaded = partition.fetch(population, &mut self.state, tuple, room);
+        self.state.partition = Some(partition);
+        loaded.map(|loaded| self.recall(population, loaded))
+    }
+
+    /// Joins the tuples that wait, and what chains find with them, and keeps them.
+    pub(crate) fn join_waiting(&mut self, mut run: Joining<'_>) -> Result<Joined, StateFull> {
+        let population = run.population;
+        while let Some(tuple) = run.waiting.pop_front() {
+            if let Err(full) = self.fetch(population, &tuple) {
+                run.done.into_iter().chain([tuple]).chain(run.waiting).for_each(|tuple| self.state.discard(tuple));
+                return Err(full);
+            }
+            self.pairing().join(&mut run, &tuple);
+            run.done.push(tuple);
+        }
+        let siblings = run.done.len();
+        run.done.into_iter().for_each(|tuple| self.keep(population, tuple, siblings));
+        Ok(run.joined)
+    }
+}
+
+impl Engine {
+    /// Keeps a tuple as long as something may join with it. Its document has so many tuples.
+    pub(crate) fn keep(&mut self, population: &Population, tuple: Tuple, siblings: usize) {
+        let stored_until = self.state.partition.as_ref().and_then(|partition| partition.timed_until(&tuple));
+        let until = population.needed_until(&tuple, &self.state.values).max(stored_until);
+        if let Some(readers) = population.has_deadlines().then(|| population.timed_readers(tuple.source)).flatten() {
+            let grace = self.state.expiry.grace(&self.state.settings);
+            let look_back = readers.look_back(grace).filter(|_| readers.concerns_requests(siblings)).unwrap_or(0);
+            let until = until.unwrap_or(i64::MIN).max(tuple.time.saturating_add(look_back));
+            let (serial, id) = (tuple.serial, self.state.keep_until(population, tuple, until));
+            return self.state.fresh.push((serial, id));
+        }
+        match until.filter(|until| self.state.retained_from(population, tuple.source) <= *until) {
+            Some(until) if until < self.state.horizon => {
+                self.state.counters.expired += 1;
+                self.state.discard(tuple);
+            }
+            Some(until) => _ = self.state.keep_until(population, tuple, until),
+            None => self.state.discard(tuple),
+        }
+    }
+
+    /// Ends what [`State::begin`] began: it cannot be undone any more.
+    pub(crate) fn commit(&mut self, population: &Population) {
+        if !self.state.fresh.is_empty() {
+            let mut fresh = std::mem::take(&mut self.state.fresh);
+            fresh.drain(..).for_each(|(_, id)| self.watching().watch(population, id));
+            self.state.fresh = fresh;
+            self.watching().release_unpinned();
+        }
+    }
+}
+
+impl Engine {
+    /// Shows tuples that were loaded to the operators with deadlines.
+    pub(crate) fn recall(&mut self, population: &Population, mut loaded: Vec<TupleId>) {
+        if loaded.is_empty() || !population.has_deadlines() {
+            return;
+        }
+        let limits = Limits { cost: u64::MAX, output: u64::MAX, state: u64::MAX, room: u64::MAX };
+        let mut budget = Budget::new(population, limits, Vec::new());
+        loaded.sort_by_key(|id| self.state.tuples[*id].time);
+        for id in loaded {
+            let mut rows = Rows::default();
+            rows.read(population, &self.state, &self.state.tuples[id], &mut budget);
+            if !rows.is_empty() {
+                self.counting().count(population, rows, 0);
+            }
+            if !self
+                .state
+                .partition
+                .as_ref()
+                .is_some_and(|partition| partition.is_settled(&self.state.tuples[id], &self.state.values))
+            {
+                self.watching().watch(population, id);
+            }
+        }
+    }
+}

@@ -1,0 +1,208 @@
+//! Judging a moment when time has passed it, and telling what waits to be judged.
+
+use super::Counting;
+use super::crossings::Crossed;
+use super::ledger::SeriesId;
+use super::moment::documents;
+use super::step::Step;
+use crate::join::operators::fired::Fired;
+use crate::join::plan::amount::{Amount, Decimal};
+use crate::join::plan::groupings::{Grouping, Groupings};
+use crate::join::plan::names::Names;
+use crate::join::plan::parts::SourceKind;
+use crate::join::plan::population::Population;
+use crate::join::plan::query::Subscription;
+use crate::join::plan::whole::{whole_texts, whole_value};
+use crate::join::state::crossing::Crossing;
+use crate::join::state::doubts::{Doubt, of_definition, of_stream, of_value};
+use crate::join::state::found::{Failure, Found, FoundDocument, Pending, Reason};
+use crate::join::state::values::key_of;
+use crate::join::time::timers::Task;
+use foldhash::fast::FixedState;
+use hashbrown::HashMap;
+use smallvec::SmallVec;
+use std::sync::Arc;
+
+/// What the documents of one key and timestamp do to the total of a subscription.
+#[derive(Clone, Debug)]
+pub struct Judgement {
+    /// The values of the keys.
+    pub keys: Vec<String>,
+    /// The timestamp.
+    pub time: i64,
+    /// The ids of the documents.
+    pub documents: Vec<Arc<str>>,
+    /// The total without the documents, and whether it satisfies the comparison.
+    pub before: (String, bool),
+    /// The same with them.
+    pub after: (String, bool),
+}
+
+/// The results of the conditions that a step has crossed.
+fn found(step: &Step<'_>, key: &str, crossed: &[Crossed]) -> Vec<Found> {
+    let key: Arc<str> = key.into();
+    // By the version from which on rows are seen.
+    let mut seen: HashMap<u64, Arc<[FoundDocument]>, FixedState> = HashMap::default();
+    let mut last: Option<(u64, Arc<Crossing>)> = None;
+    // One result serves the subscriptions of a query that were registered one after the other, and are told the same.
+    let agree = |a: &Crossed, b: &Crossed| {
+        (a.query, a.rank + 1, a.total) == (b.query, b.rank, b.total) && b.condition.since <= step.versions.0
+    };
+    let found = crossed.chunk_by(agree).map(|run| {
+        let Crossed { condition, query, total, .. } = run[0];
+        let since = condition.since.max(step.versions.0);
+        let known = last.take().filter(|(version, crossing)| (*version, crossing.total) == (since, total));
+        let (_, crossing) = last.insert(known.unwrap_or_else(|| {
+            let documents = seen.entry(since).or_insert_with(|| {
+                let origins = documents(step.rows_since(since)).into_iter().cloned();
+                origins
+                    .map(|own| FoundDocument { stream: own.stream, id: own.id, time: step.time, root: 0, text: None })
+                    .collect()
+            });
+            (since, Arc::new(Crossing { key: key.clone(), total, documents: documents.clone() }))
+        }));
+        Found {
+            query,
+            version: run[run.len() - 1].condition.since,
+            since: condition.since,
+            due: Some(step.time),
+            documents: SmallVec::new(),
+            nodes: SmallVec::new(),
+            crossing: Some(crossing.clone()),
+            key: Box::default(),
+            uncertainty: None,
+            only_for: None,
+        }
+    });
+    found.collect()
+}
+
+impl Counting<'_> {
+    /// Judges the moment of a timer. `is_final`: the watermark passes it, so that it gets no further document.
+    pub(crate) fn judge_total(&mut self, population: &Population, id: SeriesId, time: i64, is_final: bool) -> Fired {
+        let Some(moment) = self.totals.take(id, time) else { return Fired::default() };
+        let entry = &self.totals.entries[id];
+        let (step, mut crossed) = (Step::new(&entry.series, time, &moment.rows), Vec::new());
+        let Grouping { thresholds, stream_set, .. } = &**self.totals.grouping(id);
+        let is_judged =
+            self.state.partition.as_ref().is_none_or(|partition| partition.judges_total(*stream_set, &entry.key, time));
+        let (searches, outlook) =
+            if is_judged { thresholds.find(&step, self.totals.version, &mut crossed) } else { (0, None) };
+        crossed.retain(|one| moment.reported.binary_search(&one.condition).is_err());
+        let mut fired = Fired::default();
+        if !crossed.is_empty() {
+            fired.document_id = documents(moment.rows.iter()).last().map(|origin| origin.id.clone());
+            fired.found = found(&step, &entry.key, &crossed);
+            fired.failures = self.incomplete(population, id, time, &crossed);
+        }
+        self.totals.searches += searches;
+        if let Some(outlook) = outlook {
+            self.totals.entries[id].series.outlook = Some(Box::new(outlook));
+        }
+        self.totals.close(id, time, moment, &crossed, is_final);
+        fired
+    }
+
+    /// A failure for each subscription whose total has crossed its threshold while its window may lack a document.
+    fn incomplete(&self, population: &Population, id: SeriesId, time: i64, crossed: &[Crossed]) -> Vec<Failure> {
+        if self.state.doubts.is_empty() {
+            return Vec::new();
+        }
+        let (grouping, mut names) = (self.totals.grouping(id), Names::new(population));
+        let nodes = grouping.query(population).right.nodes.iter();
+        let mut subjects: Vec<u64> = nodes.map(|node| of_definition(&names.definition(*node))).collect();
+        subjects.push(grouping.subject(population));
+        if let SourceKind::Pattern { stream: Some(stream), .. } = &population.parts().sources[grouping.key.source].kind
+        {
+            subjects.push(of_stream(stream));
+        }
+        let keys = grouping.key.keys.iter().zip(whole_texts(&self.totals.entries[id].key));
+        let values = keys.map(|(operand, text)| of_value(&names.operand(*operand), &key_of(&whole_value([text]))));
+        let values: Vec<u64> = values.collect();
+        let doubt = |window: i64| -> Option<Doubt> {
+            let find = |subject: &u64| self.state.doubts.find(*subject, time.saturating_sub(window)..=time);
+            // A document of this key has all of its values.
+            subjects.iter().find_map(find).or_else(|| values.iter().map(find).reduce(Option::and).flatten())
+        };
+        let mut asked: Vec<_> = crossed.iter().map(|one| (one.query, one.condition.since)).collect();
+        asked.sort_unstable();
+        let mut failures = Vec::new();
+        for run in asked.chunk_by(|a, b| a.0 == b.0) {
+            let query = &population.queries()[run[0].0];
+            let Some(doubt) = doubt(query.key.window) else { continue };
+            let reason = Reason::Incomplete(doubt.excess(&self.state.settings));
+            let all = query.subscriptions.iter().map(|number| &population.subscriptions()[*number]);
+            let told = all.filter(|own| run.binary_search_by_key(&own.since, |(_, since)| *since).is_ok());
+            failures.extend(told.map(|own| Failure::new(0, own.id.clone(), reason.clone())));
+        }
+        failures.sort_by(|a, b| a.subscription_id.cmp(&b.subscription_id));
+        failures
+    }
+
+    /// The open moments of a subscription's grouping, earliest first.
+    fn open_moments(&mut self, population: &Population, subscription: &Subscription) -> Vec<(SeriesId, i64)> {
+        self.totals.renew(population, &mut self.state.timers);
+        let Some(grouping) = Groupings::of_query(population, subscription.last_step()) else { return Vec::new() };
+        let moments = self.state.timers.of(grouping.stream_set).filter_map(|timer| match timer.task() {
+            Task::Total(id) if self.totals.grouping(id).key == grouping.key => Some((id, timer.due)),
+            _ => None,
+        });
+        moments.collect()
+    }
+
+    /// How many keys and timestamps of a total wait for time to pass, and the first `limit` of them.
+    pub(crate) fn pending_totals(
+        &mut self,
+        population: &Population,
+        subscription: &Subscription,
+        limit: usize,
+    ) -> (usize, Vec<Pending>) {
+        let (mut count, mut pending) = (0, Vec::new());
+        for (id, due) in self.open_moments(population, subscription) {
+            let rows = self.totals.moments[&(id, due)].rows.iter().filter(|row| row.version >= subscription.since);
+            let mut rows: Vec<_> = rows.collect();
+            count += usize::from(!rows.is_empty());
+            if !rows.is_empty() && pending.len() < limit {
+                rows.sort_by_key(|row| &row.origin);
+                let documents = documents(rows.into_iter()).into_iter().map(|origin| origin.id.clone()).collect();
+                pending.push(Pending { due, documents });
+            }
+        }
+        (count, pending)
+    }
+
+    /// Judges all that is open of a total, in the order of time, without notifying. For a state that serves only to
+    /// explain this subscription: it is of no use afterwards.
+    pub fn judgements(&mut self, population: &Population, subscription: &Subscription) -> Vec<Judgement> {
+        let (key, since) = (&population.queries()[subscription.last_step()].key, subscription.since);
+        let Some(total) = &key.total else { return Vec::new() };
+        let least = Amount::least_above(&total.threshold, total.is_strict);
+        let mut judgements = Vec::new();
+        for (id, time) in self.open_moments(population, subscription) {
+            let Some(moment) = self.totals.take(id, time) else { continue };
+            let entry = &self.totals.entries[id];
+            let step = Step::new(&entry.series, time, &moment.rows);
+            let start = entry.series.start(time.saturating_sub(key.window), 0..entry.series.len());
+            let disputed = step.disputed(start..start, (since, since));
+            let ((before, after), scale) = (step.totals(disputed.clone(), since), step.scale(disputed, since));
+            let shown = |amount: Amount| (Decimal { amount, scale }.to_string(), amount >= least);
+            judgements.push(Judgement {
+                keys: whole_texts(&entry.key).map(str::to_owned).collect(),
+                time,
+                documents: documents(step.rows_since(since)).into_iter().map(|origin| origin.id.clone()).collect(),
+                before: shown(before),
+                after: shown(after),
+            });
+            self.totals.close(id, time, moment, &[], true);
+        }
+        judgements.sort_by(|a, b| (a.time, &a.keys).cmp(&(b.time, &b.keys)));
+        judgements
+    }
+}
+
+impl Grouping {
+    /// The subject of doubts about all its series.
+    pub(crate) fn subject(&self, population: &Population) -> u64 {
+        of_definition(&self.name(population))
+    }
+}

@@ -1,0 +1,38 @@
+//! Totals: `GROUP{keys, T} HAVING aggregate > constant`.
+//!
+//! Totals that differ only in window and threshold are one *grouping*, which has one *series* for each key. A document
+//! adds [`Rows`] to the *moment* of its key and timestamp, and the moment waits on a timer. When time has passed it, its
+//! rows are compared with the series for all windows and thresholds at once, and then appended. Totals keep no tuples:
+//! the [`Ledger`] has only timestamps and aggregated values.
+
+mod crossings;
+mod distinct;
+mod judge;
+mod ledger;
+mod moment;
+mod outlook;
+mod rows;
+mod saved;
+mod series;
+mod step;
+mod sums;
+
+pub use judge::Judgement;
+pub use ledger::Ledger;
+pub use rows::Rows;
+
+use crate::join::state::State;
+
+/// The [`Ledger`] together with the shared state.
+pub(crate) struct Counting<'s> {
+    state: &'s mut State,
+    totals: &'s mut Ledger,
+}
+
+impl Ledger {
+    /// Sets it to work on the shared state.
+    #[inline]
+    pub(crate) fn with<'s>(&'s mut self, state: &'s mut State) -> Counting<'s> {
+        Counting { state, totals: self }
+    }
+}

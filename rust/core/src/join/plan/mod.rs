@@ -1,0 +1,32 @@
+//! The plan: all subscriptions compiled into shared parts and queries, with the indexes that operators search.
+
+pub mod amount;
+pub mod bounds;
+pub mod budget;
+pub mod compile;
+pub mod conditions;
+pub mod crowds;
+pub mod flows;
+pub mod forms;
+pub mod groupings;
+pub mod joins;
+pub mod layout;
+pub mod loosest;
+pub mod meaning;
+pub(crate) mod names;
+pub mod outline;
+pub mod parts;
+pub mod paths;
+pub mod population;
+pub mod query;
+pub mod reduce;
+pub mod scratch;
+pub mod shapes;
+pub mod shared;
+pub mod stream_sets;
+pub mod threshold_tree;
+pub mod thresholds;
+pub mod tree;
+pub mod trie;
+pub mod walks;
+pub mod whole;

@@ -1,0 +1,62 @@
+//! Pairs that only equal timestamps have prevented. Each subscription that misses such a pair is warned of once.
+
+use crate::join::plan::parts::QueryId;
+use crate::join::plan::population::Population;
+use foldhash::fast::FixedState;
+use hashbrown::HashSet;
+use std::sync::Arc;
+
+/// So many of the tuples that tie with a new tuple are looked at.
+const PROBES: u32 = 8;
+
+/// The queries whose answers a tie has decided.
+#[derive(Debug, Default)]
+pub(crate) struct Ties {
+    /// The version of the population that the queries are of.
+    version: u64,
+    pub(crate) known: HashSet<QueryId, FixedState>,
+    /// Those of them whose subscriptions have not been warned yet.
+    new: HashSet<QueryId, FixedState>,
+    probes_left: u32,
+}
+
+impl Ties {
+    /// Must precede the probes of each new tuple.
+    #[inline]
+    pub(crate) fn begin(&mut self, population: &Population) {
+        if self.version != population.version() {
+            *self = Ties { version: population.version(), ..Ties::default() };
+        }
+        self.probes_left = PROBES;
+    }
+
+    /// Whether one more tuple that ties may be looked at.
+    pub(crate) fn may_probe(&mut self) -> bool {
+        self.probes_left.checked_sub(1).map(|rest| self.probes_left = rest).is_some()
+    }
+
+    /// Notes that a tie has decided an answer of a query.
+    pub(crate) fn note(&mut self, query: QueryId) {
+        if self.known.insert(query) {
+            self.new.insert(query);
+        }
+    }
+
+    /// The ids of the subscriptions of the queries that were noted since the last call, sorted.
+    #[inline]
+    pub(crate) fn take(&mut self, population: &Population) -> Vec<Arc<str>> {
+        if self.new.is_empty() {
+            return Vec::new();
+        }
+        let (new, all) = (std::mem::take(&mut self.new), population.subscriptions());
+        let queries = || new.iter().filter_map(|id| population.queries().get(*id));
+        let mut ids: Vec<_> = if queries().any(|query| query.found.is_some()) {
+            let affected = all.iter().filter(|(_, own)| own.steps.iter().any(|step| new.contains(step)));
+            affected.map(|(_, own)| own.id.clone()).collect()
+        } else {
+            queries().flat_map(|query| &query.subscriptions).map(|number| all[*number].id.clone()).collect()
+        };
+        ids.sort_unstable();
+        ids
+    }
+}
