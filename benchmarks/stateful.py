@@ -4,21 +4,29 @@ from __future__ import annotations
 
 import multiprocessing
 import statistics
+import time
 from collections.abc import Iterator
 from concurrent.futures import ProcessPoolExecutor
+from datetime import timedelta
 from random import Random
 
+import pyarrow as pa
 from tests.support.oracles.esper import Event
 
 from benchmarks.measure import Figure, median_ratio, resident_bytes
 from benchmarks.operators import OPERATORS, Operator, Passes, broker_of, table_of
 from sardonyx import Broker, BrokerSettings, JoinSettings, _core
 
-__all__ = ["open_deadlines", "run", "shared"]
+__all__ = ["hot_key", "open_deadlines", "run", "shared"]
 
 _NOTIFIED = 3
 """So many subscriptions are typical ones, and are notified."""
 _PAGE = 10_000
+_HOT_KEY_QUERIES = {
+    name: (f"/m[id->a][v->p] {name}{{a = b WHERE q > p * 1.5, 1 d}} /m[id->b][v->q]", timedelta(hours=hours))
+    for name, hours in (("JOIN", 0), ("FOLLOWED BY", 0), ("NOT FOLLOWED BY", 0), ("NEXT", 3))
+}
+"""Each with its lateness."""
 
 
 def shared(operator: Operator, count: int, customers: int, rounds: int) -> Iterator[Figure]:
@@ -36,6 +44,26 @@ def shared(operator: Operator, count: int, customers: int, rounds: int) -> Itera
         each = statistics.median(seconds) / len(events) * 1e6
         yield Figure("stateful", f"{operator.name}, {size:,} subscriptions", each, "µs/document", details=details)
     yield Figure("stateful", f"{operator.name}, {count:,} against {sizes[1]:,}", median_ratio(many, few), "times", 3)
+
+
+def hot_key(name: str, count: int, rounds: int) -> Iterator[Figure]:
+    """What a document costs among so many of one key, against a tenth of them. Nothing is notified."""
+    query, lateness = _HOT_KEY_QUERIES[name]
+
+    def each(count: int) -> float:
+        broker = broker_of([query], Broker(BrokerSettings(joins=JoinSettings(lateness=lateness))))
+        payloads = [f"<m><id>7</id><v>{100 + n % 10}</v></m>" for n in range(count)]
+        table = pa.table({"payload": payloads, "timestamp": pa.array(range(10**9, 10**9 + count), pa.timestamp("s"))})
+        start = time.process_time()
+        report = broker.publish_batch(table, threads=1)
+        assert report.dead_letters.num_rows == report.notifications.num_rows == 0, report
+        return (time.process_time() - start) / count
+
+    many, few = zip(*((each(count), each(count // 10)) for _ in range(rounds)), strict=True)
+    yield Figure("stateful", f"{name}, {count:,} documents of one key", statistics.median(many) * 1e6, "µs/document")
+    yield Figure(
+        "stateful", f"{name}, {count:,} of one key against {count // 10:,}", median_ratio(many, few), "times", 2
+    )
 
 
 def open_deadlines(count: int, results: bool) -> int:
@@ -61,6 +89,8 @@ def run(full: bool, size: int | None = None) -> Iterator[Figure]:
     count = size or (100_000 if full else 10_000)
     for operator in OPERATORS:
         yield from shared(operator, count, 2_000 if full else 300, 7 if full else 3)
+    for name in _HOT_KEY_QUERIES:
+        yield from hot_key(name, min(count, 50_000), 3)
     deadlines = -(-10 * count // _PAGE) * _PAGE
     for results in (True, False):
         with ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as process:

@@ -259,6 +259,11 @@ impl Population {
         }
     }
 
+    /// Whether any operator has a `WHERE`.
+    pub(crate) fn has_conditions(&self) -> bool {
+        !self.forms.is_empty()
+    }
+
     /// Whether any block has a threshold.
     pub(crate) fn has_thresholds(&self) -> bool {
         self.bounded > 0

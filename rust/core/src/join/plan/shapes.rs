@@ -9,7 +9,7 @@ use super::parts::{OperandId, QueryId, Source, SourceId};
 use super::population::Population;
 use super::query::{LATER, QueryKey};
 use super::stream_sets::StreamSetId;
-use super::tree::{LOWER, Tree, VERSION, WINDOW};
+use super::tree::{BOUNDS, LOWER, Tree, VERSION, WINDOW};
 use crate::xscl::ast::OperatorKind;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -73,6 +73,11 @@ impl Shape {
     /// The longest window.
     pub(crate) fn longest(&self) -> i64 {
         !self.members.corners(0).0[WINDOW]
+    }
+
+    /// The first axis of the bounds of the condition.
+    pub(crate) fn first_constant(&self) -> usize {
+        BOUNDS + self.left.measure_count() + self.right.measure_count()
     }
 
     /// The smallest lower bound.

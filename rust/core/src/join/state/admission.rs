@@ -132,8 +132,7 @@ impl State {
     pub(crate) fn lags(&self, population: &Population, time: i64, sources: impl Iterator<Item = SourceId>) -> bool {
         !self.settings.has_clock
             && population.has_deadlines()
-            && self.watermarks.clock().is_some_and(|clock| time < self.watermarks.behind(clock))
-            && self.watermarks.least_hold() == i64::MAX
+            && self.watermarks.has_passed(time)
             && sources.filter_map(|id| population.parts().sources.get(id)).any(|source| source.needs_time())
     }
 

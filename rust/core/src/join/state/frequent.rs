@@ -2,8 +2,9 @@
 
 use super::State;
 use super::classes::ClassId;
+use super::key_index::KeyIndex;
 use super::tuple::Head;
-use super::values::{Posting, ValueId};
+use super::values::{Posting, TupleId, ValueId};
 use crate::join::plan::parts::{EdgeId, OperandId};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -37,12 +38,21 @@ pub struct Frequent {
     pub(crate) oldest: u64,
     /// How many were taken out since all were looked at.
     pub(crate) withdrawn: usize,
+    /// The indexes that have been searched since then.
+    pub(super) indexes: Vec<KeyIndex>,
 }
 
 impl Frequent {
     fn of(postings: &[Posting], heads: &[Head]) -> Frequent {
         let groups = Some(SmallVec::new());
-        let mut frequent = Frequent { groups, earliest: i64::MAX, latest: i64::MIN, oldest: u64::MAX, withdrawn: 0 };
+        let mut frequent = Frequent {
+            groups,
+            earliest: i64::MAX,
+            latest: i64::MIN,
+            oldest: u64::MAX,
+            withdrawn: 0,
+            indexes: Vec::new(),
+        };
         postings.iter().for_each(|posting| frequent.add(posting.operand, &heads[posting.tuple as usize]));
         frequent
     }
@@ -69,6 +79,18 @@ impl Frequent {
         Some(edges)
     }
 
+    /// The operands as which its tuples have the value, among some partners; None if they are not told apart.
+    pub(crate) fn operands(
+        &self,
+        partners: &HashMap<OperandId, EdgeId, FixedState>,
+    ) -> Option<SmallVec<[OperandId; 2]>> {
+        let all = self.groups.as_ref()?.iter().map(|group| group.operand);
+        let mut operands: SmallVec<[OperandId; 2]> = all.filter(|operand| partners.contains_key(operand)).collect();
+        operands.sort_unstable();
+        operands.dedup();
+        Some(operands)
+    }
+
     fn withdraw(&mut self, operand: OperandId, class: ClassId) {
         self.withdrawn += 1;
         let Some(groups) = &mut self.groups else { return };
@@ -81,14 +103,17 @@ impl Frequent {
 }
 
 impl State {
-    /// Notes that a value has one posting more: of an operand and a tuple with this head.
-    pub(crate) fn posted(&mut self, value: ValueId, operand: OperandId, head: &Head) {
+    /// Notes that a value has one posting more: of an operand, and of a tuple with this head, number and serial.
+    pub(crate) fn posted(&mut self, value: ValueId, operand: OperandId, head: &Head, tuple: (TupleId, u64)) {
         let postings = self.values.postings(value);
         if postings.len() < FREQUENT {
             return;
         }
         match self.frequent.get_mut(&value) {
-            Some(frequent) => frequent.add(operand, head),
+            Some(frequent) => {
+                frequent.add(operand, head);
+                frequent.indexes.iter_mut().filter(|own| own.operand == operand).for_each(|own| own.tuples.push(tuple));
+            }
             None => {
                 self.frequent.insert(value, Frequent::of(postings, &self.heads));
             }

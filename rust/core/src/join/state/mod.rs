@@ -7,6 +7,7 @@ pub mod doubts;
 pub mod expiry;
 pub mod found;
 pub mod frequent;
+pub mod key_index;
 pub mod measures;
 pub mod partition;
 pub mod slab;
@@ -378,7 +379,7 @@ impl State {
             before = Some((cell.operand, cell.value));
             if is_first && parts.operands.get(cell.operand).is_some_and(|operand| operand.is_joined()) {
                 cell.place = self.values.post(cell.value, Posting { operand: cell.operand, tuple: id });
-                self.posted(cell.value, cell.operand, &head);
+                self.posted(cell.value, cell.operand, &head, (id, serial));
             }
         }
         self.tuples[id].cells = cells;

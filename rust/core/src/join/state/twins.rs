@@ -13,9 +13,9 @@ pub(crate) fn is_twin(tuple: &Tuple, source: SourceId, of: &Tuple) -> bool {
 }
 
 impl State {
-    /// The posted twins in a source that share a value of some operands with a partner.
+    /// The posted twins in a source that share a value of some operands with a partner. The partner itself may be left out.
     pub(crate) fn posted_twins(&self, source: SourceId, partner: &Tuple, operands: &[OperandId]) -> BTreeSet<TupleId> {
-        if partner.source != source && self.documents[partner.parts[0].document].tuples < 2 {
+        if self.documents[partner.parts[0].document].tuples < 2 {
             return BTreeSet::new();
         }
         let cells = operands.iter().flat_map(|operand| partner.cells_of(*operand));

@@ -105,6 +105,8 @@ pub struct Watermarks {
     fingerprint: u64,
     /// Sorted.
     progress: Vec<Progress>,
+    /// The least hold since the last batch, if a report has come since.
+    former_hold: i64,
     /// The places of the stream sets whose time may be able to move.
     pending: Vec<u32>,
     /// The places of the stream sets that have a target.
@@ -120,7 +122,20 @@ impl Watermarks {
     pub fn new(lateness: i64) -> Watermarks {
         let (slots, sets, places, progress, pending, moving, restored) = Default::default();
         let (streams, fingerprint, single) = (vec![StreamTime::new(None); 2], 0, None);
-        Watermarks { lateness, streams, slots, sets, places, fingerprint, progress, pending, moving, restored, single }
+        Watermarks {
+            lateness,
+            streams,
+            slots,
+            sets,
+            places,
+            fingerprint,
+            progress,
+            former_hold: i64::MAX,
+            pending,
+            moving,
+            restored,
+            single,
+        }
     }
 
     /// The watermark at a time.
@@ -330,6 +345,7 @@ impl Watermarks {
         progress.dedup();
         let is_changed = progress != self.progress;
         if is_changed {
+            self.former_hold = self.former_hold.min(self.least_hold());
             self.progress = progress;
             self.apply_progress();
         }
@@ -360,6 +376,11 @@ impl Watermarks {
     /// The least progress of the inputs that hold any watermark; `i64::MAX` if no input does.
     pub fn least_hold(&self) -> i64 {
         self.progress.iter().filter(|input| input.holds).map(|input| input.time).fold(i64::MAX, i64::min)
+    }
+
+    /// Whether the documents of any stream have fired the timers of all stream sets past a time, where no clock runs.
+    pub fn has_passed(&self, time: i64) -> bool {
+        self.least_hold() == i64::MAX && time < self.behind(self.streams[EVERY].clock.min(self.former_hold))
     }
 
     /// Lets no input hold a watermark until the next report.
@@ -418,6 +439,7 @@ impl Watermarks {
     /// Gives the stream sets that can move their targets. Returns the largest target that is an increase.
     #[inline]
     pub fn aim(&mut self) -> Option<i64> {
+        self.former_hold = i64::MAX;
         std::mem::swap(&mut self.pending, &mut self.moving);
         self.moving.iter().for_each(|place| self.sets[*place as usize].is_pending = false);
         self.set_targets(i64::MAX)

@@ -162,7 +162,7 @@ impl Watching<'_> {
         }
         rights.sort_unstable_by(|(_, a), (_, b)| shape.right.key(a).cmp(shape.right.key(b)));
         let first_right = BOUNDS + shape.left.measure_count();
-        let first_constant = first_right + shape.right.measure_count();
+        let first_constant = shape.first_constant();
         for row in &lefts {
             let key = shape.left.key(row);
             if self

@@ -55,9 +55,7 @@ impl Watching<'_> {
                 cells.flat_map(|cell| self.watches.packed.with_value(self.state.values.key(cell.value))).collect();
             packed.into_iter().for_each(|watch| _ = self.unpack(population, watch));
         }
-        for left in self.neighbours(population, readers, id, &operands, false) {
-            self.meet_watches(population, left, id);
-        }
+        self.meet_neighbours(population, readers, id, &operands, false);
         if self.watches.late.len() > 0 {
             for left in self.late_requests(id, &operands) {
                 self.meet_watches(population, left, id);
@@ -84,9 +82,7 @@ impl Watching<'_> {
             }
         }
         if !readers.shapes.is_empty() && time.saturating_add(self.shortest_gap(readers)) <= self.state.newest {
-            for right in self.neighbours(population, readers, id, &self.rarest_operands(readers, id, true), true) {
-                self.meet_watches(population, id, right);
-            }
+            self.meet_neighbours(population, readers, id, &self.rarest_operands(readers, id, true), true);
         }
     }
 
@@ -118,42 +114,6 @@ impl Watching<'_> {
     /// The smallest gap at which a right tuple means anything to some readers.
     pub(super) fn shortest_gap(&self, readers: &TimedReaders) -> i64 {
         readers.look_back(self.state.settings.grace_us).map_or(i64::from(!readers.has_next), |look_back| -look_back)
-    }
-
-    /// The tuples that share a value of some operands with a tuple and are within the longest window after it, if it `is_left`, or else
-    /// before it. The earliest comes first. A left tuple may also be later, if any has waited in a source.
-    fn neighbours(
-        &self,
-        population: &Population,
-        readers: &TimedReaders,
-        id: TupleId,
-        operands: &[OperandId],
-        is_left: bool,
-    ) -> SmallVec<[TupleId; 4]> {
-        let (tuple, mut found) = (&self.state.tuples[id], SmallVec::<[(i64, TupleId); 4]>::new());
-        let longest = if self.has_plain_gaps() { readers.longest } else { i64::MAX };
-        let shortest = if is_left || self.watches.waited.is_empty() { self.shortest_gap(readers) } else { i64::MIN };
-        for operand in operands.iter().copied() {
-            let edges = &population.parts().operands[operand];
-            let partners = if is_left { &edges.as_left } else { &edges.as_right };
-            let mut before = None;
-            for value in tuple.cells_of(operand).map(|cell| cell.value) {
-                let frequent = self.state.frequent.get(&value).and_then(|frequent| frequent.edges(partners));
-                if before.replace(value) == Some(value) || frequent.is_some_and(|edges| edges.is_empty()) {
-                    continue;
-                }
-                for posting in self.state.values.postings(value) {
-                    let time = self.state.heads[posting.tuple as usize].time;
-                    let gap = if is_left { time - tuple.time } else { tuple.time - time };
-                    if (shortest..=longest).contains(&gap) && partners.contains_key(&posting.operand) {
-                        found.push((time, posting.tuple));
-                    }
-                }
-            }
-        }
-        found.sort_unstable();
-        found.dedup();
-        found.into_iter().map(|(_, other)| other).filter(|other| self.state.is_settled(*other)).collect()
     }
 
     pub(super) fn open_watch(&mut self, id: TupleId, awaited: Awaited, shapes: &[Shape]) {

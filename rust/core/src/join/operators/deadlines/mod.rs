@@ -10,6 +10,7 @@ mod frontiers;
 mod judge;
 mod late;
 mod meet;
+mod neighbours;
 mod packed;
 mod pauses;
 mod pending;

@@ -5,10 +5,11 @@ use crate::document::NodeId;
 use crate::join::operators::node_choice::{Checks, NodeChoice, Question};
 use crate::join::plan::bounds::{Bound, BoundIndex, Dimension, Measures};
 use crate::join::plan::budget::{Payer, Purse};
-use crate::join::plan::conditions::{Condition, Form, FormId, Input};
+use crate::join::plan::conditions::{Condition, Coordinates, Form, FormId, Input};
 use crate::join::plan::parts::QueryId;
 use crate::join::plan::population::Population;
 use crate::join::plan::query::{Output, Query};
+use crate::join::state::key_index::Summary;
 use crate::join::state::tuple::Tuple;
 use crate::join::state::values::{ValueId, Values};
 use foldhash::fast::FixedState;
@@ -48,6 +49,8 @@ struct Group<T> {
     /// Any of the queries.
     query: QueryId,
     longest_window: i64,
+    /// The least of each bound of their conditions.
+    least: Coordinates,
     items: Vec<T>,
     /// The places of the items.
     places: BoundIndex<u32>,
@@ -85,10 +88,12 @@ impl<T: Copy> ConditionIndex<T> {
             let points = queries().zip(0..).map(|(query, place)| {
                 (place, query.key.reach(), query.key.bounds.iter().copied().chain(condition_bounds(query)))
             });
+            let bounds = queries().filter_map(|query| query.key.condition.as_ref()).map(Condition::bounds);
             Group {
                 form,
                 query: entries[0].1,
                 longest_window: queries().map(|query| query.key.reach()).fold(0, i64::max),
+                least: bounds.reduce(|a, b| a.iter().zip(b).map(|(a, b)| b.min(*a)).collect()).unwrap_or_default(),
                 items: entries.iter().map(|(item, _)| *item).collect(),
                 places: BoundIndex::new(points),
             }
@@ -105,6 +110,19 @@ impl<T: Copy> ConditionIndex<T> {
     pub fn memory_bytes(&self) -> usize {
         let bytes = |group: &Group<T>| size_of_val(group) + size_of_val(&group.items[..]) + group.places.memory_bytes();
         self.groups.iter().map(bytes).sum()
+    }
+
+    /// How many forms it has.
+    pub fn len(&self) -> usize {
+        self.groups.len()
+    }
+
+    /// False only if no query with a window of at least `gap` holds for any tuples of two summaries.
+    pub(super) fn may_hold(&self, population: &Population, left: &Summary, right: &Summary, gap: i64) -> bool {
+        self.groups.iter().filter(|group| group.longest_window >= gap).any(|group| {
+            let condition = population.queries()[group.query].key.condition.as_ref();
+            condition.is_none_or(|condition| left.may_satisfy(right, &condition.form, &group.least))
+        })
     }
 
     /// Adds, each once, the items whose window is at least `gap` and whose query a pair may satisfy, given that the

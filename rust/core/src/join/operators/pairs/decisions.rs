@@ -10,6 +10,7 @@ use crate::join::plan::parts::{EdgeId, QueryId};
 use crate::join::plan::population::Population;
 use crate::join::plan::query::LATER;
 use crate::join::state::classes::{ClassId, Classes, SetId};
+use crate::join::state::key_index::Summary;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use smallvec::SmallVec;
@@ -62,6 +63,18 @@ impl Decided {
     #[inline]
     pub fn has_conditions(&self) -> bool {
         self.conditioned.iter().any(|index| !index.is_empty())
+    }
+
+    /// False only if no query holds for any tuples of two summaries, or would but for a tie.
+    pub(super) fn may_hold(&self, population: &Population, left: &Summary, right: &Summary) -> bool {
+        let (least, most) = left.gaps_to(right);
+        let distance = least.max(most.saturating_neg()).max(0);
+        [(0, &self.followed[..]), (1, &self.joined[..])].into_iter().any(|(looks_back, plain)| {
+            (looks_back == 1 || most >= 0)
+                && (plain.first().is_some_and(|longest| longest.window >= distance)
+                    || !self.bounded[looks_back].is_empty()
+                    || self.conditioned[looks_back].may_hold(population, left, right, distance))
+        })
     }
 
     /// How many queries without bounds hold where the right tuple comes so much later, from the front of either list.

@@ -4,6 +4,9 @@
 //! query that is not found without them. Where results are only counted, one more may be: its tuples have the same edge,
 //! and what a group of them satisfies is decided once. Tuples that have a rarer value as well are looked at singly, and
 //! it is they that are asked whether they have the frequent ones.
+//!
+//! If conditions decide, a long list is not walked either: its [index](crate::join::state::key_index) gives the tuples
+//! that may satisfy one.
 
 use super::decisions::{EMPTY, later};
 use super::{Joining, Pairing};
@@ -11,6 +14,7 @@ use crate::join::plan::budget::Payer;
 use crate::join::plan::parts::{EdgeId, OperandId};
 use crate::join::state::classes::{ClassId, SetId};
 use crate::join::state::frequent::FREQUENT;
+use crate::join::state::key_index::Summary;
 use crate::join::state::tuple::{NOT_POSTED, Tuple};
 use crate::join::state::values::{TupleId, ValueId};
 use foldhash::fast::FixedState;
@@ -42,6 +46,8 @@ struct Counted {
 pub(crate) struct Lists<'p> {
     /// Those to be walked.
     pub(crate) walked: SmallVec<[List<'p>; 2]>,
+    /// The tuples that were found in the indexes of lists which are passed over.
+    pub(super) indexed: Vec<TupleId>,
     /// Those that are passed over.
     skipped: Vec<List<'p>>,
     /// The place of the one among them whose tuples are counted, and their groups.
@@ -132,6 +138,9 @@ impl Pairing<'_> {
                 chosen.walked.push(list);
             }
         }
+        if chosen.counted.is_none() {
+            self.search_indexes(run, tuple, is_left, all, &mut chosen);
+        }
         let length = |lists: &[List<'_>]| lists.iter().map(|list| list.length).sum::<usize>();
         if length(&chosen.skipped) <= length(&chosen.walked) {
             // Asking those that are walked for the other values would take as long as walking all.
@@ -139,6 +148,50 @@ impl Pairing<'_> {
             chosen.counted = None;
         }
         chosen
+    }
+
+    /// Searches the long lists in place of walking them, if any query has a condition that they, and the lists with the
+    /// `passed` edges, lead to.
+    fn search_indexes(
+        &mut self,
+        run: &mut Joining<'_>,
+        tuple: &Tuple,
+        is_left: bool,
+        passed: SetId,
+        lists: &mut Lists<'_>,
+    ) {
+        let (population, mut edges, mut class) = (run.population, passed, None);
+        let mut searched = SmallVec::<[(usize, OperandId); 2]>::new();
+        for (place, list) in lists.walked.iter().enumerate() {
+            let groups = self.state.frequent.get(&list.value).into_iter().flat_map(|own| own.groups.iter().flatten());
+            for (group, edge) in groups.filter_map(|group| Some((group, list.partners.get(&group.operand)?))) {
+                (edges, class) = (self.decisions.with(edges, *edge), Some(group.class));
+                searched.extend((!searched.contains(&(place, group.operand))).then_some((place, group.operand)));
+            }
+        }
+        let Some(class) = class.filter(|_| population.has_conditions()) else { return };
+        let (left, right) = if is_left { (tuple.class, class) } else { (class, tuple.class) };
+        let decided = self.decisions.decide(population, &self.state.classes, edges, left, right);
+        if !decided.has_conditions() {
+            return;
+        }
+        let (own, forms) =
+            (self.state.summary(population, tuple), decided.conditioned[0].len() + decided.conditioned[1].len());
+        for (place, operand) in searched.iter().copied() {
+            let List { value, payer, .. } = &lists.walked[place];
+            let (mut index, mut from) = (self.state.take_index(population, (*value, operand), None), 0);
+            let mut test = |other: &Summary| {
+                let (left, right) = if is_left { (&own, other) } else { (other, &own) };
+                run.budget.cost.charge(payer.clone(), forms as u64) && decided.may_hold(population, left, right)
+            };
+            while let Some((place, id)) = index.next(self.state, from, &mut test) {
+                lists.indexed.push(id);
+                from = place + 1;
+            }
+            self.state.return_index(*value, index);
+        }
+        searched.dedup_by_key(|(place, _)| *place);
+        lists.skipped.extend(searched.into_iter().rev().map(|(place, _)| lists.walked.remove(place)));
     }
 
     /// What the groups of a list satisfy by its edge alone, if nothing but their number is asked for.

@@ -302,6 +302,13 @@ impl Pairing<'_> {
     /// The tuples on the lists that are walked, each with the set of the edges of these in its head.
     fn touch(&mut self, run: &mut Joining<'_>, lists: &Lists<'_>, payer: &Payer) -> SmallVec<[TupleId; 8]> {
         let mut touched = SmallVec::new();
+        for id in lists.indexed.iter().copied() {
+            let head = &mut self.state.heads[id as usize];
+            if std::mem::replace(&mut head.stamp, *self.stamp) != *self.stamp {
+                head.edges = EMPTY;
+                touched.push(id);
+            }
+        }
         for list in &lists.walked {
             let is_paid = run.budget.cost.charge(list.payer.clone(), POSTING * list.length as u64);
             if !is_paid || !self.pay_for_decisions(run, payer) {

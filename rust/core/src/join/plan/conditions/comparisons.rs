@@ -90,6 +90,11 @@ impl Test {
         is_order.then_some(Test { value, op, other: Other::Scaled(scaling, operand), slot })
     }
 
+    /// Whether its constant is a number.
+    pub(super) fn is_number(&self) -> bool {
+        !matches!(self.other, Other::String)
+    }
+
     /// Adds its measures, unless it holds with no constant; None if evaluating costs too much.
     pub(super) fn add_measures(&self, run: &mut Run<'_>, measures: &mut Coordinates) -> Option<bool> {
         let ranks = match self.other {

@@ -103,6 +103,18 @@ impl Expression {
         Some((slot, &self.constants[slot as usize]))
     }
 
+    /// The input that fills a slot, and whether only its first text does.
+    pub(super) fn input_at(&self, slot: u32) -> Option<(usize, bool)> {
+        let sets = self.existentials.iter().flat_map(|existential| &existential.sets).map(|filled| (filled, false));
+        let mut all = self.scalars.iter().map(|filled| (filled, true)).chain(sets);
+        all.find(|(filled, _)| filled.slot == slot).map(|(filled, is_scalar)| (filled.input, is_scalar))
+    }
+
+    /// The comparison of node-sets whose result fills a slot.
+    pub(super) fn existential_at(&self, slot: u32) -> Option<ExprId> {
+        self.existentials.iter().find(|own| own.result == slot).map(|own| own.comparison)
+    }
+
     /// Takes a literal out, and leaves the name of its type, which differs from every literal in [`Self::text`].
     pub(super) fn take_literal(&mut self, slot: u32) -> Constant {
         let literal = &mut self.constants[slot as usize];
