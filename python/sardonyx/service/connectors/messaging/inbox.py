@@ -45,6 +45,8 @@ class Inbox:
         self.was_full = False
         """Whether the last `take` found as much as a batch can have."""
         self._link = link
+        self._backlog_messages = link.backlog_messages
+        """As `Link.backlog_messages`. It grows where the broker shows that its window is larger than was assumed."""
         self._waiting: deque[Received] = deque()
         self._bytes = self._arrived = self._quiet_probes = 0
         self._is_drained = False
@@ -65,6 +67,10 @@ class Inbox:
     async def take(self) -> list[Received]:
         """The oldest messages, or none after a moment. The earlier ones must be acknowledged. Raises `LinkError`."""
         link = self._link
+        # Before waiting: a probe that follows the first message of a burst would always count that burst.
+        if link.error is None and time.monotonic() >= self._probe_at:
+            self._probe_at = float("inf")
+            link.round_trip().add_done_callback(partial(self._on_probe, self._arrived - len(self._waiting)))
         if not self._waiting and link.error is None:
             with suppress(TimeoutError):
                 async with asyncio.timeout(_IDLE_SECONDS):
@@ -72,12 +78,11 @@ class Inbox:
         self._changed.clear()
         if link.error is not None:
             raise link.error
-        if time.monotonic() >= self._probe_at:
-            self._probe_at = float("inf")
-            link.round_trip().add_done_callback(partial(self._on_probe, self._arrived - len(self._waiting)))
         taken = [self._waiting.popleft() for _ in range(min(len(self._waiting), _BATCH_MESSAGES))]
+        in_flight = sum(each.tag is not None for each in taken)
+        self._backlog_messages = max(self._backlog_messages, min(in_flight // 2, Link.backlog_messages))
         # A backlog may have formed since the probe's reply, while the last batch was being stored.
-        self.is_caught_up = self._is_drained and len(taken) < link.backlog_messages and self._bytes < _BUFFER_BYTES
+        self.is_caught_up = self._is_drained and len(taken) < self._backlog_messages and self._bytes < _BUFFER_BYTES
         self._is_drained, self.was_full = False, len(taken) == _BATCH_MESSAGES or self._bytes >= _BUFFER_BYTES
         self._resize(-sum(len(each.message.payload or b"") for each in taken))
         return taken
@@ -87,7 +92,7 @@ class Inbox:
         return [each.message for each in self._waiting if each.tag is None]
 
     def _on_probe(self, acknowledged: int, reply: Reply) -> None:
-        is_quiet = reply.result() is None and self._arrived - acknowledged < self._link.backlog_messages
+        is_quiet = reply.result() is None and self._arrived - acknowledged < self._backlog_messages
         self._quiet_probes = self._quiet_probes + 1 if is_quiet else 0
         self._is_drained = self._quiet_probes >= _QUIET_PROBES
         self._probe_at = time.monotonic() + (_IDLE_SECONDS if self._is_drained else _PROBE_SECONDS)
