@@ -103,7 +103,7 @@ def test_offsets_wait_for_the_store_and_a_cut_connection_is_shown_and_heals(
             group = f"sardonyx-service-{service.identity}-shop"
             until(lambda: f"there is no topic {topic}" in error_of(service), "the missing topic")
 
-            async def full(_documents: object) -> None:
+            async def full(*_given: object) -> None:
                 await asyncio.sleep(0)
                 raise OSError(errno.ENOSPC, "the disk is full")
 

@@ -61,11 +61,11 @@ def fail_second_commit(service, monkeypatch):
     publishing, calls = service.stages.publishing, []
     accept = publishing.accept
 
-    async def failing(documents):
+    async def failing(documents, read):
         calls.append(documents)
         if len(calls) == 2:
             raise OSError("the disk is full")
-        return await accept(documents)
+        return await accept(documents, read)
 
     monkeypatch.setattr(publishing, "accept", failing)
 

@@ -7,10 +7,11 @@ from tests.support.simulator.disturbances import DISTURBANCES
 from tests.support.simulator.runners.service import ServiceRunner
 
 SMALL, SEED = 30, 6
-"""In the world of this size and seed, each known fault changes an answer."""
+"""In the world of this size and seed, each switch can change an answer."""
+FEATURES = ("slow_clock", "fast_clock", "derived_streams", "marked_ties")
 
 
-@pytest.mark.parametrize("switch", each_switch("service", [*DISTURBANCES, "slow_clock", "fast_clock"]))
+@pytest.mark.parametrize("switch", each_switch("service", [*DISTURBANCES, *FEATURES]))
 def test_one_switch(switch):
     check_switch(ServiceRunner(), switch, [SEED], SMALL)
 

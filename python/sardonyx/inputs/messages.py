@@ -89,12 +89,14 @@ class Message(_Fields):
     """Such as `deflate`. gzip, bzip2, xz and zstd are recognised without it."""
     is_known_by_content: bool = False
     """Whether only content tells it from another event. The service sets this, to report a loss to a join."""
+    partition: int | None = None
+    """Which of its source's `partitions` it comes from."""
 
     def __new__(
         cls, payload: bytes | str | None, name: str = "", document_id: str | None = None,
         timestamp: datetime | None = None, stream: str | None = None, since: int = 0, fault: DeadLetter | None = None,
         place: str = "", idempotency_key: str | None = None, *, content_type: str | None = None,
-        content_encoding: str | None = None, is_known_by_content: bool = False,
+        content_encoding: str | None = None, is_known_by_content: bool = False, partition: int | None = None,
     ) -> Self:  # fmt: skip
         """Raises nothing: a `Batch` checks the types."""
         fields = (payload, name, document_id, timestamp, stream, since, fault, place, idempotency_key)
@@ -102,6 +104,8 @@ class Message(_Fields):
         if content_type or content_encoding or is_known_by_content:
             message.content_type, message.content_encoding = content_type, content_encoding
             message.is_known_by_content = is_known_by_content
+        if partition is not None:
+            message.partition = partition
         return message
 
     def _replace(self, /, **changes: Any) -> Self:

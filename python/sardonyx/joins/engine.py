@@ -81,6 +81,8 @@ class JoinEngine:
         self.index, self.settings = index, dict(settings)
         self.has_joined = False
         """Whether it gets the documents of a `Broker`: it does from the first on that is published to a join."""
+        self.tied: set[str] = set()
+        """The subscriptions with a warning of the kind "tie". A runner that shows these takes them out."""
         self._state = _core.JoinState(cost_limit=cost_limit, **settings)
         self._small_times, self._warnings = SmallTimes(), WarningLog()
 
@@ -207,6 +209,7 @@ class JoinEngine:
         self._small_times.see(self._state.clock_us)
         if output.warnings:
             self._warnings.add(Counter(output.warnings))
+            self.tied.update(each.subject for each in output.warnings if each.kind == "tie")
         return output
 
 

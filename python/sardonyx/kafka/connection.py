@@ -97,6 +97,18 @@ class Connection:
             raise
         return None if entry is None else str(entry.value)
 
+    def committed(self, group: str, topic: str, partition: int) -> clients.TopicPartition | None:
+        """For `call`, after `describe`: what a group has committed, if anything. Raises `KafkaException`."""
+        places = clients.ConsumerGroupTopicPartitions(group, [clients.TopicPartition(topic, partition)])
+        asked = self._admin.list_consumer_group_offsets([places], request_timeout=CHECK_SECONDS)
+        for place in asked[group].result(2 * CHECK_SECONDS).topic_partitions:
+            if place.error is not None:
+                raise KafkaException(place.error)
+            if place.offset >= 0:
+                found: clients.TopicPartition = place
+                return found
+        return None
+
     def _note(self, error: KafkaError) -> None:
         if error.code() != KafkaError._ALL_BROKERS_DOWN:
             self._last_error = error.str().partition(" (after ")[0]

@@ -43,6 +43,8 @@ class Reader:
         """The partitions whose last event was their end."""
         self.is_caught_up = False
         """Whether the last `take` has shown that each partition's leader is there, and that none has a backlog."""
+        self.caught_up_partitions: list[int] = []
+        """The partitions of which the last `take` has shown that."""
         self.has_lost = False
         """Whether records were deleted before they were read, or with their topic. The caller resets it."""
 
@@ -103,7 +105,7 @@ class Reader:
 
     def take(self) -> list[Received]:
         """The next committed records; none if none arrives soon."""
-        self.is_caught_up = False
+        self.is_caught_up, self.caught_up_partitions = False, []
         if is_checked := time.monotonic() - self._checked_at > CHECK_SECONDS:
             if self._connection.describe(self._name) != self._topic:
                 self.open(stored=dict([self.position]))
@@ -124,19 +126,23 @@ class Reader:
             offsets[partition] = offset + 1 if error is None else offset
             (self._at_end.discard if error is None else self._at_end.add)(partition)
         self._offsets |= offsets
-        if is_checked and len(records) < _RECORDS and size < _BYTES:
-            is_read = all(each in self._at_end or self._is_near_end(each) for each in self._offsets)
-            self.is_caught_up = is_read and self._leaders_answer()
+        if is_checked:
+            is_read = len(records) < _RECORDS and size < _BYTES
+            is_read = is_read and all(each in self._at_end or self._is_near_end(each) for each in self._offsets)
+            ends = self._ends() if is_read or self._at_end else {}
+            self.is_caught_up = is_read and len(ends) == len(self._offsets)
+            self.caught_up_partitions = [each for each, end in ends.items() if 0 <= end <= self._offsets[each]]
         return records
 
-    def _leaders_answer(self) -> bool:
-        """A partition whose leader is away brings no records, just as one that is read to its end."""
+    def _ends(self) -> dict[int, int]:
+        """Where the leader answers. A partition whose leader is away brings no records, just as one at its end."""
         assert self._consumer is not None
         latest = [TopicPartition(self._name, each, _LATEST) for each in self._offsets]
         try:
-            return not any(each.error for each in self._consumer.offsets_for_times(latest, _LEADER_SECONDS))
+            found = self._consumer.offsets_for_times(latest, _LEADER_SECONDS)
         except KafkaException:
-            return False
+            return {}
+        return {each.partition: each.offset for each in found if not each.error}
 
     def _is_near_end(self, partition: int) -> bool:
         """Under a steady flow no end is reported. The last offset may be a commit marker, which is not handed out."""

@@ -68,12 +68,12 @@ class Stages:
         self.tenants = Tenants(store, settings, clock)
         self.keys = Keys(store, settings, clock)
         self.publishing = Publishing(store, settings, self.tenants, clock, self._committed, is_claimed=lock is not None)
-        population = self.publishing.population
+        population, tenant_joins = self.publishing.population, self.publishing.tenant_joins
         self.intake = Intake(store, settings, self.publishing)
         self.remarks = Remarks(population.streams)
         self.supervisor = Supervisor(settings, store, clock, self.intake)
         self.feeds = AddedFeeds(self.supervisor, self.tenants)
-        self.publishing.timekeeper.outages.progress = self.supervisor.progress
+        self.publishing.timekeeper.outages.progress = lambda: self.supervisor.progress(tenant_joins.owners())
         self.identity = self.supervisor.shared.service_id
         self.log = Log(store, self.tenants.buffers_of)
         streams = ChainMap(dict(settings.streams), population.streams.added)

@@ -18,7 +18,7 @@ from sardonyx.store import tables
 from sardonyx.store.db.database import has_extras
 from sardonyx.store.details import Details
 from sardonyx.store.documents import as_bytes
-from sardonyx.store.notifications import Row
+from sardonyx.store.notifications import Row, without_result
 from sardonyx.store.sizes import size_of
 
 Copies = dict[tuple[int | None, str | None], list[tuple[str, str | None]]]
@@ -54,7 +54,7 @@ def share_results(connection: sa.Connection, rows: list[Row], copies_bytes: int 
     if not (copies := copies_of(rows, copies_bytes)):
         return rows
     store_once(connection, copies)
-    return [(*row[:3], None, row[4]) if (row[0], row[3]) in copies else row for row in rows]
+    return [without_result(row) if (row[0], row[3]) in copies else row for row in rows]
 
 
 def copies_of(rows: Collection[Row], copies_bytes: int | None) -> Copies:
@@ -112,7 +112,8 @@ def as_notifications(connection: sa.Connection, ids: NotificationIds, rows: Sequ
         notification = Notification(row.document_id, row.subscription_id, own, result)
         if text := getattr(row, "details", None):
             details = Details.of(text)
-            notification = replace(notification, kind=details.kind, due=details.due)
+            said: dict[str, Any] = {"kind": details.kind, "due": details.due, "uncertainty": details.uncertainty}
+            notification = replace(notification, **said)
         found.append(notification)
     return found
 

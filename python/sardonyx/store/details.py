@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Literal
@@ -13,7 +13,7 @@ from sardonyx.model import DeadLetter, Notification
 
 __all__ = ["Details", "Outage", "OutageCause", "plain_details"]
 
-OutageCause = Literal["down", "failing", "backlog", "bypassed", "refused", "rebuilt", "lost"]
+OutageCause = Literal["down", "failing", "paused", "backlog", "bypassed", "refused", "rebuilt", "lost"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,7 +21,7 @@ class Outage:
     """A time in which documents may not have reached the service."""
 
     cause: OutageCause
-    """`down` for the service itself; a source is `failing`, or has a `backlog`.
+    """`down` for the service itself; a source is `failing` or `paused`, or has a `backlog`.
 
     An absence also names when a document `bypassed` the service or was `refused`, when a source has `lost` documents,
     and when its state was `rebuilt`."""
@@ -77,11 +77,18 @@ class Details:
     total: str | None = None
     """Its total."""
     outages: tuple[Outage, ...] = ()
-    """Why the awaited document of an absence may exist after all."""
+    """Why the awaited document of an absence may exist after all, or which sources time has passed without."""
     document: int | None = None
     """The number of the notification's document, which retention may delete before the notification."""
     stream: str | None = None
     """The stream of that document, as it is stored."""
+    uncertainty: str | None = None
+    """As `Notification.uncertainty`."""
+
+    @property
+    def is_uncertain(self) -> bool:
+        """Whether the notification may be false."""
+        return bool(self.outages or self.uncertainty)
 
     def json(self) -> str:
         """The text that the column `notification.details` holds."""
@@ -96,6 +103,9 @@ class Details:
 _DETAILS = TypeAdapter(Details)
 
 
-def plain_details(found: Sequence[Notification], _letters: list[DeadLetter]) -> Mapping[str, Details | None]:
-    """By notification id, the details that absences and totals state themselves."""
-    return {each.notification_id: Details(each.kind, each.due) for each in found if each.kind != "match"}
+def plain_details(
+    found: Sequence[Notification], _new: Collection[str], _letters: list[DeadLetter]
+) -> Mapping[str, Details | None]:
+    """By notification id, the details that absences, totals and uncertain notifications state themselves."""
+    timed = (each for each in found if each.kind != "match" or each.uncertainty)
+    return {each.notification_id: Details(each.kind, each.due, uncertainty=each.uncertainty) for each in timed}

@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 import sqlalchemy as sa
 
 from sardonyx.joins.engine import Pause
+from sardonyx.joins.progress import InputProgress
 from sardonyx.store import tables
 from sardonyx.store.db.database import Database
 
@@ -20,7 +21,7 @@ _advance, _document = tables.join_advance.c, tables.document.c
 
 
 class Advance(NamedTuple):
-    """Some equal calls of `JoinEngine.advance`, or with a `pause`, one call of `JoinEngine.pause`."""
+    """Some equal calls of `JoinEngine.advance`, or one call of `JoinEngine.pause` or `JoinEngine.report_progress`."""
 
     tenant: str
     """Whose joins it concerns; empty for the operator."""
@@ -34,6 +35,7 @@ class Advance(NamedTuple):
     pause: Pause | None = None
     stream_sets: Sequence[int] | None = None
     """The ids of the stream sets whose time passes; None for all."""
+    progress: Sequence[InputProgress] | None = None
 
 
 class Logged(NamedTuple):
@@ -55,22 +57,24 @@ def write(connection: sa.Connection, advances: Sequence[Advance], next_document:
 
 
 def _row(advance: Advance) -> dict[str, Any]:
-    """The column `held` has a list of streams, or an object with that list and with the stream sets."""
+    """The column `held` has a list of streams, or an object with that list and the stream sets or the progress."""
     row = advance._asdict()
-    scope = {"held": advance.held, "stream_sets": row.pop("stream_sets")}
-    held = advance.held if advance.stream_sets is None else scope
+    scope = {name: value for name in ("stream_sets", "progress") if (value := row.pop(name)) is not None}
+    held = {"held": advance.held, **scope} if scope else advance.held
     return row | {"held": json.dumps(held), "pause": advance.pause and json.dumps(advance.pause)}
 
 
 def _advance_of(row: sa.Row[Any]) -> Advance:
     scope, pause = json.loads(row.held), None
-    held, stream_sets = (scope["held"], scope["stream_sets"]) if isinstance(scope, dict) else (scope, None)
+    scope = scope if isinstance(scope, dict) else {"held": scope}
+    progress = [InputProgress(*each) for each in scope["progress"]] if "progress" in scope else None
     if row.pause:
         down, lasting, dated, read, documents_follow = json.loads(row.pause)
         pause = Pause(
             list(map(tuple, down)), list(map(tuple, lasting)), dated, list(map(tuple, read)), documents_follow
         )
-    return Advance(row.tenant, row.time_us, held, row.most, row.advanced_at, row.calls, pause, stream_sets)
+    given = (row.tenant, row.time_us, scope["held"], row.most, row.advanced_at, row.calls)
+    return Advance(*given, pause, scope.get("stream_sets"), progress)
 
 
 def last(database: Database) -> int:

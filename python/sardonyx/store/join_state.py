@@ -19,6 +19,7 @@ from sardonyx.errors import SardonyxError
 from sardonyx.joins.engine import JoinEngine, Pause
 from sardonyx.joins.outline import outline_of
 from sardonyx.joins.output import Joined
+from sardonyx.joins.progress import InputProgress
 from sardonyx.joins.reception import Reception
 from sardonyx.model import DeadLetter, Document, to_microseconds
 from sardonyx.settings import JoinSettings
@@ -176,6 +177,13 @@ class JoinMemory(ABC):
             self._uncommitted.add(owner)
         return is_changed
 
+    def report_progress(self, owner: str, inputs: Sequence[InputProgress]) -> bool:
+        """As `pause`, for the progress of their inputs."""
+        broker = self._broker_of(owner)
+        if is_changed := broker is not None and broker.joins.report_progress(inputs):
+            self._uncommitted.add(owner)
+        return is_changed
+
     def commit(self, last_document: int, last_advance: int = 0) -> None:
         """Note that the documents and advances which joins have met are stored, up to these numbers."""
         self._covered = max(self._covered, last_document)
@@ -288,6 +296,8 @@ class JoinMemory(ABC):
         if logged.number > after[owner].advance and (broker := self._broker_of(owner)) is not None:
             if (pause := logged.advance.pause) is not None:
                 broker.joins.pause(logged.advance.time_us, pause)
+            if (progress := logged.advance.progress) is not None:
+                broker.joins.report_progress(progress)
             for _ in range(logged.advance.calls):
                 _advanced(broker.joins, logged.advance)
             self._unsaved.add(owner)

@@ -24,7 +24,9 @@ from sardonyx.store.db.database import Database, has_extras
 MANY = 2000
 """Notifications in a batch; a document with more gets them in batches."""
 
-Row: TypeAlias = tuple[int | None, str, str, str | None, str | None] | tuple[None, str, str, str | None, str, str]
+Row: TypeAlias = (
+    tuple[int | None, str, str, str | None, str | None] | tuple[int | None, str, str, str | None, str | None, str]
+)
 """A notification to write, with the values of `COLUMNS`, and perhaps its `details`."""
 
 COLUMNS = ("document", "document_id", "subscription_id", "result", "notification_id")
@@ -181,6 +183,17 @@ def _insert(connection: sa.Connection, rows: Sequence[Row]) -> None:
     details = (", details", _DETAILS[dialect]) if rows and max(map(len, rows)) > len(COLUMNS) else ("", "")
     for part in _parts(rows):
         engines.execute(connection, _INSERT_NOTIFICATIONS[dialect].format(*details), json.dumps(part))
+
+
+def with_details(row: Row, details: str) -> Row:
+    """A row with the JSON of its `Details`."""
+    return (*row[:5], details)
+
+
+def without_result(row: Row) -> Row:
+    """A row whose result is stored elsewhere."""
+    shared: Row = (*row[:3], None, row[4])
+    return with_details(shared, row[5]) if len(row) == 6 else shared
 
 
 def details_size(row: Row) -> int:

@@ -16,7 +16,7 @@ from sardonyx.store.db.database import has_details
 from sardonyx.store.details import Details, plain_details
 from sardonyx.store.documents import quarantine, refusal, write_documents, write_letters
 from sardonyx.store.matching import Matcher, Matches, Select
-from sardonyx.store.notifications import Backlog, FanOut, Row
+from sardonyx.store.notifications import Backlog, FanOut, Row, with_details
 from sardonyx.store.once import KeysOf, Ledger, without_repeats
 from sardonyx.store.records import Published
 from sardonyx.store.waiting import let_wait
@@ -58,9 +58,9 @@ class PublishPolicy(NamedTuple):
     """A larger document is refused before it is written, which would take several copies of it."""
     allowance: Allowance | None = None
     """Decides what is written for each owner, and shares results in place of `result_copies_bytes`."""
-    describe: Callable[[Sequence[Notification], list[DeadLetter]], Mapping[str, Details | None]] = plain_details
+    describe: Callable[[Sequence[Notification], Collection[str], list[DeadLetter]], _Timed] = plain_details
     """By id, the details of those notifications that were made because time passed; None for one that is not to be
-    written. It may add dead letters."""
+    written. It also gets the ids of the new documents, and may add dead letters."""
     keys_of: KeysOf | None = None
     """Without it, `once_per` suppresses nothing."""
     backlog_of: Callable[[Document], withholding.SourceKey | None] | None = None
@@ -203,12 +203,12 @@ class Transaction(NamedTuple):
         Those that time or a derived document has caused come last. Those that the allowance refuses are added to
         `letters`.
         """
-        timed = self.policy.describe(found.notifications, letters) if found.notifications else {}
+        timed = self.policy.describe(found.notifications, numbers, letters) if found.notifications else {}
         caused = _by_cause(found.notifications, numbers, timed) if found.notifications else {}
         notified: dict[str, tuple[str, ...]] = {}
         rows: list[Row] = []
         fan_outs: list[FanOut] = []
-        selected: Iterable[_Selected] = self._select(new, numbers, found, caused)
+        selected: Iterable[_Selected] = self._select(new, numbers, found, caused, timed)
         if self.policy.keys_of is not None:
             selected = self._without_repeats(list(selected), self.policy.keys_of, notified)
         for document, number, complete, ids in selected:
@@ -235,13 +235,17 @@ class Transaction(NamedTuple):
         return notified
 
     def _select(
-        self, new: Sequence[Document], numbers: Mapping[str, int], found: Matches, caused: _ByCause
+        self, new: Sequence[Document], numbers: Mapping[str, int], found: Matches, caused: _ByCause, timed: _Timed
     ) -> Iterator[_Selected]:
         select = self.policy.select
         for document in new:
             name, number = document.document_id, numbers[document.document_id]
             ids = found.ids.get(name, ())
             complete = _rows(caused[name], numbers, found.earlier) if name in caused else []
+            if complete and timed and has_details(self.connection):
+                complete = [
+                    with_details(row, it.json()) if (it := timed.get(row[4] or "")) else row for row in complete
+                ]
             if select is not None:
                 complete, ids = _selected(select, document, number, complete, ids)
             yield document, number, complete, ids
@@ -304,13 +308,16 @@ class Transaction(NamedTuple):
 
 
 def _by_cause(found: Sequence[Notification], numbers: Mapping[str, int], timed: _Timed) -> _ByCause:
-    """Notifications by the new document that caused them; under None those of time and of derived documents."""
+    """Notifications by the new document that caused them; under None those of time and of derived documents.
+
+    A match whose details name no document is only marked as uncertain, and stays with its cause.
+    """
     caused: _ByCause = {}
     for each in found:
         name: str | None = each.document_id
-        if each.notification_id in timed:
-            if timed[each.notification_id] is None:
-                continue
+        if (details := timed.get(each.notification_id)) is None and each.notification_id in timed:
+            continue
+        if details is not None and (details.kind != "match" or details.document is not None):
             name = None
         elif name not in numbers:
             # The last block of a join may have found an earlier document.

@@ -29,6 +29,7 @@ from sardonyx.store.prefixes import has_prefix, prefix_of
 __all__ = [
     "api_key",
     "attempt",
+    "dated_stream",
     "dead_letter",
     "derived_document",
     "document",
@@ -240,7 +241,7 @@ of its last block in an earlier call of `Store.publish`. `notification_id` is nu
 follows from the two other ids (`sardonyx.notification_ids`). `endpoint` is where the subscription's notifications went
 when this one was made. `result` is null for filters, and where it is in `shared_result`.
 `details` is a JSON object for a notification that was made because time passed, such as an absence. Its `document`
-is null, so that it is kept even if its document is already old.
+is null, so that it is kept even if its document is already old. An uncertain pair of `NEXT` may have both.
 
 In PostgreSQL a transaction may commit after one with greater numbers: use `sardonyx.relational.listen` there.
 """
@@ -641,6 +642,14 @@ join_clock = Table(
 """The largest timestamp of each stream set of a tenant's joins, and the service's uptime when it was reached.
 
 `tenant` has the tenant, a space and the id of the stream set."""
+
+dated_stream = Table(
+    "sardonyx_dated_stream",
+    metadata,
+    Column("stream", Text, primary_key=True),
+    Column("is_dated", Boolean, nullable=False),
+)
+"""Whether the last document that joins got from a stream has stated its own time."""
 
 single_watermark = Table(
     "sardonyx_single_watermark", metadata, Column("last_document", NUMBER, primary_key=True, autoincrement=False)

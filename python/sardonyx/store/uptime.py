@@ -12,8 +12,9 @@ from sardonyx.joins.idle import Idle
 from sardonyx.store import tables
 from sardonyx.store.db.database import Database
 from sardonyx.store.details import Outage
+from sardonyx.store.documents import is_storable
 
-__all__ = ["Heartbeat", "Origin", "forget", "load", "save"]
+__all__ = ["Heartbeat", "Origin", "forget", "load", "load_dated", "save", "save_dated"]
 
 Origin = tuple[str | None, str | None]
 """The `source` and `stream` of outages."""
@@ -56,6 +57,19 @@ def load(database: Database) -> Heartbeat:
             origin = (row.source or None, row.stream or None)
             outages.setdefault(origin, []).append(Outage(row.cause, row.since, row.until, *origin))
     return Heartbeat(total_us, running_at, idle, outages)
+
+
+def load_dated(database: Database) -> dict[str, bool]:
+    """By stream, whether its last document has stated its own time."""
+    with database.reading() as connection:
+        return {row.stream: row.is_dated for row in connection.execute(tables.dated_stream.select())}
+
+
+def save_dated(connection: sa.Connection, is_dated: Mapping[str, bool]) -> None:
+    """Replace what `load_dated` gives for some streams."""
+    for stream in filter(is_storable, is_dated):
+        connection.execute(sa.delete(tables.dated_stream).filter_by(stream=stream))
+        connection.execute(sa.insert(tables.dated_stream), {"stream": stream, "is_dated": is_dated[stream]})
 
 
 def forget(connection: sa.Connection, tenants: Collection[str]) -> None:

@@ -33,7 +33,8 @@ def restart(rig, *feeds, end=Rig.crash):
     indirect=["rig"],
 )
 def test_requests_that_waited_in_a_queue_get_their_absences_also_through_further_restarts(rig, tenant, end):
-    start(rig, shop := Feed(rig, "shop"))
+    # The notice of the outage has the time of the simulated clock.
+    start(rig, shop := Feed(rig, "shop"), broker={"joins": {"ahead": "1 d"}})
     rig.become(tenant)
     rig.subscribe()
     rig.publish(ship(7, 0))
@@ -62,10 +63,14 @@ def test_other_operators_do_not_see_a_late_request(rig):
     rig.subscribe(UNSHIPPED.replace("1 min", "1 h"))
     for name, query in (("shipped", SHIPPED), ("next", UNSHIPPED.replace("NOT FOLLOWED BY", "NEXT"))):
         rig.subscribe(query.replace("1 min", "1 h"), name)
+    shop.is_up = False
+    rig.idle(315, shop.poll)  # its hold ends
     rig.publish(ship(7, 0), ship(8, 100))
+    shop.is_up = True
     shop.poll(order(1, 50), order(2, 50))
     restart(rig, shop, end=Rig.stop)
     rig.publish(ship(1, 200), ship(9, 4000))
+    rig.idle(9 + GRACE, shop.poll)
     assert (rig.absent(), rig.told("shipped"), rig.told("next")) == (["o2"], [], [])
     assert kinds(rig) == 2 * ["late_document"]
 

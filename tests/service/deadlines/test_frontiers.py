@@ -180,8 +180,7 @@ def test_sources_that_catch_up_one_after_another_end_their_deadlines(rig, tenant
     south.poll(ship(2, 60), ship(3, 61))
     rig.idle(9, lambda: (north.poll(), south.poll()))
     assert sorted(certain(rig)) == [("o1", at(60), ()), ("o3", at(60), ())]
-    assert rig.absent("shipped") == ["s4"]
-    assert [each.kind for each in rig.account.dead_letters()] == 2 * ["late_document"]
+    assert (rig.absent("shipped"), rig.account.dead_letters()) == (["s4", "s2"], [])
 
 
 def test_a_late_reply_ends_only_open_absences_also_after_a_restart(rig):
@@ -252,7 +251,7 @@ def test_packed_deadlines_are_held_and_paused(past):
     past.subscribe()
     depot.poll()
     began = past.clock.now()
-    send(past, *map(order, range(200)))
+    send(past, ship("none", 0), *map(order, range(200)))  # a stream that may be dated would hold the watermark
     depot.is_up = False
     past.idle(90, lambda: (depot.poll(), other(past)))
     stats = past.service.stages.publishing.deadlines.broker("").stats()
@@ -392,9 +391,9 @@ def test_registration_warns_of_sources_whose_order_cannot_be_made_up_for(rig):
     feeds = [Feed(rig, name) for name in ("shop", "depot", "depot")]
     start(rig, *feeds, broker={"joins": {"timestamps": {"shop": "/*/@at"}}})
     chain = f"shop/offer[id->c] FOLLOWED BY{{c = a, 1 h}} {UNSHIPPED}"
-    assert "'shop' state their time and are polled every 300 s" in warnings(chain)
     assert "'depot' has several sources" in warnings(UNSHIPPED.replace("shop/", "depot/"))
     assert warnings(UNSHIPPED.replace("shop/", "office/")) == warnings(SHIPPED) == warnings(UNSHIPPED) == ""
+    assert warnings(chain) == ""  # the source holds the watermark
 
 
 @pytest.mark.parametrize(("busy", "delay"), [(None, GRACE + 0.5), ("other", GRACE + 0.5), ("shop", 1)])

@@ -189,9 +189,9 @@ class OutageState(Model):
     """A time in which documents may not have reached the service."""
 
     cause: OutageCause = Field(
-        description="`down` for the service; a source is `failing` or has a `backlog`. An absence also names when a "
-        "document `bypassed` the service or was `refused`, when a source has `lost` documents, and when the join's "
-        "state was `rebuilt` without some."
+        description="`down` for the service; a source is `failing`, `paused` or has a `backlog`. An absence also names "
+        "when a document `bypassed` the service or was `refused`, when a source has `lost` documents, and when the "
+        "join's state was `rebuilt` without some."
     )
     since: datetime = Field(description="The last time before it at which all was well.")
     until: datetime | None = Field(description="The first such time after it; null while it lasts.")
@@ -255,8 +255,13 @@ class NotificationState(StoryNotificationState):
     window_seconds: float | None = Field(default=None, description="The window, unless it is `INF`.")
     key: dict[str, str] | None = Field(default=None, description="The key of a total without `SELECT`, by variable.")
     total: str | None = Field(default=None, description="That total, as an exact decimal.")
+    uncertainty: str | None = Field(
+        default=None,
+        description="Why it may be false, besides `outages`: `unread_input` if it fired before its sources were read "
+        "that far, or `tie` if equal or nearly equal timestamps have decided it.",
+    )
     outages: list[OutageState] = Field(
-        default=[], description="Up to three reasons why an absence may be false, such as outages in its window."
+        default=[], description="Up to three reasons why it may be false, such as outages in its window."
     )
 
 

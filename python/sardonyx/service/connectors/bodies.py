@@ -77,7 +77,8 @@ def _document(entry: LogEntry) -> Record:
         headers["source-document-id"] = notification.document_id
     if (details := notification.details) is not None:
         due = details.due.isoformat() if details.due else None
-        headers |= {"kind": details.kind, "due": due, "uncertain": "true" if details.outages else None}
+        headers |= {"kind": details.kind, "due": due, "uncertain": "true" if details.is_uncertain else None}
+        headers["uncertainty"] = details.uncertainty
     printable = {name: _printable(value) for name, value in headers.items() if value}
     return Record(body, notification.notification_id, content_type, printable)
 

@@ -100,6 +100,8 @@ class _Batch:
     messages: list[Message] = field(default_factory=list)
     marks: dict[str, str] = field(default_factory=dict)
     """Size, time and hash of the files that end in this batch."""
+    is_last: bool = False
+    """Whether it ends a listing. The files of a listing have no order, so each earlier batch may have newer ones."""
 
 
 class FolderSource(Source):
@@ -150,7 +152,8 @@ class FolderSource(Source):
             yield Batch()  # the folder itself has been read
         batches = self._batches(new)
         while new and (batch := await asyncio.to_thread(next, batches, None)):
-            yield Batch(batch.messages, policy=FILES, before_commit=self._before_commit)
+            is_in_order = batch.is_last and not (error or self._fault)
+            yield Batch(batch.messages, policy=FILES, before_commit=self._before_commit, is_in_order=is_in_order)
             last = await asyncio.to_thread(self._intake.last_number)
             yield Batch(marks={name: f"{mark} {last}" for name, mark in batch.marks.items()})
         is_unfinished = not self._unfinished.keys().isdisjoint(file.name for file in new)
@@ -187,6 +190,7 @@ class FolderSource(Source):
             except OSError as fault:
                 # It is tried again at the next look, and keeps back no other file.
                 self._fault = f"{file.path}: {fault.strerror}"
+        self._batch.is_last = True
         yield self._batch
 
     def _read(self, file: _File) -> Iterator[int]:

@@ -22,6 +22,7 @@ from sardonyx.service.console.rendering import Pages, place, route_class
 from sardonyx.service.console.summary import streams
 from sardonyx.service.delivery import timed
 from sardonyx.service.publishing.describing import duration
+from sardonyx.service.publishing.notices import TIE, has_tie
 from sardonyx.service.service import Service
 from sardonyx.service.tenants.throttle import ThrottledError
 from sardonyx.store.details import Details
@@ -117,6 +118,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
                 question = joins.ask(account, known.subscription, request.query_params.getlist("document"))
             notes = cautions(service.broker if is_shared else alone(account, known.subscription), subscription_id)
             notes += (f"Note: {reason}" for reason in account.unindexed_reasons(subscription_id))
+            notes += [f"Note: {TIE}"] if known.subscription.language == "xscl" and has_tie(account, known) else []
             backtest, hint = _backtest(account, known)
         except SubscriptionError as refusal:  # such as a look-up that was withdrawn; the page can change or remove it
             notes, backtest, hint = [f"It cannot be matched: {refusal.message}"], None, None

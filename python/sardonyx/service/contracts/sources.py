@@ -79,6 +79,13 @@ class Batch:
     warnings: Sequence[str] = ()
     """What the operator should know although the source works, such as that it is not durable. The API and the
     console show the warnings of the latest batch, and the log has each new one. They must hold no secret."""
+    is_in_order: bool = True
+    """Whether the source has no unread document that is older than these by more than `lateness`, within each
+    partition. Otherwise joins wait until the source has caught up."""
+    caught_up_partitions: Collection[int] = ()
+    """The `Source.partitions` that had no backlog left when it took this batch, although others may have."""
+    produced_until: datetime | None = None
+    """With `is_caught_up`, for a source behind a pipeline: the pipeline had passed on all that it had at this time."""
 
     def __post_init__(self) -> None:
         # A busy service goes through the messages again, which a generator would not survive.
@@ -139,6 +146,10 @@ class Source(ABC):
     """After a poll: how old the documents may be that it has left for the next poll. Deadlines wait for them."""
     other_streams: Collection[str] = ()
     """The streams that its messages name, besides its own. Their deadlines wait for this source too."""
+    partitions: Collection[int] = ()
+    """If it has several, which are read at different speeds; joins wait for the slowest. See `Message.partition`."""
+    producer_seconds: float = 0
+    """The usual time between two values of `Batch.produced_until`. So long a wait is no backlog."""
 
     @abstractmethod
     def batches(self) -> AsyncGenerator[Batch, None]:

@@ -8,19 +8,34 @@ from sardonyx.store.details import Details, Outage
 
 __all__ = ["doubts", "fields_of", "heading", "lines", "outage_fields"]
 
+_UNCERTAINTIES = {
+    "unread_input": "It was reported before all sources of its streams had been read that far.",
+    "tie": "Several documents have the timestamp of the partner, and any of them may have been the next.",
+}
+_TIED_ABSENCE = (
+    "A reply came with the request or just before it. To count such a reply, give the window a lower bound, as in "
+    "{a = b, 0 s TO 1 h} or {a = b, -10 s TO 1 h}."
+)
+
 
 def heading(details: Details | None, title: str) -> str:
     """The summary, or else a title. A digest may show nothing else, so a doubt is part of it."""
     if details is None:
         return title
-    return f"{'Uncertain: ' if details.outages else ''}{details.summary or title}"
+    return f"{'Uncertain: ' if details.is_uncertain else ''}{details.summary or title}"
 
 
 def doubts(details: Details | None) -> list[str]:
-    """Why an absence may be false."""
-    if details is None or not details.outages:
+    """Why a notification may be false."""
+    if details is None or not details.is_uncertain:
         return []
-    return ["The awaited document may have been missed.", *map(str, details.outages)]
+    if details.uncertainty is None:
+        cause = "The awaited document may have been missed."
+    elif (details.uncertainty, details.kind) == ("tie", "absence"):
+        cause = _TIED_ABSENCE
+    else:
+        cause = _UNCERTAINTIES.get(details.uncertainty, f"It may be false: {details.uncertainty}.")
+    return [cause, *map(str, details.outages)]
 
 
 def lines(details: Details | None) -> list[str]:
@@ -34,6 +49,7 @@ def lines(details: Details | None) -> list[str]:
 def fields_of(details: Details) -> dict[str, Any]:
     """What a notification's JSON has in addition."""
     said = {name: getattr(details, name) for name in ("kind", "due", "summary", "window_seconds", "key", "total")}
+    said["uncertainty"] = details.uncertainty
     said["outages"] = list(map(outage_fields, details.outages)) or None
     return {name: value for name, value in said.items() if value is not None}
 

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable, Sequence
+import math
+import time
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property, partial
+from typing import NamedTuple
 
 from sardonyx.errors import DocumentError, InvalidFieldError
 from sardonyx.inputs.documents import FileReader
@@ -25,10 +28,12 @@ from sardonyx.service.intake.envelopes import EnvelopeMatcher
 from sardonyx.service.intake.events import Events, numbered
 from sardonyx.service.intake.repeats import Repeats
 from sardonyx.service.publishing.identity import Incoming, causal_order, content_id, fingerprint, shortened, was_wrapped
+from sardonyx.service.publishing.inputs import Read
+from sardonyx.service.publishing.outages import Input
 from sardonyx.service.publishing.references import References
 from sardonyx.service.publishing.stage import Publishing
 from sardonyx.service.settings import ServiceSettings
-from sardonyx.settings import Limits
+from sardonyx.settings import Limits, microseconds
 from sardonyx.store import Store, sources
 from sardonyx.store.documents import LONGEST_NAME, Origin, is_storable, refusal, storable_time
 from sardonyx.store.lookup import Lookup
@@ -39,6 +44,17 @@ __all__ = ["Intake", "whole"]
 
 _AT_A_TIME = 100
 _LABEL_CHARACTERS = 4096
+
+
+class _Brought(NamedTuple):
+    """A document of a source."""
+
+    document: Document
+    since: int
+    """As `Message.since`."""
+    partition: int | None
+    time_us: int | None = None
+    """The timestamp that it states, if any join needs it."""
 
 
 class Intake:
@@ -81,9 +97,9 @@ class Intake:
             ids = [(own if is_stated else next(distinct), is_stated) for own, is_stated in ids]
         documents = list[Document]()
         for each, (own, is_stated) in zip(contents, ids, strict=True):
-            time = each.facts.timestamp if policy.uses_stated_time else message.timestamp
+            at = each.facts.timestamp if policy.uses_stated_time else message.timestamp
             documents.append(
-                Incoming(own, each.payload, stream, time, each.facts, is_stated, matches, each.was_wrapped, former_id)
+                Incoming(own, each.payload, stream, at, each.facts, is_stated, matches, each.was_wrapped, former_id)
             )
         return documents
 
@@ -136,6 +152,10 @@ class Intake:
         """Whether the documents of a polled batch are published in the order of their times. Does not block."""
         return self._publishing.has_joins
 
+    def note_new_inputs(self) -> None:
+        """Have the progress of the sources read again before the next document is joined. Does not block."""
+        self._publishing.timekeeper.frontiers.expire()
+
     def last_number(self) -> int:
         """The number of the newest document, for `Message.since`; 0 if there is none."""
         newest = self._queries.documents(limit=1)
@@ -152,19 +172,24 @@ class Intake:
         results: list[Published] | None = None,
         is_polled: bool = False,
         mark: Callable[[Sequence[Document]], list[Document]] | None = None,
+        inputs: Mapping[int | None, Input] | None = None,
+        is_in_order: bool = True,
     ) -> int:
         """Commit the new documents and the dead letters of a source's messages; returns the number of duplicates.
 
         A `Document` is the result of an earlier `read`. `before` may block, and gets the new documents just before they
         are stored. A `decoder` unpacks and splits the messages first. `results` gets what became of each new document.
-        If the source `is_polled`, the documents are put into `Publishing.time_order`. `mark` may block, and replaces
-        the new documents.
+        If the source `is_polled`, the documents are sorted by time, so that none makes another late for joins. `mark`
+        may block, and replaces the new documents. `inputs`, by `Message.partition`, get the progress; `is_in_order` is
+        that of `Batch`.
         Raises `OSError` if the disk is nearly full, `BusyError`, and `InvalidFieldError` if only the service may
         publish to `stream`. After an error, the same messages can be published again.
         """
         self._publishing.tenants.require_open(stream)
         source = None if decoder is None else decoder.source
-        commit = partial(self._commit, stream, policy, source, before, results, is_polled, mark)
+        commit = partial(
+            self._commit, stream, policy, source, before, results, is_polled, mark, inputs or {}, is_in_order
+        )
         if decoder is None or not decoder.is_needed(messages):
             return await commit(messages)
         portions, duplicates = decoder.portions(messages), 0
@@ -172,12 +197,12 @@ class Intake:
             duplicates += await commit(portion)
         return duplicates
 
-    async def accept(self, documents: Sequence[Document]) -> list[Published]:
+    async def accept(self, documents: Sequence[Document], read: Read | None = None) -> list[Published]:
         """As `Publishing.accept`, and the dead letters of refused documents keep the event times.
 
         Publishing itself cannot tell these from the arrival times that it gives to undated documents.
         """
-        published = await self._publishing.accept(documents)
+        published = await self._publishing.accept(documents, read)
         times = {
             each.dead_letter: moment
             for document, each in zip(documents, published, strict=True)
@@ -196,6 +221,8 @@ class Intake:
         results: list[Published] | None,
         is_polled: bool,
         mark: Callable[[Sequence[Document]], list[Document]] | None,
+        inputs: Mapping[int | None, Input],
+        is_in_order: bool,
         messages: Sequence[Message | Document],
     ) -> int:
         """As `publish`, for messages that the decoder of a `source` has decoded, unless they have a fault."""
@@ -203,20 +230,36 @@ class Intake:
         duplicates = len(documents)
         for start in range(0, len(documents), _AT_A_TIME):
             some = documents[start : start + _AT_A_TIME]
-            if new := await asyncio.to_thread(self._new, some, policy, by_content):
+            read = self._progress(some, inputs if is_in_order else {})
+            if new := await asyncio.to_thread(self._new, [each[:2] for each in some], policy, by_content):
                 if mark is not None:
                     new = await asyncio.to_thread(mark, new)
                 if before is not None:
                     await asyncio.to_thread(before, new)
-                published = await self.accept(new)
+                published = await self.accept(new, read)
                 self._log_refusals((each.document_id, each.stream, each.refused) for each in published if each.refused)
                 if results is not None:
                     results += published
                 duplicates -= len(new)
+                for partition in inputs.keys() & {each.partition for each in some}:
+                    inputs[partition].position += 1
+            for own, time_us in read.largest_us.items():
+                own.largest_us = time_us
         if refused := [_refused(message, stream, letter, source) for message, letter in faulty]:
             await asyncio.to_thread(sources.quarantine_all, self._store, refused)
             self._log_refusals((document.document_id, document.stream, letter) for document, letter, _ in refused)
         return duplicates
+
+    def _progress(self, brought: Sequence[_Brought], inputs: Mapping[int | None, Input]) -> Read:
+        """A timestamp in the future moves no watermark past the present, and none at all if joins refuse it."""
+        now_us, largest_us = time.time_ns() // 1000, dict[Input, int]()
+        latest_us = now_us + microseconds(self._settings.broker.joins.ahead)
+        dated = [(each, each.time_us) for each in brought if each.time_us is not None]
+        for each, time_us in dated:
+            if time_us <= latest_us and (own := inputs.get(each.partition)) is not None:
+                known_us, read_us = largest_us.get(own, own.largest_us), min(time_us, now_us)
+                largest_us[own] = read_us if known_us is None else max(known_us, read_us)
+        return Read(largest_us, [time_us for each, time_us in dated if each.document.timestamp is None])
 
     def _log_refusals(self, letters: Iterable[tuple[str, str | None, DeadLetter]]) -> None:
         """Unlike an HTTP publisher, a source's publisher gets no response that would tell of a dead letter."""
@@ -233,17 +276,17 @@ class Intake:
 
     def _read_all(
         self, messages: Sequence[Message | Document], stream: str | None, policy: Policy, is_polled: bool
-    ) -> tuple[list[tuple[Document, int]], list[tuple[Message, DeadLetter]], set[int]]:
-        """The documents, each with its `since` and after those that it refers to, and the refused messages.
+    ) -> tuple[list[_Brought], list[tuple[Message, DeadLetter]], set[int]]:
+        """The documents, each after those that it refers to, and the refused messages.
 
         The set has the `id()` of each document whose message `is_known_by_content`.
         """
         by_content: set[int] = set()
-        found: list[tuple[Document, int]] = []
+        found: list[_Brought] = []
         refused: list[tuple[Message, DeadLetter]] = []
         for message in messages:
             if isinstance(message, Document):
-                found.append((message, 0))
+                found.append(_Brought(message, 0, None))
             elif letter := self._fault(message):
                 refused.append((message, letter))
             else:
@@ -259,10 +302,12 @@ class Intake:
                 if message.is_known_by_content:
                     by_content.update(map(id, documents))
                 # An envelope changes while most of its contents stay, and these are not news.
-                found += [(each, 0 if was_wrapped(each) else message.since) for each in documents]
+                found += [_Brought(it, 0 if was_wrapped(it) else message.since, message.partition) for it in documents]
+        for at, time_us in self._publishing.event_times([each.document for each in found]).items():
+            found[at] = _Brought(*found[at][:3], time_us)
         if is_polled:
-            found = [found[at] for at in self._publishing.time_order([each for each, _ in found])]
-        return [found[at] for at in causal_order([each for each, _ in found])], refused, by_content
+            found.sort(key=lambda each: math.inf if each.time_us is None else each.time_us)
+        return [found[at] for at in causal_order([each.document for each in found])], refused, by_content
 
     def _with_keys(self, documents: Sequence[Document], idempotency_key: str) -> list[Document]:
         """The documents of one message with their `repeat_key`. Equal events in an envelope differ by position."""

@@ -9,10 +9,11 @@ from typing import NamedTuple
 
 from sardonyx.broker import Broker
 from sardonyx.inputs.encoding import as_bytes
-from sardonyx.joins.engine import Pause
+from sardonyx.joins.engine import JoinEngine, Pause
 from sardonyx.joins.extraction import Extractor, stated_times
 from sardonyx.joins.outline import JoinOutline, outline_of
 from sardonyx.joins.output import Joined
+from sardonyx.joins.progress import InputProgress
 from sardonyx.model import Document, to_microseconds
 from sardonyx.service.publishing.tenant_joins import TenantJoins
 from sardonyx.settings import BrokerSettings, microseconds
@@ -61,6 +62,28 @@ class Deadlines:
 
     def _memory(self, owner: str) -> JoinMemory:
         return self._tenant_joins if owner else self._joins
+
+    def engines(self) -> Iterator[tuple[str, JoinEngine]]:
+        """The owners that have any join, each with its engine. Thread-safe."""
+        for owner in (*self._joins.owners(), *self._tenant_joins.owners()):
+            if (engine := self.engine(owner)) is not None:
+                yield owner, engine
+
+    def engine(self, owner: str) -> JoinEngine | None:
+        """An owner's engine, if it has any join. Thread-safe."""
+        broker = self._memory(owner).broker(owner)
+        return None if broker is None else broker.joins
+
+    def take_tied(self) -> Iterator[str]:
+        """The joins for which equal timestamps have prevented a pair since the last call. For any one thread."""
+        for _, engine in self.engines():
+            while engine.tied:
+                yield engine.tied.pop()
+
+    @property
+    def has_joins(self) -> bool:
+        """Whether the operator or a tenant has a join. Thread-safe."""
+        return self._joins.is_used or self._tenant_joins.is_used
 
     def brokers(self) -> Iterator[tuple[str, Broker]]:
         """The owners that have a join which needs time to pass, each with its broker. Thread-safe."""
@@ -137,15 +160,29 @@ class Deadlines:
         self.has_fired = True
         return [Advance(tenant_key(owner), now_us, (), 0, datetime.now(UTC), 0, pause)]
 
-    def make_way(self, documents: Sequence[Document], complete: Complete) -> tuple[int, Matches]:
+    def report_progress(self, owner: str, inputs: Sequence[InputProgress]) -> list[Advance]:
+        """Tell an owner's joins how far their inputs have been read; returns what must be logged."""
+        if not self._memory(owner).report_progress(owner, inputs):
+            return []
+        self.has_fired = True
+        return [Advance(tenant_key(owner), 0, (), 0, datetime.now(UTC), 0, progress=inputs)]
+
+    def make_way(
+        self, documents: Sequence[Document], complete: Complete, prepare: Callable[[Collection[str]], None]
+    ) -> tuple[int, Matches]:
         """How many of some new documents can be joined now, without firing very many deadlines at once.
 
-        If not even the first can, it returns 0 and the first part of what that document would fire.
+        If not even the first can, it returns 0 and the first part of what that document would fire. `prepare` gets
+        the owners whose deadlines it may fire.
         """
         self.measure((OPERATOR, *self._tenant_joins.changed_owners))
+        prepare(self._crowded)
         count = len(documents)
         for owner in sorted(self._crowded):
             broker = self.broker(owner)
+            for due in () if broker is None else self._released(owner, broker):
+                if (matches := self.fire(due, complete)[0]).advances:
+                    return 0, matches
             if broker is None or not self._fires_many(owner, broker, documents[:count]):
                 continue
             positions = self._memory(owner).given_to(owner, documents[:count])
@@ -190,6 +227,15 @@ class Deadlines:
         latest_us = min(max((*times.values(), *stamped), default=_NEVER_US), now_us)
         stream_sets = broker.joins.stream_sets_reading({each.stream for each in documents})
         return Due(owner, latest_us - microseconds(self._settings.joins.lateness), stream_sets)
+
+    def _released(self, owner: str, broker: Broker) -> Iterator[Due]:
+        """What an input has held back, where that is much: any document would fire it all."""
+        lateness_us, few = microseconds(self._settings.joins.lateness), _few(broker)
+        for each in broker.joins.stream_sets():
+            if each.clock_us is not None and each.next_deadline_us is not None:
+                due = Due(owner, each.clock_us - lateness_us, [each.stream_set_id])
+                if broker.joins.due_before(due.time_us, few + 1, due.stream_sets) > few:
+                    yield due
 
     def _fires_many(self, owner: str, broker: Broker, documents: Sequence[Document]) -> bool:
         due, few = self._due_by(owner, broker, documents), _few(broker)

@@ -70,34 +70,45 @@ class Describer:
         """`recipients` is None if no subscription has an area."""
         self._deadlines, self._timekeeper, self._lookup, self._recipients = deadlines, timekeeper, lookup, recipients
         self._clock, self._settings = clock, settings
-        self._next_waits = bool(settings.lateness)
-        """Without lateness, a `NEXT` pair fires with its document, like any match."""
         self._joins: dict[str, _Join | None] = {}
         self.count = 0
         """How many notifications it has described."""
 
-    def __call__(self, found: Sequence[Notification], letters: list[DeadLetter]) -> dict[str, Details | None]:
+    def __call__(
+        self, found: Sequence[Notification], new: Collection[str], letters: list[DeadLetter]
+    ) -> dict[str, Details | None]:
         """By notification id, the details; None for a notification that is left out."""
-        timed = [
-            each
-            for each in found
-            if each.kind != "match" or (self._next_waits and each.documents and self._join(each.subscription_id))
-        ]
-        if not timed:
+        timed = [each for each in found if each.kind != "match" or (each.documents and self._has_waited(each, new))]
+        said = {each.notification_id: self._marked(each, Details(each.kind)) for each in found if each.uncertainty}
+        if not timed and not said:
             return {}
         stored = self._lookup.numbers({each.document_id for each in timed}, self._streams(timed))
-        said = {each.notification_id: self._details(each, stored.get(each.document_id, {})) for each in timed}
+        for each in timed:
+            said[each.notification_id] = self._marked(each, self._details(each, stored.get(each.document_id, {})))
         past = with_consequences(found, self._of_backlog(timed, said))
         timed = [each for each in timed if each.notification_id not in past]
         self._add_doubts([each for each in timed if each.kind == "absence"], said, letters)
         self._summarise(timed, said)
         elsewhere = self._elsewhere(timed, said, letters)
         self.count += len(timed) - len(elsewhere)
-        for each in found:  # a published absence is as doubtful as the absence
-            origin = said.get(each.document_id)
-            if origin is not None and origin.outages and each.notification_id not in said:
-                said[each.notification_id] = Details(each.kind, outages=origin.outages)
+        for each in found:  # a published result is as doubtful as its notification
+            origin, own = said.get(each.document_id), said.get(each.notification_id) or Details(each.kind)
+            if origin is not None and origin.is_uncertain and not own.is_uncertain:
+                said[each.notification_id] = replace(own, outages=origin.outages, uncertainty=origin.uncertainty)
         return {**said, **dict.fromkeys((*elsewhere, *past))}
+
+    def _has_waited(self, pair: Notification, new: Collection[str]) -> bool:
+        """Unless lateness or an input holds the watermark, a `NEXT` pair fires with its document, like any match."""
+        may_have = self._settings.lateness or not any(name in new for name in pair.documents)
+        return bool(may_have and self._join(pair.subscription_id))
+
+    def _marked(self, notification: Notification, details: Details) -> Details:
+        """With the notification's uncertainty, and the sources that time has passed without."""
+        if notification.uncertainty is None:
+            return details
+        join = self._join(notification.subscription_id) if notification.uncertainty == "unread_input" else None
+        lasting = (each for each in join.outages if each.until is None) if join else ()
+        return replace(details, uncertainty=notification.uncertainty, outages=tuple(islice(lasting, _OUTAGES)))
 
     def _of_backlog(self, timed: Sequence[Notification], said: Mapping[str, Details]) -> Iterator[str]:
         """The notifications of withheld documents, except absences that were not yet due when their document came."""
@@ -129,7 +140,7 @@ class Describer:
             stream, candidates = owner + stream, []
         right, streams = outline.streams[-1], self._deadlines.streams_of(subscription_id)
         awaited = streams if right is None or outline.reads_derived else [right]
-        outages = list(seen_by(self._outages, streams, is_tenant=bool(owner)))
+        outages = list(seen_by(self._outages, streams, owner))
         opened = self._opened(outages, (outline.window_us or 0) / 1e6)
         try:
             wording = Wording(broker[subscription_id], outline, broker.settings.limits)
@@ -174,7 +185,7 @@ class Describer:
             lost = (_doubt(it, each.subscription_id, join) for it in missed if it.refused_at >= since)
             during = islice(_during(join, each.due, arrival), _OUTAGES)
             doubts = chain(islice(filter(None, lost), 1), retried.get(each.notification_id, ()), during)
-            if outages := tuple(dict.fromkeys(doubts))[:_OUTAGES]:
+            if outages := tuple(dict.fromkeys((*doubts, *said[each.notification_id].outages)))[:_OUTAGES]:
                 said[each.notification_id] = replace(said[each.notification_id], outages=outages)
 
     def _retried(

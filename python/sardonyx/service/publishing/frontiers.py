@@ -1,48 +1,64 @@
-"""`Frontiers`: how far the sources have been read, in the time of each owner's joins."""
+"""What the frontiers of sources are made from, and when joins are told them."""
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Collection, Iterable
 from datetime import datetime, timedelta
+from itertools import pairwise
 
 from sardonyx.joins.idle import Idle
 
-__all__ = ["Frontiers"]
+__all__ = ["ClockHistory", "Frontiers"]
 
 _FRESH = timedelta(seconds=1)
 """So long a state may get documents without being told its frontiers again."""
+_MOST_IDLES = 128
+_RESOLUTION = 4
+"""A thinned history has an entry for about every quarter of the time that has passed since."""
+
+
+class ClockHistory:
+    """When the clock of a stream set has moved. The older entries are thinned out, which only makes answers earlier.
+
+    >>> history = ClockHistory()
+    >>> history.add(Idle(500, 10)), history.add(Idle(900, 20))
+    (None, None)
+    >>> [history.before(uptime_us).clock_us for uptime_us in (5, 15, 20, 25)]
+    [None, 500, 500, 900]
+    """
+
+    def __init__(self) -> None:
+        self._idles: list[Idle] = []
+
+    def add(self, idle: Idle) -> None:
+        """Note the current value."""
+        if self._idles[-1:] != [idle]:
+            self._idles.append(idle)
+        if len(self._idles) > _MOST_IDLES:
+            kept = self._idles[:1]
+            for each, later in pairwise(self._idles[1:]):
+                if (later.since_us - kept[-1].since_us) * _RESOLUTION > idle.since_us - later.since_us:
+                    kept.append(each)
+            self._idles = [*kept, idle]
+
+    def before(self, uptime_us: int) -> Idle:
+        """The last value that began before an uptime.
+
+        Timestamps that arrive after a source was read say nothing of that source: it may have older documents.
+        """
+        count = bisect_left(self._idles, uptime_us, key=lambda each: each.since_us)
+        return self._idles[count - 1] if count else Idle()
 
 
 class Frontiers:
-    """Decides when the join states are told their frontiers, and what these are for dated streams. For one thread."""
+    """Decides when the join states are told their frontiers. For one thread."""
 
     def __init__(self) -> None:
-        self._seen: dict[tuple[str, str | None], tuple[Idle, Idle]] = {}
-        """By owner and stream, the latest `Idle` after which the stream has been read, and the next candidate."""
         self._since: datetime | None = None
         self._streams: set[str] = set()
         self._owners: set[str] = set()
         """The streams that have brought documents since `_since`, and the owners that were told for their sake."""
-
-    def read_after(self, owner: str, stream: str | None, idle: Idle, read_us: int) -> Idle:
-        """The latest known `Idle` of an owner that began before the uptime `read_us`, up to which a stream is read.
-
-        Timestamps that have arrived later say nothing of that stream: its older documents may still be unread.
-
-        >>> frontiers = Frontiers()
-        >>> for idle, read_us in ((Idle(500, 10), 5), (Idle(900, 20), 15), (Idle(900, 20), 25)):
-        ...     print(frontiers.read_after("", "feed", idle, read_us).clock_us)
-        None
-        500
-        900
-        """
-        passed, candidate = self._seen.get((owner, stream), (Idle(), idle))
-        if idle.since_us < read_us:
-            passed = candidate = idle
-        elif candidate.since_us < read_us:
-            passed, candidate = candidate, idle
-        self._seen[owner, stream] = (passed, candidate)
-        return passed
 
     def expire(self) -> None:
         """Have the states told before their next documents. Any thread may call it."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import replace
 from datetime import datetime
 from xml.sax.saxutils import escape, quoteattr
 
@@ -12,16 +13,23 @@ from sardonyx.model import Document, notification_id
 from sardonyx.service.clock import Clock
 from sardonyx.service.tenants.registry import Owner, Tenants
 from sardonyx.store import Store, suspension
+from sardonyx.store.details import Outage
 from sardonyx.store.maintenance.counting import Silence
 from sardonyx.store.reading.queries import Queries
-from sardonyx.store.scope import NOTICES
+from sardonyx.store.records import StoredSubscription
+from sardonyx.store.scope import NOTICES, Scope
 from sardonyx.store.suspension import Suspension
 
-__all__ = ["Notices"]
+__all__ = ["TIE", "Notices", "has_tie"]
 
 _log = logging.getLogger("sardonyx")
 
 Publish = Callable[[Sequence[Document], Mapping[str, Sequence[str]]], Awaitable[object]]
+
+TIE = (
+    "Equal timestamps have prevented a pair, or decided a step of NEXT: a plain window needs a later partner. "
+    "FOLLOWED BY admits an equal timestamp with a window such as 0 s TO 1 h."
+)
 
 
 class Notices:
@@ -32,6 +40,7 @@ class Notices:
         self._reporting = asyncio.Lock()
         self.has_suspensions = True
         """Whether a suspension may be unreported; any thread may set it."""
+        self._stalled: set[tuple[str | None, datetime]] = set()
 
     async def about_endpoint(self, kind: str, endpoint_id: str, since: datetime, answer: str) -> None:
         """Report that an endpoint fails or is paused."""
@@ -48,6 +57,29 @@ class Notices:
         await self._say(
             owner, {"kind": "subscription-silent", "subscription": name}, since, text, [silence.subscription_id]
         )
+
+    async def about_tie(self, subscription_id: str, timestamp: datetime | None) -> None:
+        """Report a tie, once for each registration of a join. The notice is no notification of that join."""
+        owner = self._tenants.owner_of(subscription_id)
+        name = owner.scope.shown(subscription_id)
+        if (known := await asyncio.to_thread(Queries(self._store, scope=owner.scope).subscription, name)) is not None:
+            text = f"The subscription {name} may miss documents. {TIE}"
+            await self._say(owner, _about_tie(name), known.changed_at, text, [], timestamp)
+
+    async def about_stalled_sources(self, outages: Sequence[Outage]) -> None:
+        """Report the sources that joins have stopped waiting for, once for each outage."""
+        self._stalled &= {(each.source, each.since) for each in outages}
+        for each in (each for each in outages if (each.source, each.since) not in self._stalled):
+            owner = self._tenants.owner_of(each.source or "")
+            name = owner.scope.shown(each.source or "")
+            text = (
+                f"{replace(each, source=name)} It has made no progress for joins.hold_timeout, so totals and NEXT "
+                "no longer wait for it and are marked as uncertain, and its backlog may be late. Absences that await "
+                "its documents keep waiting, until it has caught up or is removed."
+            )
+            await self._say(owner, {"kind": "source-stalled", "source": name}, each.since, text, [])
+            _log.warning("%s", _printable(text))
+            self._stalled.add((each.source, each.since))
 
     def suspend(self, reasons: Mapping[str, str], up_to_version: int | None) -> None:
         """Suspend subscriptions, by stored id, unless they changed after a version. Their tenants get a notice.
@@ -97,15 +129,31 @@ class Notices:
         await asyncio.to_thread(suspension.mark_told, self._store, names, self._clock.now())
 
     async def _say(
-        self, owner: Owner, about: dict[str, str], since: datetime, text: str, subscription_ids: Sequence[str]
-    ) -> None:
+        self, owner: Owner, about: dict[str, str], since: datetime, text: str, subscription_ids: Sequence[str],
+        timestamp: datetime | None = None,
+    ) -> None:  # fmt: skip
         """`subscription_ids` get the notice whatever they ask for."""
         attributes = {**about, "since": since.isoformat()}
         given = " ".join(f"{name}={quoteattr(_printable(value))}" for name, value in attributes.items())
         payload = f"<notice {given}>{escape(_printable(text))}</notice>".encode("utf-8", "replace")
-        name = notification_id(owner.scope.stored(about["kind"]), "\n".join(attributes.values()))
+        name = _document_id(owner.scope, about, since)
         if await asyncio.to_thread(Queries(self._store, scope=owner.scope).document_number, NOTICES, name) is None:
-            await self._publish([Document(name, payload, owner.scope.stored_stream(NOTICES))], {name: subscription_ids})
+            notice = Document(name, payload, owner.scope.stored_stream(NOTICES), timestamp)
+            await self._publish([notice], {name: subscription_ids})
+
+
+def has_tie(queries: Queries, known: StoredSubscription) -> bool:
+    """Whether an account has the notice of `Notices.about_tie` for one of its subscriptions. It blocks."""
+    name = _document_id(queries.scope, _about_tie(known.subscription.subscription_id), known.changed_at)
+    return queries.document_number(NOTICES, name) is not None
+
+
+def _about_tie(name: str) -> dict[str, str]:
+    return {"kind": "subscription-tie", "subscription": name}
+
+
+def _document_id(scope: Scope, about: Mapping[str, str], since: datetime) -> str:
+    return notification_id(scope.stored(about["kind"]), "\n".join([*about.values(), since.isoformat()]))
 
 
 def _printable(text: str) -> str:

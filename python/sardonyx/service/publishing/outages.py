@@ -3,18 +3,33 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from typing import NamedTuple
 
 from sardonyx.store.details import Outage
+from sardonyx.store.scope import prefix_in
 from sardonyx.store.uptime import Origin
 
-__all__ = ["Outages", "Progress", "seen_by"]
+__all__ = ["Input", "Outages", "Progress", "seen_by"]
 
 _KEPT = 100
 """Outages of one origin; beyond that, the oldest two become one."""
 _KEPT_FOR = timedelta(days=400)
+
+
+@dataclass(eq=False, slots=True)
+class Input:
+    """A source, or one of its partitions. Its runner changes it, and any thread may read it."""
+
+    name: str
+    """Unique in the service."""
+    caught_up_at: datetime | None = None
+    """All that it had at this time is published. A failure does not change that."""
+    largest_us: int | None = None
+    """The largest timestamp that its published documents have stated, as far as they have come in order."""
+    position: int = 0
+    """Grows when it brings new documents."""
 
 
 class Progress(NamedTuple):
@@ -31,6 +46,13 @@ class Progress(NamedTuple):
     """Whether the outage is only the usual time that a source needs after a start, which is not remembered."""
     loss: Outage | None = None
     """The latest time in which it has lost documents."""
+    inputs: Sequence[Input] = ()
+    """Its partitions, or else itself."""
+
+    @property
+    def owner(self) -> str:
+        """The prefix of the tenant whose feed it is, and for whose joins alone it counts; empty for the operator."""
+        return prefix_in(self.source)
 
     @property
     def holds(self) -> bool:
@@ -39,7 +61,10 @@ class Progress(NamedTuple):
 
 
 class Outages:
-    """Past and present outages. For the publishing thread; `progress` and `lasting` are thread-safe."""
+    """Past and present outages. For the publishing thread; `progress` and `lasting` are thread-safe.
+
+    The past of tenants' feeds is not kept: no quota would bound it.
+    """
 
     def __init__(self) -> None:
         self.progress: Callable[[], Sequence[Progress]] = tuple
@@ -60,10 +85,12 @@ class Outages:
 
     def add(self, outage: Outage) -> None:
         """Remember an outage, as part of the previous one of its origin if the two overlap."""
+        if prefix_in(outage.source):
+            return
         known = self._losses if outage.cause == "lost" else self._known
         own = known.setdefault(origin := (outage.source, outage.stream), [])
         if own and (own[-1].until is None or outage.since <= own[-1].until):
-            cause = "failing" if own[-1].cause == "failing" else outage.cause
+            cause = own[-1].cause if outage.cause == "backlog" else outage.cause
             outage = replace(outage, cause=cause, since=min(outage.since, own[-1].since))
             if outage == own[-1]:
                 return
@@ -87,7 +114,7 @@ class Outages:
         for each in progress:
             if each.outage is not None and not each.is_starting:
                 self.add(each.outage)
-        for origin, own in self._known.items():  # also those of a feed that was paused or removed
+        for origin, own in self._known.items():  # also those of a feed that was removed
             if origin[0] and origin not in lasting and own and own[-1].until is None:
                 self.add(replace(own[-1], until=now))
 
@@ -114,7 +141,8 @@ class Outages:
         self._unsaved = set()
 
 
-def seen_by(outages: Sequence[Outage], streams: Collection[str] | None, *, is_tenant: bool) -> Iterator[Outage]:
-    """The outages that concern some streams, or all streams. The names of sources are not for tenants."""
+def seen_by(outages: Sequence[Outage], streams: Collection[str] | None, owner: str) -> Iterator[Outage]:
+    """The outages that concern an owner's joins of some streams, or of all. Tenants get no names of sources."""
     own = (each for each in outages if streams is None or each.stream is None or each.stream in streams)
-    return iter(dict.fromkeys(replace(each, source=None) for each in own)) if is_tenant else own
+    own = (each for each in own if prefix_in(each.source) in ("", owner))
+    return iter(dict.fromkeys(replace(each, source=None) for each in own)) if owner else own

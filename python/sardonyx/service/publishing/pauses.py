@@ -28,23 +28,32 @@ class Pauses:
         """`dated` are the streams whose documents are expected to state their own time."""
         self._is_dated = dict.fromkeys(dated, True)
         """By stream, whether its latest document has stated its own time."""
+        self._declared = dict(self._is_dated)
+        self.unsaved: dict[str, bool] = {}
+        """What the store lacks of `_is_dated`. Whoever commits it clears this."""
         self.is_outdated = True
         """Whether all states must be told before they get a document."""
         self._down: list[tuple[int, int]] = []
         """The downtime that the states have not been told."""
-        self._lasting: dict[str | None, int] = {}
+        self._lasting: dict[str, dict[str | None, int]] = {}
+        """By the owner of the sources and by stream, since when these hold it up."""
         self._read_at: dict[Origin, datetime] = {}
-        self._read: dict[str | None, datetime | None] = {}
+        self._read: dict[str, dict[str | None, datetime | None]] = {}
 
     @property
     def dated(self) -> list[str]:
         """The streams whose documents state their own time. Thread-safe."""
         return sorted(name for name, is_dated in self._is_dated.items() if is_dated)
 
+    def resume(self, is_dated: Mapping[str, bool]) -> None:
+        """Take over what earlier runs have stored."""
+        self._is_dated = {**is_dated, **self._declared, **self.unsaved}
+
     def note_documents(self, is_dated: Mapping[str, bool]) -> None:
         """Note, by stream, whether the documents that are about to be joined state their own time."""
         if not is_dated.items() <= self._is_dated.items():
             self._is_dated = {**self._is_dated, **is_dated}
+            self.unsaved.update(is_dated)
             self.is_outdated = True
 
     def is_stamped(self, stream: str | None) -> bool:
@@ -60,18 +69,19 @@ class Pauses:
 
     def note_reading(self, progress: Sequence[Progress]) -> None:
         """Note how far the sources have been read. For one that fails, that is as far as before."""
-        self._read = {}
+        self._read, before, self._read_at = {}, self._read_at, {}
         for each in progress:
-            origin = (each.source, each.stream)
-            if each.read_up_to is not None:
-                self._read_at[origin] = each.read_up_to
-            own = self._read_at.get(origin)
-            others = self._read.get(each.stream, own)
-            self._read[each.stream] = own and others and min(own, others)
+            origin, read = (each.source, each.stream), self._read.setdefault(each.owner, {})
+            if (own := each.read_up_to or before.get(origin)) is not None:
+                self._read_at[origin] = own
+            read[each.stream] = _earlier(own, read.get(each.stream, own))
 
-    def read_up_to(self, streams: Collection[str] | None) -> dict[str | None, datetime | None]:
+    def read_up_to(self, owner: str, streams: Collection[str] | None) -> dict[str | None, datetime | None]:
         """For those of some streams that have sources, how far all of these have been read; None if unknown."""
-        return {name: at for name, at in self._read.items() if name is None or streams is None or name in streams}
+        read = dict(self._read.get("", {}))
+        for name, at in self._read.get(owner, {}).items() if owner else ():
+            read[name] = _earlier(at, read.get(name, at))
+        return {name: at for name, at in read.items() if name is None or streams is None or name in streams}
 
     def follow(self, progress: Sequence[Progress], started_at: datetime) -> None:
         """Note which sources hold up their streams now. What was before the service's start is downtime, or past."""
@@ -82,11 +92,17 @@ class Pauses:
             if each.outage is not None and each.holds:
                 # Single entries may have been failing for much longer than the source.
                 since_us = to_microseconds(max(each.outage.since, started_at, self._read_at.get(origin, started_at)))
-                self._lasting[each.stream] = min(since_us, self._lasting.get(each.stream, since_us))
+                lasting = self._lasting.setdefault(each.owner, {})
+                lasting[each.stream] = min(since_us, lasting.get(each.stream, since_us))
+
+    def is_held_up(self, owner: str, stream: str | None) -> bool:
+        """Whether a source of a stream had an outage at the last `follow`."""
+        return any(stream in self._lasting.get(each, ()) for each in ("", owner))
 
     def for_streams(
-        self, streams: Collection[str] | None, read: Sequence[tuple[str | None, int | None]], *, documents_follow: bool
-    ) -> Pause:
+        self, owner: str, streams: Collection[str] | None, read: Sequence[tuple[str | None, int | None]], *,
+        documents_follow: bool,
+    ) -> Pause:  # fmt: skip
         """What to tell a state whose joins read some streams, or all, and have the frontiers `read`.
 
         A source does not pause a dated stream, whose own timestamps tell whether a document is in time.
@@ -94,7 +110,8 @@ class Pauses:
         dated = [name for name in self.dated if streams is None or name in streams]
         lasting = [
             (name, since_us)
-            for name, since_us in self._lasting.items()
+            for each in dict.fromkeys(("", owner))
+            for name, since_us in self._lasting.get(each, {}).items()
             if (not dated if name is None else name not in dated and (streams is None or name in streams))
         ]
         return Pause(self._down, lasting, dated, read, documents_follow)
@@ -102,6 +119,11 @@ class Pauses:
     def mark_told(self) -> None:
         """Note that the store has what all states were told."""
         self._down, self.is_outdated = [], False
+
+
+def _earlier(first: datetime | None, second: datetime | None) -> datetime | None:
+    """None if either is unknown."""
+    return first and second and min(first, second)
 
 
 class Window:

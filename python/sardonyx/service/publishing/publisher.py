@@ -9,6 +9,7 @@ from contextlib import contextmanager
 from datetime import datetime
 from functools import partial
 from itertools import accumulate, takewhile
+from operator import attrgetter
 from typing import Any
 
 from sardonyx.document_batches import documents_at_once
@@ -22,6 +23,7 @@ from sardonyx.service.publishing.deadlines import Deadlines, Due
 from sardonyx.service.publishing.delayed import DelayedMatching
 from sardonyx.service.publishing.describing import Describer
 from sardonyx.service.publishing.identity import Incoming, backlog_of
+from sardonyx.service.publishing.inputs import Arrivals, Read
 from sardonyx.service.publishing.notices import Notices
 from sardonyx.service.publishing.once import KeyReader
 from sardonyx.service.publishing.recipients import Recipients
@@ -33,10 +35,12 @@ from sardonyx.service.publishing.timekeeper import Timekeeper
 from sardonyx.service.tenants.budgets import FairMatcher
 from sardonyx.service.tenants.registry import Tenants
 from sardonyx.service.tenants.storage import StorageQuota
-from sardonyx.store import join_advances
+from sardonyx.store import join_advances, uptime
 from sardonyx.store.db.failures import is_disconnect
 from sardonyx.store.db.fence import fence_of
 from sardonyx.store.documents import arrived, runs
+from sardonyx.store.join_advances import Advance
+from sardonyx.store.join_snapshots import OPERATOR
 from sardonyx.store.lookup import Lookup
 from sardonyx.store.matching import Matches, Select
 from sardonyx.store.operator_joins import OperatorJoins
@@ -52,7 +56,7 @@ __all__ = ["BusyError", "OnCommit", "Publisher"]
 OnCommit = Callable[[Sequence[Published], float], None]
 """Gets a committed group and the seconds that it took, on the event loop."""
 
-_Request = tuple[Sequence[Document], Mapping[str, Sequence[str]] | None, Mapping[str, bool]]
+_Request = tuple[Sequence[Document], Mapping[str, Sequence[str]] | None, Mapping[str, bool], Read | None]
 """The arguments of `Publisher.publish`."""
 
 _MANY_DOCUMENTS = 500
@@ -65,6 +69,28 @@ _JOINED_BYTES = 1024 * 1024
 
 class BusyError(Exception):
     """More documents wait to be written than the service keeps; the publisher should come back in a moment."""
+
+
+class _Reports:
+    """Tells an owner's joins the progress of their inputs, once, before they get any document of a group."""
+
+    def __init__(self, deadlines: Deadlines, timekeeper: Timekeeper, arrivals: Arrivals) -> None:
+        self._deadlines, self._timekeeper, self._arrivals = deadlines, timekeeper, arrivals
+        self._told: set[str] = set()
+        self._unlogged: list[Advance] = []
+
+    def tell(self, owners: Collection[str]) -> None:
+        for owner in owners:
+            if owner not in self._told:
+                self._told.add(owner)
+                inputs = self._timekeeper.progress_for(owner, self._arrivals)
+                self._unlogged += self._deadlines.report_progress(owner, inputs)
+
+    def logged_with(self, matches: Matches) -> Matches:
+        """Add the reports since the last call to the matches that have followed them."""
+        if self._unlogged:
+            matches.advances, self._unlogged = [*self._unlogged, *matches.advances], []
+        return matches
 
 
 class Publisher:
@@ -96,17 +122,19 @@ class Publisher:
         self._groups = GroupCommit(self._thread, self._write, on_commit, is_disconnect)
 
     def publish(
-        self, documents: Sequence[Document], also: Mapping[str, Sequence[str]] | None, is_dated: Mapping[str, bool]
-    ) -> asyncio.Future[list[Published]]:
+        self, documents: Sequence[Document], also: Mapping[str, Sequence[str]] | None, is_dated: Mapping[str, bool],
+        read: Read | None,
+    ) -> asyncio.Future[list[Published]]:  # fmt: skip
         """Publish documents; the answer comes when all of them are on the disk.
 
         `also` names, by the id of a document, subscriptions that are notified whatever they ask for. `is_dated` says
-        by stream whether the documents state their own time. Raises `BusyError` while too much waits.
+        by stream whether the documents state their own time, and `read` is for those of a source. Raises `BusyError`
+        while too much waits.
         """
         if (waiting := self._groups.waiting_bytes) > _WAITING_BYTES:
             raise BusyError(f"documents of {waiting:,} bytes wait to be written")
         size = sum(len(document.payload or b"") for document in documents)
-        return self._groups.submit((documents, also, is_dated), len(documents), size)
+        return self._groups.submit((documents, also, is_dated, read), len(documents), size)
 
     def between(self, work: Callable[[], None]) -> None:
         """Do something while nothing is published, and wait for it."""
@@ -115,7 +143,7 @@ class Publisher:
     async def settle(self) -> None:
         """Wait until the documents that wait now are written, or on their way through the publishing thread."""
         if self._groups.waiting_bytes:
-            await self._groups.submit(((), None, {}), 0, 0)
+            await self._groups.submit(((), None, {}, None), 0, 0)
 
     def fire(self, due: Sequence[Due]) -> tuple[bool, bool]:
         """Fire the first of some deadlines in one transaction; returns whether any have fired, and whether some remain.
@@ -123,11 +151,15 @@ class Publisher:
         Call it within `between`. An owner with many deadlines takes turns with the others, and with documents.
         """
         matches, size, unfinished = Matches(), 0, set[str]()
+        until_us = {each.owner: each.time_us for each in sorted(due, key=attrgetter("time_us"))}
         with self._undoing():
             for each in due:
                 if size >= _UNWRITTEN_SIZE:
                     unfinished.add(each.owner)
                 elif each.owner not in unfinished:
+                    if each.owner in until_us:
+                        inputs = self.timekeeper.progress_for(each.owner, Arrivals(), until_us.pop(each.owner))
+                        matches.extend(Matches(advances=self.deadlines.report_progress(each.owner, inputs)))
                     more, is_cut = self.deadlines.fire(each, self._complete)
                     size += more.size()
                     matches.extend(more)
@@ -179,7 +211,7 @@ class Publisher:
         documents: list[Document] = []
         also: dict[str, Sequence[str]] = {}
         is_dated: dict[str, bool] = {}
-        for own, further, dating in group:
+        for own, further, dating, _ in group:
             documents += own
             also |= further or {}
             is_dated |= {name: each and is_dated.get(name, True) for name, each in dating.items()}
@@ -199,7 +231,9 @@ class Publisher:
         self.repair()
         self.timekeeper.pauses.note_documents(is_dated)
         self._catch_up_pauses(is_dated.keys())
+        match = partial(self._match, self._reports(group))
         with self._undoing(), self._transaction() as transaction:
+            uptime.save_dated(transaction.connection, self.timekeeper.pauses.unsaved)
             select: Select | None = None
             if batch is not None:  # only a profile tells the references and the areas of a document
                 references = References(population.streams, Lookup(transaction))
@@ -213,12 +247,17 @@ class Publisher:
                 policy = transaction.policy._replace(select=select, backlog_of=None if batch is None else backlog_of)
                 transaction = transaction._replace(policy=policy)
             if batch is None:
-                published = [each for run in runs(documents) for each in transaction.publish(run, self._match)]
+                published = [each for run in runs(documents) for each in transaction.publish(run, match)]
             else:
-                published = batch.publish(transaction, self._match, references, recipients)
+                published = batch.publish(transaction, match, references, recipients)
+        self.timekeeper.pauses.unsaved.clear()
         self.timekeeper.bypassed.note(published)
         self._committed(max((each.number or 0 for each in published), default=0))
         return published
+
+    def _reports(self, group: Sequence[_Request]) -> _Reports:
+        requests = ((documents, read) for documents, *_, read in group if self.timekeeper.has_inputs)
+        return _Reports(self.deadlines, self.timekeeper, Arrivals.of(requests, self._population.broker.settings.joins))
 
     def _with_trees(self, documents: Sequence[Document]) -> list[Document]:
         """Documents whose one parse serves matching and `once_per`."""
@@ -310,15 +349,16 @@ class Publisher:
                 self._with_lookups.add_to(matches, [], self._store.notification_ids, self._fair_lookups)
         return matches
 
-    def _match(self, documents: Sequence[Document]) -> Matches:
+    def _match(self, reports: _Reports, documents: Sequence[Document]) -> Matches:
         count = len(documents)
-        if count and (self._joins.is_used or self._tenant_joins.is_used):
-            count, fired = self.deadlines.make_way(documents, self._complete)
+        if count and self.deadlines.has_joins:
+            reports.tell([OPERATOR])
+            count, fired = self.deadlines.make_way(documents, self._complete, reports.tell)
             if not count:
                 fired.postponed = len(documents)
-                return fired
+                return reports.logged_with(fired)
         if self._tenants:
-            count, matches, joined = self._match_some(documents, count)
+            count, matches, joined = self._match_some(reports, documents, count)
         else:
             matches, joined = self._fair(documents[:count]), None
         matches.postponed, documents = len(documents) - count, documents[:count]
@@ -328,9 +368,9 @@ class Publisher:
             self._with_lookups.add_to(matches, documents, self._store.notification_ids, self._fair_lookups)
         if joined is not None:
             matches.extend(joined)
-        return matches
+        return reports.logged_with(matches)
 
-    def _match_some(self, documents: Sequence[Document], most: int) -> tuple[int, Matches, Matches]:
+    def _match_some(self, reports: _Reports, documents: Sequence[Document], most: int) -> tuple[int, Matches, Matches]:
         """Match up to `most` documents; returns how many, what the shared index finds, and what tenants' joins find.
 
         A tenant's results must fit into memory until they are charged and written, so matching stops once they are
@@ -341,7 +381,7 @@ class Publisher:
         if self._tenant_joins.is_used:
             sizes = list(accumulate(len(each.payload or b"") for each in documents))
             documents = documents[: bisect_left(sizes, _JOINED_BYTES) + 1]
-            join = self._tenant_joins.joiner(documents, self._suspender.withhold)
+            join = self._tenant_joins.joiner(documents, self._suspender.withhold, reports.tell)
         private = {stream for stream in {each.stream for each in documents} if self._tenants.owner_of(stream).tenant_id}
         count = matched = size = 0  # `matched` documents have passed the shared index, and `count` the joins too
         if self._ahead is not None:

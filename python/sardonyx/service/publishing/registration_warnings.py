@@ -78,14 +78,7 @@ def absence_warnings(
         if (readable is not None and name not in readable) or not {None, name}.intersection(requests):
             continue
         sources = [part for each in stream.sources for part in each.parts()]
-        seconds = max((each.poll_seconds or 0 for each in sources), default=0)
-        if name in dated and len(requests) > 1 and seconds > settings.broker.joins.lateness.total_seconds():
-            warnings.append(
-                f"the documents of the stream {name!r} state their time and are polled every {seconds:g} s, so newer "
-                "documents of other sources can make them late, and a late document starts no chain; set "
-                "broker.joins.lateness to more than that interval"
-            )
-        elif name not in dated and len(sources) > 1 and awaited in (None, name):
+        if name not in dated and len(sources) > 1 and awaited in (None, name):
             warnings.append(
                 f"the stream {name!r} has several sources, and its documents are stamped with their arrival, so a "
                 "reply that overtakes its request does not count; give the replies a stream of their own, or "

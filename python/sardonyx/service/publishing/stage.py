@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import errno
-import math
 import shutil
 import threading
 import time
@@ -14,9 +13,10 @@ from datetime import datetime, timedelta
 from functools import partial
 
 from sardonyx.joins.extraction import stated_times
-from sardonyx.model import Document
+from sardonyx.model import Document, from_microseconds
 from sardonyx.service.clock import Clock
 from sardonyx.service.publishing.delayed import DelayedMatching
+from sardonyx.service.publishing.inputs import Read
 from sardonyx.service.publishing.notices import Notices
 from sardonyx.service.publishing.outages import Progress
 from sardonyx.service.publishing.publisher import OnCommit, Publisher
@@ -26,6 +26,7 @@ from sardonyx.service.settings import ServiceSettings
 from sardonyx.service.tenants.budgets import FairMatcher
 from sardonyx.service.tenants.registry import Tenants
 from sardonyx.store import Store
+from sardonyx.store.details import Outage
 from sardonyx.store.maintenance.opening import start_id_rule
 from sardonyx.store.matching import Matches
 from sardonyx.store.operator_joins import OperatorJoins
@@ -70,6 +71,8 @@ class Publishing:
         )  # fmt: skip
         self.deadlines, self.timekeeper = self._publisher.deadlines, self._publisher.timekeeper
         self._passing_time, self._has_due = asyncio.Lock(), False
+        self._tied: set[str] = set()
+        self._stalled: Sequence[Outage] = ()
         self._following, self._followed = threading.Lock(), population.index.version
         self._last_arrival = clock.now() - _TICK
         self._free, self._free_until = 0, 0.0
@@ -95,7 +98,7 @@ class Publishing:
         `on_fired` is called after each commit, on the publishing thread.
         """
         async with self._passing_time:
-            if not self.deadlines.is_used:
+            if not (self.deadlines.is_used or (self.has_joins and self.timekeeper.outages.progress())):
                 self.timekeeper.rest()
                 return
             self._has_due = True
@@ -108,6 +111,7 @@ class Publishing:
             except Exception:
                 self.timekeeper.interrupt()
                 raise
+            await self.notices.about_stalled_sources(self._stalled)
 
     def _step(self, now: datetime, progress: Sequence[Progress], on_fired: Callable[[], object]) -> None:
         """Count the time, and write one transaction of what is due."""
@@ -115,11 +119,21 @@ class Publishing:
         _ = self.store.version  # while the database is away, nobody can publish
         self._publisher.repair()
         self.timekeeper.tick(now, progress)
+        self._stalled = self.timekeeper.stalled(progress)
         self._publisher.pause(now)
         has_fired, self._has_due = self._publisher.fire(self.timekeeper.due(now, progress))
         if has_fired:
             on_fired()
         self.timekeeper.heartbeat()
+
+    async def report_ties(self) -> None:
+        """Tell the owners of joins that miss pairs because of equal timestamps."""
+        self._tied.update(self.deadlines.take_tied())
+        for name in list(self._tied):
+            # With the time of the operator's joins, the notice makes no document late for those of all streams.
+            clock_us = self.population.broker.joins.clock_us
+            await self.notices.about_tie(name, None if clock_us is None else from_microseconds(clock_us))
+            self._tied.discard(name)
 
     def save_joins(self) -> None:
         """Write the state of all joins."""
@@ -135,24 +149,27 @@ class Publishing:
         """Wait until the accepted documents are written, and save the state of joins."""
         await self._publisher.close()
 
-    async def accept(self, documents: Sequence[Document]) -> list[Published]:
-        """Publish documents, whatever their streams. Raises `OSError` for a full disk, and `BusyError`."""
+    async def accept(self, documents: Sequence[Document], read: Read | None = None) -> list[Published]:
+        """Publish documents, whatever their streams. Raises `OSError` for a full disk, and `BusyError`.
+
+        `read` is for the documents of a source.
+        """
         if self.free_bytes() < _ROOM_BYTES:
             await asyncio.to_thread(self.check_room)
         if self._has_new_rule:
             self._has_new_rule = start_id_rule(self.store, records=True)
-        return await self._enqueue(documents)
+        return await self._enqueue(documents, read=read)
 
     def _enqueue(
-        self, documents: Sequence[Document], also: Mapping[str, Sequence[str]] | None = None
+        self, documents: Sequence[Document], also: Mapping[str, Sequence[str]] | None = None, read: Read | None = None
     ) -> Awaitable[list[Published]]:
         documents, is_dated = self._dated(documents) if self.has_joins else (documents, {})
-        return self._publisher.publish(documents, also, is_dated)
+        return self._publisher.publish(documents, also, is_dated, read)
 
     @property
     def has_joins(self) -> bool:
         """Whether the operator or a tenant has a join."""
-        return self.joins.is_used or self.tenant_joins.is_used
+        return self.deadlines.has_joins
 
     def match_envelope(self, documents: Sequence[Document]) -> Matches:
         """Only the envelope, the first, counts against a subscription: its contents do when they are published."""
@@ -181,8 +198,8 @@ class Publishing:
             self._last_arrival = now - _TICK  # the clock was wrong, and has been set back
         dated, is_dated = list(documents), dict[str, bool]()
         for place, each in enumerate(dated):
-            if each.stream == NOTICES and (held_at := self.timekeeper.held_at()) is not None:
-                # An outage causes notices, and these must not fire the deadlines that wait for its end.
+            if each.stream == NOTICES and (held_at := self.timekeeper.time_for_notices()) is not None:
+                # An outage causes notices, and these must not make its backlog late.
                 dated[place] = replace(each, timestamp=held_at)
             elif each.timestamp is None and each.stream not in said:
                 # FOLLOWED BY needs a strictly later time.
@@ -193,15 +210,9 @@ class Publishing:
                 is_dated.setdefault(each.stream or "", True)
         return dated, is_dated
 
-    def time_order(self, documents: Sequence[Document]) -> list[int]:
-        """The positions of one poll's documents in an order in which none makes another late for joins.
-
-        Those without a time of their own come last. Without joins, the order stays.
-        """
-        if len(documents) < 2 or not self.has_joins:
-            return list(range(len(documents)))
-        times = stated_times(self.settings.broker, documents)
-        return sorted(range(len(documents)), key=lambda at: times.get(at, math.inf))
+    def event_times(self, documents: Sequence[Document]) -> dict[int, int]:
+        """By position, the timestamps in microseconds of the documents that state one. Without joins, none is read."""
+        return stated_times(self.settings.broker, documents) if self.has_joins else {}
 
     def check_room(self) -> None:
         """Raise `OSError` if the disk is nearly full."""

@@ -5,20 +5,24 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
+from functools import partial
 
 from sardonyx.joins.engine import JoinEngine, Pause, StreamSet
 from sardonyx.joins.idle import Idle, Uptime
+from sardonyx.joins.progress import InputProgress
 from sardonyx.model import from_microseconds, to_microseconds
 from sardonyx.service.clock import Clock
 from sardonyx.service.publishing.bypassed import Bypassed
 from sardonyx.service.publishing.deadlines import Deadlines, Due
-from sardonyx.service.publishing.frontiers import Frontiers
+from sardonyx.service.publishing.frontiers import ClockHistory, Frontiers
+from sardonyx.service.publishing.inputs import Arrivals, InputReports
 from sardonyx.service.publishing.outages import Outages, Progress, seen_by
 from sardonyx.service.publishing.pauses import Pauses
 from sardonyx.settings import JoinSettings, microseconds
 from sardonyx.store import Store, uptime
 from sardonyx.store.details import Outage
 from sardonyx.store.join_state import tenant_key
+from sardonyx.store.scope import NOTICES
 
 __all__ = ["OpenDeadlines", "Pending", "Timekeeper"]
 
@@ -62,7 +66,7 @@ class Timekeeper:
     def __init__(self, store: Store, deadlines: Deadlines, settings: JoinSettings, clock: Clock) -> None:
         self._store, self._deadlines, self._settings, self._clock = store, deadlines, settings, clock
         self.outages, self.pauses, self.frontiers = Outages(), Pauses(settings.timestamps or ()), Frontiers()
-        self.bypassed = Bypassed(store)
+        self.bypassed, self._inputs = Bypassed(store), InputReports(settings)
         self._started_at = clock.now()
         self._longest_gap = max(settings.grace, _LEAST_GAP)
         self._uptime, self._saved_us = Uptime(microseconds(self._longest_gap)), 0
@@ -75,6 +79,8 @@ class Timekeeper:
         """By tenant and stream set, as in `uptime.Heartbeat`."""
         self._streams: dict[str, Sequence[StreamSet]] = {}
         """By owner, the stream sets at the last tick."""
+        self._histories: dict[tuple[str, int], ClockHistory] = {}
+        """By owner and stream set."""
         self._saved: dict[str, Mapping[int | None, Idle]] = {}
 
     def start(self) -> None:
@@ -86,12 +92,13 @@ class Timekeeper:
         self._deadlines.measure([owner for owner, _ in self._deadlines.brokers()])
         self._started_at = self._joined_at = now
         self.outages.resume(beat.outages, now)
+        self.pauses.resume(uptime.load_dated(self._store))
         if beat.running_at is not None and beat.running_at < now and self._deadlines.is_used:
             self.outages.add(Outage("down", beat.running_at, now))
             self.pauses.add_downtime(beat.running_at, now)
 
     def rest(self) -> None:
-        """In place of `tick` while no join needs time to pass. Any thread may call it, but not during a tick."""
+        """In place of `tick` while no join waits for time or a source. Any thread may call it between ticks."""
         self._uptime.pause()
         self.bypassed.rest()
         self._running_at, self._is_interrupted = self._clock.now(), False
@@ -121,8 +128,9 @@ class Timekeeper:
         self._joined_at = now
         if self.pauses.is_outdated:
             self.frontiers.expire()
-        if self.frontiers.renew(now) and self._deadlines.is_used:
-            self.pauses.note_reading(self.outages.progress())
+        if self.frontiers.renew(now) and self._deadlines.has_joins:
+            self.pauses.note_reading(progress := self.outages.progress())
+            self._inputs.follow(progress, self._uptime.total_us, self.pauses.is_stamped)
         return now if self.pauses.is_outdated or not self.frontiers.are_told(streams) else None
 
     def pauses_for(self, streams: Collection[str]) -> dict[str, Pause]:
@@ -132,11 +140,11 @@ class Timekeeper:
             readable = self._deadlines.readable(owner)
             is_needed = self.frontiers.is_needed(owner, readable, streams)
             if is_needed or not streams or self.pauses.is_outdated:
-                read = self.pauses.read_up_to(readable).items()
+                read = self.pauses.read_up_to(owner, readable).items()
                 frontiers = [
                     (name, self._frontier_us(owner, broker.joins, name, at) if at else None) for name, at in read
                 ]
-                told[owner] = self.pauses.for_streams(readable, frontiers, documents_follow=is_needed)
+                told[owner] = self.pauses.for_streams(owner, readable, frontiers, documents_follow=is_needed)
         return told
 
     def mark_told(self, streams: Collection[str], told: Mapping[str, Pause]) -> None:
@@ -144,20 +152,40 @@ class Timekeeper:
         self.pauses.mark_told()
         self.frontiers.mark_told(streams, (owner for owner, each in told.items() if each.documents_follow))
 
+    @property
+    def has_inputs(self) -> bool:
+        """Whether `progress_for` may have anything to report."""
+        return not self._inputs.is_empty
+
+    def progress_for(self, owner: str, arrivals: Arrivals, until_us: int | None = None) -> list[InputProgress]:
+        """The report for an owner's joins before some documents, after `catch_up`, or before an advance to a time."""
+        if (engine := self._deadlines.engine(owner)) is None:
+            return []
+        time_at = partial(self._time_at, owner, engine)
+        return self._inputs.report(owner, engine, self._deadlines.readable(owner), time_at, arrivals, until_us)
+
     def _frontier_us(self, owner: str, engine: JoinEngine, stream: str | None, read_at: datetime) -> int | None:
-        """The time of an owner's absences up to which a stream has been read; None if that is unknown."""
-        lag_us = max(microseconds((self._running_at or read_at) - read_at), 0)
-        waiting = (each for each in self._streams.get(owner, ()) if each.has_absences)
-        readers = (each for each in waiting if stream is None or each.reads(stream))
-        latest = max(readers, key=lambda each: (each.clock_us is not None, each.clock_us), default=None)
-        idle = Idle() if latest is None else self._idle_of(owner, latest)
-        idle = self.frontiers.read_after(owner, stream, idle, self._uptime.total_us - lag_us)
+        """The time of an owner's absences up to which a stream has been read; None if that is unknown.
+
+        Their clocks may differ. The report of progress holds back the slower ones, but that hold may end in an outage.
+        """
         if self.pauses.is_stamped(stream):
             return to_microseconds(read_at)
+        waiting = (each for each in self._streams.get(owner, ()) if each.has_absences)
+        readers = (each for each in waiting if stream is None or each.reads(stream))
+        times = [time_us for each in readers if (time_us := self._time_at(owner, engine, each, read_at)) is not None]
+        choose = min if self.pauses.is_held_up(owner, stream) else max
+        return choose(times) - microseconds(self._settings.lateness) if times else None
+
+    def _time_at(self, owner: str, engine: JoinEngine, stream_set: StreamSet, moment: datetime) -> int | None:
+        """The time of a stream set at a moment, before `lateness` is subtracted; None if it had no document then."""
+        lag_us = max(microseconds((self._running_at or moment) - moment), 0)
+        history = self._histories.get((owner, stream_set.stream_set_id))
+        idle = Idle() if history is None else history.before(self._uptime.total_us - lag_us)
         if idle.clock_us is None or (time_us := self._time_us(engine, idle, lag_us)) is None:
             return None
         # `grace` is for the time that passes without documents, not for the watermark that documents have set.
-        return max(time_us, idle.clock_us - microseconds(self._settings.lateness))
+        return max(time_us + microseconds(self._settings.lateness), idle.clock_us)
 
     def _idle_of(self, owner: str, stream_set: StreamSet) -> Idle:
         """The `Idle` of a stream set at the last tick."""
@@ -175,26 +203,61 @@ class Timekeeper:
         self._uptime.tick(to_microseconds(now))
         self._running_at, self._is_interrupted = now, False
         joined_us = max(self._uptime.total_us - max(microseconds(now - self._joined_at), 0), before_us)
-        self._streams = {owner: broker.joins.stream_sets() for owner, broker in self._deadlines.brokers()}
+        self._streams = {owner: engine.stream_sets() for owner, engine in self._deadlines.engines()}
+        histories, self._histories = self._histories, {}
         for owner, stream_sets in self._streams.items():
             self._idle[tenant_key(owner)] = {
                 each.stream_set_id: self._idle_of(owner, each).seeing(each.clock_us, joined_us)
                 for each in stream_sets
                 if each.clock_us is not None
             }
+            for each in stream_sets:
+                key = (owner, each.stream_set_id)
+                self._histories[key] = history = histories.get(key) or ClockHistory()
+                if each.clock_us is not None:
+                    history.add(self._idle_of(owner, each))
         self.outages.follow(progress, now)
         self.pauses.follow(progress, self._started_at)
+        self.frontiers.expire()  # `progress` may be older than what documents have been joined with
+        self._inputs.follow(progress, self._uptime.total_us, self.pauses.is_stamped)
 
     def due(self, now: datetime, progress: Sequence[Progress]) -> list[Due]:
         """What may be due after a `tick` with these arguments, once the joins have its pauses."""
-        lags = _lags(progress, now)
+        lags = self._lags(progress, now)
         due: list[Due] = []
         for owner, engine, stream_set, next_us, time_us in self._waiting():
-            lag_us = _longest(lags, self._streams_of(owner, stream_set)) if next_us < time_us else None
+            own = [lags[each] for each in {"", owner} if each in lags]
+            lag_us = _longest(own, self._streams_of(owner, stream_set)) if next_us < time_us else None
             read_us = None if lag_us is None else self._time_us(engine, self._idle_of(owner, stream_set), lag_us)
             if read_us is not None and next_us < read_us:
                 due.append(Due(owner, read_us, [stream_set.stream_set_id]))
         return due
+
+    def _lags(self, progress: Sequence[Progress], now: datetime) -> dict[str, dict[str | None, int | None]]:
+        """By the owner of the sources and by stream, for how long these may have had unread documents; None if unknown.
+
+        An input whose hold has ended does not count.
+        """
+        lags: dict[str, dict[str | None, int | None]] = {}
+        for each in progress:
+            holding = [it.caught_up_at for it in each.inputs if not self._inputs.has_ended(it)]
+            own = lags.setdefault(each.owner, {})
+            for read_at in holding if len(holding) < len(each.inputs) else [each.read_up_to]:
+                known = own.get(each.stream, 0)
+                own[each.stream] = None if known is None or read_at is None else max(known, microseconds(now - read_at))
+        return lags
+
+    def stalled(self, progress: Sequence[Progress]) -> list[Outage]:
+        """After a `tick` with this progress: the outages of the sources without which the time of a join passes."""
+        found: dict[str, Outage] = {}
+        for each in progress:
+            if each.outage is not None and any(map(self._inputs.has_ended, each.inputs)):
+                owners = [each.owner] if each.owner else self._streams
+                stream_sets = ((it, own) for it in owners for own in self._streams.get(it, ()))
+                streams = (self._streams_of(it, own) for it, own in stream_sets if own.clock_us is not None)
+                if any(_concerns(each.stream, own) for own in streams):
+                    found.setdefault(each.source, each.outage)
+        return list(found.values())
 
     def _streams_of(self, owner: str, stream_set: StreamSet) -> Collection[str] | None:
         """The streams of a stream set that an owner may read; None for all."""
@@ -263,44 +326,43 @@ class Timekeeper:
 
     def _held(self, owner: str, streams: Collection[str] | None) -> tuple[Outage, ...]:
         outages = [each.outage for each in self.outages.progress() if each.outage is not None and each.holds]
-        return tuple(seen_by(outages, streams, is_tenant=bool(owner)))
+        return tuple(seen_by(outages, streams, owner))
 
-    def held_at(self) -> datetime | None:
-        """The earliest time of the operator's joins whose deadlines wait for a source. Thread-safe; it blocks."""
-        if (broker := self._deadlines.broker("")) is None or not self._held("", None):
+    def time_for_notices(self) -> datetime | None:
+        """A timestamp with which a notice moves no watermark of joins that wait for a source. Thread-safe; it blocks.
+
+        None if there are no such joins.
+        """
+        if (engine := self._deadlines.engine("")) is None or not self._held("", None):
             return None
-        waiting = (each for each in broker.joins.stream_sets() if each.next_deadline_us is not None)
-        held = (each for each in waiting if self._held("", self._streams_of("", each)))
+        readers = (each for each in engine.stream_sets() if each.reads(NOTICES))
+        held = (each for each in readers if self._held("", self._streams_of("", each)))
         clock_us = min((each.clock_us for each in held if each.clock_us is not None), default=None)
         return None if clock_us is None else _moment(clock_us)
 
     def held_streams(self) -> dict[tuple[str, ...], bool]:
         """For each stream with a source and each cause, whether time is held; the empty one is all. Thread-safe."""
         held = {(each.stream, each.cause) for each in self._held("", None)} if self._deadlines.is_used else ()
-        streams = {each.stream for each in self.outages.progress()}
-        return {(name or "", cause): (name, cause) in held for name in streams for cause in ("failing", "backlog")}
+        streams = {each.stream for each in self.outages.progress() if not each.owner}
+        flags = {(name, cause): False for name in streams for cause in ("failing", "backlog")}
+        return {(name or "", cause): is_held for (name, cause), is_held in (flags | dict.fromkeys(held, True)).items()}
 
 
 def _moment(time_us: int) -> datetime:
     return from_microseconds(min(time_us, _LAST_US))
 
 
-def _lags(progress: Sequence[Progress], now: datetime) -> dict[str | None, int | None]:
-    """By stream, for how long its sources may have had documents that are unread; None if that is unknown."""
-    lags: dict[str | None, int | None] = {None: 0}
-    for each in progress:
-        known = lags.get(each.stream, 0)
-        is_unknown = known is None or each.read_up_to is None
-        lags[each.stream] = None if is_unknown else max(known or 0, microseconds(now - (each.read_up_to or now)))
-    return lags
+def _concerns(stream: str | None, streams: Collection[str] | None) -> bool:
+    """Whether a source of a stream may bring one of some streams; None stands for all."""
+    return stream is None or streams is None or stream in streams
 
 
-def _longest(lags: Mapping[str | None, int | None], streams: Collection[str] | None) -> int | None:
+def _longest(lags: Sequence[Mapping[str | None, int | None]], streams: Collection[str] | None) -> int | None:
     """The longest lag of the sources that may bring some streams, or any stream; None if a lag is unknown.
 
-    >>> lags = {None: 1, "feed": 60, "topic": 5, "broken": None}
+    >>> lags = [{None: 1, "feed": 60}, {"topic": 5, "broken": None}]
     >>> _longest(lags, ["feed", "topic"]), _longest(lags, ["shop"]), _longest(lags, None)
     (60, 1, None)
     """
-    own = [lag for name, lag in lags.items() if name is None or streams is None or name in streams]
+    own = [lag for each in lags for name, lag in each.items() if _concerns(name, streams)]
     return None if None in own else max(filter(None, own), default=0)

@@ -6,12 +6,15 @@ import asyncio
 from typing import NamedTuple
 
 from sardonyx.service.contracts.sources import SourceSettings
+from sardonyx.service.publishing.outages import Input, Progress
 from sardonyx.service.sources.context import Tenancy
 from sardonyx.service.sources.runner import Runner
 from sardonyx.service.sources.supervisor import Supervisor
 from sardonyx.service.tenants.registry import Tenants
 from sardonyx.store import feeds
+from sardonyx.store.details import Outage
 from sardonyx.store.feeds import AddedFeed
+from sardonyx.store.scope import tenant_of
 from sardonyx.store.withholding import SourceKey
 
 __all__ = ["AddedFeeds"]
@@ -21,6 +24,13 @@ class _Running(NamedTuple):
     feed: AddedFeed
     every_seconds: float
     runner: Runner
+
+
+def _paused(feed: AddedFeed) -> Progress:
+    """Joins wait for a paused feed as for one that fails."""
+    assert feed.paused_at is not None
+    outage = Outage("paused", feed.paused_at, source=feed.source_id, stream=feed.stream)
+    return Progress(*feed.key, None, outage, inputs=[Input("\n".join(feed.key))])
 
 
 class AddedFeeds:
@@ -53,11 +63,14 @@ class AddedFeeds:
 
     async def load(self, tenant: str | None = None) -> bool:
         """Start and stop the runners of one owner, or of all, as the store says; returns whether any has changed."""
-        wanted = {
-            feed.key: (feed, self.interval(feed))
+        listed = [
+            feed
             for feed, _ in await asyncio.to_thread(feeds.listed, self._store, tenant)
-            if feed.paused_at is None and feed.key not in self.configured and self.suspension(feed) is None
-        }
+            if feed.key not in self.configured and self.suspension(feed) is None
+        ]
+        wanted = {feed.key: (feed, self.interval(feed)) for feed in listed if feed.paused_at is None}
+        paused = {feed.key: _paused(feed) for feed in listed if feed.paused_at is not None}
+        self._supervisor.paused = {**self._supervisor.paused, **paused}  # joins wait while a runner is being replaced
         own = {key: each for key, each in self._running.items() if tenant in (None, each.feed.tenant)}
         ended = [self._running.pop(key).runner for key, each in own.items() if wanted.get(key) != each[:2]]
         await self._supervisor.remove(ended)
@@ -67,6 +80,8 @@ class AddedFeeds:
             source = SourceSettings.model_validate(given)
             runner = self._supervisor.add(*key, source, self._tenancy(feed.tenant), is_added=True)
             self._running[key] = _Running(feed, seconds, runner)
+        others = self._supervisor.paused.items() if tenant is not None else ()
+        self._supervisor.paused = {key: it for key, it in others if (tenant_of(it.source) or "") != tenant} | paused
         if tenant and not wanted:
             self._tenancies.pop(tenant, None)
         return bool(ended or new)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Collection, Iterator, Sequence
 from contextlib import aclosing, nullcontext
 from dataclasses import replace
 from datetime import datetime, timedelta
@@ -19,7 +19,7 @@ from sardonyx.service.contracts.backoff import Backoff
 from sardonyx.service.contracts.messages import FILES, MESSAGES, Message
 from sardonyx.service.contracts.sources import Batch, Source, SourceError
 from sardonyx.service.intake.decoding import Decoder
-from sardonyx.service.publishing.outages import Progress
+from sardonyx.service.publishing.outages import Input, Progress
 from sardonyx.service.publishing.publisher import BusyError
 from sardonyx.service.sources.context import Context, Shared, Tenancy
 from sardonyx.service.sources.extractor import Extractor
@@ -104,6 +104,9 @@ class Runner:
         self._threads = OwnThreads(f"source {name}")
         self._report_at, self._reporting = 0.0, asyncio.Lock()
         self._is_stopping = False
+        self._inputs: dict[int | None, Input] = {None: self._input(None)}
+        """By partition. It is replaced whole, since other threads read it."""
+        self._stream_count: int | None = None
 
     async def run(self) -> None:
         """Follow the source until this is cancelled, and close it."""
@@ -167,6 +170,7 @@ class Runner:
                     self.health.note_warnings(batch.warnings)
                     if batch.follows_loss:
                         self.health.note_loss(memory.succeeded_at)
+                    self._follow_inputs(source)
                     await self._publish(source, batch)
                     memory.note(batch.marks)
                     await self._in_time(source, "acknowledge a batch", source.acknowledge(batch))
@@ -177,7 +181,10 @@ class Runner:
                         if (
                             is_quiet if batch.is_caught_up is None else batch.is_caught_up
                         ) and not self.health.failures:
-                            self.health.note_caught_up(asked_at, has_problem=batch.problem is not None)
+                            moment = min(asked_at, batch.produced_until or asked_at)
+                            self._note_caught_up(moment, has_problem=batch.problem is not None)
+                        for partition in self._inputs.keys() & batch.caught_up_partitions:
+                            self._inputs[partition].caught_up_at = asked_at
                         asked_at, is_first = self._shared.clock.now(), False
                     await asyncio.sleep(0)  # a source that never waits must not hold up the service
             finally:
@@ -190,8 +197,24 @@ class Runner:
         if self.poll_seconds is None:
             return await self._fail(SourceError("the connection has ended"))
         await self._report(problem, timedelta(seconds=self.poll_seconds), is_partial=True)
-        self.health.note_caught_up(asked_at - timedelta(seconds=source.lag_seconds), has_problem=problem is not None)
+        self._note_caught_up(asked_at - timedelta(seconds=source.lag_seconds), has_problem=problem is not None)
         return self.poll_seconds
+
+    def _follow_inputs(self, source: Source) -> None:
+        """Joins must know of new partitions and streams before they get a document of these."""
+        keys: Collection[int | None] = source.partitions or (None,)
+        if self._inputs.keys() != set(keys) or self._stream_count != len(source.other_streams):
+            self._inputs = {key: self._inputs.get(key) or self._input(key) for key in keys}
+            self._stream_count = len(source.other_streams)
+            self._shared.intake.note_new_inputs()
+
+    def _input(self, partition: int | None) -> Input:
+        return Input(f"{self.name}\n{self.stream}\n{partition}")
+
+    def _note_caught_up(self, moment: datetime, *, has_problem: bool) -> None:
+        for each in self._inputs.values():
+            each.caught_up_at = moment
+        self.health.note_caught_up(moment, has_problem=has_problem)
 
     async def _first_batches(self, source: Source, first_poll: FirstPoll) -> AsyncGenerator[Batch, None]:
         """The batches of a poll that does not notify. If the service fails or stops, the next poll goes on with that.
@@ -247,17 +270,18 @@ class Runner:
         health, outage, is_starting = self.health, None, False
         caught_up_at, failing_since = health.caught_up_at, health.failing_since
         since = caught_up_at or health.started_at
-        is_overdue = (now - since).total_seconds() > 2 * (self.poll_seconds or 0) + _OVERDUE_SECONDS
+        interval = self.poll_seconds or (0 if self._source is None else self._source.producer_seconds)
+        is_overdue = (now - since).total_seconds() > 2 * interval + _OVERDUE_SECONDS
         if failing_since is not None:
             outage = Outage("backlog" if health.is_answering and caught_up_at is None else "failing", failing_since)
         elif caught_up_at is None or is_overdue:
             outage, is_starting = Outage("backlog", since), not is_overdue
         others = tuple(self._source.other_streams) if self.stream and self._source is not None else ()
-        lost = health.loss(now)
+        lost, inputs = health.loss(now), tuple(self._inputs.values())
         for stream in dict.fromkeys((self.stream or None, *others)):
             own = outage and replace(outage, source=self.name, stream=stream)
             loss = None if lost is None else Outage("lost", *lost, self.name, stream)
-            yield Progress(self.name, stream, caught_up_at, own, is_starting, loss)
+            yield Progress(self.name, stream, caught_up_at, own, is_starting, loss, inputs)
 
     async def _in_time(self, source: Source, action: str, step: Awaitable[_T]) -> _T:
         """Await a step of the source. After its timeout the step is cancelled, and again if its clean-up hangs too."""
@@ -310,7 +334,8 @@ class Runner:
                 async with self._workers:
                     duplicates = await self._shared.intake.publish(
                         messages, self.stream or None, batch.policy, before=batch.before_commit, decoder=self._decoder,
-                        is_polled=self.poll_seconds is not None, mark=mark,
+                        is_polled=self.poll_seconds is not None, mark=mark, inputs=self._inputs,
+                        is_in_order=batch.is_in_order,
                     )  # fmt: skip
             except BusyError:
                 attempts += 1

@@ -6,7 +6,7 @@ import asyncio
 import contextvars
 import logging
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import aclosing
 from dataclasses import replace
 
@@ -23,6 +23,7 @@ from sardonyx.service.sources.runner import Runner
 from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.db.fence import DisplacedError
 from sardonyx.store.records import SourceState
+from sardonyx.store.scope import prefix_in
 from sardonyx.store.sources import set_followed
 from sardonyx.store.store import Store
 
@@ -41,6 +42,8 @@ class Supervisor:
         self.runners: list[Runner] = []
         """Those of the settings. Others, such as the link to a site, are added before `run`. The list is
         replaced when one is removed, since other threads read it."""
+        self.paused: Mapping[tuple[str, str], Progress] = {}
+        """The paused feeds, which have no runner, by name and stream. It is replaced too."""
         self._tasks: dict[Runner, asyncio.Task[None]] = {}
         self._group: asyncio.TaskGroup | None = None
         self._is_running = False
@@ -58,7 +61,7 @@ class Supervisor:
     ) -> Runner:
         """Make the runner of a source, whose state the store keeps under `name`. During `run` it starts at once.
 
-        A tenant's feed takes no worker from the operator's, and no deadline waits for it.
+        A tenant's feed takes no worker from the operator's, and only that tenant's joins wait for it.
         """
         workers = None if source.poll_seconds is None else self._workers["" if tenancy else source.connector]
         decoder, extractor = self.shared.intake.decoder(name, stream, source), None
@@ -69,8 +72,7 @@ class Supervisor:
         make, interval = source.source, source.poll_seconds
         runner = Runner(
             self.shared, name, stream, make, source.peer, interval, workers, own, extractor,
-            notifies_backlog=source.notify_backlog, is_inbound=tenancy is None, is_added=is_added, tenancy=tenancy,
-            masker=masker,
+            notifies_backlog=source.notify_backlog, is_added=is_added, tenancy=tenancy, masker=masker,
         )  # fmt: skip
         self.runners.append(runner)
         if self._group is not None:
@@ -120,10 +122,12 @@ class Supervisor:
         for peer in sorted({each.peer for each in self.disconnected}):
             yield f"a link to {peer} is down or still connecting; the console's overview has the cause"
 
-    def progress(self) -> list[Progress]:
-        """How far the sources have been read."""
-        now = self.shared.clock.now()
-        return [progress for each in self.runners if each.is_inbound for progress in each.progress(now)]
+    def progress(self, tenants: Collection[str] = ()) -> list[Progress]:
+        """How far the sources have been read: the operator's, and those of the tenants with some prefixes."""
+        now, owners = self.shared.clock.now(), {"", *tenants}
+        runners = (each for each in self.runners if each.is_inbound and prefix_in(each.name) in owners)
+        paused = (each for each in self.paused.values() if each.owner in owners)
+        return [*(progress for each in runners for progress in each.progress(now)), *paused]
 
     def with_quiet_polls(self, stored: Sequence[SourceState]) -> list[SourceState]:
         """The stored states with what is not stored: warnings, and the times of later polls that found nothing new."""

@@ -14,7 +14,7 @@ from sardonyx.service.tenants.registry import Owner, Tenants
 from sardonyx.service.tenants.throttle import Throttle
 from sardonyx.store.contents import Copies, copies_of, share_results, store_once
 from sardonyx.store.documents import LONGEST_MESSAGE
-from sardonyx.store.notifications import Row, details_size
+from sardonyx.store.notifications import Row, details_size, without_result
 from sardonyx.store.scope import NOTICES, prefix_in
 from sardonyx.store.sizes import size_of
 from sardonyx.store.tenants import Holdings
@@ -119,7 +119,7 @@ class StorageQuota:
                 refused.append(DeadLetter("quota", message, document_id=row[1], subscription_id=row[2]))
             elif key in shared:
                 paid.setdefault(key, []).append((row[2], row[4]))
-                admitted[at] = (*row[:3], None, row[4])
+                admitted[at] = without_result(row)
             else:
                 admitted[at] = row
         store_once(connection, paid, owner.scope.prefix)

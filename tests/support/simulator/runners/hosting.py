@@ -60,6 +60,6 @@ class Host:
 
 def _notified(stored):
     details = stored.details
-    kind, due, outages = ("match", None, ()) if details is None else (details.kind, details.due, details.outages)
+    kind, due, doubt = ("match", None, False) if details is None else (details.kind, details.due, details.is_uncertain)
     documents = (stored.document_id,)
-    return Notified(stored.notification_id, stored.subscription_id, kind, documents, stored.result, due, bool(outages))
+    return Notified(stored.notification_id, stored.subscription_id, kind, documents, stored.result, due, doubt)

@@ -11,6 +11,7 @@ from sardonyx.kafka.cluster import Cluster
 from sardonyx.kafka.connection import Connection
 from sardonyx.kafka.reader import Reader
 from sardonyx.kafka.records import Received, read_record
+from sardonyx.service.connectors.kafka.producer import Producer
 from sardonyx.service.contracts.sources import Batch, Source
 from sardonyx.service.sources.context import Context
 from sardonyx.service.sources.named_streams import NamedStreams
@@ -57,6 +58,7 @@ class TopicSource(KafkaLink):
         self._topic, self._group, self._skips_history_as = topic, group, skips_history_as
         self._saved: tuple[str, dict[int, int]] | None = None
         self._reader = Reader(self._connection, topic, group)
+        self._producer = Producer(self._connection, topic, context.marks)
         self._named = NamedStreams(context)
         self.other_streams = self._named.names
 
@@ -65,9 +67,14 @@ class TopicSource(KafkaLink):
         await self._open()
         while True:
             records = await self._connection.call(self._reader.take)
+            reader, offsets = self._reader, self._reader.position[1]
+            self.partitions = tuple(offsets) if len(offsets) > 1 else ()
             batch = await asyncio.to_thread(self._batch, records) if records else Batch()
-            has_lost, self._reader.has_lost = self._reader.has_lost, False
-            yield replace(batch, is_caught_up=self._reader.is_caught_up, follows_loss=has_lost)
+            batch = replace(batch, is_caught_up=reader.is_caught_up, caught_up_partitions=reader.caught_up_partitions)
+            batch = replace(batch, follows_loss=True) if reader.has_lost else batch
+            batch = await self._producer.applied_to(batch, records, offsets.get(0, 0))
+            reader.has_lost, self.producer_seconds = False, self._producer.interval_seconds
+            yield batch
 
     async def acknowledge(self, _batch: Batch, /) -> None:
         """Save the offsets in the store, and commit them."""
@@ -86,6 +93,8 @@ class TopicSource(KafkaLink):
 
     def _batch(self, records: Sequence[Received]) -> Batch:
         messages = [read_record(self._messages, each, self._topic).message for each in records]
+        if self.partitions:
+            messages = [each._replace(partition=its.partition) for each, its in zip(messages, records, strict=True)]
         marks, self.other_streams = self._named.note(messages), self._named.names
         return Batch(messages, marks=marks)
 

@@ -1,4 +1,4 @@
-"""Where the log of joins changes from a single watermark to a watermark for each stream set."""
+"""Where the log of joins changes from a single watermark to a watermark for each stream set; dated streams."""
 
 import sqlalchemy as sa
 from alembic import op
@@ -10,7 +10,7 @@ down_revision = "0016"
 
 
 def upgrade() -> None:
-    """Add the table, with the number of the newest document."""
+    """Add the tables; the first gets the number of the newest document."""
     table = op.create_table(
         "sardonyx_single_watermark",
         sa.Column("last_document", sa.BigInteger().with_variant(sa.Integer, "sqlite"), autoincrement=False),
@@ -18,4 +18,10 @@ def upgrade() -> None:
     )
     number = sa.table("document", sa.column("number")).c.number
     op.execute(table.insert().from_select(["last_document"], sa.select(number).order_by(number.desc()).limit(1)))
-    copy_privileges((table.name, "sardonyx_join_snapshot"))
+    dated = op.create_table(
+        "sardonyx_dated_stream",
+        sa.Column("stream", sa.Text),
+        sa.Column("is_dated", sa.Boolean, nullable=False),
+        sa.PrimaryKeyConstraint("stream", name="sardonyx_dated_stream_pkey"),
+    )
+    copy_privileges((table.name, "sardonyx_join_snapshot"), (dated.name, "sardonyx_join_snapshot"))

@@ -1,0 +1,84 @@
+"""What equal or nearly equal timestamps have decided is shown wherever the notification is."""
+
+from dataclasses import replace
+
+import pytest
+
+from sardonyx.service.accounts import endpoints
+from sardonyx.service.delivery import timed
+from sardonyx.service.publishing.notices import has_tie
+from sardonyx.store import Delivery
+from tests.service.conftest import soon
+from tests.service.deadlines.conftest import GRACE, UNSHIPPED, for_both_owners, on_both, order, ship
+from tests.service.deadlines.test_frontiers import SHIPPED
+from tests.service.deadlines.test_pauses import send
+from tests.service.receiver import receiving
+from tests.service.tenants.conftest import site as site
+
+
+@pytest.mark.parametrize("is_retried", [False, True])
+def test_an_absence_whose_reply_was_not_later_than_its_request_is_uncertain(past, is_retried):
+    past.start()
+    context = receiving()
+    receiver = past.run(context.__aenter__())
+    past.run(endpoints.put(past.service, "hook", receiver.url))
+    past.subscribe(wishes=Delivery(endpoint="hook"))
+    past.subscribe(UNSHIPPED.replace("1 min", "-10 s TO 1 min"), "bounded")
+    documents = (ship(1, 0), order(1), order(2))
+    send(past, *documents) if is_retried else past.publish(*documents)
+    past.idle(62 + GRACE)
+    past.run(soon(lambda: len(receiver.taken) == 2))
+    told, bounded = {each.document_id: each.details for each in past.told()}, past.absent("bounded")
+    past.stop()
+    past.run(context.__aexit__(None, None, None))
+    assert {each["document_id"]: each.get("uncertainty") for each in receiver.taken} == {"o1": "tie", "o2": None}
+    assert timed.heading(told["o1"], "").startswith("Uncertain: No ship")
+    assert "-10 s TO 1 h" in timed.doubts(told["o1"])[0]
+    assert bounded == ["o2"]
+
+
+@on_both
+@for_both_owners
+def test_a_pair_of_next_whose_partners_tie_is_uncertain_and_keeps_its_document(rig, tenant):
+    rig.start(result_copies_bytes=0)
+    rig.become(tenant)
+    for name in ("watch", "shares-results"):
+        rig.subscribe(UNSHIPPED.replace("NOT FOLLOWED BY", "NEXT"), name)
+    rig.publish(order(1), ship(1, 5))
+    (published,) = rig.publish(replace(ship(1, 5), document_id="twin"))
+    last = rig.told()[-1]
+    assert (last.document_id, last.document, last.details.uncertainty) == ("twin", published.number, "tie")
+    assert (last.stream, len(published.subscriptions), last.result[:8]) == ("depot", 2, "<result>")
+
+
+@for_both_owners
+def test_a_pair_that_a_tie_prevents_gives_one_notice_which_makes_nothing_late(rig, tenant):
+    def tie(name, second):
+        rig.publish(order(name, second), ship(name, second))
+        rig.run(rig.service.stages.publishing.report_ties())
+
+    rig.start()
+    rig.become(tenant)
+    rig.subscribe(SHIPPED if tenant else SHIPPED.replace("shop/", "/").replace("depot/", "/"))
+    assert not has_tie(rig.account, rig.account.subscription("watch"))
+    tie(1, 0)
+    rig.crash()
+    rig.start()
+    tie(2, 1)
+    (notice,) = rig.account.documents(stream="notices")
+    assert b'<notice kind="subscription-tie" subscription="watch"' in rig.account.document(notice.number).payload
+    assert (rig.told(), rig.account.dead_letters()) == ([], [])
+    assert has_tie(rig.account, rig.account.subscription("watch"))
+
+
+def test_the_api_and_the_console_show_ties(site):
+    operator = site.start()
+    operator.subscribe("shipped", SHIPPED, language="xscl")
+    operator.subscribe("watch", UNSHIPPED, language="xscl")
+    for each in (order(1), ship(1, 0), order(2, 100)):
+        path = f"/v1/streams/{each.stream}/documents/{each.document_id}?timestamp={each.timestamp:%FT%TZ}"
+        operator.ok("PUT", path, each.payload)
+    site.client.portal.call(site.service.stages.publishing.report_ties)
+    assert [each["uncertainty"] for each in operator.get("/v1/notifications?subscription_id=watch")] == ["tie"]
+    assert "give the window a lower bound" in operator.get("/subscriptions/watch")
+    assert "Equal timestamps have prevented a pair" in operator.get("/subscriptions/shipped")
