@@ -255,7 +255,7 @@ def test_the_webhook_gets_the_notifications_of_a_single_service(pair: Pair) -> N
     expected = [each for each in documents(0) if not each.startswith(unwanted) and "idle-0" not in each]
     assert [record.value().decode() for record in records] == expected
     assert pair.notified("big") == [f"{pair.topic}-0-20"]
-    names = {"sardonyx-name", "idempotency-key", "stream", "timestamp", "arrival-time"}
+    names = {"sardonyx-name", "idempotency-key", "stream", "timestamp", "arrival-time", "sardonyx-progress"}
     assert dict(records[0].headers()).keys() == names
 
     pair.change(CHANGES[0])
@@ -268,6 +268,34 @@ def test_the_webhook_gets_the_notifications_of_a_single_service(pair: Pair) -> N
     pair.admin.send(pair.topic, [(None, "<quote/>"), (None, None)])
     until(lambda: " 0 handed over, 1 dead letter" in pair.errors(), "a batch of which nothing is handed over")
     assert f"document '{pair.topic}-0-{2 * len(documents(0)) + 3}' is not handed over" in pair.errors()
+
+
+def test_absences_wait_for_a_stopped_prefilter(pair: Pair) -> None:
+    def absent() -> list[str]:
+        told = client.get("/notifications", params={"subscription_id": "unshipped"}).raise_for_status().json()
+        return [each["document_id"] for each in told]
+
+    def send(*records: tuple[str, str], second: int) -> None:
+        for name, xml in records:
+            headers = {"document-id": name, "timestamp": f"2025-05-01T00:00:0{second}Z"}
+            pair.admin.send(pair.topic, [(None, xml)], headers=headers)
+
+    client = pair.clients[1]
+    query = {"query": "/order[id->a] NOT FOLLOWED BY{a = b, 2 s} /ship[id->b]", "language": "xscl", "stream": "s"}
+    client.put("/subscriptions/unshipped", json=query).raise_for_status()
+    send(*((f"o{n}", f"<order><id>{n}</id></order>") for n in range(20)), second=0)
+    settings = yaml.safe_load((path := pair.folder / "pipeline.yaml").read_text())
+    path.write_text(yaml.safe_dump(settings | {"trigger": "available_now"}))
+    assert pair.start().wait(600) == 0, pair.errors()
+    send(*((f"s{n}", f"<ship><id>{n}</id></ship>") for n in range(1, 20)), second=1)
+    until(lambda: client.get("/deadlines").json()["held"], "the service to name the prefilter")
+    assert (client.get("/deadlines").json()["open"], absent()) == (20, [])
+    settings["source"]["options"]["maxOffsetsPerTrigger"] = 10
+    path.write_text(yaml.safe_dump(settings))
+    pair.start()
+    until(absent, "the absence")
+    assert absent() == ["o0"]
+    assert "cannot report" not in pair.errors()
 
 
 @pytest.mark.soak

@@ -19,13 +19,16 @@ from sardonyx.service import Service, ServiceSettings
 from sardonyx.settings import BrokerSettings, Limits
 from sardonyx.store import Delivery, Store
 from sardonyx.store.suspension import suspend
+from sardonyx.system.storage import LocalFolder
 from tests.support.formats import alert, atom, cancel, edxl, invoice, sbdh
 
 pytest.importorskip("pyspark")
 
 from sardonyx.spark.pipeline.prefilter import stage
+from sardonyx.spark.pipeline.prefilter.progress import CaughtUp
 from sardonyx.spark.pipeline.prefilter.task import WantedTask
 from sardonyx.spark.pipeline.settings import PipelineSettings
+from sardonyx.spark.streams.logs import SparkLogs
 
 SINK = {"format": "kafka", "options": {"topic": "wanted"}}
 SHORE = "<circle>47.6,9.3 5</circle>"
@@ -151,3 +154,34 @@ def test_the_settings_say_what_is_missing() -> None:
         SettingsError, match=r"service's store as subscriptions; source\.stream.*; a sink of the format"
     ):
         PipelineSettings(source="inbox", subscriptions="alerts.yaml", prefilter=True)
+
+
+def caught_up(folder: Path, **source: Any) -> CaughtUp:
+    given = {"source": {"stream": "s", **source}, "subscriptions": "sqlite:///store.db", "sink": SINK}
+    return CaughtUp(PipelineSettings(**given, prefilter=True), SparkLogs(LocalFolder(folder)))
+
+
+def second_of(found: CaughtUp, batch_id: int, start: Any, end: Any, latest: Any = None) -> int | None:
+    """At which second the source had nothing else, after a batch that began at the second of its number."""
+    source = {"startOffset": start, "endOffset": end, "latestOffset": latest}
+    moment = found.at({"batchId": batch_id, "timestamp": f"2026-01-01T00:00:0{batch_id}.000Z", "sources": [source]})
+    return moment and moment.second
+
+
+def test_a_stream_that_lags_behind_kafka_reports_when_it_reaches_an_earlier_end(tmp_path: Path) -> None:
+    (tmp_path / "offsets").mkdir()
+    (tmp_path / "offsets" / "1").touch()
+    found = caught_up(tmp_path, format="kafka", options={"subscribe": "all"})
+    batches = [(1, 0, 5, 5), (2, 5, 10, 18), (3, 10, 15, 22), (4, 15, 20, 24), (5, 20, 24, 24), (6, 24, 24, 24)]
+    seconds = [second_of(found, number, *({"all": {"0": at}} for at in offsets)) for number, *offsets in batches]
+    assert seconds == [None, None, None, 2, 5, 6]
+
+
+def test_limited_files_are_complete_only_after_a_new_listing_that_does_not_fill_its_batch(tmp_path: Path) -> None:
+    (log := tmp_path / "sources" / "0").mkdir(parents=True)
+    for number, files in enumerate((2, 1, 1)):
+        (log / str(number)).write_text("v1" + files * "\n{}")
+    limited, plain = (caught_up(tmp_path, path="in", options=each) for each in ({"maxFilesPerTrigger": 2}, {}))
+    batches = [(number, {"logOffset": number - 1}, {"logOffset": number}) for number in range(3)]
+    assert [second_of(limited, *each) for each in batches] == [None, None, 2]
+    assert [second_of(plain, *each) for each in batches] == [0, 1, 2]

@@ -14,6 +14,7 @@ import uuid
 import warnings
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor, wait
+from contextlib import nullcontext
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
@@ -422,6 +423,8 @@ def _run_stream(
         """Wait for the end of the query. A skipped file starts no batch, so the checks follow the clock."""
         while not query.awaitTermination(1):
             skipped.check_if_due()
+            if reporter is not None:
+                reporter.follow(query)
         skipped.check(only_if_quick=settings.trigger != "available_now")
 
     def stop() -> None:
@@ -432,17 +435,20 @@ def _run_stream(
         finally:
             query.stop()
 
-    for attempts_left in reversed(range(START_ATTEMPTS)):
-        untuned = tuning(spark, settings)
-        query = writer.trigger(**trigger).start()
-        try:
-            _interruptible(watch, stop, hooks.poll)
-            unseen.warn(is_complete=True)
-            return
-        except StreamingQueryException as error:
-            if not attempts_left or each.matcher is not None or "failed to connect back" not in str(error):
-                raise
-            _LOG.warning("Spark's Python worker on the driver started too slowly; starting the stream again")
+    with nullcontext() if prefilter is None else prefilter.reporting(spark, each.checkpoint.logs) as reporter:
+        for attempts_left in reversed(range(START_ATTEMPTS)):
+            untuned = tuning(spark, settings)
+            query = writer.trigger(**trigger).start()
+            try:
+                _interruptible(watch, stop, hooks.poll)
+                unseen.warn(is_complete=True)
+                if reporter is not None:
+                    reporter.finish(query)
+                return
+            except StreamingQueryException as error:
+                if not attempts_left or each.matcher is not None or "failed to connect back" not in str(error):
+                    raise
+                _LOG.warning("Spark's Python worker on the driver started too slowly; starting the stream again")
 
 
 def _metrics(settings: PipelineSettings, hooks: Hooks) -> list[Column]:

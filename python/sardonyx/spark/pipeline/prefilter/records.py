@@ -7,6 +7,7 @@ from pyspark.sql import functions as sf
 from pyspark.sql.types import StringType
 
 from sardonyx.inputs.messages import CONTENT_HEADERS, FAULT, HEADERS, LONGEST_NAME, NAME, PART
+from sardonyx.kafka import completion
 from sardonyx.spark.inputs.messages import NO_HEADERS, headers_named
 from sardonyx.spark.pipeline.messages import kafka_record_bytes
 from sardonyx.spark.pipeline.settings import PipelineSettings
@@ -48,6 +49,8 @@ def forwarded_records(documents: DataFrame, settings: PipelineSettings) -> DataF
     rows = documents.select(*(sf.when(is_sent, column).alias(name) for name, column in sent.items()))
 
     room, advice = kafka_record_bytes(settings.sink.options)
+    is_reported = settings.checkpoint is not None
+    room -= is_reported * (len(completion.HEADER) + _HEADER_BYTES)
     headers, key_bytes = sf.col("headers"), sf.coalesce(sf.length("key"), sf.lit(0))
     used = sf.aggregate(
         headers, key_bytes, lambda n, it: n + sf.length(it["key"]) + sf.length(it["value"]) + _HEADER_BYTES
@@ -65,10 +68,13 @@ def forwarded_records(documents: DataFrame, settings: PipelineSettings) -> DataF
     )
     with_fault = sf.transform(sf.concat(headers, sf.array(fault)), lambda it: _header(it["key"], _cut(it["value"])))
     unlabelled = headers_named(headers, [name for name in HEADERS if name not in CONTENT_HEADERS])
+    written = by_form(with_fault, headers, unlabelled)
+    if is_reported:
+        written = sf.concat(written, sf.array(_header(completion.HEADER, sf.lit(""))))
     return rows.select(
         by_form(_cut(sf.col("key")), sf.col("key"), sf.col("key")).alias("key"),
         by_form(sf.lit("").cast("binary"), sf.col("original"), sf.col("decoded")).alias("value"),
-        by_form(with_fault, headers, unlabelled).alias("headers"),
+        written.alias("headers"),
         sf.when(sf.col("failure").isNotNull(), sf.struct("document_id", "failure.message")).alias("refusal"),
         "timestamp",
         "is_dated",

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
 from typing import Any
 
-from pyspark.sql import Column, DataFrame, Window
+from pyspark.sql import Column, DataFrame, SparkSession, Window
 from pyspark.sql import functions as sf
 
 from sardonyx.errors import SubscriptionFileError
@@ -16,9 +17,11 @@ from sardonyx.spark.column.functions import Matcher
 from sardonyx.spark.column.udf import column_function
 from sardonyx.spark.pipeline.messages import kafka_record_bytes
 from sardonyx.spark.pipeline.prefilter.filters import NecessaryFilters
+from sardonyx.spark.pipeline.prefilter.progress import ProgressReporter
 from sardonyx.spark.pipeline.prefilter.records import forwarded_records
 from sardonyx.spark.pipeline.prefilter.task import WantedTask
 from sardonyx.spark.pipeline.settings import PipelineSettings
+from sardonyx.spark.streams.logs import SparkLogs
 
 __all__ = ["Prefilter"]
 
@@ -59,6 +62,13 @@ class Prefilter:
                 _LOG.warning("the batch waits: %s", logged := problem)
             time.sleep(_RETRY_S)
 
+    @contextmanager
+    def reporting(self, spark: SparkSession, logs: SparkLogs) -> Iterator[ProgressReporter]:
+        """The reporter for one run of a stream, which starts inside."""
+        with closing(ProgressReporter(spark, self._settings, logs)) as reporter:
+            reporter.announce()
+            yield reporter
+
     def column(self, matcher: Matcher) -> Column:
         """The column `matches` for `hand_over`, of a matcher with the `filters`."""
         envelopes = tuple(dict.fromkeys(each for profile in self._profiles for each in profile.envelopes))
@@ -94,7 +104,7 @@ class Prefilter:
 
 
 def _in_order(records: DataFrame) -> DataFrame:
-    """The records to write, by time in one task: the service's joins refuse a document that a later one has overtaken.
+    """The records to write, by time in one task: without reports of progress, an overtaken document is late.
 
     Kafka's timestamp says little of a record that a header dates, so that record overtakes none of its partition.
     """

@@ -1,0 +1,177 @@
+"""Tells the service up to which moment the prefilter has handed over its source, so that joins wait for the rest."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import logging
+from collections import deque
+from collections.abc import Mapping
+from datetime import UTC, datetime
+from typing import Any
+
+from pyspark.sql import SparkSession
+from pyspark.sql.streaming.query import StreamingQuery
+
+from sardonyx.kafka.completion import Completion, group_of
+from sardonyx.spark.pipeline.settings import FILE_FORMATS, PipelineSettings
+from sardonyx.spark.portability import Py4JError
+from sardonyx.spark.streams.logs import SparkLogs
+
+__all__ = ["CaughtUp", "ProgressReporter"]
+
+_IDLE_SECONDS = 10.0
+"""So often Spark publishes the progress of a stream without new data."""
+_TIMEOUT_MS = "10000"
+_MOST_PROBES = 1000
+_LOG = logging.getLogger("sardonyx")
+
+_Offsets = Mapping[str, Mapping[str, int]]
+"""By topic and partition."""
+
+
+class CaughtUp:
+    """Finds out from Spark's progress at which moment the source had nothing that is not processed by now."""
+
+    def __init__(self, settings: PipelineSettings, logs: SparkLogs) -> None:
+        """Call it before the stream starts."""
+        self._format, self._logs, self._replayed = settings.source.format, logs, logs.last_planned()
+        options = {name.lower(): value for name, value in settings.source.options.items()}
+        self._limits = {
+            name: it for name, it in options.items() if name in ("maxfilespertrigger", "maxbytespertrigger")
+        }
+        self._probes: deque[tuple[datetime, _Offsets]] = deque()
+        """The ends that Kafka had at some moments, and that no batch has reached yet."""
+
+    def at(self, progress: Mapping[str, Any]) -> datetime | None:
+        """The latest such moment that the JSON of a `StreamingQueryProgress` shows, if any."""
+        if not progress["sources"]:
+            return None
+        source, moment = progress["sources"][0], datetime.fromisoformat(progress["timestamp"])
+        is_idle = source["startOffset"] == source["endOffset"]
+        if progress["batchId"] <= self._replayed and not is_idle:
+            return None  # its offsets are from before the restart
+        if self._format == "kafka":
+            return self._probed(moment, source["latestOffset"], source["endOffset"])
+        return moment if is_idle or self._took_all(source) else None
+
+    def _probed(self, moment: datetime, latest: _Offsets | None, end: _Offsets | None) -> datetime | None:
+        """A stream that always lags behind Kafka makes progress all the same."""
+        if latest is not None and len(self._probes) < _MOST_PROBES:
+            self._probes.append((moment, latest))
+        found = None
+        while self._probes and has_reached(end, self._probes[0][1]):
+            found = self._probes.popleft()[0]
+        return found
+
+    def _took_all(self, source: Mapping[str, Any]) -> bool:
+        if self._format not in (*FILE_FORMATS, "binaryFile", "csv", "text"):
+            metrics = source.get("metrics") or {}
+            return bool(metrics.get("numFilesOutstanding") == "0" or source["endOffset"] == source["latestOffset"])
+        if not self._limits or "maxbytespertrigger" in self._limits:
+            return not self._limits
+        # After a full batch, Spark may take the rest of its last listing instead of listing again.
+        last, log = source["endOffset"]["logOffset"], self._logs.folder / "sources" / "0"
+        entries = (log.read_plain(str(number)) for number in range(max(last - 1, 0), last + 1))
+        most = int(self._limits["maxfilespertrigger"])
+        return all(each is not None and len(each.splitlines()) - 1 < most for each in entries)
+
+
+def has_reached(end: _Offsets | None, latest: _Offsets) -> bool:
+    """Whether a batch ends at or after some offsets of Kafka. A topic that has been deleted does not count.
+
+    >>> [has_reached({"orders": {"0": 5}}, {"orders": {"0": offset}}) for offset in (5, 6)]
+    [True, False]
+    """
+    pairs = ((end.get(topic, own), own) for topic, own in latest.items()) if end is not None else None
+    return pairs is not None and all(read.get(number, 0) >= own[number] for read, own in pairs for number in own)
+
+
+class ProgressReporter:
+    """Commits the `Completion` of one run of a stream, with the Kafka client of Spark's connector. For one thread.
+
+    A failure is logged, and does not stop the stream.
+    """
+
+    def __init__(self, spark: SparkSession, settings: PipelineSettings, logs: SparkLogs) -> None:
+        """Call it before the stream starts."""
+        self._jvm: Any = spark._jvm
+        self._options, self._caught_up = settings.sink.options, CaughtUp(settings, logs)
+        self._topic, self._is_kafka = str(self._options["topic"]), settings.source.format == "kafka"
+        self._interval = None if isinstance(settings.trigger, str) else max(settings.trigger, _IDLE_SECONDS)
+        self._producer = hashlib.blake2b(logs.folder.uri.encode(), digest_size=8).hexdigest()
+        self._started_at = datetime.now(UTC)
+        self._admin: Any = None
+        self._seen: str | None = None
+        """The timestamp of the last progress."""
+        self._warned: set[str] = set()
+
+    def announce(self) -> None:
+        """Before the first record is written: let the service know that it has to wait for reports."""
+        self._report(None)
+
+    def follow(self, query: StreamingQuery) -> None:
+        """Report what a running stream has completed. Call it about once a second."""
+        if self._interval is not None and (progress := _last_progress(query)) and progress["timestamp"] != self._seen:
+            self._seen = progress["timestamp"]
+            if (until := self._caught_up.at(progress)) is not None:
+                self._report(until)
+
+    def finish(self, query: StreamingQuery) -> None:
+        """After a stream has ended without an error. With `available_now`, it has all that was there at its start."""
+        sources = (_last_progress(query) or {}).get("sources", ()) if self._is_kafka else ()
+        was_stopped = any(not has_reached(each["endOffset"], each["latestOffset"] or {}) for each in sources)
+        if self._interval is None and not was_stopped:
+            self._report(self._started_at)
+
+    def close(self) -> None:
+        """Disconnect."""
+        if self._admin is not None:
+            self._admin.close(self._jvm.java.time.Duration.ZERO)
+
+    def _report(self, until: datetime | None) -> None:
+        group = group_of(self._topic)
+        try:
+            self._commit(group, until)
+        except (Py4JError, TypeError) as error:  # a TypeError if the platform has renamed Kafka's classes
+            cause = str(getattr(error, "java_exception", error)).splitlines()[0]
+            if until is not None:  # the first batch may create the topic
+                self._warn(
+                    f"cannot report progress to the service ({cause}), whose joins may then take a backlog or a stop "
+                    f"of the prefilter for silence. That needs the ACL Read on the sink's topic and the group {group}"
+                )
+
+    def _commit(self, group: str, until: datetime | None) -> None:
+        kafka = self._jvm.org.apache.kafka
+        if self._admin is None:
+            config = self._jvm.java.util.Properties()
+            config.putAll({"default.api.timeout.ms": _TIMEOUT_MS, "request.timeout.ms": _TIMEOUT_MS})
+            config.putAll({name[6:]: str(it) for name, it in self._options.items() if name.lower()[:6] == "kafka."})
+            self._admin = kafka.clients.admin.AdminClient.create(config)
+        partition = kafka.common.TopicPartition(self._topic, 0)
+        stored = self._admin.listConsumerGroupOffsets(group).partitionsToOffsetAndMetadata().get().get(partition)
+        former = None if stored is None else Completion.of(stored.offset(), stored.metadata())
+        if former is not None and former.producer != self._producer:
+            self._warn(
+                f"a stream with another checkpoint has reported on the topic {self._topic}. If that one still runs, "
+                "give each its own topic: the service waits only for whichever has reported last"
+            )
+        elif former is not None and until is None:
+            return
+        latest = self._admin.listOffsets({partition: kafka.clients.admin.OffsetSpec.latest()})
+        report = Completion(
+            latest.partitionResult(partition).get().offset(), until, self._interval or 0, self._producer
+        )
+        place = kafka.clients.consumer.OffsetAndMetadata(report.offset, report.metadata())
+        self._admin.alterConsumerGroupOffsets(group, {partition: place}).all().get()
+
+    def _warn(self, message: str) -> None:
+        if message[:40] not in self._warned:
+            self._warned.add(message[:40])
+            _LOG.warning("%s", message)
+
+
+def _last_progress(query: StreamingQuery) -> dict[str, Any] | None:
+    progress: Any = query.lastProgress
+    found: dict[str, Any] | None = json.loads(progress.json) if hasattr(progress, "json") else progress
+    return found
