@@ -47,10 +47,9 @@ def test_the_settings_of_each_task_can_be_read(page: str, heading: str, streams:
     ("page", "heading"),
     [
         ("guides/delivery.md", "Let recipients confirm and unsubscribe"),
-        ("guides/joins.md", "Absences and totals in the service"),
         ("guides/brokers.md", "Read from Kafka"),
         ("guides/brokers.md", "Write to Kafka"),
-        ("guides/joins.md", "Avoid false alarms when replies are delayed"),
+        ("guides/time.md", "Time in joins"),
     ],
 )
 def test_the_first_settings_of_a_section_are_valid(page: str, heading: str) -> None:

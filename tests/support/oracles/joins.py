@@ -339,7 +339,7 @@ def satisfies(operator: Operator, rows: Sequence[Row]) -> bool:
 
 
 def in_time(operator: Operator, left_us: int, right_us: int) -> bool:
-    """The table of docs/reference/xscl.md, section "Time"."""
+    """The table of docs/reference/xscl.md, section "Windows"."""
     if operator.kind == "JOIN":
         return operator.window_us is None or abs(left_us - right_us) <= operator.window_us
     lower_us = 1 if operator.lower_us is None else operator.lower_us
