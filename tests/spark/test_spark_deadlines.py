@@ -249,6 +249,8 @@ def test_a_backlog_of_files_makes_nothing_late_and_fires_nothing_early(spark, tm
         query.stop()
     assert found == oracle.publish([document for batch in batches for document in batch])
     assert Counter(row[1] for row in found) == {"unshipped": 3, "too few": 4, "changed": 4, "sum": 3}
+    has_own_clocks = "stream_sets" in json.loads((tmp_path / "state/sardonyx-idle.json").read_text())
+    assert has_own_clocks == (joins_on == "driver" and trigger != "available_now")
 
 
 def test_a_source_that_does_not_show_its_backlog_is_warned_of_once(spark, tmp_path, caplog):
@@ -291,3 +293,11 @@ def test_a_running_pipeline_keeps_its_columns_and_warns_until_uncertainty_is_ask
         results = read_results(spark, tmp_path / "out")
         assert ("uncertainty" in results.columns, caplog.text.count("timestamps have decided")) == (is_asked, 1)
     assert {row.document_id: row.uncertainty for row in results.collect()} == {"order0": None, "order1": "tie"}
+
+
+@pytest.mark.parametrize("joins_on", ["driver", "executors"])
+def test_different_documents_with_one_id_and_timestamp_are_warned_of(spark, caplog, joins_on):
+    rows = [("card-1", f"<pay><id>1</id><n>{n}</n></pay>", "2026-05-04") for n in range(10)]
+    payments = spark.createDataFrame(rows, "key string, payload string, day string")
+    join(payments, SUBSCRIPTIONS[4:], payload="payload", document_id="key", timestamp="day", joins_on=joins_on)
+    assert "other content has the same stream, id and timestamp: 9, such as 'card-1'" in caplog.text

@@ -79,7 +79,8 @@ class _Term:
         """Recent times, each with an end of `documents` that includes all that was published before."""
         self._reported_at = time.time()
         site, sites = settings.site, settings.sites
-        self._onward = {root for root in sites.neighbours if root != site and sites.behind(site, root)}
+        others = sites.neighbours.keys() - {site} if len(self._links) > 1 else ()
+        self._onward = {root for root in others if sites.behind(site, root)}
         """The other sites whose documents this one passes on."""
 
     def close(self) -> None:
