@@ -15,7 +15,8 @@ from tests.support.oracles.join_reader import read
 
 SECOND_US = 1_000_000
 CONDITIONS = (
-    "q > p * #", "q < p - #", "q - p >= #", "p div q > #", "- q > p + #", "not(q <= p + #)", "not(p >= q * #) and q > 90",
+    "q > p * #", "q < p - #", "q - p >= #", "p div q > #", "- q > p + #", "not(q <= p + #)",
+    "not(p >= q * #) and q > 90",
     "q = p + 50 or q * q < #", "q > # * p and p != q", "not(p != q) and p < #", "p = q and q > 120", "not(q >= 0)",
     "q/../* > p + #", "count(q/../*) + # < count(p/../*) * 1.5", "q != p and p > 140", "number(q) = 150", "q = 'x'",
 )  # fmt: skip
@@ -28,8 +29,12 @@ def query(random):
     has_condition = kind in ("JOIN", "FOLLOWED BY") or random.random() < 0.7
     where = f" WHERE {random.choice(CONDITIONS)}" * has_condition
     left, right = (random.choice(("m", "n", "*")) for _ in range(2))
+    where = where or " WHERE true()" * (
+        left == right and "NOT" in kind
+    )  # the definition reports each witness of a pause
     key = random.choice(("a = b", "a = b", "a = b AND c = d"))
-    return f"S/{left}[id->a][@c->c][v->p] {kind}{{{key}{where}, {lower}{random.choice((30, 100, 900))} s}} S/{right}[id->b][@c->d][v->q]"
+    operator = f"{kind}{{{key}{where}, {lower}{random.choice((30, 100, 900))} s}}"
+    return f"S/{left}[id->a][@c->c][v->p] {operator} S/{right}[id->b][@c->d][v->q]"
 
 
 def message(random, number, lateness):

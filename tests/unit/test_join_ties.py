@@ -1,11 +1,14 @@
 """Equal timestamps: windows with a lower bound, uncertain notifications, warnings, and pauses."""
 
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
 import pytest
 
 from sardonyx import Broker, BrokerSettings, Document, JoinSettings
 from sardonyx.errors import SardonyxError
+from sardonyx.joins.engine import Pause
+from sardonyx.model import to_microseconds
 
 START = datetime(2026, 5, 1, tzinfo=UTC)
 END = START + timedelta(days=1)
@@ -140,3 +143,48 @@ def test_one_pause_notifies_once(state_bytes):
     while len(step := broker.joins.advance(2**62, 0, limit=1).notifications):
         keys += step["key"].to_pylist()
     assert sorted(keys) == sorted([str(key)] for key in range(20))
+
+
+def read_up_to(broker, **seconds):
+    """Tell the frontiers of some undated streams."""
+    read = [(stream, to_microseconds(START + timedelta(seconds=second))) for stream, second in seconds.items()]
+    broker.joins.pause(max(time_us for _, time_us in read), Pause([], [], [], read, True))
+
+
+@pytest.mark.parametrize(
+    ("reply", "windows", "absent"),
+    [
+        (90, ["1 h", "-1 min TO 0 s", "30 s TO 1 h", "41 s TO 1 h"], ["41 s TO 1 h"]),
+        (30, ["1 h", "-20 s TO 1 h", "-19 s TO 1 h"], ["-19 s TO 1 h", "1 h"]),
+    ],
+)
+def test_a_request_that_has_waited_in_a_source_may_have_happened_since(reply, windows, absent):
+    broker = Broker(BrokerSettings(joins=JoinSettings(lateness="5 min")))
+    query = UNANSWERED.replace("/request", "shop/request").replace("/reply", "depot/reply")
+    broker.register_many((window, query.format(window), "xscl") for window in windows)
+    read_up_to(broker, shop=50)
+    broker.publish_many([replace(event("reply", reply), stream="depot"), replace(event("request", 100), stream="shop")])
+    read_up_to(broker, shop=80_000)
+    assert sorted(each.subscription_id for each in broker.advance(END)) == absent
+
+
+def test_a_refused_reply_leaves_only_the_windows_undecided_that_reach_it():
+    broker = joining(UNANSWERED.format("1 h"), state_bytes=20_000)
+    broker.register("wide", UNANSWERED.format("-1 h TO 1 h"), language="xscl")
+    assert broker.publish_many([event("reply", 0, "x" * 30_000), event("request", 1800)]).dead_letters
+    report = broker.advance(END)
+    assert [[each.subscription_id for each in own] for own in (report, report.dead_letters)] == [["j"], ["wide"]]
+
+
+@pytest.mark.parametrize(
+    ("query", "names", "step"),
+    [
+        ("/m[on][id->a] NOT FOLLOWED BY{a = b, 1 h} /m[id->b]", ["m"], 0.001),
+        (UNANSWERED.format("1 h"), ["request", "reply"], 0),
+    ],
+    ids=["twins", "one timestamp"],
+)
+def test_near_misses_of_a_hot_key_are_not_compared_again_and_again(query, names, step):
+    broker = joining(query)
+    broker.publish_many(event(name, n * step, "<on/>", n) for n in range(2000) for name in names)
+    assert broker.stats()["join_pairs"] < 10 * 2000

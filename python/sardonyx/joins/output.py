@@ -34,8 +34,8 @@ _WARNINGS = {
     ),
     "tie": (
         "joins for which equal timestamps have prevented a pair, or decided a step of NEXT: %s, such as %r. A plain "
-        "window needs a later partner; FOLLOWED BY admits an equal timestamp with a window such as 0 s TO 1 h. This is "
-        "logged once for each join"
+        "window needs a later partner; FOLLOWED BY admits an equal timestamp with a window such as 0 s TO 1 h, unless "
+        "both documents match the left block. This is logged once for each join"
     ),
     "uncertain_tie": (
         "notifications of joins that equal or nearly equal timestamps have decided: %s, such as %r. For a reply that "

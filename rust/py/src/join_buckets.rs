@@ -104,7 +104,7 @@ pub(crate) struct JoinTime {
 impl JoinTime {
     #[getter]
     fn needed_from_us(&self) -> i64 {
-        self.retention.lowest
+        self.retention.needed_from
     }
 
     #[getter]

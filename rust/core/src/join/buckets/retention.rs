@@ -14,7 +14,9 @@ use crate::join::time::watermarks::Watermarks;
 #[derive(Clone, Debug)]
 pub struct Retention {
     /// No record that ends before this watermark is needed.
-    pub lowest: i64,
+    pub needed_from: i64,
+    /// The same without the notes that a document was seen.
+    lowest: i64,
     /// The largest watermark, as users see it.
     pub highest: Option<i64>,
     by_set: Map<StreamSetId, i64>,
@@ -45,8 +47,9 @@ impl Retention {
         let (highest, fired) = (watermarks.highest(), fired.map(|fired| (fired.rung, fired.mark)));
         let starts: Map<u64, i64> =
             watermarks.clocks().map(|(stream, clock)| (stream_id(Some(stream)), watermarks.behind(clock))).collect();
-        let lowest = starts.values().copied().chain(lowest).fold(unread, i64::min);
-        Retention { lowest, highest, by_set, by_stream, starts, unread, fired }
+        let lowest = lowest.unwrap_or(unread).min(unread);
+        let needed_from = starts.values().copied().fold(lowest, i64::min);
+        Retention { needed_from, lowest, highest, by_set, by_stream, starts, unread, fired }
     }
 
     fn of_stream(&self, stream: Option<&str>) -> Option<i64> {

@@ -1,4 +1,4 @@
-//! What makes a [`State`] one bucket among several: it loads partners from segments, and owns only some results.
+//! What makes a [`State`] one bucket among several: it loads partners from segments, and stores what is new.
 
 use super::alarms::{Alarms, Key, alarm};
 use super::floors::Floors;

@@ -57,7 +57,7 @@ impl Engine {
         joined.inspect(|_| self.state.note(arrived)).map(|joined| (joined, rows))
     }
 
-    /// Lets chains go on with what timers found, as [`State::join`] does with what a document found.
+    /// Lets chains go on with what timers found, as [`Engine::join`] does with what a document found.
     pub(crate) fn join_links(
         &mut self,
         population: &Population,
@@ -101,9 +101,7 @@ impl Engine {
         run.done.into_iter().for_each(|tuple| self.keep(population, tuple, siblings));
         Ok(run.joined)
     }
-}
 
-impl Engine {
     /// Keeps a tuple as long as something may join with it. Its document has so many tuples.
     pub(crate) fn keep(&mut self, population: &Population, tuple: Tuple, siblings: usize) {
         let stored_until = self.state.partition.as_ref().and_then(|partition| partition.timed_until(&tuple));
@@ -134,9 +132,7 @@ impl Engine {
             self.watching().release_unpinned();
         }
     }
-}
 
-impl Engine {
     /// Shows tuples that were loaded to the operators with deadlines.
     pub(crate) fn recall(&mut self, population: &Population, mut loaded: Vec<TupleId>) {
         if loaded.is_empty() || !population.has_deadlines() {

@@ -65,7 +65,7 @@ impl Engine {
         self.state.memory_bytes() + self.operator_bytes()
     }
 
-    /// What what chains find may still take: half of the state belongs to documents, whatever there is to be found.
+    /// What the results of chains may still take: half of the state belongs to documents, whatever there is to be found.
     pub fn room(&self) -> usize {
         let half = (self.state.settings.state_bytes / 2).saturating_sub(self.state.found_bytes);
         half.min(self.state.settings.state_bytes.saturating_sub(self.memory_bytes()))

@@ -14,21 +14,32 @@ use smallvec::SmallVec;
 
 /// How many children a node has.
 const FAN_OUT: usize = 8;
+/// The values of a tuple with more are not summarised, since that tuple may be in an index for each of them.
+const MOST_CELLS: usize = 64;
 
 /// The extremes of some tuples.
 #[derive(Clone, Debug)]
 pub(crate) struct Summary {
     pub(crate) earliest: i64,
     pub(crate) latest: i64,
-    /// None of the tuples waits for a partner with a later timestamp.
-    pub(crate) waits_until: i64,
+    /// None of the tuples means anything to a tuple of the other side with an earlier timestamp than the first of these,
+    /// or a later timestamp than the second.
+    pub(crate) concerns: (i64, i64),
     /// The values that conditions may read, by ascending operand.
     intervals: SmallVec<[(OperandId, Interval); 1]>,
+    /// Whether any tuple has more than [`MOST_CELLS`], and so may satisfy any condition.
+    has_wide: bool,
 }
 
 impl Summary {
     fn empty() -> Summary {
-        Summary { earliest: i64::MAX, latest: i64::MIN, waits_until: i64::MIN, intervals: SmallVec::new() }
+        Summary {
+            earliest: i64::MAX,
+            latest: i64::MIN,
+            concerns: (i64::MAX, i64::MIN),
+            intervals: SmallVec::new(),
+            has_wide: false,
+        }
     }
 
     fn add_interval(&mut self, operand: OperandId, interval: Interval) {
@@ -40,7 +51,8 @@ impl Summary {
 
     fn add(&mut self, other: &Summary) {
         (self.earliest, self.latest) = (self.earliest.min(other.earliest), self.latest.max(other.latest));
-        self.waits_until = self.waits_until.max(other.waits_until);
+        self.concerns = (self.concerns.0.min(other.concerns.0), self.concerns.1.max(other.concerns.1));
+        self.has_wide |= other.has_wide;
         other.intervals.iter().for_each(|(operand, interval)| self.add_interval(*operand, *interval));
     }
 
@@ -55,16 +67,26 @@ impl Summary {
             let all = if input.is_left { &self.intervals } else { &right.intervals };
             all.binary_search_by_key(&input.operand, |(own, _)| *own).map_or(Interval::EMPTY, |at| all[at].1)
         });
-        form.may_hold(&inputs.collect::<SmallVec<[Interval; 4]>>(), bounds)
+        self.has_wide || right.has_wide || form.may_hold(&inputs.collect::<SmallVec<[Interval; 4]>>(), bounds)
     }
+}
+
+/// What the tuples of an index are searched as. What one search [narrows](KeyIndex::narrow) holds only for its purpose.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// Either side of `JOIN` and `FOLLOWED BY`.
+    Pairs,
+    /// The left sides that wait for the tuples of a source.
+    Awaiting(SourceId),
+    /// The partners for which the tuples of a source wait.
+    AwaitedBy(SourceId),
 }
 
 /// The tuples that have one value as one operand.
 #[derive(Debug)]
 pub(crate) struct KeyIndex {
     pub(super) operand: OperandId,
-    /// The source whose tuples they wait for, if the index is of left tuples with watches.
-    awaited: Option<SourceId>,
+    purpose: Purpose,
     /// The version of the population that operands and sources are of.
     version: u64,
     /// Each with its serial. Some may have expired.
@@ -94,11 +116,12 @@ impl KeyIndex {
         self.levels[level][place] = summary;
     }
 
-    /// Notes until when the tuple at a place waits for partners; None: not at all.
-    pub(crate) fn set_waiting(&mut self, mut place: usize, until: Option<i64>) {
-        match until {
-            Some(until) if until == self.levels[0][place].waits_until => return,
-            Some(until) => self.levels[0][place].waits_until = until,
+    /// Narrows [`Summary::concerns`] for the tuple at a place; None: the tuple means nothing to any other.
+    pub(crate) fn narrow(&mut self, mut place: usize, concerns: Option<(i64, i64)>) {
+        let known = self.levels[0][place].concerns;
+        match concerns.map(|(from, until)| (from.max(known.0), until.min(known.1))) {
+            Some(concerns) if concerns == known => return,
+            Some(concerns) => self.levels[0][place].concerns = concerns,
             None => self.levels[0][place] = Summary::empty(),
         }
         for level in 1..self.levels.len() {
@@ -121,7 +144,7 @@ impl KeyIndex {
             if state.tuples.get(id).is_some_and(|tuple| tuple.serial == serial) {
                 return Some((place, id));
             }
-            self.set_waiting(place, None);
+            self.narrow(place, None);
             from = place + 1;
         }
     }
@@ -142,8 +165,9 @@ impl State {
     /// The summary of one tuple.
     pub(crate) fn summary(&self, population: &Population, tuple: &Tuple) -> Summary {
         let mut summary =
-            Summary { earliest: tuple.time, latest: tuple.time, waits_until: i64::MAX, ..Summary::empty() };
-        for cell in &tuple.cells {
+            Summary { earliest: tuple.time, latest: tuple.time, concerns: (i64::MIN, i64::MAX), ..Summary::empty() };
+        summary.has_wide = tuple.cells.len() > MOST_CELLS;
+        for cell in if summary.has_wide { &[] } else { &tuple.cells[..] } {
             if population.parts().operands.get(cell.operand).is_some_and(|own| matches!(own.reading, Reading::Whole(_)))
             {
                 summary.add_interval(cell.operand, Interval::of_whole(self.values.whole(cell.value), cell.value));
@@ -153,28 +177,32 @@ impl State {
     }
 
     /// Takes out the index of a frequent value, up to date. No tuple may come or go before [`State::return_index`].
+    /// New tuples enter the index only if they are needed.
     pub(crate) fn take_index(
         &mut self,
         population: &Population,
         (value, operand): (ValueId, OperandId),
-        awaited: Option<SourceId>,
+        purpose: Purpose,
+        is_needed: impl Fn(TupleId, &Tuple) -> bool,
     ) -> KeyIndex {
         let version = population.version();
         let known = self.frequent.get_mut(&value).and_then(|frequent| {
             frequent.indexes.retain(|index| index.version == version);
             let place =
-                frequent.indexes.iter().position(|index| (index.operand, index.awaited) == (operand, awaited))?;
+                frequent.indexes.iter().position(|index| (index.operand, index.purpose) == (operand, purpose))?;
             Some(frequent.indexes.swap_remove(place))
         });
         let mut index = known.unwrap_or_else(|| {
             let own = self.values.postings(value).iter().filter(|posting| posting.operand == operand);
             let mut tuples: Vec<_> = own.map(|posting| (posting.tuple, self.tuples[posting.tuple].serial)).collect();
             tuples.sort_unstable_by_key(|(id, serial)| (self.heads[*id as usize].time, *serial));
-            KeyIndex { operand, awaited, version, tuples, levels: vec![Vec::new()] }
+            KeyIndex { operand, purpose, version, tuples, levels: vec![Vec::new()] }
         });
-        while let Some((id, serial)) = index.tuples.get(index.levels[0].len()).copied() {
-            let tuple = self.tuples.get(id).filter(|tuple| tuple.serial == serial);
-            index.push(tuple.map_or_else(Summary::empty, |tuple| self.summary(population, tuple)));
+        for (id, serial) in index.tuples.split_off(index.levels[0].len()) {
+            if let Some(tuple) = self.tuples.get(id).filter(|tuple| tuple.serial == serial && is_needed(id, tuple)) {
+                index.tuples.push((id, serial));
+                index.push(self.summary(population, tuple));
+            }
         }
         index
     }

@@ -61,7 +61,7 @@ pub struct Settings {
     pub memory_bytes: usize,
     /// Whether results are made: tuples keep the XML text of their roots.
     pub results: bool,
-    /// The most that the joins of one document may cost, in units of the [`Budget`].
+    /// The most that the joins of one document may cost, in units of the [`Budget`](crate::join::plan::budget::Budget).
     pub cost_limit: u64,
 }
 
@@ -156,6 +156,8 @@ pub struct State {
     pub(crate) seen: Seen,
     /// The kept documents that were late for some stream sets, each with these stream sets, sorted.
     pub(crate) late_documents: HashMap<DocumentId, SmallVec<[StreamSetId; 2]>, FixedState>,
+    /// The tuples of the documents that have come with several while any key was hot. Some may have expired.
+    pub(crate) siblings: HashMap<DocumentId, Vec<TupleId>, FixedState>,
     /// The documents by the hash of their names.
     names: HashTable<DocumentId>,
     /// Set if this is one of several buckets.
@@ -197,6 +199,7 @@ impl State {
             expiry: Expiry::default(),
             seen: Seen::default(),
             late_documents: HashMap::default(),
+            siblings: HashMap::default(),
             names: HashTable::new(),
             partition: None,
             serial: 0,
@@ -204,6 +207,14 @@ impl State {
             found_bytes: 0,
             fresh: Vec::new(),
         }
+    }
+
+    /// The flows of a population; they are remembered for its version.
+    pub(crate) fn flows(&mut self, population: &Population) -> Arc<Flows> {
+        if self.flows.version != population.version() {
+            self.flows = Arc::new(Flows::new(population));
+        }
+        self.flows.clone()
     }
 
     /// Counters.
@@ -276,7 +287,7 @@ impl State {
     }
 
     /// Makes a tuple of what was found in a document, with as many values as can be paid for. It is not looked at by others
-    /// before [`State::keep`].
+    /// before [`State::keep_until`].
     pub(crate) fn tuple(
         &mut self,
         population: &Population,
@@ -383,6 +394,12 @@ impl State {
             }
         }
         self.tuples[id].cells = cells;
+        if let [part] = &self.tuples[id].parts[..]
+            && !self.siblings.is_empty()
+            && let Some(siblings) = self.siblings.get_mut(&part.document)
+        {
+            siblings.push(id);
+        }
         self.unit_bytes += bytes;
         self.newest = self.newest.max(time);
         if until < i64::MAX {
@@ -425,6 +442,9 @@ impl State {
     fn remove(&mut self, document: DocumentId) {
         let Some(entry) = self.documents.remove(document) else { return };
         self.unit_bytes -= entry.memory_bytes();
+        if !self.siblings.is_empty() {
+            self.siblings.remove(&document);
+        }
         if !self.late_documents.is_empty() {
             self.late_documents.remove(&document);
         }
@@ -447,6 +467,9 @@ impl State {
     /// Puts down a document that has tuples.
     pub(crate) fn enter(&mut self, arrived: &Arrived<'_>) -> DocumentId {
         let document = self.enter_named(arrived.stream.clone(), arrived.id.clone(), arrived.time);
+        if arrived.tuples.len() > 1 && !self.frequent.is_empty() {
+            self.siblings.insert(document, Vec::new());
+        }
         if let Some(lateness) = &arrived.lateness {
             self.late_documents.insert(document, lateness.sets.clone());
         }
@@ -509,14 +532,4 @@ fn irregular(population: &Population, bindings: &[Binding]) -> Box<[u32]> {
     slots.sort_unstable();
     slots.dedup();
     slots.into()
-}
-
-impl State {
-    /// The flows of a population; they are remembered for its version.
-    pub(crate) fn flows(&mut self, population: &Population) -> Arc<Flows> {
-        if self.flows.version != population.version() {
-            self.flows = Arc::new(Flows::new(population));
-        }
-        self.flows.clone()
-    }
 }

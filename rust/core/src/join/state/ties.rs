@@ -30,6 +30,11 @@ impl Ties {
         self.probes_left = PROBES;
     }
 
+    /// Whether the current tuple has probes left.
+    pub(crate) fn has_probes(&self) -> bool {
+        self.probes_left > 0
+    }
+
     /// Whether one more tuple that ties may be looked at.
     pub(crate) fn may_probe(&mut self) -> bool {
         self.probes_left.checked_sub(1).map(|rest| self.probes_left = rest).is_some()

@@ -18,8 +18,14 @@ impl State {
         if self.documents[partner.parts[0].document].tuples < 2 {
             return BTreeSet::new();
         }
-        let cells = operands.iter().flat_map(|operand| partner.cells_of(*operand));
-        let tied = cells.flat_map(|cell| self.values.postings(cell.value)).map(|posting| posting.tuple);
+        let cells = || operands.iter().flat_map(|operand| partner.cells_of(*operand));
+        let posted: usize = cells().map(|cell| self.values.postings(cell.value).len()).sum();
+        if let Some(siblings) = self.siblings.get(&partner.parts[0].document).filter(|own| own.len() < posted) {
+            let shares_value = |own: &Tuple| cells().any(|cell| own.cells.iter().any(|own| own.value == cell.value));
+            let is_wanted = |own: &Tuple| is_twin(own, source, partner) && shares_value(own);
+            return siblings.iter().copied().filter(|id| self.tuples.get(*id).is_some_and(is_wanted)).collect();
+        }
+        let tied = cells().flat_map(|cell| self.values.postings(cell.value)).map(|posting| posting.tuple);
         tied.filter(|id| self.heads[*id as usize].time == partner.time && is_twin(&self.tuples[*id], source, partner))
             .collect()
     }

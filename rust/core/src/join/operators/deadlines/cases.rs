@@ -110,19 +110,19 @@ impl Case<'_> {
 
 impl Watching<'_> {
     /// Calls `each` for every case of a left tuple in some shapes. If a shape costs more than `cost_limit` has left, `each`
-    /// is called once more, for a case without a row.
+    /// is called once more, for a case without a row. With the tuple comes since when it may have waited in a source.
     pub(super) fn cases(
         &self,
         shapes: &[Shape],
         is_next: bool,
-        left: &Tuple,
+        (left, waited): (&Tuple, Option<i64>),
         partners: &[Partner],
         mut each: impl FnMut(&mut Case<'_>) -> Option<()>,
     ) {
         let mut allowance = Allowance(self.state.settings.cost_limit);
         for shape in shapes.iter().filter(|shape| shape.was_there(left.version)) {
             allowance.0 = allowance.0.max(LEAST_ALLOWANCE);
-            if self.cases_of(shape, is_next, left, partners, &mut allowance, &mut each).is_none() {
+            if self.cases_of(shape, is_next, (left, waited), partners, &mut allowance, &mut each).is_none() {
                 let own = everything(shape, 0, left.version);
                 let unknown = |(partner, right): (usize, &Partner)| {
                     let (right, credit) = (&self.state.tuples[right.tuple], right.credit);
@@ -148,7 +148,7 @@ impl Watching<'_> {
         &self,
         shape: &Shape,
         is_next: bool,
-        left: &Tuple,
+        (left, waited): (&Tuple, Option<i64>),
         partners: &[Partner],
         allowance: &mut Allowance,
         each: &mut impl FnMut(&mut Case<'_>) -> Option<()>,
@@ -184,8 +184,8 @@ impl Watching<'_> {
                 if twins.iter().any(|twin| reaches(twin, shape.members.corners(0).1)) {
                     continue;
                 }
-                let mut blocks = everything(shape, gap, tuple.version);
-                blocks[LOWER] = gap.max(tuple.time - left.time);
+                let mut blocks = everything(shape, gap.min(tuple.time - left.time), tuple.version);
+                blocks[LOWER] = gap.max(tuple.time.saturating_sub(self.earliest(left, waited, tuple)));
                 put(&mut blocks[first_right..], shape.right.measures(right, &self.state.values));
                 let mut satisfied = Some(blocks.clone());
                 if let Some(form) = &shape.form {
@@ -216,7 +216,7 @@ impl Watching<'_> {
     }
 
     /// The [`Match::twins`] of a right tuple and a key. The twins are among the partners, or are that tuple itself.
-    fn twins(
+    pub(super) fn twins(
         &self,
         shape: &Shape,
         left: &Tuple,

@@ -201,8 +201,8 @@ impl Watching<'_> {
         let wanted = unread.chain(retried_until.map(|_| i64::MIN)).min();
         // What has been dropped does not come back.
         let kept_for = requests.iter().filter_map(|read| {
-            let unread =
-                all.iter().filter(|own| own.feeds(read.as_deref())).map(|own| own.time.min(watermark)).min()?;
+            let unread = all.iter().filter(|own| own.feeds(read.as_deref())).map(|own| own.time.min(watermark)).min();
+            let unread = unread.or_else(|| self.frontiers.kept_for.get(read).copied())?;
             let wanted = retried_until.map_or(unread, |_| i64::MIN);
             Some((read.clone(), wanted.max(self.frontiers.kept_after(read).unwrap_or(watermark))))
         });
@@ -258,8 +258,9 @@ impl Watching<'_> {
     fn may_overtake(&self, population: &Population, id: TupleId) -> bool {
         let tuple = &self.state.tuples[id];
         let stream = Some(self.stream_of(tuple));
-        let mut requests = population.timed_readers(tuple.source).into_iter().flat_map(|readers| &readers.requests);
-        requests.any(|read| self.overtaken_since(read.as_deref(), stream) < tuple.time)
+        let Some(readers) = population.timed_readers(tuple.source) else { return false };
+        let latest = tuple.time.saturating_add(readers.look_back(0).unwrap_or(0));
+        readers.requests.iter().any(|read| self.overtaken_since(read.as_deref(), stream) < latest)
     }
 
     /// Keeps a tuple if it is a reply whose request may still be on its way.
@@ -354,14 +355,21 @@ impl Watching<'_> {
                 self.state.doubt(population, of_definition(&root), [time + 1; 2], true);
             }
         }
-        self.kept_replies(id, operands, since..=time)
+        self.kept_replies(id, operands, since.saturating_sub(readers.look_back(0).unwrap_or(0))..=time)
     }
 
     /// Whether a reply that is not later than the request of a watch may have followed it all the same.
     pub(super) fn has_overtaken(&self, id: WatchId, reply: TupleId) -> bool {
         let (request, reply) = (&self.state.tuples[self.watches.all[id].left], &self.state.tuples[reply]);
-        self.watches.waited.get(&id).is_some_and(|since| *since < reply.time)
-            && self.overtaken_since(Some(self.stream_of(request)), Some(self.stream_of(reply))) < i64::MAX
+        let waited = self.watches.waited_since(id);
+        waited.is_some_and(|since| since < reply.time) && self.earliest(request, waited, reply) < request.time
+    }
+
+    /// The earliest time at which a request may have happened, seen from a reply, if it has `waited` since a time.
+    pub(super) fn earliest(&self, request: &Tuple, waited: Option<i64>, reply: &Tuple) -> i64 {
+        let may_overtake =
+            |_: &i64| self.overtaken_since(Some(self.stream_of(request)), Some(self.stream_of(reply))) < i64::MAX;
+        waited.filter(may_overtake).unwrap_or(request.time)
     }
 }
 

@@ -97,7 +97,9 @@ impl Watching<'_> {
         elapsed: i64,
     ) -> Verdict {
         let (left, mut verdict) = (&self.state.tuples[watch.left], Verdict::default());
-        self.cases(shapes, watch.awaited.is_next, left, &watch.partners, |case| {
+        let id = || self.watches.find(watch.left, watch.awaited);
+        let waited = (!self.watches.waited.is_empty()).then(id).flatten().and_then(|id| self.watches.waited_since(id));
+        self.cases(shapes, watch.awaited.is_next, (left, waited), &watch.partners, |case| {
             let mut members = Members::new();
             if !watch.awaited.is_next {
                 let shortest = &mut verdict.shortest;
@@ -114,8 +116,19 @@ impl Watching<'_> {
                         shortest.map_or(i64::MAX, |shortest| shortest - 1)
                     },
                 )?;
-                let doubt = self.doubt_of(population, case, watch, due);
-                return self.add_hits(population, case, watch, None, elapsed, &mut members, doubt, &mut verdict);
+                if self.doubt_of(population, case, watch, case.shape.lowest(), due).is_some() {
+                    for member in std::mem::take(&mut members) {
+                        let (lower, mut own) =
+                            (population.queries()[member.0.query].key.lower, Members::from_elem(member, 1));
+                        match self.doubt_of(population, case, watch, lower, due) {
+                            None => members.push(member),
+                            doubt => {
+                                self.add_hits(population, case, watch, None, elapsed, &mut own, doubt, &mut verdict)?
+                            }
+                        }
+                    }
+                }
+                return self.add_hits(population, case, watch, None, elapsed, &mut members, None, &mut verdict);
             }
             for found in case.matches.iter().filter(|found| found.gap == elapsed && found.satisfied.is_some()) {
                 if watch.partners[found.partner].is_waiting {
@@ -208,10 +221,17 @@ impl Watching<'_> {
         Some(Some(certain))
     }
 
-    /// The limit that a possible partner of a case has met, up to a due time.
-    fn doubt_of(&self, population: &Population, case: &Case<'_>, watch: &Watch, due: i64) -> Option<Excess> {
+    /// The limit that a possible partner of a case has met, from a lower bound up to a due time.
+    fn doubt_of(
+        &self,
+        population: &Population,
+        case: &Case<'_>,
+        watch: &Watch,
+        lower: i64,
+        due: i64,
+    ) -> Option<Excess> {
         let row = case.row.filter(|_| !self.state.doubts.is_empty())?;
-        let earliest = self.state.tuples[watch.left].time.saturating_add(case.shape.lowest());
+        let earliest = self.state.tuples[watch.left].time.saturating_add(lower);
         let find = |subject: u64| self.state.doubts.find(subject, earliest..=due);
         let [definitions, operands] = case.shape.names(population);
         let streams = reads(population, [watch.awaited.source]).into_iter().flatten();

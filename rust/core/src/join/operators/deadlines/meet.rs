@@ -120,7 +120,7 @@ impl Watching<'_> {
         let (left, mut shortest) = (&self.state.tuples[id], None);
         let (set, partition) = (shapes[0].stream_set, self.state.partition.as_ref().filter(|_| !awaited.is_next));
         let from = partition.map_or(0, |partition| partition.shortest_open(set, left.time));
-        self.cases(shapes, awaited.is_next, left, &[], |case| case.shortest(from, &mut shortest));
+        self.cases(shapes, awaited.is_next, (left, None), &[], |case| case.shortest(from, &mut shortest));
         if let Some(shortest) = shortest.filter(|_| self.watches.find(id, awaited).is_none()) {
             let longest = shapes.iter().map(Shape::longest).fold(0, i64::max);
             let due = if awaited.is_next { IDLE } else { left.time.saturating_add(shortest) };
@@ -145,7 +145,7 @@ impl Watching<'_> {
             } else if is_next {
                 time <= watch.end && self.state.tuples[left].time < time
             } else if time <= self.state.tuples[left].time {
-                self.has_overtaken(id, right) || self.is_within_look_back(population, left, right)
+                self.has_overtaken(id, right) || self.is_within_look_back(population, id, right)
             } else {
                 time <= watch.end || !self.has_plain_gaps()
             };
@@ -155,12 +155,14 @@ impl Watching<'_> {
         }
     }
 
-    /// Whether a right tuple that is not later than a left tuple may matter to its absences all the same.
-    fn is_within_look_back(&self, population: &Population, left: TupleId, right: TupleId) -> bool {
-        let (left, right) = (&self.state.tuples[left], &self.state.tuples[right]);
+    /// Whether a right tuple that is not later than the left tuple of a watch may matter to its absences all the same.
+    fn is_within_look_back(&self, population: &Population, id: WatchId, right: TupleId) -> bool {
+        let (left, right) = (&self.state.tuples[self.watches.all[id].left], &self.state.tuples[right]);
+        let earliest = self.earliest(left, self.watches.waited_since(id), right);
         let look_back =
             population.timed_readers(left.source).and_then(|own| own.look_back(self.state.settings.grace_us));
-        look_back.is_some_and(|look_back| left.time - right.time <= look_back) && !left.shares_document(right)
+        look_back.is_some_and(|look_back| earliest.saturating_sub(right.time) <= look_back)
+            && !left.shares_document(right)
     }
 
     /// Notes the `NEXT` queries of a watch that a right tuple with the left tuple's timestamp would satisfy if it were later.
@@ -172,7 +174,7 @@ impl Watching<'_> {
             return;
         }
         let later = [Partner { tuple: right, is_waiting: false, credit: -1 }];
-        self.cases(shapes_of(population, left.source, watch.awaited), true, left, &later, |case| {
+        self.cases(shapes_of(population, left.source, watch.awaited), true, (left, None), &later, |case| {
             for satisfied in case.matches.iter().filter_map(|found| found.row.and(found.satisfied.as_ref())) {
                 let note = |member: Member, _, _| {
                     queries.push(member.query);
@@ -186,7 +188,7 @@ impl Watching<'_> {
     }
 
     /// The twins of a right tuple in a source, without that tuple itself.
-    fn twins_of(&self, population: &Population, source: SourceId, right: TupleId) -> BTreeSet<TupleId> {
+    pub(super) fn twins_of(&self, population: &Population, source: SourceId, right: TupleId) -> BTreeSet<TupleId> {
         let tuple = &self.state.tuples[right];
         let Some(readers) = population.timed_readers(tuple.source) else { return BTreeSet::new() };
         let operands = self.rarest_operands(readers, right, false);
@@ -219,28 +221,34 @@ impl Watching<'_> {
         let new = partners.len();
         partners.push(Partner { tuple: right, is_waiting: false, credit: time - left.time - gap });
         let mut meeting = Meeting::default();
-        self.cases(shapes_of(population, left.source, watch.awaited), is_next, left, &partners, |case| {
-            for found in case.matches.iter().filter(|found| found.partner == new) {
-                let satisfied = found.satisfied.as_ref();
-                if is_next {
-                    meeting.is_useful =
-                        meeting.is_useful || case.has_open(0, Some(&found.blocks), |own| own.gap < gap)?;
-                    meeting.is_waiting = meeting.is_waiting
-                        || (satisfied.is_some() && case.has_open(0, satisfied, |own| own.gap < gap)?);
-                } else if satisfied.is_some() && !meeting.is_useful {
-                    let counts = |own: &Match<'_>| own.partner != new && (found.is_near_miss || !own.is_near_miss);
-                    meeting.is_useful = case.has_open(from, satisfied, counts)?;
+        self.cases(
+            shapes_of(population, left.source, watch.awaited),
+            is_next,
+            (left, self.watches.waited_since(id)),
+            &partners,
+            |case| {
+                for found in case.matches.iter().filter(|found| found.partner == new) {
+                    let satisfied = found.satisfied.as_ref();
+                    if is_next {
+                        meeting.is_useful =
+                            meeting.is_useful || case.has_open(0, Some(&found.blocks), |own| own.gap < gap)?;
+                        meeting.is_waiting = meeting.is_waiting
+                            || (satisfied.is_some() && case.has_open(0, satisfied, |own| own.gap < gap)?);
+                    } else if satisfied.is_some() && !meeting.is_useful {
+                        let counts = |own: &Match<'_>| own.partner != new && (found.is_near_miss || !own.is_near_miss);
+                        meeting.is_useful = case.has_open(from, satisfied, counts)?;
+                    }
                 }
-            }
-            meeting.is_open_later = meeting.is_open_later
-                || case.has_open(from.max(gap + 1), None, |own| own.gap <= gap && !own.is_near_miss)?;
-            if is_next { Some(()) } else { case.shortest(from, &mut meeting.shortest) }
-        });
+                meeting.is_open_later = meeting.is_open_later
+                    || case.has_open(from.max(gap + 1), None, |own| own.gap <= gap && !own.is_near_miss)?;
+                if is_next { Some(()) } else { case.shortest(from, &mut meeting.shortest) }
+            },
+        );
         if !meeting.is_useful {
             return;
         }
         partners[new].is_waiting = meeting.is_waiting;
-        let end = if meeting.is_open_later { watch.end.max(time) } else { time };
+        let end = if meeting.is_open_later { watch.end.max(time) } else { time.max(left.time + gap) };
         partners.retain(|partner| self.state.tuples[partner.tuple].time - partner.credit <= end);
         let due = match meeting.shortest {
             _ if is_next => self.first_waiting(&partners),

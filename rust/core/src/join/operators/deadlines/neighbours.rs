@@ -2,11 +2,15 @@
 
 use super::Watching;
 use super::meet::shapes_of;
+use super::rows::Allowance;
+use super::watches::Partner;
 use crate::join::plan::parts::{OperandId, SourceId};
 use crate::join::plan::population::Population;
 use crate::join::plan::query::LATER;
 use crate::join::plan::shapes::{Awaited, Shape, TimedReaders};
-use crate::join::state::key_index::Summary;
+use crate::join::plan::tree::reaches;
+use crate::join::state::key_index::{Purpose, Summary};
+use crate::join::state::tuple::Tuple;
 use crate::join::state::values::{TupleId, ValueId};
 use smallvec::SmallVec;
 
@@ -114,14 +118,21 @@ impl Watching<'_> {
             return;
         }
         let (own, mut from) = (self.state.summary(population, tuple), 0);
-        let mut index = self.state.take_index(population, key, Some(queries.next.source));
-        let test = |left: &Summary| time <= left.waits_until && queries.may_meet(left, &own, gaps);
+        // Any other tuple may have yet to open its watches.
+        let is_watched = |left: &Tuple| left.time < time && left.serial < serial;
+        let has_watch = |id| [queries.absence, queries.next].iter().any(|own| self.watches.find(id, *own).is_some());
+        let is_needed = |id, left: &Tuple| !is_watched(left) || has_watch(id);
+        let mut index = self.state.take_index(population, key, Purpose::Awaiting(queries.next.source), is_needed);
+        let test =
+            |left: &Summary| (left.concerns.0..=left.concerns.1).contains(&time) && queries.may_meet(left, &own, gaps);
         while let Some((place, left)) = index.next(self.state, from, test) {
             if self.state.is_settled(left) {
                 self.meet_watches(population, left, right);
-                // Any other tuple may have yet to open its watches.
-                if self.state.tuples[left].time < time && self.state.tuples[left].serial < serial {
-                    index.set_waiting(place, self.waits_until(left, &queries));
+                if is_watched(&self.state.tuples[left]) {
+                    index.narrow(place, self.waits_until(left, &queries).map(|until| (i64::MIN, until)));
+                } else if let Some(gap) = self.shortest_left(left, &queries).filter(|_| self.watches.waited.is_empty())
+                {
+                    index.narrow(place, Some((self.state.tuples[left].time.saturating_add(gap), i64::MAX)));
                 }
             }
             from = place + 1;
@@ -139,20 +150,28 @@ impl Watching<'_> {
         (mut shortest, longest): (i64, i64),
     ) {
         let tuple = &self.state.tuples[left];
-        let (queries, time) = (Queries::between(population, tuple.source, source), tuple.time);
+        let (queries, time, own_source) =
+            (Queries::between(population, tuple.source, source), tuple.time, tuple.source);
         if self.waits_until(left, &queries).is_none() {
             return;
         }
         let (own, mut from) = (self.state.summary(population, tuple), 0);
-        let mut index = self.state.take_index(population, key, None);
+        let mut index = self.state.take_index(population, key, Purpose::AwaitedBy(own_source), |_, _| true);
         while let Some(until) = self.waits_until(left, &queries) {
-            let test = |right: &Summary| right.earliest <= until && queries.may_meet(&own, right, (shortest, longest));
+            let test = |right: &Summary| {
+                right.earliest <= until
+                    && time <= right.concerns.1
+                    && queries.may_meet(&own, right, (shortest, longest))
+            };
             let Some((place, right)) = index.next(self.state, from, test) else { break };
             if self.state.is_settled(right) {
                 self.meet_watches(population, left, right);
-                if self.state.tuples[right].time <= time && self.are_all_uncertain(left, &queries) {
-                    let lowest = queries.absences.iter().map(Shape::lowest).min().unwrap_or(LATER);
-                    shortest = shortest.max(lowest.min(i64::from(!queries.has_next)));
+                let other = self.state.tuples[right].time;
+                if let Some(gap) = (other <= time).then(|| self.shortest_left(left, &queries)).flatten() {
+                    shortest = shortest.max(gap);
+                }
+                if other <= time && self.has_twins_for_all(population, left, right, &queries) {
+                    index.narrow(place, Some((i64::MIN, other - i64::from(!queries.has_next))));
                 }
             }
             from = place + 1;
@@ -160,13 +179,34 @@ impl Watching<'_> {
         self.state.return_index(key.0, index);
     }
 
-    /// Whether each absence of a left tuple is settled or has a near miss, so that further near misses change nothing.
-    fn are_all_uncertain(&self, left: TupleId, queries: &Queries<'_>) -> bool {
-        let (Some(watch), mut is_certain) = (self.watches.find(left, queries.absence), false) else { return true };
-        self.cases(queries.absences, false, &self.state.tuples[left], &self.watches.all[watch].partners, |case| {
-            is_certain = is_certain || case.has_open(0, None, |_| true)?;
-            Some(())
-        });
-        !is_certain
+    /// The smallest gap that still matters to a left tuple, if it has a watch, and further near misses and ties would
+    /// change nothing: each of its absences is settled or has a near miss.
+    fn shortest_left(&self, left: TupleId, queries: &Queries<'_>) -> Option<i64> {
+        self.waits_until(left, queries)?;
+        let (tuple, mut is_certain) = (&self.state.tuples[left], false);
+        if let Some(watch) = self.watches.find(left, queries.absence) {
+            let (waited, partners) = (self.watches.waited_since(watch), &self.watches.all[watch].partners);
+            self.cases(queries.absences, false, (tuple, waited), partners, |case| {
+                is_certain = is_certain || (!case.shape.is_reflexive && case.has_open(0, None, |_| true)?);
+                Some(())
+            });
+        }
+        let lowest = queries.absences.iter().map(Shape::lowest).fold(LATER, i64::min);
+        (!is_certain).then(|| lowest.min(i64::from(!(queries.has_next && self.state.ties.has_probes()))))
+    }
+
+    /// Whether twins keep a right tuple from answering any request of a left tuple's source that is not earlier.
+    fn has_twins_for_all(&self, population: &Population, left: TupleId, right: TupleId, queries: &Queries<'_>) -> bool {
+        let (request, reply) = (&self.state.tuples[left], &self.state.tuples[right]);
+        let twins = self.twins_of(population, request.source, right).into_iter().chain([right]);
+        let twins: Vec<Partner> = twins.map(|tuple| Partner { tuple, is_waiting: false, credit: 0 }).collect();
+        let allowance = &mut Allowance(self.state.settings.cost_limit);
+        queries.absences.iter().filter(|shape| !shape.is_reflexive).all(|shape| {
+            let Some(rows) = shape.right.rows(reply, allowance) else { return false };
+            rows.iter().all(|row| {
+                let points = self.twins(shape, request, reply, &twins, shape.right.key(row), allowance);
+                points.iter().flatten().any(|twin| reaches(twin, shape.members.corners(0).1))
+            })
+        })
     }
 }

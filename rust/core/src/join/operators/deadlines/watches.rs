@@ -111,6 +111,11 @@ impl Watches {
         if self.delays.is_empty() { 0 } else { self.delays.get(&id).copied().unwrap_or(0) }
     }
 
+    /// Since when the request of a watch may have waited in a source.
+    pub(super) fn waited_since(&self, id: WatchId) -> Option<i64> {
+        if self.waited.is_empty() { None } else { self.waited.get(&id).copied() }
+    }
+
     /// Gives a watch its left tuple.
     pub(super) fn attach(&mut self, id: WatchId, left: TupleId) {
         self.all[id].left = left;

@@ -14,7 +14,7 @@ use crate::join::plan::budget::Payer;
 use crate::join::plan::parts::{EdgeId, OperandId};
 use crate::join::state::classes::{ClassId, SetId};
 use crate::join::state::frequent::FREQUENT;
-use crate::join::state::key_index::Summary;
+use crate::join::state::key_index::{Purpose, Summary};
 use crate::join::state::tuple::{NOT_POSTED, Tuple};
 use crate::join::state::values::{TupleId, ValueId};
 use foldhash::fast::FixedState;
@@ -179,7 +179,8 @@ impl Pairing<'_> {
             (self.state.summary(population, tuple), decided.conditioned[0].len() + decided.conditioned[1].len());
         for (place, operand) in searched.iter().copied() {
             let List { value, payer, .. } = &lists.walked[place];
-            let (mut index, mut from) = (self.state.take_index(population, (*value, operand), None), 0);
+            let (mut index, mut from) =
+                (self.state.take_index(population, (*value, operand), Purpose::Pairs, |_, _| true), 0);
             let mut test = |other: &Summary| {
                 let (left, right) = if is_left { (&own, other) } else { (other, &own) };
                 run.budget.cost.charge(payer.clone(), forms as u64) && decided.may_hold(population, left, right)
