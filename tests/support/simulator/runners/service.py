@@ -16,6 +16,8 @@ from tests.support.simulator.runners.sources import SimulatedSettings, Simulated
 
 _TICK = timedelta(seconds=GRACE - 1)
 """A longer gap between two looks at the deadlines counts as downtime."""
+_RETRIES = 15 * 60
+"""For so many seconds after downtime, replies are kept for requests that their publishers repeat."""
 
 
 class ServiceRunner(Runner):
@@ -101,6 +103,8 @@ class _Run:
         outcome = self._host.outcome()
         # The state of a bystander would stay for its longer window.
         if not self._scenario.all(Edit):
+            if self._scenario.all(Restart):
+                end += _RETRIES
             for second in (end, end + GRACE):
                 await self._wait_until(second, polls=True)
                 await self._read(delivery.Batch(second, self._world.closing_events(second), {}))

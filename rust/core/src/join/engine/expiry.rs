@@ -34,7 +34,7 @@ impl Engine {
         let moved = self
             .state
             .watermarks
-            .commit(|watermarks, set| self.deadlines.watches.open_from(&self.state.timers, watermarks, set));
+            .commit(|watermarks, set| self.deadlines.open_from(&self.state.timers, watermarks, set));
         for slot in moved.streams {
             self.state.seen.expire(slot, self.state.watermarks.remembered_from(slot));
             self.expire_tuples(slot, self.state.watermarks.slowest_reader(slot).unwrap_or(i64::MAX));

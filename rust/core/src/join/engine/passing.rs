@@ -164,10 +164,7 @@ impl Engine {
         };
         // An earlier timer upstream may still publish a partner.
         let is_earlier = |id: &StreamSetId| {
-            self.deadlines
-                .watches
-                .open_from(&self.state.timers, &self.state.watermarks, *id)
-                .is_some_and(|due| due < timer.due)
+            self.deadlines.open_from(&self.state.timers, &self.state.watermarks, *id).is_some_and(|due| due < timer.due)
         };
         (until.fires(timer) && !set.upstream.iter().any(is_earlier)).then_some(Due {
             timer,

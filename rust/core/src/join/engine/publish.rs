@@ -454,8 +454,9 @@ impl Hearing<'_> {
         };
         if let Some(watermark) = arrived.lateness.as_ref().map(|late| late.watermark)
             && self.engine.deadlines.frontiers.is_used
+            && !self.engine.deadlines.pauses.is_dated(&derived.stream)
         {
-            // The watermark has passed while its deadline was held. Other joins must still get it.
+            // The watermark has passed while its deadline was held. Like an undated document, it happens as it arrives.
             self.engine.watching().keep_late(population, &arrived, self.budget, false);
             (arrived.time, arrived.lateness) = (watermark, None);
         }

@@ -20,7 +20,8 @@ use crate::join::plan::stream_sets::StreamSetId;
 use crate::join::state::doubts::of_definition;
 use crate::join::state::tuple::Tuple;
 use crate::join::state::values::{TupleId, ValueId};
-use crate::join::time::timers::Timers;
+use crate::join::time::timers::{Task, Timer, Timers};
+use crate::join::time::watermarks::Watermarks;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -374,6 +375,16 @@ impl Watching<'_> {
 }
 
 impl Deadlines {
+    /// The timestamp before which a stream set publishes nothing more. Its held timers count until a hold has ended.
+    pub(crate) fn open_from(&self, timers: &Timers, watermarks: &Watermarks, set: StreamSetId) -> Option<i64> {
+        let held = self.watches.held.first_of(set).filter(|_| !watermarks.has_lost_hold(set));
+        let stated = |timer: Timer| match timer.task() {
+            Task::Absence(id) if self.pauses.has_only_dated(watermarks, set) => timer.due - self.watches.delay(id),
+            _ => timer.due,
+        };
+        timers.first_of(set).into_iter().chain(held).map(stated).min()
+    }
+
     /// The earliest due time of a timer, whether it is held or not.
     pub(crate) fn first_due(&self, timers: &Timers) -> Option<i64> {
         [timers, &self.watches.held].into_iter().filter_map(|own| Some(own.first()?.due)).min()

@@ -56,7 +56,7 @@ impl Watching<'_> {
         }
         let left = self.unpack(population, id);
         let watch = &self.watches.all[id];
-        let Watch { awaited, due, end, .. } = *watch;
+        let Watch { awaited, due, end, stream_set, .. } = *watch;
         let (source, time) = (self.state.tuples[left].source, self.state.tuples[left].time);
         let start = time + self.watches.delay(id);
         let elapsed = due.saturating_sub(start);
@@ -73,7 +73,9 @@ impl Watching<'_> {
         let last = self.state.tuples[left].parts.last().map(|part| self.state.documents[part.document].id.clone());
         let mut fired = Fired { document_id: last, ..Fired::default() };
         self.report_undecided(population, left, &undecided, &mut fired);
-        hits.into_iter().for_each(|hit| self.report(population, left, awaited, due, hit, &mut fired));
+        let is_dated = start > time && self.pauses.has_only_dated(&self.state.watermarks, stream_set);
+        let stated = if is_dated { time.saturating_add(elapsed) } else { due };
+        hits.into_iter().for_each(|hit| self.report(population, left, awaited, stated, hit, &mut fired));
         if awaited.is_next {
             let mut partners: SmallVec<[Partner; 4]> = SmallVec::from_slice(&self.watches.all[id].partners);
             partners.iter_mut().for_each(|partner| partner.is_waiting &= self.state.tuples[partner.tuple].time > due);

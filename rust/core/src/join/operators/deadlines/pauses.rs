@@ -11,8 +11,10 @@ use crate::index::bytes::{Reader, Writer};
 use crate::join::plan::flows::Read;
 use crate::join::plan::parts::{SourceId, SourceKind};
 use crate::join::plan::population::Population;
+use crate::join::plan::stream_sets::StreamSetId;
 use crate::join::state::tuple::Tuple;
 use crate::join::time::timers::Task;
+use crate::join::time::watermarks::Watermarks;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -128,8 +130,14 @@ impl Pauses {
     }
 
     /// Whether the documents of a stream state their own time.
-    pub(super) fn is_dated(&self, stream: &str) -> bool {
+    pub(crate) fn is_dated(&self, stream: &str) -> bool {
         self.dated.contains(stream)
+    }
+
+    /// Whether all streams of a stream set are dated. Pauses then postpone when its absences fire, but not their due times.
+    pub(super) fn has_only_dated(&self, watermarks: &Watermarks, set: StreamSetId) -> bool {
+        let is_dated = |stream: Option<&str>| stream.is_some_and(|stream| self.is_dated(stream));
+        !self.dated.is_empty() && watermarks.set(set).is_some_and(|set| watermarks.inputs(set).all(is_dated))
     }
 
     fn of(&self, stream: &Read) -> &Spans {

@@ -11,7 +11,6 @@ use crate::join::state::tuple::DocumentId;
 use crate::join::state::values::TupleId;
 use crate::join::time::Queues;
 use crate::join::time::timers::{TIMER_BYTES, Task, Timer, Timers};
-use crate::join::time::watermarks::Watermarks;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use smallvec::SmallVec;
@@ -128,12 +127,6 @@ impl Watches {
         let left = std::mem::replace(&mut self.all[id].left, TupleId::MAX);
         self.ids.remove(&(left, self.all[id].awaited));
         self.pins.remove(&left);
-    }
-
-    /// The due time before which a stream set publishes nothing more. Its held timers count until a hold has ended.
-    pub(crate) fn open_from(&self, timers: &Timers, watermarks: &Watermarks, set: StreamSetId) -> Option<i64> {
-        let held = self.held.first_of(set).filter(|_| !watermarks.has_lost_hold(set));
-        timers.first_of(set).into_iter().chain(held).map(|timer| timer.due).min()
     }
 
     /// The left tuple of a watch in a bucket, where no tuple is packed.
