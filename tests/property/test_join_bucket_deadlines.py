@@ -105,10 +105,14 @@ def test_random_streams(tmp_path, count):
     for seed, made in scenarios(count):
         settings, random = join_runs.settings(made.lateness_us).joins, Random(seed)
         both, active, earlier = Both(tmp_path / str(seed), settings=settings, buckets=1 + seed % 5), {}, []
+        has_published = False
         for action in made.actions:
             if action.kind in ("register", "unregister"):
                 both.change(list((active := changed(active, action)).values()))
-            elif active and action.kind == "advance" and earlier:
+                if both.cluster.progress:
+                    # A new join starts at the hold. It may or may not get the repetition of an expired document.
+                    earlier = []
+            elif active and action.kind == "advance" and has_published:
                 both.report()  # a stream advances only when it has caught up
                 met.update(advanced=both.advance(action.time_us).total())
             elif active and action.messages:
@@ -121,7 +125,7 @@ def test_random_streams(tmp_path, count):
                 put_off = both.put_off
                 met.update(row[-2] for row in both.publish(batch).elements() if isinstance(row[-1], int))
                 assert first in (None, both.cluster.stores) or both.put_off > put_off, "a retry writes the same state"
-                earlier = [*earlier, *action.messages][-6:]
+                earlier, has_published = [*earlier, *action.messages][-6:], True
         met.update(put_off=both.put_off)
     assert min(met[name] for name in ("advanced", "absence", "total", "put_off")) > 0, met
 
