@@ -253,6 +253,32 @@ def test_a_backlog_of_files_makes_nothing_late_and_fires_nothing_early(spark, tm
     assert has_own_clocks == (joins_on == "driver" and trigger != "available_now")
 
 
+def test_the_batch_that_ends_a_listing_does_not_make_the_next_listing_late(spark, tmp_path):
+    """The second batch has the last file of the first listing, and the latest document of the second."""
+
+    def write_joined(joined, batch_id):
+        found.update(collected(joined))
+        if batch_id == 0:
+            add_files(tmp_path / "in", *second)
+
+    first, second = [[each] for each in ORDERS[:3]], [documents("order", [9], 60_000), ORDERS[3:], SHIPS]
+    add_files(tmp_path / "in", *first)
+    (oracle := Oracle(SETTINGS)).change(SUBSCRIPTIONS)
+    publish_generation(oracle.broker, tmp_path / "g")
+    found = Counter()
+    each = match_each_batch(
+        tmp_path / "g", tmp_path / "state", lambda *_: None, **COLUMNS, timestamp=sf.timestamp_micros("timestamp"),
+        write_joined=write_joined, joins=JoinSettings(grace="1 h"),
+    )  # fmt: skip
+    source = spark.readStream.schema(SCHEMA).options(maxFilesPerTrigger=2, maxCachedFiles=0)
+    query = each.attach(source.parquet(str(tmp_path / "in"))).start()
+    try:
+        query.processAllAvailable()
+    finally:
+        query.stop()
+    assert found == oracle.publish([document for batch in first + second for document in batch])
+
+
 def test_a_source_that_does_not_show_its_backlog_is_warned_of_once(spark, tmp_path, caplog):
     (oracle := Oracle(SETTINGS)).change(SUBSCRIPTIONS[2:3])
     publish_generation(oracle.broker, tmp_path / "g")

@@ -20,6 +20,7 @@ from sardonyx.compat import warn
 from sardonyx.compat.spark_progress import JOIN_COUNTS, BatchCounts, JoinProgress
 from sardonyx.errors import SettingsError
 from sardonyx.generations import Generation, pin, publish_generation
+from sardonyx.joins.output import WarningLog
 from sardonyx.spark.column import population
 from sardonyx.spark.column.functions import as_text, quoted
 from sardonyx.spark.column.population import Population, given_joins, given_limits
@@ -225,6 +226,7 @@ class JoinStream:
         self._output_bytes, self._guard = output_bytes, Checkpoint(checkpoint, joins=True, allow_state_loss=True)
         self._directory, self._checkpoint, self._limits = directory, self._guard.folder, given_limits(limits)
         self._joins = joining.BatchJoins(directory, self._checkpoint, given_joins(joins), self._limits)
+        self._warnings = WarningLog()
 
     oldest_batch = property(lambda self: join_state.oldest_batch(self._checkpoint))
     started = property(lambda self: self.oldest_batch is not None)
@@ -237,6 +239,7 @@ class JoinStream:
         index, chosen = _shipped(generation, self._limits, transient=True), selected(batch).persist()
         try:
             joined, stats = self._joins.joined(chosen, batch_id, index, _INPUTS), self._joins.stats
+            self._warnings.add(self._joins.uncertain)
             added = _of_joins(joined, generation.number, stats["repetitions"])
             results = _results(chosen, index, self._output_bytes).union(added)
             yield JoinedBatch(results, generation, JoinProgress.of(stats))

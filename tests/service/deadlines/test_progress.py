@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import time
 from dataclasses import replace
 from datetime import timedelta
 
@@ -188,6 +189,44 @@ def test_the_files_of_one_listing_do_not_make_each_other_late(past, tmp_path, mo
     past.service.stages.supervisor.runners[:] = [poller.runner]
     past.run(poller.look())
     assert (past.absent(), kinds(past)) == (["a"], [])
+
+
+def dated_folder(rig, folder):
+    folder.mkdir()
+    rig.start(broker={"joins": {"timestamps": {"shop": "/*/@at"}, "hold_timeout": "20 s"}})
+    poller = folder_poller(rig.service, "shop", folder)
+    rig.service.stages.supervisor.runners[:] = [poller.runner]
+    return poller
+
+
+def drop(path, xml, second, changed_at=1e9):
+    path.write_text(xml.format(at(second).isoformat()))
+    os.utime(path, (changed_at, changed_at))
+
+
+def test_a_file_that_is_still_being_copied_is_not_overtaken(past, tmp_path):
+    poller = dated_folder(past, folder := tmp_path / "in")
+    past.subscribe(SHIPPED.replace("depot/", "shop/"))
+    drop(folder / "a", "<ship at='{}'><order>1</order></ship>", 30)
+    drop(folder / "b", "<order at='{}'><id>1</id></order>", 0, changed_at=time.time() + 3600)
+    past.run(poller.look())
+    assert len(past.service.documents(stream="shop")) == 1
+    os.utime(folder / "b", (1e9, 1e9))
+    past.run(poller.look())
+    assert (past.absent(), kinds(past)) == (["a"], [])
+
+
+def test_the_hold_of_a_folder_with_a_lasting_fault_ends_although_files_keep_coming(past, tmp_path):
+    def step():
+        second = next(seconds)
+        drop(folder / str(second), "<payment at='{}'><card>1</card><amount>600</amount></payment>", second)
+        past.run(poller.look())
+
+    poller, seconds = dated_folder(past, folder := tmp_path / "in"), iter(range(100))
+    (folder / "broken").symlink_to("gone")
+    past.subscribe(SPENT)
+    past.idle(90, step)
+    assert (pairs(past), len(notices(past))) == ([("1", "unread_input")], 1)
 
 
 @pytest.mark.parametrize("fails", [False, True])

@@ -152,14 +152,23 @@ class FolderSource(Source):
             yield Batch()  # the folder itself has been read
         batches = self._batches(new)
         while new and (batch := await asyncio.to_thread(next, batches, None)):
-            is_in_order = batch.is_last and not (error or self._fault)
-            yield Batch(batch.messages, policy=FILES, before_commit=self._before_commit, is_in_order=is_in_order)
+            problem = (error or self._fault) if batch.is_last else None
+            is_in_order = batch.is_last and not problem and not self._has_unfinished(new)
+            yield Batch(
+                batch.messages,
+                problem=problem,
+                policy=FILES,
+                before_commit=self._before_commit,
+                is_in_order=is_in_order,
+            )
             last = await asyncio.to_thread(self._intake.last_number)
             yield Batch(marks={name: f"{mark} {last}" for name, mark in batch.marks.items()})
-        is_unfinished = not self._unfinished.keys().isdisjoint(file.name for file in new)
-        self.lag_seconds = _SETTLED_SECONDS if is_unfinished else 0
+        self.lag_seconds = _SETTLED_SECONDS if self._has_unfinished(new) else 0
         if fault := error or self._fault:
             raise SourceError(fault)
+
+    def _has_unfinished(self, files: Sequence[_File]) -> bool:
+        return not self._unfinished.keys().isdisjoint(file.name for file in files)
 
     def _files(self) -> tuple[Mapping[str, _File], str | None]:
         """All files by name, and what cannot be looked into."""

@@ -81,7 +81,7 @@ class Batch:
     console show the warnings of the latest batch, and the log has each new one. They must hold no secret."""
     is_in_order: bool = True
     """Whether the source has no unread document that is older than these by more than `lateness`, within each
-    partition. Otherwise joins wait until the source has caught up."""
+    partition. Otherwise joins wait until the source has caught up, and with a `problem` the batch is no progress."""
     caught_up_partitions: Collection[int] = ()
     """The `Source.partitions` that had no backlog left when it took this batch, although others may have."""
     produced_until: datetime | None = None

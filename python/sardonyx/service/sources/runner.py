@@ -329,12 +329,14 @@ class Runner:
         """Publish messages of a batch; returns the number of duplicates."""
         attempts, first_poll = 0, self._first_poll
         mark = None if first_poll is None or first_poll.is_over else first_poll.mark
+        # A fault may last. If such a batch counted as progress, the source's hold would never end.
+        inputs = self._inputs if batch.is_in_order or batch.problem is None else {}
         while messages:
             try:
                 async with self._workers:
                     duplicates = await self._shared.intake.publish(
                         messages, self.stream or None, batch.policy, before=batch.before_commit, decoder=self._decoder,
-                        is_polled=self.poll_seconds is not None, mark=mark, inputs=self._inputs,
+                        is_polled=self.poll_seconds is not None, mark=mark, inputs=inputs,
                         is_in_order=batch.is_in_order,
                     )  # fmt: skip
             except BusyError:

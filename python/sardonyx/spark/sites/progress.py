@@ -8,15 +8,13 @@ from __future__ import annotations
 
 import time
 from collections.abc import Mapping
-from datetime import timedelta
 
 from sardonyx.joins.progress import Backlog, Holds, InputProgress
 from sardonyx.kafka import clients
 from sardonyx.kafka.clients import LOG
 from sardonyx.routing.kafka import SiteSettings
 from sardonyx.routing.kafka.control.upstream import Upstream
-from sardonyx.routing.progress_reports import SILENT_S, LinkEnd
-from sardonyx.settings import microseconds
+from sardonyx.routing.progress_reports import LinkEnd
 from sardonyx.spark.sites.sources import Input
 
 __all__ = ["Offsets", "SiteProgress"]
@@ -34,7 +32,6 @@ class SiteProgress:
 
     def __init__(self, settings: SiteSettings, upstream: Upstream) -> None:
         self._settings, self._upstream, self._holds = settings, upstream, Holds(settings.joins)
-        self._ahead_us = microseconds(max((settings.joins.ahead_by_stream or {}).values(), default=timedelta(0)))
         self._unknown_since: dict[str, float] = {}
         self._waited_for: set[str] = set()
         """The inputs of which the operator has been told."""
@@ -58,17 +55,12 @@ class SiteProgress:
         position, found = dict(offsets) if is_cut else None, {}
         if one.neighbour is not None:
             completed = self._upstream.completed(one.neighbour, LinkEnd(one.topic_id, offsets), -1 if is_cut else 0)
-            found = {root: Backlog(_ANY_STREAM, self._allowing_ahead(us), position) for root, us in completed.items()}
+            found = {root: Backlog(_ANY_STREAM, us, position) for root, us in completed.items()}
             if len(found) == len(self._upstream.roots(one.neighbour)):
                 return found
         if is_cut and (next_us := self._upstream.next_time_us(one.neighbour, offsets)) is not None:
             found[f"{one.topic} at {one.neighbour or self._settings.site}"] = Backlog(_ANY_STREAM, next_us, position)
         return found
-
-    def _allowing_ahead(self, time_us: int | None) -> int | None:
-        """A site that is caught up reports the present time, which must not hold streams that are about the future."""
-        is_present = time_us is not None and time_us >= (time.time() - 2 * SILENT_S) * 1e6
-        return time_us + self._ahead_us if time_us is not None and is_present else time_us
 
     def _tell(self, behind: Mapping[str, Backlog], ended: set[str]) -> None:
         """Log that joins wait for an input, that its hold has `ended` just now, and that it is back."""

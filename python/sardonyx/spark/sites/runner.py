@@ -128,6 +128,11 @@ class SparkRunner:
         brokers = {"here": self._router.broker, "wanted": self._router.wanted, "population": self._population}
         self._indexes = {name: LatestIndex(one, self._home / name, settings.limits) for name, one in brokers.items()}
         self._join_settings = broker.joins
+        if broker.joins.timestamps:
+            clients.LOG.warning(
+                "%s: at a site, the time of a Kafka record outranks joins.timestamps, so joins may use other times "
+                "than the documents state. Publish documents with the header timestamp", settings.site,
+            )  # fmt: skip
         self._joins = BatchJoins(
             self._home / "population",
             self._home,

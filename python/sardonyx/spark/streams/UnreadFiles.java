@@ -33,8 +33,13 @@ public class UnreadFiles {
 
     /** Whether the source will still read a file that `last` has returned. */
     public boolean isUnread(Object source, Object file) throws Exception {
+        return !wasRead(source, file) && exists(source, (Product) file);
+    }
+
+    /** Whether the source has taken a file that `last` has returned. */
+    public boolean wasRead(Object source, Object file) throws Exception {
         Object seen = call(source, "seenFiles");
-        return isNew(isNewFile(seen), seen, (Product) file) && exists(source, (Product) file);
+        return !isNew(isNewFile(seen), seen, (Product) file);
     }
 
     private boolean exists(Object source, Product file) throws Exception {

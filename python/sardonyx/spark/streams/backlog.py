@@ -6,6 +6,7 @@ before they have seen their batch. That timestamp is only in memory, so a restar
 
 With `maxFilesPerTrigger`, a batch takes files by their modification times, which say nothing about event time. So the
 watermark stays where it is until all files of one listing are read. Files that come meanwhile belong to the next one.
+The batch that ends a listing may begin the next, so it moves the watermark only as far as the batches before it.
 """
 
 from __future__ import annotations
@@ -54,9 +55,12 @@ class Backlog:
         self.is_unknown = False
         """Whether a source may have, or has had, a backlog that holds nothing. The user has been warned."""
 
-    def progress(self, batch: DataFrame) -> list[InputProgress]:
-        """What joins are to be told before a batch. A partition or a folder may carry any stream."""
-        self._behind, has_files = [], False
+    def progress(self, batch: DataFrame, clock_us: int | None) -> list[InputProgress]:
+        """What joins are to be told before a batch. A partition or a folder may carry any stream.
+
+        `clock_us` is the largest timestamp of the earlier batches.
+        """
+        self._behind, held = [], list[int | None]()
         if is_connect(batch.sparkSession):
             self._warn(f"Spark Connect does not show how far a source has been read, {_CONSEQUENCE}. {_REMEDY}")
             return []
@@ -66,7 +70,7 @@ class Backlog:
                 if kind == "KafkaMicroBatchStream":
                     self._behind += _behind(source, end)
                 elif kind == "FileStreamSource":
-                    has_files |= self._has_unread_files(batch.sparkSession, source)
+                    held += self._held_by_files(batch.sparkSession, source, clock_us)
                 else:
                     self._warn(f"{kind} limits its batches and does not show what it leaves, {_CONSEQUENCE}. {_REMEDY}")
         except (Py4JError, KeyError) as error:  # Spark has no public API for it
@@ -77,21 +81,20 @@ class Backlog:
                 f"Kafka has a backlog, but the stream lacks the columns topic and partition, {_CONSEQUENCE}. Keep "
                 "these columns, or remove the option maxOffsetsPerTrigger"
             )
-        if has_files or not all(each in self._read_up_to for each in self._behind):
-            return [InputProgress(None, None)]
-        return [InputProgress(None, min(self._read_up_to[each] for each in self._behind))] if self._behind else []
+        held += map(self._read_up_to.get, self._behind)
+        known = [each for each in held if each is not None]
+        return [InputProgress(None, min(known) if len(known) == len(held) else None)] if held else []
 
-    def _has_unread_files(self, spark: SparkSession, source: Any) -> bool:
-        """Whether the batch leaves files of the source's current listing unread."""
+    def _held_by_files(self, spark: SparkSession, source: Any, clock_us: int | None) -> list[int | None]:
+        """How far the source has been read, if the batch leaves files unread. None keeps the watermark where it is."""
         files = compiled(spark.sparkContext, __package__, "UnreadFiles")
         key = source.hashCode()
-        if (last := self._last_files.pop(key, None)) is None:
-            last = files.last(source)
-        elif not files.isUnread(source, last):
-            return False
-        if last is not None:
-            self._last_files[key] = last
-        return last is not None
+        if (former := self._last_files.get(key)) is not None and files.isUnread(source, former):
+            return [None]
+        self._last_files[key] = files.last(source)
+        if self._last_files[key] is None:
+            return []
+        return [clock_us if former is not None and files.wasRead(source, former) else None]
 
     def note(self, documents: DataFrame, index: ShippedIndex, columns: tuple[str | Column | None, ...]) -> None:
         """After `progress` for the same cached batch: find out how far the partitions that are behind have been read.

@@ -331,7 +331,9 @@ class EachBatch:
         try:
             documents, joined, backlog = batch, None, self._backlog if generation.joins else None
             if backlog is not None:
-                timing = timing._replace(progress=backlog.progress(batch))
+                times = {} if joins is None else joins.times or {}
+                clocks = [own for own, _ in times.values() if own is not None]
+                timing = timing._replace(progress=backlog.progress(batch, max(clocks, default=None)))
                 if backlog.is_unknown:  # a stream set without documents may have them in that backlog
                     timing = timing._replace(has_clock=False, advances=timing.advances if is_tick else ())
             if isinstance(joins, BucketJoins):

@@ -96,7 +96,7 @@ class ProgressReporter:
     def __init__(self, spark: SparkSession, settings: PipelineSettings, logs: SparkLogs) -> None:
         """Call it before the stream starts."""
         self._jvm: Any = spark._jvm
-        self._options, self._caught_up = settings.sink.options, CaughtUp(settings, logs)
+        self._options, self._caught_up, self._logs = settings.sink.options, CaughtUp(settings, logs), logs
         self._topic, self._is_kafka = str(self._options["topic"]), settings.source.format == "kafka"
         self._interval = None if isinstance(settings.trigger, str) else max(settings.trigger, _IDLE_SECONDS)
         self._producer = hashlib.blake2b(logs.folder.uri.encode(), digest_size=8).hexdigest()
@@ -105,6 +105,7 @@ class ProgressReporter:
         self._seen: str | None = None
         """The timestamp of the last progress."""
         self._warned: set[str] = set()
+        self._is_announced = False
 
     def announce(self) -> None:
         """Before the first record is written: let the service know that it has to wait for reports."""
@@ -112,15 +113,17 @@ class ProgressReporter:
 
     def follow(self, query: StreamingQuery) -> None:
         """Report what a running stream has completed. Call it about once a second."""
-        if self._interval is not None and (progress := _last_progress(query)) and progress["timestamp"] != self._seen:
+        if (progress := _last_progress(query)) and progress["timestamp"] != self._seen:
             self._seen = progress["timestamp"]
-            if (until := self._caught_up.at(progress)) is not None:
+            until = None if self._interval is None else self._caught_up.at(progress)
+            if until is not None or not self._is_announced:  # the batch may have created the topic
                 self._report(until)
 
     def finish(self, query: StreamingQuery) -> None:
         """After a stream has ended without an error. With `available_now`, it has all that was there at its start."""
         sources = (_last_progress(query) or {}).get("sources", ()) if self._is_kafka else ()
         was_stopped = any(not has_reached(each["endOffset"], each["latestOffset"] or {}) for each in sources)
+        was_stopped |= self._logs.last_planned() > self._logs.last_committed()
         if self._interval is None and not was_stopped:
             self._report(self._started_at)
 
@@ -133,6 +136,7 @@ class ProgressReporter:
         group = group_of(self._topic)
         try:
             self._commit(group, until)
+            self._is_announced = True
         except (Py4JError, TypeError) as error:  # a TypeError if the platform has renamed Kafka's classes
             cause = str(getattr(error, "java_exception", error)).splitlines()[0]
             if until is not None:  # the first batch may create the topic
