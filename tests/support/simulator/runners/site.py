@@ -20,6 +20,8 @@ from tests.support.simulator.runners.protocol import Runner
 
 _REMOTE_INPUT = "depot"
 _SETTLING_SECONDS = 3
+_LOOK_SECONDS = 1.5
+"""Each look starts clients of Kafka, which would otherwise take more time than the site."""
 _LONG_OUTAGE_SECONDS = 15
 """Long enough for a tick after the hold has ended."""
 
@@ -51,9 +53,11 @@ class SiteRunner(Runner):
             return sites.settings["there" if name == _REMOTE_INPUT else "here"].topic("documents"), names.index(name)
 
         def is_routed(site):
+            time.sleep(_LOOK_SECONDS)
             return status(sites.settings[site]).waiting == 0
 
         def is_complete():
+            time.sleep(_LOOK_SECONDS)
             notified = [(name, document) for document, name in sites.heard("here")]
             return records.is_complete(scenario, notified, _dead_letters(sites))
 
