@@ -314,8 +314,9 @@ class JoinSettings(Settings, OldJoinSettings, frozen=True):
 
     lateness: Duration = _setting(
         timedelta(0),
-        "Allowed lateness: how far a document's timestamp may be behind the largest one so far. A later document "
-        "joins nothing, and becomes a dead letter. A larger value keeps the state longer.",
+        "Allowed lateness: how far a document's timestamp may be behind the largest one of the streams that a join "
+        "reads. A document that is further behind misses that join, and becomes a dead letter. A larger value keeps "
+        "the state longer.",
     )
     grace: Duration = _setting(
         timedelta(seconds=10),
@@ -326,8 +327,8 @@ class JoinSettings(Settings, OldJoinSettings, frozen=True):
     hold_timeout: Duration = _setting(
         timedelta(minutes=5),
         "How long an input that is behind and makes no progress, such as a failing source, holds back the watermark of "
-        "its streams. Then time passes without it, and what fires past it is marked as uncertain. The service's "
-        "absences wait for a failing source however long it fails.",
+        "its streams. Then time passes without it, and what fires past it is marked as uncertain. In the service "
+        "and at sites, absences wait for an input that may have their replies, however long it fails.",
     )
     ahead: Duration = _setting(
         timedelta(hours=1),

@@ -15,8 +15,8 @@ from sardonyx.errors import SettingsError
 from sardonyx.kafka import clients
 from sardonyx.routing.kafka.admin import status
 from sardonyx.routing.kafka.control.announcements import Announcement
-from sardonyx.routing.kafka.data.ledger import Ledger
 from sardonyx.routing.kafka.data.outbox import Outbox
+from sardonyx.routing.kafka.ledger import Ledger
 from sardonyx.routing.kafka.progress import Progress
 from sardonyx.routing.kafka.topics import require_topics
 from tests.routing.kafka_sites import Sites, until

@@ -30,7 +30,7 @@ MOVED = {
     "routing.kafka.dispatcher": "routing.kafka.data.dispatcher",
     "routing.kafka.following": "routing.kafka.control.following",
     "routing.kafka.hosts": "routing.kafka.admin.hosts",
-    "routing.kafka.ledger": "routing.kafka.data.ledger",
+    "routing.kafka.data.ledger": "routing.kafka.ledger",
     "routing.kafka.links": "routing.kafka.data.links",
     "routing.kafka.membership": "kafka.loop",
     "routing.kafka.metrics": "routing.kafka.admin.metrics",

@@ -11,8 +11,8 @@ from sardonyx.kafka.clients import LOG
 from sardonyx.routing.kafka.control.plane import Control
 from sardonyx.routing.kafka.control.subscriptions import held_by_router
 from sardonyx.routing.kafka.data.dispatcher import Dispatcher
-from sardonyx.routing.kafka.data.ledger import committed_progress
 from sardonyx.routing.kafka.data.routing_stage import RoutingStage
+from sardonyx.routing.kafka.ledger import committed_progress
 from sardonyx.routing.kafka.progress import Progress
 from sardonyx.routing.kafka.settings import SiteSettings
 from sardonyx.routing.kafka.topics import require_topics

@@ -38,8 +38,8 @@ from sardonyx.routing.kafka.control.plane import Control
 from sardonyx.routing.kafka.control.subscriptions import held_by_router
 from sardonyx.routing.kafka.control.upstream import Upstream
 from sardonyx.routing.kafka.data.dispatcher import Dispatcher
-from sardonyx.routing.kafka.data.ledger import Ledger, committed_progress, document_offsets
 from sardonyx.routing.kafka.data.outbox import Outbox
+from sardonyx.routing.kafka.ledger import Ledger, committed_progress, document_offsets
 from sardonyx.routing.kafka.progress import Progress
 from sardonyx.routing.kafka.topics import require_topics
 from sardonyx.routing.records import notification, refusal

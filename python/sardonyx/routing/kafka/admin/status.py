@@ -12,7 +12,7 @@ from sardonyx.routing.kafka.admin import shard_status
 from sardonyx.routing.kafka.admin.propagation import Propagation, registrations_end
 from sardonyx.routing.kafka.admin.state import SHORT_S, interests, link_tables, registered, silence_s, stale_sites
 from sardonyx.routing.kafka.control.tables import InterestsTopic
-from sardonyx.routing.kafka.data.ledger import Ledger
+from sardonyx.routing.kafka.ledger import Ledger
 from sardonyx.routing.kafka.progress import Progress
 from sardonyx.routing.kafka.settings import SiteSettings
 

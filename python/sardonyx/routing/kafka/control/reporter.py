@@ -18,7 +18,7 @@ from sardonyx.routing.kafka.catalog import Catalog
 from sardonyx.routing.kafka.control.announcements import state_key
 from sardonyx.routing.kafka.control.following import POLL_S
 from sardonyx.routing.kafka.control.upstream import Upstream
-from sardonyx.routing.kafka.data.ledger import Ledger
+from sardonyx.routing.kafka.ledger import Ledger
 from sardonyx.routing.kafka.settings import SiteSettings
 from sardonyx.routing.progress_reports import INTERVAL_S, Completed, LinkEnd, LinkReports, ProgressReport, report_name
 

@@ -19,9 +19,9 @@ from sardonyx.kafka.records import Received
 from sardonyx.routing.kafka.catalog import Catalog, TopicWatch, recreated_error
 from sardonyx.routing.kafka.control.plane import Control
 from sardonyx.routing.kafka.data.dispatcher import Dispatcher
-from sardonyx.routing.kafka.data.ledger import Ledger, document_offsets
 from sardonyx.routing.kafka.data.links import Link
 from sardonyx.routing.kafka.data.outbox import Outbox, route, weight
+from sardonyx.routing.kafka.ledger import Ledger, document_offsets
 from sardonyx.routing.kafka.progress import Progress
 from sardonyx.routing.kafka.settings import SiteSettings
 from sardonyx.routing.router import Router
