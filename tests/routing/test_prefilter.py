@@ -24,6 +24,7 @@ import yaml
 from confluent_kafka import Producer
 
 from sardonyx.cli import codes
+from sardonyx.kafka.completion import Completion, group_of
 from tests.routing.kafka_sites import FAST_JAVA, STARTED
 from tests.service.process import Process, serving
 from tests.support.databases import postgresql_in_use, sql
@@ -296,6 +297,8 @@ def test_absences_wait_for_a_stopped_prefilter(pair: Pair) -> None:
     until(absent, "the absence")
     assert absent() == ["o0"]
     assert "cannot report" not in pair.errors()
+    stored = pair.admin.offsets(group_of(pair.wanted))[pair.wanted, 0]
+    assert Completion.of(*stored).interval_seconds == 10
 
 
 @pytest.mark.soak

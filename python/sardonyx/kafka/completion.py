@@ -48,7 +48,7 @@ class Completion(NamedTuple):
     def of(cls, offset: int, metadata: str | None) -> Completion | None:
         """From a committed offset; None if that is no report."""
         try:
-            said = json.loads(metadata or "")
+            said = json.loads((metadata or "").removesuffix("\0"))
             until = None if said["until_us"] is None else from_microseconds(int(said["until_us"]))
             return cls(offset, until, float(said["interval_seconds"]), str(said["producer"]))
         except (ValueError, LookupError, TypeError, OverflowError, RecursionError):

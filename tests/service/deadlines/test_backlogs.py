@@ -43,6 +43,7 @@ def test_requests_that_waited_in_a_queue_get_their_absences_also_through_further
     rig.publish(ship(1, 130), ship(2, 171), ship(8, 3600))
     shop.is_up = False
     rig.idle(1000, shop.poll)
+    rig.publish(ship(9, 3600))  # the hold has ended, so this moves the watermark
     shop.is_up, shop.waiting = True, [order(1, 100), order(2, 110), order(3, 120), order(4, 130)]
     shop.poll()
     assert pending(rig) == ["o2", "o3", "o4"]

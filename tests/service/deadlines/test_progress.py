@@ -11,7 +11,7 @@ import pytest
 from sardonyx import Document
 from sardonyx.joins.idle import Idle
 from sardonyx.service.contracts.messages import Message
-from sardonyx.service.contracts.sources import Batch, Source
+from sardonyx.service.contracts.sources import Batch, Source, SourceError
 from sardonyx.service.delivery import timed
 from sardonyx.service.publishing.frontiers import ClockHistory
 from sardonyx.store import join_advances
@@ -117,6 +117,22 @@ def test_a_pair_of_next_that_fires_past_a_failing_source_is_uncertain(past):
     past.idle(36, depot.poll)
     past.publish(order(1), ship(1, 5))
     assert pairs(past) == [("s1", "unread_input")]
+
+
+def test_a_source_holds_again_from_the_first_document_of_its_backlog(past):
+    class Unsorted(Feed):
+        async def batches(self):
+            for each in (ship(1, 30), order(1)) if self.is_up else ():
+                yield Batch([replace(each, stream="depot")], is_in_order=False)
+            raise SourceError("it is down")
+
+    start(past, depot := Unsorted(past, "depot"), broker={"joins": {"hold_timeout": "20 s"}})
+    past.subscribe(SHIPPED.replace("shop/", "depot/"))
+    depot.is_up = False
+    past.idle(45, depot.poll)
+    depot.is_up = True
+    depot.poll()
+    assert (past.absent(), kinds(past)) == (["s1"], [])
 
 
 def test_a_slow_poll_is_no_stall_and_a_source_that_no_join_reads_gives_no_notice(past):

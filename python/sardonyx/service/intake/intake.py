@@ -236,19 +236,25 @@ class Intake:
                     new = await asyncio.to_thread(mark, new)
                 if before is not None:
                     await asyncio.to_thread(before, new)
+                self._note_reading(inputs[key] for key in inputs.keys() & {each.partition for each in some})
                 published = await self.accept(new, read)
                 self._log_refusals((each.document_id, each.stream, each.refused) for each in published if each.refused)
                 if results is not None:
                     results += published
                 duplicates -= len(new)
-                for partition in inputs.keys() & {each.partition for each in some}:
-                    inputs[partition].position += 1
             for own, time_us in read.largest_us.items():
                 own.largest_us = time_us
         if refused := [_refused(message, stream, letter, source) for message, letter in faulty]:
             await asyncio.to_thread(sources.quarantine_all, self._store, refused)
             self._log_refusals((document.document_id, document.stream, letter) for document, letter, _ in refused)
         return duplicates
+
+    def _note_reading(self, inputs: Iterable[Input]) -> None:
+        """An input whose hold has ended holds again from the first documents of its backlog on."""
+        for each in inputs:
+            each.position += 1
+            if self._publishing.timekeeper.has_ended(each):
+                self.note_new_inputs()
 
     def _progress(self, brought: Sequence[_Brought], inputs: Mapping[int | None, Input]) -> Read:
         """A timestamp in the future moves no watermark past the present, and none at all if joins refuse it."""

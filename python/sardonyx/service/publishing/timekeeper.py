@@ -16,7 +16,7 @@ from sardonyx.service.publishing.bypassed import Bypassed
 from sardonyx.service.publishing.deadlines import Deadlines, Due
 from sardonyx.service.publishing.frontiers import ClockHistory, Frontiers
 from sardonyx.service.publishing.inputs import Arrivals, InputReports
-from sardonyx.service.publishing.outages import Outages, Progress, seen_by
+from sardonyx.service.publishing.outages import Input, Outages, Progress, seen_by
 from sardonyx.service.publishing.pauses import Pauses
 from sardonyx.settings import JoinSettings, microseconds
 from sardonyx.store import Store, uptime
@@ -156,6 +156,10 @@ class Timekeeper:
     def has_inputs(self) -> bool:
         """Whether `progress_for` may have anything to report."""
         return not self._inputs.is_empty
+
+    def has_ended(self, source: Input) -> bool:
+        """Whether an input has lost its hold. Thread-safe."""
+        return self._inputs.has_ended(source)
 
     def progress_for(self, owner: str, arrivals: Arrivals, until_us: int | None = None) -> list[InputProgress]:
         """The report for an owner's joins before some documents, after `catch_up`, or before an advance to a time."""

@@ -139,7 +139,7 @@ class ProgressReporter:
             self._is_announced = True
         except (Py4JError, TypeError) as error:  # a TypeError if the platform has renamed Kafka's classes
             cause = str(getattr(error, "java_exception", error)).splitlines()[0]
-            if until is not None:  # the first batch may create the topic
+            if until is not None or "UnknownTopic" not in cause:  # the first batch may create the topic
                 self._warn(
                     f"cannot report progress to the service ({cause}), whose joins may then take a backlog or a stop "
                     f"of the prefilter for silence. That needs the ACL Read on the sink's topic and the group {group}"
@@ -166,7 +166,8 @@ class ProgressReporter:
         report = Completion(
             latest.partitionResult(partition).get().offset(), until, self._interval or 0, self._producer
         )
-        place = kafka.clients.consumer.OffsetAndMetadata(report.offset, report.metadata())
+        # confluent-kafka writes a NUL after the metadata, and without one reads on into unrelated memory.
+        place = kafka.clients.consumer.OffsetAndMetadata(report.offset, f"{report.metadata()}\0")
         self._admin.alterConsumerGroupOffsets(group, {partition: place}).all().get()
 
     def _warn(self, message: str) -> None:
