@@ -6,6 +6,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from sardonyx import Document, Subscription
+from sardonyx.service import maintenance
 from sardonyx.service.accounts import tenants
 from sardonyx.store.scope import Tenant
 from tests.service.clock import SimulatedClock
@@ -91,8 +92,18 @@ class Rig:
 
 
 @pytest.fixture
-def rig(tmp_path, request):
-    """Not started. On SQLite, unless the test is marked `on_both`."""
+def rig(tmp_path, request, monkeypatch):
+    """Not started. On SQLite, unless the test is marked `on_both`.
+
+    Deadlines fire only when the test says so: the service's own look, once a real second, would come at any step.
+    """
+
+    async def every(seconds, name, work, **options):
+        if name != "firing deadlines":
+            await repeat(seconds, name, work, **options)
+
+    repeat = maintenance._every
+    monkeypatch.setattr(maintenance, "_every", every)
     store = request.getfixturevalue("database") if getattr(request, "param", None) == "postgresql" else None
     with asyncio.Runner() as runner:
         made = Rig(tmp_path, store, runner)
