@@ -170,8 +170,10 @@ def test_other_joins_are_unaffected(count: int) -> None:
         told = [Counter({one: n for one, n in each.items() if not one[0].startswith("new")}) for each in mixed.told]
         assert list(filter(None, told)) == list(filter(None, alone.told)), seed
         assert set(alone.ids) <= set(mixed.ids), seed
-        # A document may also be late for a new join.
-        assert Counter(chain(*alone.late)) <= Counter(chain(*mixed.late)), seed
+        # A document may also be late for a new join. A slower join keeps ids for longer, so a repetition that would
+        # be late is then known as a repetition.
+        not_late = Counter(chain(*alone.late)) - Counter(chain(*mixed.late))
+        assert not_late.total() <= max(sum(mixed.repetitions) - sum(alone.repetitions), 0), seed
         compared += bool(alone.ids) and len(mixed.ids) > len(alone.ids)
     assert compared > count // 5
 
