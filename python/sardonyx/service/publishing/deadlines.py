@@ -63,9 +63,12 @@ class Deadlines:
     def _memory(self, owner: str) -> JoinMemory:
         return self._tenant_joins if owner else self._joins
 
+    def _owners(self) -> tuple[str, ...]:
+        return (*self._joins.owners(), *self._tenant_joins.owners())
+
     def engines(self) -> Iterator[tuple[str, JoinEngine]]:
         """The owners that have any join, each with its engine. Thread-safe."""
-        for owner in (*self._joins.owners(), *self._tenant_joins.owners()):
+        for owner in self._owners():
             if (engine := self.engine(owner)) is not None:
                 yield owner, engine
 
@@ -87,7 +90,7 @@ class Deadlines:
 
     def brokers(self) -> Iterator[tuple[str, Broker]]:
         """The owners that have a join which needs time to pass, each with its broker. Thread-safe."""
-        for owner in (*self._joins.owners(), *self._tenant_joins.owners()):
+        for owner in self._owners():
             if (broker := self.broker(owner)) is not None:
                 yield owner, broker
 
@@ -120,7 +123,7 @@ class Deadlines:
         """By position, the owners for whose joins a document has a witness. No state changes. Thread-safe."""
         found: dict[int, set[str]] = {}
         documents = [Document(it.document_id, as_bytes(it.payload), it.stream, it.timestamp) for it in documents]
-        for owner in (*self._joins.owners(), *self._tenant_joins.owners()):
+        for owner in self._owners():
             broker, streams = self._memory(owner).broker(owner), self.readable(owner)
             positions = [at for at, each in enumerate(documents) if streams is None or each.stream in streams]
             if broker is not None and positions:
