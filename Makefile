@@ -39,7 +39,9 @@ GROUPED := --dist loadgroup --no-loadscope-reorder
 RECORDED = --durations 15 --junit-xml $(REPORTS)/$@.xml --override-ini junit_family=xunit1
 # The JVMs of tests end before the optimising compiler pays off, and would spend most of their time loading classes.
 # Without that compiler the JVM would keep only 48 MB of compiled code, and Spark needs more.
-SHORT_JVM := -XX:TieredStopAtLevel=1 -XX:ReservedCodeCacheSize=512m -XX:+UseSerialGC -XX:MetaspaceSize=256m -Xlog:cds*=off
+# A busy machine may take longer than Spark's 15 seconds to fetch a result.
+SHORT_JVM := -XX:TieredStopAtLevel=1 -XX:ReservedCodeCacheSize=512m -XX:+UseSerialGC -XX:MetaspaceSize=256m -Xlog:cds*=off \
+	-Dspark.python.authenticate.socketTimeout=120s
 SPARK_CLASSES := $(VENV)/spark-classes.jsa
 SPARK_WORKERS ?= $(shell echo $$(( $$(nproc) < 4 ? 1 : 2 )))
 

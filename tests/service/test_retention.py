@@ -64,6 +64,22 @@ def test_a_start_spares_what_is_undelivered_until_room_is_short(tmp_path, monkey
     asyncio.run(test())
 
 
+def test_a_start_deletes_only_what_had_expired_by_then(tmp_path):
+    async def test():
+        service = make(tmp_path, clock := SimulatedClock(), streams={"s": {"keep_days": 1}, "t": {"keep_days": 3}})
+        await service.publish_many([Document(stream, "<a/>", stream) for stream in "st"])
+        clock.move(timedelta(days=2))
+        await service.start()
+        try:
+            clock.move(timedelta(days=2))
+            await soon(lambda: len(service.documents()) < 2 and not service._maintenance._deleting.locked())
+            assert [each.document_id for each in service.documents()] == ["t"]
+        finally:
+            await service.close()
+
+    asyncio.run(test())
+
+
 @pytest.mark.soak
 @pytest.mark.parametrize("left_bytes", [0, 50 * 2**20])
 def test_a_full_file_system_recovers(tmp_path, repository, left_bytes):

@@ -6,6 +6,7 @@ import asyncio
 import logging
 import time
 from collections.abc import Awaitable, Callable
+from datetime import datetime
 from functools import partial
 
 from sardonyx.service.contracts.backoff import Backoff
@@ -35,10 +36,13 @@ class Maintenance:
         self._counting = asyncio.Lock()
         self._was_stuck = False
         self._deleting = asyncio.Lock()
-        self._has_started, self._not_before = False, 0.0
+        self._not_before = 0.0
+        self._started_at: datetime | None = None
+        """The service's start, until retention has run for that time."""
 
-    async def run(self, keep_claim: Callable[[], Awaitable[None]]) -> None:
+    async def run(self, started_at: datetime, keep_claim: Callable[[], Awaitable[None]]) -> None:
         """Repeat each job at its interval, until this is cancelled."""
+        self._started_at = started_at
         await asyncio.gather(
             # Retried often: after an outage the stall must end before a standby tries the lock.
             _every(0.2, "writing queued notifications", self.write_batches, longest_pause=1),
@@ -100,7 +104,7 @@ class Maintenance:
 
     async def tidy(self) -> None:
         """Delete what is too old, look for unusual silence, and save the index."""
-        await self._delete_old()
+        await self._delete_old(self._stages.clock.now())
         await self.watch(learnt=True)
         await asyncio.to_thread(self._publishing.save)
         self._stages.tenants.strikes.expire()
@@ -109,27 +113,27 @@ class Maintenance:
         """Run retention ahead of its interval: at the start, and while room is short."""
         if self._stages.is_displaced:
             return
-        if not self._has_started:
-            self._has_started = True
+        if (started_at := self._started_at) is not None:
+            self._started_at = None
             # What has expired while the service was down gets the time until the next run to be delivered.
-            await self._delete_old(keeps_undelivered=True)
+            await self._delete_old(started_at, is_start=True)
         if time.monotonic() >= self._not_before and await asyncio.to_thread(self._is_room_short):
-            await self._delete_old()
+            await self._delete_old(self._stages.clock.now())
             self._not_before = time.monotonic() + _SHORT_SECONDS
 
     def _is_room_short(self) -> bool:
         free = self._publishing.free_bytes()
         return free < _SHORT_BYTES and free + self._store.reusable_bytes() < _SHORT_BYTES
 
-    async def _delete_old(self, *, keeps_undelivered: bool = False) -> None:
+    async def _delete_old(self, now: datetime, *, is_start: bool = False) -> None:
         stages = self._stages
         gaps: dict[str, int] = {}
         try:
             async with self._deleting:
                 up_to, keep_days = await asyncio.to_thread(self._deletable), self._publishing.population.keep_days
                 await asyncio.to_thread(
-                    retention.delete_old, self._store, keep_days, stages.clock.now(), gaps, up_to,
-                    keeps_undelivered=keeps_undelivered, is_disk_full=self._publishing.free_bytes() < _SHORT_BYTES,
+                    retention.delete_old, self._store, keep_days, now, gaps, up_to,
+                    is_start=is_start, is_disk_full=self._publishing.free_bytes() < _SHORT_BYTES,
                 )  # fmt: skip
         finally:
             for name in gaps:

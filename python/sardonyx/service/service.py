@@ -105,7 +105,8 @@ class Service(Account, OldService):
         await self.delivery.start()
         assert stages.claim is not None
         stages.claim.yield_while(self.log.stalls.reason)
-        self._tasks = [asyncio.create_task(work) for work in (self.log.run(), self._maintenance.run(self.keep_claim))]
+        maintaining = self._maintenance.run(stages.clock.now(), self.keep_claim)
+        self._tasks = [asyncio.create_task(work) for work in (self.log.run(), maintaining)]
 
     async def close(self) -> None:
         """Finish what is being written, and save the index for the next start."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import contextlib
+import secrets
 import socket
 import subprocess
 import threading
@@ -60,11 +61,15 @@ def _jars() -> Path:
 
 
 def free_port() -> int:
-    """A port that nobody listens on."""
-    with socket.socket() as one:
-        one.bind(("127.0.0.1", 0))
-        port: int = one.getsockname()[1]
-        return port
+    """A port that nobody listens on, below the ephemeral range.
+
+    Clients retry the port of a stopped server. An ephemeral port may by then be that of a Spark result, whose server
+    accepts only one connection.
+    """
+    while True:
+        with socket.socket() as one, contextlib.suppress(OSError):
+            one.bind(("127.0.0.1", port := 12_000 + secrets.randbelow(20_000)))
+            return port
 
 
 class Line:

@@ -63,22 +63,23 @@ def delete_old(
     gaps: dict[str, int],
     up_to: int | None = None,
     *,
-    keeps_undelivered: bool = False,
+    is_start: bool = False,
     is_disk_full: bool = False,
 ) -> None:
     """Delete documents that are older than their stream keeps them, with their notifications.
 
     Streams that `keep_days` does not name keep everything: the store may have been there before the service.
     Adds to `gaps` the endpoints that had not received some of these, each with the number of the last one; those are
-    there also after an error. Documents after the number `up_to` stay. With `keeps_undelivered`, so does whatever has a
-    notification that no endpoint has received. If the disk is full, deleted content is not overwritten with zeros.
+    there also after an error. Documents after the number `up_to` stay. With `is_start`, so does whatever has a
+    notification that no endpoint has received, and so do the keys of `once_per`, which all have to be read.
+    If the disk is full, deleted content is not overwritten with zeros.
     """
     batches = _Batches(store, gaps, is_disk_full)
     stream: str | None = _next_stream(store, None)
     while stream is not None:
         days = keep_days.get(stream, _KEPT_DAYS.get(stream.removeprefix(prefix_in(stream))))
         while days is not None and (
-            numbers := _old_documents(store, stream, now, days, batches.rows, up_to, keeps_undelivered)
+            numbers := _old_documents(store, stream, now, days, batches.rows, up_to, is_start)
         ):
             _delete_documents(batches, numbers)
             batches.keep_pace()
@@ -87,12 +88,12 @@ def delete_old(
         while _delete_first(batches, moment, now, days):
             pass
     month_ago, derived = now - timedelta(days=30), tables.derived_document.c
-    if not keeps_undelivered:
+    if not is_start:
         # What joins have made belongs to no document.
         batches.delete_all(_told.number, _told.document.is_(None) & (_told.notified_at < month_ago), _drop_notified)
         batches.delete_all(derived.document_id, derived.document.is_(None) & (derived.made_at < month_ago))
+        once.delete_expired(store, now)
     join_advances.delete_old(store, month_ago)
-    once.delete_expired(store, now)
 
 
 class _Batches:
