@@ -2,11 +2,12 @@
 http-api.md, service-settings.md, the table of fields in subscriptions.md, and the plot of the benchmarks.
 
 python docs/generate.py            write them
-python docs/generate.py --check    say which are out of date, and fail if any is
+python docs/generate.py --check    show what is out of date, and fail if anything is
 """
 
 import asyncio
 import dataclasses
+import difflib
 import html
 import inspect
 import json
@@ -487,20 +488,18 @@ PAGES = {
 }
 
 
-def outdated() -> list[str]:
-    """The pages that differ from what the code says."""
-    return [
-        name
-        for name, page in PAGES.items()
-        if not (HERE / name).exists() or (HERE / name).read_text(encoding="utf-8") != page()
-    ]
+def differences() -> Iterator[str]:
+    """The lines of a diff from the pages to what the code says."""
+    for name, page in PAGES.items():
+        written = (HERE / name).read_text(encoding="utf-8") if (HERE / name).exists() else ""
+        yield from difflib.unified_diff(written.split("\n"), page().split("\n"), name, name, lineterm="")
 
 
 def main() -> None:
     """Write the pages, or check them."""
     if "--check" in sys.argv[1:]:
-        if names := outdated():
-            sys.exit(f"out of date: {', '.join(names)}; run `make docs`")
+        if lines := list(differences()):
+            sys.exit("\n".join([*lines, "out of date; run `make docs`"]))
         return
     for name, page in PAGES.items():
         (HERE / name).write_text(page(), encoding="utf-8")

@@ -19,7 +19,9 @@ def test_the_command_of_the_container(repository: Path) -> None:
     program, command, *options = json.loads(found[1])
     assert program == "sardonyx"
     serve = main.commands[command]
-    given, others, _ = serve.make_parser(click.Context(serve)).parse_args(options)
+    # A command keeps the flags for help of its first context.
+    context = click.Context(serve, **main.context_settings)
+    given, others, _ = serve.make_parser(context).parse_args(options)
     assert len(given) == 2
     assert not others
 

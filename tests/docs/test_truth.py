@@ -3,6 +3,7 @@
 import importlib.util
 import re
 import subprocess
+import sys
 import tomllib
 from itertools import chain
 from pathlib import Path
@@ -96,9 +97,11 @@ def test_install_commands_name_a_path_and_extras_that_exist(repository: Path) ->
     assert set(listed) == extras - {"bench", "dev", "docs"}
 
 
-def test_generated_pages_are_fresh(generate: ModuleType) -> None:
-    for name, page in generate.PAGES.items():
-        assert (generate.HERE / name).read_text(encoding="utf-8") == page(), f"{name}: run `make docs`"
+def test_generated_pages_are_fresh(repository: Path) -> None:
+    """In a process of its own, like `make docs`: other tests leave traces in the commands and classes."""
+    command = [sys.executable, repository / "docs" / "generate.py", "--check"]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stderr
 
 
 def test_every_command_and_setting_is_documented(generate: ModuleType, repository: Path) -> None:
