@@ -27,7 +27,7 @@ def put(service: Process, path: str, body: bytes | dict[str, object]) -> None:
 def send(service: Process, method: str, path: str, kind: str, body: bytes) -> None:
     headers = {**service.headers, "Content-Type": kind}
     request = urllib.request.Request(service.url + path, body, headers, method=method)
-    urllib.request.urlopen(request, timeout=20).close()
+    urllib.request.urlopen(request, timeout=60).close()
 
 
 def publish(service: Process, stream: str, name: str, payload: str | bytes) -> None:

@@ -13,6 +13,7 @@ from sardonyx.service.operations.backup import restore
 from tests.releases.archives import extract
 from tests.releases.writers import outages, tenants
 from tests.releases.writers.service import resume, settings_of
+from tests.service.conftest import stop_jobs
 
 FIXTURES = Path(__file__).with_name("fixtures")
 FIXTURE = FIXTURES / "f61aa92" / "service"
@@ -73,8 +74,9 @@ def test_tenants_and_channels_continue(release, data, tmp_path):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("copy", outages.COPIES)
-def test_deadlines_that_wait_for_sources_fire_as_in_the_release(copy, tmp_path, caplog):
+def test_deadlines_that_wait_for_sources_fire_as_in_the_release(copy, tmp_path, caplog, monkeypatch):
     """The operator's and a tenant's, with their ids, postponed times and outages; also totals and a held digest."""
+    stop_jobs(monkeypatch, "firing deadlines")
     extract(OUTAGES / "service.tar.xz", tmp_path)
     found = asyncio.run(outages.resume(tmp_path, copy))
     expected = json.loads((OUTAGES / "expected.json").read_text())

@@ -15,7 +15,7 @@ import pytest
 import sqlalchemy as sa
 from fastapi.testclient import TestClient
 
-from sardonyx.service import Service, ServiceSettings, create_app
+from sardonyx.service import Service, ServiceSettings, create_app, maintenance
 from sardonyx.service.operations.server import Server
 from tests.service.clock import SimulatedClock
 from tests.support.databases import sqlite_in_use
@@ -28,6 +28,17 @@ Open = Callable[..., AbstractAsyncContextManager[Service]]
 def make(folder: Path, clock: SimulatedClock | None = None, **settings: Any) -> Service:
     """A service that is not started; its endpoints may be on this machine."""
     return Service(ServiceSettings(**{"data": folder / "data", "allowed_networks": LOOPBACK, **settings}), clock)
+
+
+def stop_jobs(monkeypatch: pytest.MonkeyPatch, *names: str) -> None:
+    """Services that start from now on leave these periodic jobs to the test: by real time, they come at any step."""
+    repeat = maintenance._every
+
+    async def every(seconds: float, name: str, work: Any, **options: Any) -> None:
+        if name not in names:
+            await repeat(seconds, name, work, **options)
+
+    monkeypatch.setattr(maintenance, "_every", every)
 
 
 @pytest.fixture

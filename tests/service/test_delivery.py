@@ -17,7 +17,7 @@ from sardonyx.service import Service
 from sardonyx.service.accounts import endpoints
 from sardonyx.store import Delivery
 from tests.service.clock import SimulatedClock
-from tests.service.conftest import Open, listening, soon
+from tests.service.conftest import Open, listening, soon, stop_jobs
 from tests.service.receiver import Behave, Receiver, answers, receiving
 from tests.support.servers.closing import stream_server
 
@@ -152,10 +152,12 @@ def test_an_endpoint_that_fails_for_days_is_paused(opened: Open) -> None:
                 state = service.endpoint("e")
                 return state is not None and state.paused_at is not None
 
-            async with asyncio.timeout(60):
-                while not is_paused():
-                    clock.move(timedelta(hours=6))
-                    await asyncio.sleep(0.05)
+            def awaits_retry() -> bool:
+                state = service.endpoint("e")
+                return state is not None and state.due_at is not None and state.due_at > clock.now()
+
+            # No time passes during an attempt, which could otherwise last until the pause is due.
+            await soon(lambda: is_paused() or (awaits_retry() and clock.move(timedelta(hours=6))))
             await soon(lambda: len(owner.taken) == 2)
             kinds = [each["payload"].split('"')[1] for each in owner.taken]
             assert kinds == ["endpoint-failing", "endpoint-paused"]
@@ -239,8 +241,9 @@ def test_old_documents_leave_a_gap(opened: Open) -> None:
     asyncio.run(run())
 
 
-def test_notifications_that_may_wait_come_together(opened: Open) -> None:
+def test_notifications_that_may_wait_come_together(opened: Open, monkeypatch: pytest.MonkeyPatch) -> None:
     """One request brings those of all documents since the last one."""
+    stop_jobs(monkeypatch, "matching delayed subscriptions")
 
     async def run() -> None:
         async with opened() as service, receiving() as receiver:

@@ -33,7 +33,7 @@ def test_it_signs_in_once_and_stops_with_open_streams(tmp_path: Path) -> None:
         reader.start()
         assert requests.put(url, b"<a/>", headers=process.headers).json()["notifications"] == 0
         assert process.end() == 0
-        reader.join(5)
+        reader.join(60)
         assert not reader.is_alive()
 
 

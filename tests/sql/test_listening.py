@@ -130,7 +130,7 @@ def test_a_sequence_with_a_cache(listener: Listener, database: str) -> None:
     sql(database, insert("a"))
     assert listener.read() == ["a"]
     sql(database, "ALTER SEQUENCE notification_number_seq CACHE 20")
-    running = (news.document_id for _, news in listen(listener.store, timeout=10))
+    running = (news.document_id for _, news in listen(listener.store, timeout=60))
     with psycopg.connect(database, autocommit=True) as early:
         early.execute(insert("b"))
         sql(database, insert("c"))

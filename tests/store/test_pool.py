@@ -1,6 +1,7 @@
 """A connection that is in use when its pool is given up is closed as soon as it is returned."""
 
 import threading
+from concurrent.futures import Future
 from contextlib import closing
 
 import pytest
@@ -47,14 +48,21 @@ def test_a_closed_store_keeps_no_connection_even_after_it_lost_one(database):
     assert driver_after_use(store).closed
 
 
-def test_after_a_look_up_that_timed_out_was_closed(database):
-    settings = LookupSettings(query="SELECT id, total FROM invoice", timeout_seconds=0.1)
-    drivers, resume = [], threading.Event()
+def test_after_a_look_up_that_timed_out_was_closed(database, monkeypatch):
+    settings = LookupSettings(query="SELECT id, total FROM invoice", timeout_seconds=60)
+    drivers, is_stalled, resume = [], threading.Event(), threading.Event()
+
+    class OverdueOnceStalled(Future):
+        def result(self, timeout=None):
+            assert is_stalled.wait(timeout)
+            return super().result(0)
 
     def stall(driver, *_):
         drivers.append((driver, threading.current_thread()))
+        is_stalled.set()
         resume.wait(60)
 
+    monkeypatch.setattr("sardonyx.store.reference_data.queries.Future", OverdueOnceStalled)
     with closing(LookupQuery(settings, database)) as query:
         sa.event.listen(query._engine, "checkout", stall)
         with pytest.raises(LookupFailedError, match="no response from the database"):

@@ -6,11 +6,10 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from sardonyx import Document, Subscription
-from sardonyx.service import maintenance
 from sardonyx.service.accounts import tenants
 from sardonyx.store.scope import Tenant
 from tests.service.clock import SimulatedClock
-from tests.service.conftest import make
+from tests.service.conftest import make, stop_jobs
 
 UNSHIPPED = "shop/order[id->a] NOT FOLLOWED BY{a = b, 1 min} depot/ship[order->b]"
 SPENT = "shop/payment[card->c][amount->v] GROUP{c, 10 min} HAVING sum(v) > 1000"
@@ -95,15 +94,9 @@ class Rig:
 def rig(tmp_path, request, monkeypatch):
     """Not started. On SQLite, unless the test is marked `on_both`.
 
-    Deadlines fire only when the test says so: the service's own look, once a real second, would come at any step.
+    Deadlines fire, and ties are reported, only when the test says so.
     """
-
-    async def every(seconds, name, work, **options):
-        if name != "firing deadlines":
-            await repeat(seconds, name, work, **options)
-
-    repeat = maintenance._every
-    monkeypatch.setattr(maintenance, "_every", every)
+    stop_jobs(monkeypatch, "firing deadlines", "reporting ties")
     store = request.getfixturevalue("database") if getattr(request, "param", None) == "postgresql" else None
     with asyncio.Runner() as runner:
         made = Rig(tmp_path, store, runner)

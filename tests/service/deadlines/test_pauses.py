@@ -14,6 +14,7 @@ from sardonyx.store import join_snapshots
 from tests.service.deadlines.conftest import GRACE, UNSHIPPED, Rig, for_both_owners, on_both, order, ship
 from tests.service.deadlines.test_outages import Depot, start_with
 from tests.service.process import serving
+from tests.support.kafka_admin import until
 
 
 def seconds(count):
@@ -194,17 +195,14 @@ def test_after_a_kill_only_the_unanswered_request_is_reported(tmp_path):
     (folder := tmp_path / "in").mkdir()
     settings = {"broker": {"joins": {"grace": "200 ms"}}, "streams": {"depot": {"sources": [{"folder": str(folder)}]}}}
     with serving(tmp_path, **settings) as process:
-        call("PUT", "subscriptions/watch", json={"query": UNSHIPPED.replace("1 min", "4 s"), "language": "xscl"})
+        call("PUT", "subscriptions/watch", json={"query": UNSHIPPED.replace("1 min", "30 s"), "language": "xscl"})
         for name in (1, 2, 3):
             call("PUT", f"streams/shop/documents/o{name}", data=order(name).payload)
         process.end(signal.SIGKILL)
     (folder / "s2.xml").write_text(ship(2, 0).payload)
-    time.sleep(4)
+    time.sleep(30)  # the window, which must be long enough for the requests before and after the kill
     with serving(tmp_path, **settings) as process:
         call("PUT", "streams/depot/documents/s3", data=ship(3, 0).payload)
-        for _ in range(300):
-            if not call("GET", "deadlines")["open"]:
-                break
-            time.sleep(0.1)
+        until(lambda: not call("GET", "deadlines")["open"] and call("GET", "notifications"), "the absence")
         time.sleep(0.5)
         assert [each["document_id"] for each in call("GET", "notifications")] == ["o1"]

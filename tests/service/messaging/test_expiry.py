@@ -9,6 +9,7 @@ import pytest
 from paho.mqtt.packettypes import PacketTypes
 from paho.mqtt.properties import Properties
 
+from sardonyx.service.clock import Clock
 from sardonyx.service.connectors.messaging import mqtt
 from sardonyx.service.connectors.messaging.expiry import Expiry
 from tests.service.conftest import soon
@@ -31,10 +32,17 @@ def put_expiring(queue, seconds):
             connection.create_sender(Queue(queue.broker, "amqp10", queue.name).source()["address"]).send(message)
 
 
+class Ahead(Clock):
+    def __init__(self, seconds):
+        self._lead = timedelta(seconds=seconds)
+
+    def now(self):
+        return super().now() + self._lead
+
+
 async def expiry_after_a_stop(folder, sources, seconds):
     """For each source, whether it reports expired messages; and whether absences would name a loss."""
-    await asyncio.sleep(seconds)
-    async with following(folder, streams=as_streams(sources)) as service:
+    async with following(folder, clock=Ahead(seconds), streams=as_streams(sources)) as service:
         told = {each.stream: "messages expire after" in "".join(each.warnings) for each in service.sources()}
         return [told[str(at)] for at in range(len(sources))], has_lost(service)
 
@@ -51,10 +59,10 @@ def test_a_stop_that_outlasts_the_time_to_live_of_earlier_messages(queue, tmp_pa
     async def run():
         async with following(tmp_path, streams=as_streams(sources)) as service:
             await caught_up(service)
-            await asyncio.to_thread(put_expiring, brief, 3)
+            await asyncio.to_thread(put_expiring, brief, 300)
             await asyncio.to_thread(put_expiring, lasting, 3600)
             await soon(lambda: len(service.documents()) == 2)
-        assert await expiry_after_a_stop(tmp_path, sources, 3.1) == ([True, False], True)
+        assert await expiry_after_a_stop(tmp_path, sources, 301) == ([True, False], True)
 
     asyncio.run(run())
 

@@ -5,7 +5,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from tests.service.conftest import client_of, make, nothing_waits_for_the_database
+from tests.service.conftest import client_of, make, nothing_waits_for_the_database, stop_jobs
 
 ROOMY = {"requests_per_second": 100_000, "cpu_seconds_per_minute": 100_000}
 JOIN = "//order->o[sku->a] FOLLOWED BY{a = b, 1 h} //ship->s[sku->b]"
@@ -102,6 +102,12 @@ def site(tmp_path, request):
     made = Site(tmp_path, store)
     with made.running:
         yield made
+
+
+@pytest.fixture
+def only_settle(monkeypatch):
+    """Only `Site.settle` matches delayed subscriptions and reports suspensions."""
+    stop_jobs(monkeypatch, "matching delayed subscriptions", "reporting suspensions")
 
 
 on_both = pytest.mark.parametrize("site", ["sqlite", "postgresql"], indirect=True)

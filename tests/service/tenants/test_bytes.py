@@ -182,6 +182,7 @@ def test_a_tenants_copies_are_stored_once_and_the_others_stay_in_their_rows(site
 
 @on_both
 @pytest.mark.parametrize("delay", [None, 1e-6])
+@pytest.mark.usefixtures("only_settle")
 def test_a_tenant_over_its_quota_is_told_and_nobody_else_loses_anything(site, delay):
     operator = site.start(**SHOP)
     acme, other = site.tenant("acme", notification_bytes_per_day=130_000), site.tenant("other")

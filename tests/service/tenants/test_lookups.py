@@ -9,7 +9,7 @@ import yaml
 from tests.service.tenants.conftest import COSTLY, JOIN, on_both
 from tests.service.tenants.conftest import order as large_order
 from tests.service.tenants.visitor import Visitor, text_of
-from tests.store.lookups.conftest import OVER, asked, order  # noqa: F401
+from tests.store.lookups.conftest import OVER, PATIENT, asked, order  # noqa: F401
 from tests.support import manual
 from tests.support.databases import sql
 from tests.support.oracles.lookups import LOOKUPS, NAMESPACES, TABLES, Oracle, random_filter, random_order
@@ -25,7 +25,7 @@ def shop(site, tmp_path):
 
 def start(site, shop, granted=("acme",), **settings):
     database = None if site.store else str(shop)
-    lookups = {name: {"query": query, "database": database} for name, query in LOOKUPS.items()}
+    lookups = {name: {"query": query, "database": database, **PATIENT} for name, query in LOOKUPS.items()}
     lookups["credit"]["tenants"] = granted
     return site.start(lookups=lookups, **settings)
 

@@ -11,6 +11,8 @@ from tests.support.databases import sql
 from tests.support.oracles.lookups import LOOKUPS, TABLES
 
 OVER = "/order[total > sx:lookup('credit', customer)]"
+PATIENT = {"timeout_seconds": 60}
+"""A busy machine may pause for longer than the default."""
 on_sqlite = pytest.mark.parametrize("shop", ["sqlite"], indirect=True)
 on_postgresql = pytest.mark.parametrize("shop", ["postgresql"], indirect=True)
 
@@ -38,8 +40,13 @@ def shop(request, tmp_path):
 @pytest.fixture
 def opened(shop):
     """Opens the store in the application's database, with the usual look-ups and more."""
+
+    def open_one(**more):
+        given = {name: {"query": each} if isinstance(each, str) else each for name, each in (LOOKUPS | more).items()}
+        return stack.enter_context(Store(shop, lookups={name: PATIENT | each for name, each in given.items()}))
+
     with ExitStack() as stack:
-        yield lambda **more: stack.enter_context(Store(shop, lookups=LOOKUPS | more))
+        yield open_one
 
 
 @pytest.fixture

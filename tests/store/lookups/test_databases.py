@@ -12,14 +12,14 @@ import sqlalchemy as sa
 from sardonyx.errors import LookupFailedError
 from sardonyx.store.reference_data import queries
 from sardonyx.store.reference_data.settings import LookupSettings
-from tests.store.lookups.conftest import OVER, on_sqlite, order, published
+from tests.store.lookups.conftest import OVER, PATIENT, on_sqlite, order, published
 from tests.store.lookups.test_failures import ENDLESS
 from tests.support.databases import empty_database, sql
 from tests.support.servers.pgbouncer import POOL_SIZE, pooled
 
 
 def lookup(database, query, **settings):
-    return closing(queries.LookupQuery(LookupSettings(query=query, **settings), str(database)))
+    return closing(queries.LookupQuery(LookupSettings(query=query, **PATIENT | settings), str(database)))
 
 
 def values(database, query, *keys):
@@ -50,6 +50,7 @@ def test_ctrl_c_is_not_taken_for_a_timeout(shop, opened, monkeypatch):
         def set_progress_handler(self, handler, steps):
             super().set_progress_handler(lambda: handler() if is_interrupted.is_set() else ctrl_c(), steps)
 
+    monkeypatch.setattr(queries, "_CONNECT_SECONDS", 60)
     store = opened(slow={"query": ENDLESS, "timeout_seconds": 0.2})
     store.register_many([("over", OVER.replace("credit", "slow"))])
     monkeypatch.setattr(sqlite3, "connect", lambda *given, **more: connect(*given, **more, factory=Interrupted))
@@ -102,9 +103,9 @@ def test_numeric_keys_have_any_number_of_digits(database, tmp_path):
 
 
 def test_the_timeout_covers_the_queue_of_a_pooler(database, monkeypatch):
-    with pooled(database) as url, lookup(url, "SELECT 'k', '2026-01-02'::date", timeout_seconds=0.5) as query:
+    with pooled(database) as url, lookup(url, "SELECT 'k', '2026-01-02'::date", timeout_seconds=60) as query:
         with ExitStack() as others, monkeypatch.context() as patch:
-            patch.setattr(queries, "_CONNECT_SECONDS", 0)
+            patch.setattr(queries, "_CONNECT_SECONDS", 1 - 2 * 60)  # the caller gives up after a second
             for _ in range(POOL_SIZE):
                 others.enter_context(psycopg.connect(url)).execute("SELECT 1")
             with pytest.raises(LookupFailedError, match="timeout: no response"):
