@@ -7,7 +7,7 @@ import math
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
-from functools import cached_property, partial
+from functools import cached_property
 from typing import NamedTuple
 
 from sardonyx.errors import DocumentError, InvalidFieldError
@@ -55,6 +55,21 @@ class _Brought(NamedTuple):
     partition: int | None
     time_us: int | None = None
     """The timestamp that it states, if any join needs it."""
+
+
+class _Publication(NamedTuple):
+    """How the messages of one call of `Intake.publish` are committed. The fields are its arguments."""
+
+    stream: str | None
+    policy: Policy
+    source: str | None
+    """The name of the source whose decoder has decoded the messages."""
+    before: Callable[[Sequence[Document]], None] | None
+    results: list[Published] | None
+    is_polled: bool
+    mark: Callable[[Sequence[Document]], list[Document]] | None
+    inputs: Mapping[int | None, Input]
+    is_in_order: bool
 
 
 class Intake:
@@ -186,15 +201,15 @@ class Intake:
         publish to `stream`. After an error, the same messages can be published again.
         """
         self._publishing.tenants.require_open(stream)
-        source = None if decoder is None else decoder.source
-        commit = partial(
-            self._commit, stream, policy, source, before, results, is_polled, mark, inputs or {}, is_in_order
-        )
+        how = _Publication(
+            stream, policy, source=None if decoder is None else decoder.source, before=before, results=results,
+            is_polled=is_polled, mark=mark, inputs=inputs or {}, is_in_order=is_in_order,
+        )  # fmt: skip
         if decoder is None or not decoder.is_needed(messages):
-            return await commit(messages)
+            return await self._commit(messages, how)
         portions, duplicates = decoder.portions(messages), 0
         while portion := await asyncio.to_thread(next, portions, None):
-            duplicates += await commit(portion)
+            duplicates += await self._commit(portion, how)
         return duplicates
 
     async def accept(self, documents: Sequence[Document], read: Read | None = None) -> list[Published]:
@@ -212,39 +227,27 @@ class Intake:
             await asyncio.to_thread(sources.date_letters, self._store, times)
         return published
 
-    async def _commit(
-        self,
-        stream: str | None,
-        policy: Policy,
-        source: str | None,
-        before: Callable[[Sequence[Document]], None] | None,
-        results: list[Published] | None,
-        is_polled: bool,
-        mark: Callable[[Sequence[Document]], list[Document]] | None,
-        inputs: Mapping[int | None, Input],
-        is_in_order: bool,
-        messages: Sequence[Message | Document],
-    ) -> int:
-        """As `publish`, for messages that the decoder of a `source` has decoded, unless they have a fault."""
-        documents, faulty, by_content = await asyncio.to_thread(self._read_all, messages, stream, policy, is_polled)
+    async def _commit(self, messages: Sequence[Message | Document], how: _Publication) -> int:
+        """As `publish`, for messages that are decoded, unless they have a fault."""
+        documents, faulty, by_content = await asyncio.to_thread(self._read_all, messages, how)
         duplicates = len(documents)
         for start in range(0, len(documents), _AT_A_TIME):
             some = documents[start : start + _AT_A_TIME]
-            read = self._progress(some, inputs if is_in_order else {})
-            if new := await asyncio.to_thread(self._new, [each[:2] for each in some], policy, by_content):
-                if mark is not None:
-                    new = await asyncio.to_thread(mark, new)
-                if before is not None:
-                    await asyncio.to_thread(before, new)
-                self._note_reading(inputs[key] for key in inputs.keys() & {each.partition for each in some})
+            read = self._progress(some, how.inputs if how.is_in_order else {})
+            if new := await asyncio.to_thread(self._new, [each[:2] for each in some], how.policy, by_content):
+                if how.mark is not None:
+                    new = await asyncio.to_thread(how.mark, new)
+                if how.before is not None:
+                    await asyncio.to_thread(how.before, new)
+                self._note_reading(how.inputs[key] for key in how.inputs.keys() & {each.partition for each in some})
                 published = await self.accept(new, read)
                 self._log_refusals((each.document_id, each.stream, each.refused) for each in published if each.refused)
-                if results is not None:
-                    results += published
+                if how.results is not None:
+                    how.results.extend(published)
                 duplicates -= len(new)
             for own, time_us in read.largest_us.items():
                 own.largest_us = time_us
-        if refused := [_refused(message, stream, letter, source) for message, letter in faulty]:
+        if refused := [_refused(message, how.stream, letter, how.source) for message, letter in faulty]:
             await asyncio.to_thread(sources.quarantine_all, self._store, refused)
             self._log_refusals((document.document_id, document.stream, letter) for document, letter, _ in refused)
         return duplicates
@@ -281,12 +284,13 @@ class Intake:
         return new
 
     def _read_all(
-        self, messages: Sequence[Message | Document], stream: str | None, policy: Policy, is_polled: bool
+        self, messages: Sequence[Message | Document], how: _Publication
     ) -> tuple[list[_Brought], list[tuple[Message, DeadLetter]], set[int]]:
         """The documents, each after those that it refers to, and the refused messages.
 
         The set has the `id()` of each document whose message `is_known_by_content`.
         """
+        stream, policy = how.stream, how.policy
         by_content: set[int] = set()
         found: list[_Brought] = []
         refused: list[tuple[Message, DeadLetter]] = []
@@ -311,7 +315,7 @@ class Intake:
                 found += [_Brought(it, 0 if was_wrapped(it) else message.since, message.partition) for it in documents]
         for at, time_us in self._publishing.event_times([each.document for each in found]).items():
             found[at] = _Brought(*found[at][:3], time_us)
-        if is_polled:
+        if how.is_polled:
             found.sort(key=lambda each: math.inf if each.time_us is None else each.time_us)
         return [found[at] for at in causal_order([each.document for each in found])], refused, by_content
 
