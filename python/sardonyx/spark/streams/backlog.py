@@ -27,6 +27,7 @@ from sardonyx.spark.column.task import WitnessTask
 from sardonyx.spark.column.udf import column_function
 from sardonyx.spark.joins.columns import witness_columns
 from sardonyx.spark.joins.settings import worker_settings
+from sardonyx.spark.joins.timing import JoinTimes
 from sardonyx.spark.jvm import compiled, items, running_query
 from sardonyx.spark.portability import Py4JError, is_connect
 
@@ -52,14 +53,13 @@ class Backlog:
         self._read_up_to: dict[Partition, int] = {}
         self._last_files: dict[int, Any] = {}
         """By the hash of a source, the last file of the listing that it is reading."""
+        self._clock_us: int | None = None
+        """The largest timestamp that joins have read in the earlier batches."""
         self.is_unknown = False
         """Whether a source may have, or has had, a backlog that holds nothing. The user has been warned."""
 
-    def progress(self, batch: DataFrame, clock_us: int | None) -> list[InputProgress]:
-        """What joins are to be told before a batch. A partition or a folder may carry any stream.
-
-        `clock_us` is the largest timestamp of the earlier batches.
-        """
+    def progress(self, batch: DataFrame) -> list[InputProgress]:
+        """What joins are to be told before a batch. A partition or a folder may carry any stream."""
         self._behind, held = [], list[int | None]()
         if is_connect(batch.sparkSession):
             self._warn(f"Spark Connect does not show how far a source has been read, {_CONSEQUENCE}. {_REMEDY}")
@@ -70,7 +70,7 @@ class Backlog:
                 if kind == "KafkaMicroBatchStream":
                     self._behind += _behind(source, end)
                 elif kind == "FileStreamSource":
-                    held += self._held_by_files(batch.sparkSession, source, clock_us)
+                    held += self._held_by_files(batch.sparkSession, source)
                 else:
                     self._warn(f"{kind} limits its batches and does not show what it leaves, {_CONSEQUENCE}. {_REMEDY}")
         except (Py4JError, KeyError) as error:  # Spark has no public API for it
@@ -85,7 +85,7 @@ class Backlog:
         known = [each for each in held if each is not None]
         return [InputProgress(None, min(known) if len(known) == len(held) else None)] if held else []
 
-    def _held_by_files(self, spark: SparkSession, source: Any, clock_us: int | None) -> list[int | None]:
+    def _held_by_files(self, spark: SparkSession, source: Any) -> list[int | None]:
         """How far the source has been read, if the batch leaves files unread. None keeps the watermark where it is."""
         files = compiled(spark.sparkContext, __package__, "UnreadFiles")
         key = source.hashCode()
@@ -94,13 +94,19 @@ class Backlog:
         self._last_files[key] = files.last(source)
         if self._last_files[key] is None:
             return []
-        return [clock_us if former is not None and files.wasRead(source, former) else None]
+        return [self._clock_us if former is not None and files.wasRead(source, former) else None]
 
-    def note(self, documents: DataFrame, index: ShippedIndex, columns: tuple[str | Column | None, ...]) -> None:
-        """After `progress` for the same cached batch: find out how far the partitions that are behind have been read.
+    def note(
+        self, documents: DataFrame, index: ShippedIndex, columns: tuple[str | Column | None, ...],
+        times: JoinTimes | None,
+    ) -> None:  # fmt: skip
+        """Record how far the sources have been read, after `progress` for the same cached batch and after its joins.
 
-        That is the time of a partition's last document; with several streams, the earliest of their last documents.
+        For a partition that is behind, that is the time of its last document; with several streams, the earliest of
+        their last documents. For files it follows from the `times` of the joins, if these are known.
         """
+        if times is not None:
+            self._clock_us = max((clock_us for clock_us, _ in times.values() if clock_us is not None), default=None)
         if not self._behind:
             return
         now_us = time.time_ns() // 1000

@@ -331,9 +331,7 @@ class EachBatch:
         try:
             documents, joined, backlog = batch, None, self._backlog if generation.joins else None
             if backlog is not None:
-                times = {} if joins is None else joins.times or {}
-                clocks = [own for own, _ in times.values() if own is not None]
-                timing = timing._replace(progress=backlog.progress(batch, max(clocks, default=None)))
+                timing = timing._replace(progress=backlog.progress(batch))
                 if backlog.is_unknown:  # a stream set without documents may have them in that backlog
                     timing = timing._replace(has_clock=False, advances=timing.advances if is_tick else ())
             if isinstance(joins, BucketJoins):
@@ -346,10 +344,11 @@ class EachBatch:
                 is_tick, timing = False, timing._replace(advance_us=None)
             if isinstance(joins, BatchJoins):
                 joined = joins.joined(batch, batch_id, index, self._columns, timing)
+            times = None if joins is None else joins.times
             if backlog is not None:
-                backlog.note(documents, index, self._columns)
+                backlog.note(documents, index, self._columns, times)
             if self._idle is not None:
-                self._idle.note(None if joins is None else joins.times)
+                self._idle.note(times)
             if joins is not None and not self._with_uncertainty:
                 self._warnings.add(joins.uncertain)
             if joined is not None:
