@@ -12,6 +12,7 @@ pytest.importorskip("pyspark")
 from sardonyx import Broker, Document, JoinSettings, Limits, Subscription, _core
 from sardonyx.errors import JoinStateError
 from sardonyx.generations import publish_generation
+from sardonyx.joins.progress import InputProgress
 from sardonyx.spark.joins import rows
 from sardonyx.spark.joins.buckets import segments, task
 from sardonyx.spark.joins.buckets.batches import RETAINED_BATCHES, BatchLog
@@ -319,3 +320,23 @@ def test_the_batch_log_replays_stays_small_and_notices_losses(tmp_path):
     with pytest.raises(JoinStateError, match="batch-19"):
         record(20, FOREVER)
     assert record(20, FOREVER, allow=True)["plan"]
+
+
+@pytest.mark.parametrize("pace", [0, 0.1], ids=["retired", "slow"])
+def test_a_stream_with_old_timestamps_does_not_keep_the_backlog_of_another(tmp_path, pace):
+    queries = (f"{stream}/order[id->a] JOIN{{a = b, 10 s}} {stream}/ship[id->b]" for stream in ("old", "new"))
+    cluster = Both(tmp_path, *queries, buckets=1).cluster
+
+    def publish(stream, name, ids, second):
+        cluster.publish([replace(each, stream=stream) for each in documents(name, ids, second)])
+        return cluster.counts["join_state_units"]
+
+    cluster.progress = [InputProgress(None, None)]
+    publish("old", "order", [0], 0)
+    assert publish("new", "order", range(1000), 100) == 1001
+    cluster.progress = ()
+    for number in range(2):  # too few to be merged for their size
+        publish("old", "other", [0], number * pace)
+        units = publish("new", "other", [0], 200 + number)
+    assert units == 1
+    assert cluster.publish([replace(documents("ship", [0], 1)[0], stream="old")]).total() == 1

@@ -37,6 +37,9 @@ MERGED = 4
 LARGE_BYTES = 16 * 1024 * 1024
 """`MERGED` segments of similar size become one, until they are this large."""
 
+SOON_BATCHES = 20
+"""A segment of garbage is left to expire only if the watermark, at its present pace, passes it in so many batches."""
+
 IDLE_S = 3600
 """The cache of a bucket that stopped running on an executor so long before the others is deleted."""
 
@@ -118,12 +121,13 @@ class BucketState:
         self, plan: _core.JoinPlan, is_serial: bool, summary: Mapping[str, Any], lateness_us: int
     ) -> dict[str, Any]:
         """Store what `JoinBucket.finish` gave, and compact; returns this bucket's part of `EachBatch.join_stats`."""
+        former_us = self.time(plan, lateness_us).needed_from_us
         head, self._fired = self._head, summary["fired"]
         head.update(format=FORMAT, clock_us=summary["clock_us"], watermarks=summary["watermarks"].hex())
         time = self.time(plan, lateness_us)
         watermark = time.needed_from_us
         self._entries = {name: entry for name, entry in self._entries.items() if entry["until_us"] >= watermark}
-        sparse = self._sparse(plan, is_serial, time)
+        sparse = self._sparse(plan, is_serial, time, watermark - former_us)
         self._add(summary["segment"], watermark)
         while names := sparse or self._similar():
             merged, sparse = plan.merge([self._open(name) for name in names], is_serial, time, b""), []
@@ -143,16 +147,19 @@ class BucketState:
         }
         return {"watermark_us": time.watermark_us, "counts": counts}
 
-    def _sparse(self, plan: _core.JoinPlan, is_serial: bool, time: _core.JoinTime) -> list[str]:
-        """A segment that is mostly garbage and will not expire soon. Each batch samples two, in turn."""
-        names, watermark = list(self._entries), time.needed_from_us
+    def _sparse(self, plan: _core.JoinPlan, is_serial: bool, time: _core.JoinTime, step_us: int) -> list[str]:
+        """Segments that are mostly garbage and will not expire soon. Each batch samples two, in turn.
+
+        Whole segments expire with the slowest stream, whose watermark this batch has moved by `step_us`.
+        """
+        names, watermark, sparse = list(self._entries), time.needed_from_us, []
         for turn in range(min(2, len(names))):
             name = names[(2 * self._head["batches"] + turn) % len(names)]
             entry = self._entries[name]
-            lasts = entry["until_us"] - watermark > watermark - entry["since_us"]
+            lasts = entry["until_us"] - watermark > min(watermark - entry["since_us"], SOON_BATCHES * step_us)
             if lasts and plan.live_share(self._open(name), is_serial, time) < 0.5:
-                return [name]
-        return []
+                sparse.append(name)
+        return sparse
 
     def _similar(self) -> list[str]:
         tiers = defaultdict(list)
