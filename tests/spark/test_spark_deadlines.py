@@ -226,7 +226,28 @@ def test_a_killed_driver_reports_each_absence_under_one_id_and_none_falsely(tmp_
 
 @pytest.mark.parametrize(("joins_on", "trigger"), [("driver", "available_now"), ("driver", 0.1), ("executors", 0.1)])
 def test_a_backlog_of_files_makes_nothing_late_and_fires_nothing_early(spark, tmp_path, joins_on, trigger):
-    """The file that is read first has the latest document, and the replies are read last."""
+    """The file that is read first has the latest document, and the replies are read last.
+
+    The stream fails in its first batch, so the hold must outlast a restart.
+    """
+
+    def crash(*_):
+        raise OSError("crash")
+
+    def run(write_joined):
+        each = match_each_batch(
+            tmp_path / "g", tmp_path / "state", lambda *_: None, **COLUMNS, timestamp=sf.timestamp_micros("timestamp"),
+            write_joined=write_joined, joins=JoinSettings(grace="1 h"), joins_on=joins_on,
+        )  # fmt: skip
+        source = spark.readStream.schema(SCHEMA).option("maxFilesPerTrigger", 1).parquet(str(tmp_path / "in"))
+        when = {"availableNow": True} if trigger == "available_now" else {"processingTime": "100 milliseconds"}
+        with configured(spark, STATE_STORE | {"spark.sql.shuffle.partitions": "1"}):
+            query = each.attach(source).trigger(**when).start()
+        try:
+            query.processAllAvailable()
+        finally:
+            query.stop()
+
     if joins_on == "executors" and SPARK < (4, 0):
         pytest.skip("needs Spark 4.0")
     batches = [documents("order", [9], 60_000), ORDERS, SHIPS]
@@ -234,19 +255,9 @@ def test_a_backlog_of_files_makes_nothing_late_and_fires_nothing_early(spark, tm
     (oracle := Oracle(SETTINGS)).change(SUBSCRIPTIONS)
     publish_generation(oracle.broker, tmp_path / "g")
     found = Counter()
-    each = match_each_batch(
-        tmp_path / "g", tmp_path / "state", lambda *_: None, **COLUMNS, timestamp=sf.timestamp_micros("timestamp"),
-        write_joined=lambda joined, _: found.update(collected(joined)), joins=JoinSettings(grace="1 h"),
-        joins_on=joins_on,
-    )  # fmt: skip
-    source = spark.readStream.schema(SCHEMA).option("maxFilesPerTrigger", 1).parquet(str(tmp_path / "in"))
-    when = {"availableNow": True} if trigger == "available_now" else {"processingTime": "100 milliseconds"}
-    with configured(spark, STATE_STORE | {"spark.sql.shuffle.partitions": "1"}):
-        query = each.attach(source).trigger(**when).start()
-    try:
-        query.processAllAvailable()
-    finally:
-        query.stop()
+    with pytest.raises(Exception, match="crash"):
+        run(crash)
+    run(lambda joined, _: found.update(collected(joined)))
     assert found == oracle.publish([document for batch in batches for document in batch])
     assert Counter(row[1] for row in found) == {"unshipped": 3, "too few": 4, "changed": 4, "sum": 3}
     has_own_clocks = "stream_sets" in json.loads((tmp_path / "state/sardonyx-idle.json").read_text())
@@ -304,6 +315,20 @@ def test_uncertain_rows_of_a_table_are_marked_or_warned_of(spark, tmp_path, capl
     assert {row.document_id: row.uncertainty for row in marked.collect()} == {"order0": "tie", "order1": None}
     assert "timestamps have decided" not in caplog.text
     assert join(frame, SUBSCRIPTIONS[:1], **given, joins_on=joins_on).columns == marked.columns[:-1]
+    assert "timestamps have decided: 1" in caplog.text
+
+
+@pytest.mark.filterwarnings("ignore:.* is deprecated; use :DeprecationWarning")
+def test_the_released_join_stream_keeps_its_columns_and_warns_of_a_tie(spark, tmp_path, caplog):
+    from sardonyx.spark import JoinStream
+
+    (oracle := Oracle(SETTINGS)).change(SUBSCRIPTIONS[:1])
+    publish_generation(oracle.broker, tmp_path / "g")
+    add_files(tmp_path / "in", ORDERS[:2] + documents("ship", [0], 0) + documents("later", [0], 5000))
+    frame = spark.read.schema(SCHEMA).parquet(str(tmp_path / "in"))
+    dated = frame.withColumn("timestamp", sf.timestamp_micros("timestamp"))
+    with JoinStream(tmp_path / "g", tmp_path / "state").joined(dated, 0) as batch:
+        assert "uncertainty" not in batch.results.columns
     assert "timestamps have decided: 1" in caplog.text
 
 
