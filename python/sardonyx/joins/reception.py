@@ -18,7 +18,7 @@ from sardonyx.inputs.payloads import arrivals_us, payload_array, single
 from sardonyx.model import DeadLetter, Document, is_unicode, to_microseconds
 from sardonyx.settings import JoinSettings, microseconds
 
-__all__ = ["Arrived", "Reception", "dated", "document_columns", "payloads_of", "unnamed"]
+__all__ = ["Arrived", "Reception", "dated", "document_columns", "is_too_far_ahead", "payloads_of", "unnamed"]
 
 
 class Arrived(NamedTuple):
@@ -118,6 +118,17 @@ class Reception:
             arrivals,
             now_us if own.null_count == len(own) else own.fill_null(now_us),
         )
+
+
+def is_too_far_ahead(settings: JoinSettings, stream: str | None, ahead_us: int) -> bool:
+    """Whether joins refuse a document whose timestamp is so far ahead of its arrival. It then moves no time.
+
+    >>> settings, day_us = JoinSettings(ahead_by_stream={"forecasts": "10 d"}), 86_400_000_000
+    >>> is_too_far_ahead(settings, "forecasts", day_us), is_too_far_ahead(settings, "shop", day_us)
+    (False, True)
+    """
+    own = None if stream is None else (settings.ahead_by_stream or {}).get(stream)
+    return ahead_us > microseconds(settings.ahead if own is None else own)
 
 
 def payloads_of(documents: Sequence[Document]) -> tuple[pa.Array, pa.Array | None]:

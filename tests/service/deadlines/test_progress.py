@@ -4,7 +4,7 @@ import asyncio
 import os
 import time
 from dataclasses import replace
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 
 import pytest
 
@@ -69,6 +69,15 @@ def test_a_replay_holds_the_watermark_as_the_first_run_did(rig, tenant, end):
     rig.idle(18, lambda: (north.poll(), south.poll()))
     assert (pairs(rig), kinds(rig)) == ([("nearer", None)], [])
     assert rig.told()[0].document == rig.service.documents(stream="depot")[0].number
+
+
+@pytest.mark.parametrize(("ahead", "own", "is_refused"), [("1 h", "10 d", False), ("10 d", "1 h", True)])
+def test_a_timestamp_in_the_future_is_progress_only_if_joins_accept_it(past, ahead, own, is_refused):
+    start(past, depot := Feed(past, "depot"), broker={"joins": {"ahead": ahead, "ahead_by_stream": {"depot": own}}})
+    past.subscribe(SHIPPED)
+    depot.poll(replace(ship(1, 0), timestamp=datetime.now(UTC) + timedelta(days=1)))
+    ((source,),) = (each.inputs for each in past.service.stages.publishing.timekeeper.outages.progress())
+    assert (kinds(past), source.largest_us is None) == (["future_timestamp"] * is_refused, is_refused)
 
 
 def test_the_only_source_of_a_join_delays_no_pair_and_logs_no_report(past):

@@ -17,6 +17,7 @@ from sardonyx.inputs.feeds import Entry
 from sardonyx.inputs.messages import MessageReader
 from sardonyx.inputs.parsed import parsed
 from sardonyx.inputs.trimmed import forms
+from sardonyx.joins.reception import is_too_far_ahead
 from sardonyx.model import DeadLetter, Document
 from sardonyx.profiles import Profile
 from sardonyx.profiles.naming import Content, Handling, contents_of, handling_of
@@ -33,7 +34,7 @@ from sardonyx.service.publishing.outages import Input
 from sardonyx.service.publishing.references import References
 from sardonyx.service.publishing.stage import Publishing
 from sardonyx.service.settings import ServiceSettings
-from sardonyx.settings import Limits, microseconds
+from sardonyx.settings import Limits
 from sardonyx.store import Store, sources
 from sardonyx.store.documents import LONGEST_NAME, Origin, is_storable, refusal, storable_time
 from sardonyx.store.lookup import Lookup
@@ -262,10 +263,10 @@ class Intake:
     def _progress(self, brought: Sequence[_Brought], inputs: Mapping[int | None, Input]) -> Read:
         """A timestamp in the future moves no watermark past the present, and none at all if joins refuse it."""
         now_us, largest_us = time.time_ns() // 1000, dict[Input, int]()
-        latest_us = now_us + microseconds(self._settings.broker.joins.ahead)
         dated = [(each, each.time_us) for each in brought if each.time_us is not None]
         for each, time_us in dated:
-            if time_us <= latest_us and (own := inputs.get(each.partition)) is not None:
+            is_refused = is_too_far_ahead(self._settings.broker.joins, each.document.stream, time_us - now_us)
+            if not is_refused and (own := inputs.get(each.partition)) is not None:
                 known_us, read_us = largest_us.get(own, own.largest_us), min(time_us, now_us)
                 largest_us[own] = read_us if known_us is None else max(known_us, read_us)
         return Read(largest_us, [time_us for each, time_us in dated if each.document.timestamp is None])

@@ -14,6 +14,7 @@ from sardonyx.joins.extraction import Extractor, stated_times
 from sardonyx.joins.outline import JoinOutline, outline_of
 from sardonyx.joins.output import Joined
 from sardonyx.joins.progress import InputProgress
+from sardonyx.joins.reception import is_too_far_ahead
 from sardonyx.model import Document, to_microseconds
 from sardonyx.service.publishing.tenant_joins import TenantJoins
 from sardonyx.settings import BrokerSettings, microseconds
@@ -218,8 +219,8 @@ class Deadlines:
         if document.timestamp is None and document.stream not in (joins.timestamps or ()):
             document = replace(document, timestamp=now)
         found = Extractor(joins.for_core() | {"cost_limit": limits.cost_limit}).timestamps([document], limits).rows
-        ahead = (joins.ahead_by_stream or {}).get(document.stream or "", joins.ahead)
-        return any(each - to_microseconds(now) <= microseconds(ahead) for each in found["timestamp_us"].to_pylist())
+        times, now_us = found["timestamp_us"].to_pylist(), to_microseconds(now)
+        return any(not is_too_far_ahead(joins, document.stream, each - now_us) for each in times)
 
     def _due_by(self, owner: str, broker: Broker, documents: Sequence[Document]) -> Due:
         """At most what some documents make due. Only the documents that have no timestamp are read."""

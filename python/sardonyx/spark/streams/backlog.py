@@ -21,6 +21,7 @@ from pyspark.sql import Column, DataFrame, SparkSession
 from pyspark.sql import functions as sf
 
 from sardonyx.joins.progress import InputProgress
+from sardonyx.joins.reception import is_too_far_ahead
 from sardonyx.settings import JoinSettings, Limits
 from sardonyx.spark.column.shipping import ShippedIndex
 from sardonyx.spark.column.task import WitnessTask
@@ -48,7 +49,7 @@ class Backlog:
     """Follows the sources of the stream in whose `foreachBatch` it is called. Not thread-safe."""
 
     def __init__(self, settings: JoinSettings, limits: Limits) -> None:
-        self._settings = worker_settings(settings, limits)
+        self._joins, self._settings = settings, worker_settings(settings, limits)
         self._behind: list[Partition] = []
         self._read_up_to: dict[Partition, int] = {}
         self._last_files: dict[int, Any] = {}
@@ -117,8 +118,8 @@ class Backlog:
         fields = (sf.col(f"document.{name}") for name in last.select("document.*").columns)
         read = column_function(WitnessTask(index.reference(), self._settings, now_us))(*fields)["timestamp_us"]
         found: dict[Partition, int] = {}
-        for topic, partition, time_us in last.select(*PARTITION_COLUMNS, read).collect():
-            if time_us is not None and time_us - now_us <= self._settings["ahead_us"]:
+        for topic, partition, stream, time_us in last.select(*PARTITION_COLUMNS, "document.stream", read).collect():
+            if time_us is not None and not is_too_far_ahead(self._joins, stream, time_us - now_us):
                 found[topic, partition] = min(time_us, found.get((topic, partition), time_us))
         self._read_up_to |= found
 
