@@ -292,7 +292,7 @@ impl Bucket {
                 }
                 Step::Pass(reach) => bytes += self.pass(reach, &mut chunk),
                 Step::Aim => self.engine.state.watermarks.aim_at(|set| self.after.of(set)),
-                Step::Expire => self.engine.move_watermarks(),
+                Step::Expire => self.engine.move_watermarks(population),
                 Step::Resume => {
                     self.resumed.take().into_iter().for_each(|before| self.engine.state.watermarks.return_to(before));
                     self.engine.resume(self.fired_until().map(|(set, until)| (set, until.certain)).collect());

@@ -24,20 +24,20 @@ impl Engine {
         self.state.timers.shrink();
         for slot in 0..self.state.expiry.heaps.len() {
             if self.state.watermarks.slowest_reader(slot).is_none() {
-                self.expire_tuples(slot, i64::MAX);
+                self.expire_tuples(population, slot, i64::MAX);
             }
         }
     }
 
     /// Moves the watermarks to their targets, and frees what they have passed. The timers before the targets have fired.
-    pub(crate) fn move_watermarks(&mut self) {
+    pub(crate) fn move_watermarks(&mut self, population: &Population) {
         let moved = self
             .state
             .watermarks
             .commit(|watermarks, set| self.deadlines.open_from(&self.state.timers, watermarks, set));
         for slot in moved.streams {
             self.state.seen.expire(slot, self.state.watermarks.remembered_from(slot));
-            self.expire_tuples(slot, self.state.watermarks.slowest_reader(slot).unwrap_or(i64::MAX));
+            self.expire_tuples(population, slot, self.state.watermarks.slowest_reader(slot).unwrap_or(i64::MAX));
         }
         for (set, watermark) in moved.sets.iter().copied() {
             self.watching().end_watches(set, watermark);
@@ -74,16 +74,16 @@ impl Engine {
                 }
             }
             self.state.expiry.heaps[slot] = entries.into();
-            self.expire_tuples(slot, self.state.watermarks.slowest_reader(slot).unwrap_or(i64::MAX));
+            self.expire_tuples(population, slot, self.state.watermarks.slowest_reader(slot).unwrap_or(i64::MAX));
         }
     }
 
-    fn expire_tuples(&mut self, slot: StreamSlot, watermark: i64) {
+    fn expire_tuples(&mut self, population: &Population, slot: StreamSlot, watermark: i64) {
         while let Some((tuple, serial)) = self.state.expiry.pop(slot, watermark) {
-            if self.state.tuples.get(tuple).is_none_or(|kept| kept.serial != serial) {
-                continue;
-            }
-            if self.deadlines.watches.is_pinned(tuple) {
+            let Some(kept) = self.state.tuples.get(tuple).filter(|kept| kept.serial == serial) else { continue };
+            if let Some(until) = self.state.deferred.held_until(population, kept).filter(|until| *until >= watermark) {
+                self.state.expiry.push(slot, until, tuple, serial);
+            } else if self.deadlines.watches.is_pinned(tuple) {
                 self.deadlines.watches.hold_outlived(tuple);
                 self.watching().release_unpinned();
             } else {

@@ -8,6 +8,16 @@ use crate::join::plan::population::Population;
 use crate::join::state::tuple::Tuple;
 use crate::join::state::values::TupleId;
 use crate::join::state::{Arrived, StateFull};
+use std::collections::BTreeSet;
+
+/// Why a document was not joined. Nothing of it was kept.
+#[derive(Debug)]
+pub enum NotJoined {
+    /// It has no room in the state.
+    Full(StateFull),
+    /// It may continue the pairs of the deferred tuples with these serials, which must be formed first.
+    Unpaired(BTreeSet<u64>),
+}
 
 impl Engine {
     /// Joins a document with the state, and keeps what may join with later ones. Also gives what the document adds to
@@ -16,15 +26,16 @@ impl Engine {
     /// The document must have been admitted. What is beyond the budget is left out, and [`Budget::settle`] tells of it.
     ///
     /// # Errors
-    /// If the document has no room in the state; then nothing of it is kept or joined.
+    /// See [`NotJoined`].
     pub fn join(
         &mut self,
         population: &Population,
         arrived: &Arrived<'_>,
         budget: &mut Budget,
         counts_only: bool,
-    ) -> Result<(Joined, Rows), StateFull> {
-        self.pairs.decisions.renew(population.version(), budget.queries_left_out(), self.state.settings.memory_bytes);
+        may_defer: bool,
+    ) -> Result<(Joined, Rows), NotJoined> {
+        self.pairs.decisions.renew(population, budget.queries_left_out(), self.state.settings.memory_bytes);
         let mut rows = Rows::default();
         let joined = Joined { counts_only, ..Joined::default() };
         if arrived.tuples.is_empty() {
@@ -34,7 +45,7 @@ impl Engine {
         let limit = self.state.settings.state_bytes;
         let needed = self.memory_bytes() + self.estimate(population, &arrived.id, &arrived.tuples);
         if needed > limit {
-            return Err(StateFull { needed, limit });
+            return Err(NotJoined::Full(StateFull { needed, limit }));
         }
         let document = self.state.enter(arrived);
         let mut run = Joining::new(population, budget, joined);
@@ -47,12 +58,18 @@ impl Engine {
             }
         }
         let needed = needed + rows.most_bytes();
-        if needed > limit {
+        let may_defer = may_defer && self.state.partition.is_none();
+        let continued = self.pairing().choose_deferred(&mut run, may_defer);
+        if needed > limit || !continued.is_empty() {
             run.waiting.into_iter().for_each(|tuple| self.state.discard(tuple));
             self.state.leave(document);
-            return Err(StateFull { needed, limit });
+            return Err(if needed > limit {
+                NotJoined::Full(StateFull { needed, limit })
+            } else {
+                NotJoined::Unpaired(self.state.deferred_with(population, continued))
+            });
         }
-        let joined = self.join_waiting(run);
+        let joined = self.join_waiting(run).map_err(NotJoined::Full);
         self.state.leave(document);
         joined.inspect(|_| self.state.note(arrived)).map(|joined| (joined, rows))
     }
@@ -65,7 +82,7 @@ impl Engine {
         budget: &mut Budget,
         counts_only: bool,
     ) -> Result<Joined, StateFull> {
-        self.pairs.decisions.renew(population.version(), budget.queries_left_out(), self.state.settings.memory_bytes);
+        self.pairs.decisions.renew(population, budget.queries_left_out(), self.state.settings.memory_bytes);
         let mut run = Joining::new(population, budget, Joined { counts_only, ..Joined::default() });
         for link in links {
             let payer = Payer::Chain(link.source);
@@ -74,6 +91,20 @@ impl Engine {
                 self.pairing().add_link(&mut run, link.clone());
             }
         }
+        self.join_waiting(run)
+    }
+
+    /// Forms the pairs of the deferred tuples of one document, and lets chains go on with them.
+    pub(crate) fn join_deferred(
+        &mut self,
+        population: &Population,
+        tuples: &[TupleId],
+        budget: &mut Budget,
+        counts_only: bool,
+    ) -> Result<Joined, StateFull> {
+        self.pairs.decisions.renew(population, budget.queries_left_out(), self.state.settings.memory_bytes);
+        let mut run = Joining::new(population, budget, Joined { counts_only, ..Joined::default() });
+        tuples.iter().for_each(|id| self.pairing().catch_up(&mut run, *id));
         self.join_waiting(run)
     }
 
@@ -106,6 +137,7 @@ impl Engine {
     pub(crate) fn keep(&mut self, population: &Population, tuple: Tuple, siblings: usize) {
         let stored_until = self.state.partition.as_ref().and_then(|partition| partition.timed_until(&tuple));
         let until = population.needed_until(&tuple, &self.state.values).max(stored_until);
+        let until = until.max(self.state.deferred.held_until(population, &tuple));
         if let Some(readers) = population.has_deadlines().then(|| population.timed_readers(tuple.source)).flatten() {
             let grace = self.state.expiry.grace(&self.state.settings);
             let look_back = readers.look_back(grace).filter(|_| readers.concerns_requests(siblings)).unwrap_or(0);

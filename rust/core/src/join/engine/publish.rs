@@ -1,6 +1,7 @@
 //! A batch of documents, from trees to notifications; results on derived streams go the same way again.
 
 use super::Engine;
+use super::joining::NotJoined;
 use super::passing::{Passing, Reach, pass};
 use super::results::{Kind, Notification, READ_BYTES, Results, hexadecimal, key_of, own_limits};
 use crate::document::parse_str;
@@ -14,15 +15,15 @@ use crate::join::plan::parts::{DefinitionId, QueryId};
 use crate::join::plan::population::Population;
 use crate::join::plan::query::{Shape, SubscriptionId};
 use crate::join::state::admission::{Admission, Lateness, UNKNOWN_CONTENT, sources_of};
-use crate::join::state::found::{Failure, Found, notification_id};
+use crate::join::state::found::{Failure, Found, Reason, notification_id};
 use crate::join::state::{Arrived, Settings, StateFull, stamped};
 use crate::join::time::MOMENTS;
 use crate::join::time::{duration, written};
 use crate::transform::error::TransformError;
 use foldhash::fast::FixedState;
-use hashbrown::HashMap;
+use hashbrown::{HashMap, HashSet};
 use smallvec::SmallVec;
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 /// A document of a batch.
@@ -266,7 +267,7 @@ fn move_time(
     let others = (!engine.state.settings.has_clock).then(|| engine.state.watermarks.passed_everywhere(clock, moved));
     let passing = Passing { reach: Reach::Targets { others }, number, now, limit: usize::MAX, wanted };
     let outcome = pass(population, engine, passing);
-    engine.move_watermarks();
+    engine.move_watermarks(population);
     outcome
 }
 
@@ -293,7 +294,7 @@ pub(crate) fn hear_all(
     wanted: Wanted,
 ) -> Outcome {
     let occasion = Occasion { number, time: arrived.time, now, wanted };
-    within_budget(population, engine, occasion, unsearched, |hearing| hearing.hear(arrived, false))
+    within_budget(population, engine, occasion, unsearched, &|hearing| hearing.hear(arrived, false))
 }
 
 /// Makes notifications of what a timer found, and joins the documents that its results are, with the budget of a document.
@@ -307,7 +308,7 @@ pub(crate) fn tell_fired(
     let Passing { number, now, wanted, .. } = *passing;
     let mut outcome = Outcome::default();
     if !fired.found.is_empty() || !fired.links.is_empty() {
-        outcome = within_budget(population, engine, Occasion { number, time, now, wanted }, Vec::new(), |hearing| {
+        outcome = within_budget(population, engine, Occasion { number, time, now, wanted }, Vec::new(), &|hearing| {
             hearing.tell(&fired.found);
             if !fired.links.is_empty() {
                 hearing.follow(&fired.links);
@@ -336,13 +337,73 @@ struct Occasion {
 
 /// Does `first`, which says whether anything was heard, and joins the documents that come of it. Where the budget does not
 /// suffice, all is undone, and tried again without the most expensive subscriptions.
+///
+/// If a document needs the pairs of deferred tuples, all is undone too, and tried again once these pairs are formed.
 fn within_budget(
+    population: &Population,
+    engine: &mut Engine,
+    occasion: Occasion,
+    unsearched: Vec<DefinitionId>,
+    first: &dyn Fn(&mut Hearing<'_>) -> bool,
+) -> Outcome {
+    let mut may_defer = true;
+    let mut earlier: Option<Outcome> = None;
+    loop {
+        match attempt_all(population, engine, occasion, unsearched.clone(), may_defer, first) {
+            Ok(outcome) => {
+                let Some(mut all) = earlier else { return outcome };
+                all.add(outcome);
+                let mut failed = HashSet::<Arc<str>, FixedState>::default();
+                let is_excess = |failure: &Failure| matches!(failure.error, Reason::Excess(_));
+                all.failures.retain(|failure| !is_excess(failure) || failed.insert(failure.subscription_id.clone()));
+                return all;
+            }
+            Err(serials) => {
+                // A result may need the pairs of its own document, which is no longer there to be paired.
+                may_defer &= serials.last().is_none_or(|last| !engine.state.deferred_siblings(*last).is_empty());
+                pair_deferred(population, engine, occasion, &serials, earlier.get_or_insert_default());
+            }
+        }
+    }
+}
+
+/// Forms the pairs of deferred tuples. Each of their documents has a budget for that, as it had when it came.
+fn pair_deferred(
+    population: &Population,
+    engine: &mut Engine,
+    occasion: Occasion,
+    serials: &BTreeSet<u64>,
+    all: &mut Outcome,
+) {
+    let mut failed = HashSet::<Arc<str>, FixedState>::default();
+    for serial in serials {
+        let tuples = engine.state.deferred_siblings(*serial);
+        let useful: Vec<_> =
+            tuples.iter().copied().filter(|id| engine.state.is_worth_pairing(population, *id)).collect();
+        let own = tuples.iter().map(|id| engine.state.tuples[*id].clone()).collect::<Vec<_>>();
+        if !useful.is_empty() {
+            let occasion = Occasion { time: own[0].time, ..occasion };
+            let mut outcome = within_budget(population, engine, occasion, Vec::new(), &|hearing| {
+                let joined = hearing.engine.join_deferred(population, &useful, hearing.budget, hearing.counts_only);
+                hearing.add_or_refuse(joined);
+                true
+            });
+            outcome.failures.retain(|failure| failed.insert(failure.subscription_id.clone()));
+            all.add(outcome);
+        }
+        own.iter().for_each(|tuple| engine.state.deferred.remove(tuple));
+    }
+}
+
+/// The attempts of [`within_budget`] with one budget. Fails with the serials of the deferred tuples that are needed.
+fn attempt_all(
     population: &Population,
     engine: &mut Engine,
     Occasion { number, time, now, wanted }: Occasion,
     unsearched: Vec<DefinitionId>,
-    first: impl Fn(&mut Hearing<'_>) -> bool,
-) -> Outcome {
+    may_defer: bool,
+    first: &dyn Fn(&mut Hearing<'_>) -> bool,
+) -> Result<Outcome, BTreeSet<u64>> {
     let Settings { cost_limit, state_bytes, .. } = engine.state.settings;
     let room = engine.room() as u64;
     let limits = Limits { cost: cost_limit, output: wanted.output_bytes, state: state_bytes as u64, room };
@@ -360,13 +421,19 @@ fn within_budget(
             outcome: Outcome::default(),
             derived: VecDeque::new(),
             rows: Vec::new(),
+            may_defer,
+            unpaired: BTreeSet::new(),
         };
         let is_heard = first(&mut hearing);
-        while let Some(next) = hearing.derived.pop_front() {
+        while let Some(next) = hearing.derived.pop_front().filter(|_| hearing.unpaired.is_empty()) {
             hearing.hear_derived(&next);
             hearing.outcome.derived.push((number, Derived { is_first: hearing.outcome.derived.is_empty(), ..next }));
         }
-        let Hearing { mut outcome, rows, .. } = hearing;
+        let Hearing { mut outcome, rows, unpaired, .. } = hearing;
+        if !unpaired.is_empty() {
+            engine.state.undo(mark);
+            return Err(unpaired);
+        }
         if budget.settle(population) {
             if is_heard {
                 let undecided = budget.undecided(population).into_iter();
@@ -381,9 +448,10 @@ fn within_budget(
             outcome.warnings.extend(engine.state.ties.take(population).into_iter().map(Warning::Tie));
             rows.into_iter()
                 .for_each(|rows| outcome.failures.extend(engine.counting().count(population, rows, number)));
-            return outcome;
+            return Ok(outcome);
         }
         engine.state.undo(mark);
+        engine.state.expiry.truncate(mark.serial);
     }
 }
 
@@ -425,6 +493,9 @@ struct Hearing<'h> {
     derived: VecDeque<Derived>,
     /// What the documents that were heard add to totals.
     rows: Vec<Rows>,
+    may_defer: bool,
+    /// The serials of the deferred tuples whose pairs a document needs. If there are any, the attempt is given up.
+    unpaired: BTreeSet<u64>,
 }
 
 impl Hearing<'_> {
@@ -477,22 +548,28 @@ impl Hearing<'_> {
                 let heard = self.engine.watching().hear_late(population, arrived, self.budget, has_room);
                 (heard != HeardLate::Replies, heard != HeardLate::All)
             }
-            Admission::Fresh => match self.engine.join(population, arrived, self.budget, self.counts_only) {
-                Ok((joined, rows)) => {
-                    self.add(&joined);
-                    self.rows.extend(Some(rows).filter(|rows| !rows.is_empty()));
-                    (
-                        true,
-                        arrived.lateness.is_some()
-                            && !self.engine.watching().hear_partly_late(population, arrived, first_serial),
-                    )
+            Admission::Fresh => {
+                match self.engine.join(population, arrived, self.budget, self.counts_only, self.may_defer) {
+                    Ok((joined, rows)) => {
+                        self.add(&joined);
+                        self.rows.extend(Some(rows).filter(|rows| !rows.is_empty()));
+                        (
+                            true,
+                            arrived.lateness.is_some()
+                                && !self.engine.watching().hear_partly_late(population, arrived, first_serial),
+                        )
+                    }
+                    Err(NotJoined::Unpaired(serials)) => {
+                        self.unpaired = serials;
+                        return false;
+                    }
+                    Err(NotJoined::Full(full)) => {
+                        self.engine.state.doubt_refused(population, arrived);
+                        self.outcome.refused.push((self.number, full.into()));
+                        return false;
+                    }
                 }
-                Err(full) => {
-                    self.engine.state.doubt_refused(population, arrived);
-                    self.outcome.refused.push((self.number, full.into()));
-                    return false;
-                }
-            },
+            }
         };
         if let Some(lateness) = arrived.lateness.as_ref().filter(|_| is_missed) {
             self.outcome.refused.push((self.number, Refusal::late(arrived.time, lateness, is_derived)));
@@ -502,7 +579,12 @@ impl Hearing<'_> {
 
     /// Lets chains go on with what timers found.
     fn follow(&mut self, links: &[Link]) {
-        match self.engine.join_links(self.population, links, self.budget, self.counts_only) {
+        let joined = self.engine.join_links(self.population, links, self.budget, self.counts_only);
+        self.add_or_refuse(joined);
+    }
+
+    fn add_or_refuse(&mut self, joined: Result<Joined, StateFull>) {
+        match joined {
             Ok(joined) => self.add(&joined),
             Err(full) => self.outcome.refused.push((self.number, full.into())),
         }

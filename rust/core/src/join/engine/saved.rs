@@ -48,6 +48,8 @@ const PAUSES: u32 = 5;
 const FRONTIERS: u32 = 6;
 /// The documents that were late for some stream sets.
 const LATE_DOCUMENTS: u32 = 7;
+/// The tuples whose pairs have not been passed on to chains.
+const DEFERRED: u32 = 8;
 /// What follows the witnesses of a document, except in those of release 0.3.0 and earlier.
 const DIGEST_BYTES: usize = 8;
 
@@ -247,11 +249,17 @@ pub fn save(engine: &Engine, population: &Population) -> Vec<u8> {
             sets.iter().for_each(|set| late.large(*set));
         }
     }
+    let mut deferred = Writer::default();
+    for (number, until) in engine.state.deferred.iter().filter_map(|(id, until)| Some((tuples[id as usize]?, until))) {
+        deferred.small(number);
+        deferred.signed(until);
+    }
     let further = [
         (SINCE, since),
         (PAUSES, engine.deadlines.pauses.save()),
         (FRONTIERS, engine.deadlines.frontiers.save()),
         (LATE_DOCUMENTS, late),
+        (DEFERRED, deferred),
     ];
     for (tag, section) in sections.into_iter().chain(further).filter(|(_, section)| !section.bytes.is_empty()) {
         body.small(tag);
@@ -493,6 +501,13 @@ pub fn restore(engine: &mut Engine, population: &mut Population, bytes: &[u8]) -
                     let (number, sets) = (section.small()?, section.list(Reader::large)?);
                     let document = entered.get(number as usize).copied().flatten();
                     engine.state.late_documents.extend(document.map(|document| (document, sets.into())));
+                }
+            }
+            DEFERRED => {
+                while !section.is_empty() {
+                    if let (Some(id), until) = (number(Numbered::Tuple, section.small()?), section.signed()?) {
+                        engine.state.deferred.insert(population, &engine.state.tuples[id], Some(id), until);
+                    }
                 }
             }
             PAUSES => engine.deadlines.pauses = Pauses::restore(section)?,

@@ -157,6 +157,7 @@ impl Figures {
             ("join_state_classes", classes.count() as u64),
             ("join_state_bytes", engine.memory_bytes() as u64),
             ("join_sets", sets as u64),
+            ("join_state_deferred", engine.state.deferred.len() as u64),
             ("join_decisions", decided as u64),
             ("join_decision_bytes", decisions.memory_bytes() as u64),
             ("join_decision_hits", decisions.hits),

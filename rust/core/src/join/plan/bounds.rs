@@ -3,11 +3,12 @@
 //! See [`thresholds`](super::thresholds) for both terms. A query is a point with a coordinate for its window and one for
 //! each bound, so this is a dominance search, which a k-d tree answers without looking at the other queries.
 
+use super::kd_tree::{KdTree, Node};
 use super::parts::OperandId;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use smallvec::SmallVec;
-use std::ops::Range;
+use std::sync::Arc;
 
 /// Most points in a leaf of a tree.
 const LEAF: usize = 16;
@@ -64,49 +65,102 @@ impl Measures {
 }
 
 /// Items with a window and at least one bound each.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct BoundIndex<T> {
     /// A tree for each list of dimensions, by the first of them.
-    trees: HashMap<Dimension, Vec<Tree<T>>, FixedState>,
+    trees: HashMap<Dimension, Vec<Arc<Tree<T>>>, FixedState>,
     bytes: usize,
+    /// No item has a longer window.
+    pub(crate) longest: i64,
 }
+
+/// The items whose bounds have the same dimensions. A point is the complement of the window, and then the bounds.
+#[derive(Clone, Debug)]
+struct Tree<T> {
+    dimensions: Dimensions,
+    points: KdTree<T, LEAF>,
+}
+
+type Dimensions = SmallVec<[Dimension; 4]>;
 
 impl<T> Default for BoundIndex<T> {
     fn default() -> BoundIndex<T> {
-        BoundIndex { trees: HashMap::default(), bytes: 0 }
+        BoundIndex { trees: HashMap::default(), bytes: 0, longest: i64::MIN }
     }
+}
+
+fn point_of(window: i64, bounds: impl Iterator<Item = Bound>) -> (Dimensions, SmallVec<[i64; 8]>) {
+    // A longer window is reached more easily, like a smaller bound.
+    let mut point = (Dimensions::new(), SmallVec::from_elem(!window, 1));
+    point.extend(bounds.map(|bound| (bound.dimension, bound.least)));
+    point
 }
 
 impl<T: Copy> BoundIndex<T> {
     /// An index of items, each with its window and its bounds, which are sorted.
     pub(crate) fn new<B: Iterator<Item = Bound>>(entries: impl IntoIterator<Item = (T, i64, B)>) -> BoundIndex<T> {
-        let mut numbers: HashMap<Vec<Dimension>, usize, FixedState> = HashMap::default();
-        let (mut trees, mut dimensions, mut point) = (Vec::new(), Vec::new(), Vec::new());
+        let mut numbers: HashMap<Dimensions, usize, FixedState> = HashMap::default();
+        let (mut index, mut trees) = (BoundIndex::default(), Vec::new());
         for (item, window, bounds) in entries {
-            dimensions.clear();
-            point.clear();
-            // A longer window is reached more easily, like a smaller bound.
-            point.push(!window);
-            for bound in bounds {
-                dimensions.push(bound.dimension);
-                point.push(bound.least);
-            }
-            let number = numbers.get(&dimensions).copied().unwrap_or_else(|| {
-                let (items, points, corners) = Default::default();
-                trees.push(Tree { dimensions: dimensions.clone(), items, points, corners });
-                *numbers.entry(dimensions.clone()).or_insert(trees.len() - 1)
+            let (dimensions, point) = point_of(window, bounds);
+            let number = *numbers.entry(dimensions).or_insert_with_key(|dimensions| {
+                trees.push((dimensions.clone(), Vec::new(), Vec::new()));
+                trees.len() - 1
             });
-            trees[number].items.push(item);
-            trees[number].points.extend(&point);
+            trees[number].1.push(item);
+            trees[number].2.extend(point);
+            index.longest = index.longest.max(window);
         }
-        let mut index = BoundIndex::default();
-        for mut tree in trees {
-            tree.arrange();
-            index.bytes += size_of::<Tree<T>>() + size_of_val(&tree.items[..]);
-            index.bytes += size_of_val(&tree.points[..]) + size_of_val(&tree.corners[..]);
-            index.trees.entry(tree.dimensions[0]).or_default().push(tree);
-        }
+        trees.into_iter().for_each(|(dimensions, items, points)| index.add_tree(dimensions, &items, &points));
         index
+    }
+
+    fn add_tree(&mut self, dimensions: Dimensions, items: &[T], points: &[i64]) {
+        let points = KdTree::new(items, points, 1 + dimensions.len(), None);
+        self.bytes += points.memory_bytes();
+        self.trees.entry(dimensions[0]).or_default().push(Arc::new(Tree { dimensions, points }));
+    }
+
+    /// Changes the tree of some dimensions; None if there is no such tree.
+    fn edit<R>(&mut self, dimensions: &Dimensions, change: impl FnOnce(&mut KdTree<T, LEAF>) -> R) -> Option<R> {
+        let trees = self.trees.get_mut(&dimensions[0])?;
+        let place = trees.iter().position(|tree| tree.dimensions == *dimensions)?;
+        let points = &mut Arc::make_mut(&mut trees[place]).points;
+        self.bytes -= points.memory_bytes();
+        let result = change(points);
+        if points.is_empty() {
+            trees.remove(place);
+            if trees.is_empty() {
+                self.trees.remove(&dimensions[0]);
+            }
+        } else {
+            self.bytes += points.memory_bytes();
+        }
+        Some(result)
+    }
+
+    pub(crate) fn insert(&mut self, item: T, window: i64, bounds: impl Iterator<Item = Bound>) {
+        let (dimensions, point) = point_of(window, bounds);
+        self.longest = self.longest.max(window);
+        if self.edit(&dimensions, |points| points.insert(item, &point)).is_none() {
+            self.add_tree(dimensions, &[item], &point);
+        }
+    }
+
+    /// Removes one item with this window and these bounds; gives whether there was one.
+    pub(crate) fn remove(
+        &mut self,
+        is_it: impl Fn(&T) -> bool,
+        window: i64,
+        bounds: impl Iterator<Item = Bound>,
+    ) -> bool {
+        let (dimensions, point) = point_of(window, bounds);
+        self.edit(&dimensions, |points| points.remove(&is_it, &point)).unwrap_or(false)
+    }
+
+    /// Any item; None if there is none.
+    pub(crate) fn any_item(&self) -> Option<T> {
+        self.trees.values().flatten().next().map(|tree| tree.points.any_item())
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -141,91 +195,27 @@ impl<T: Copy> BoundIndex<T> {
         for tree in measures.0.iter().filter_map(|(dimension, _)| self.trees.get(dimension)).flatten() {
             limits.truncate(1);
             limits.extend(tree.dimensions.iter().map_while(|dimension| measures.get(*dimension)));
-            if limits.len() == tree.width() {
-                visited += tree.search(0, 0..tree.items.len(), &mut limits, visit);
+            if limits.len() > tree.dimensions.len() {
+                visited += descend(&tree.points.root(), &mut limits, visit);
             }
         }
         visited
     }
 }
 
-/// An implicit k-d tree: node `n` has the children `2n + 1` and `2n + 2`, each with half of its points.
-#[derive(Debug)]
-struct Tree<T> {
-    dimensions: Vec<Dimension>,
-    items: Vec<T>,
-    /// The coordinates of each item: the complement of its window, then its bounds.
-    points: Vec<i64>,
-    /// For each node, the smallest coordinates of its points.
-    corners: Vec<i64>,
-}
-
-impl<T: Copy> Tree<T> {
-    fn width(&self) -> usize {
-        1 + self.dimensions.len()
+/// Visits the items below a node that some limits reach; gives the number of nodes that were looked at.
+fn descend<T: Copy>(node: &Node<'_, T, LEAF>, limits: &mut [i64], visit: &mut impl FnMut(T, i64) -> i64) -> u64 {
+    let is_within = |point: &[i64], limits: &[i64]| point.iter().zip(limits).all(|(own, limit)| own <= limit);
+    if !is_within(node.corners().0, limits) {
+        return 1;
     }
-
-    /// Puts the items into the order of the leaves.
-    fn arrange(&mut self) {
-        let width = self.width();
-        let mut order: Vec<u32> = (0..self.items.len() as u32).collect();
-        self.corners = vec![i64::MAX; (2 * order.len().div_ceil(LEAF).next_power_of_two() - 1) * width];
-        self.split(0, &mut order, 0);
-        self.items = order.iter().map(|at| self.items[*at as usize]).collect();
-        self.points = order.iter().flat_map(|at| &self.points[*at as usize * width..][..width]).copied().collect();
+    if let Some([low, high]) = node.children() {
+        return 1 + descend(&low, limits, visit) + descend(&high, limits, visit);
     }
-
-    /// Builds a node of some points; the coordinates take turns in dividing them, after `last`.
-    fn split(&mut self, node: usize, order: &mut [u32], last: usize) {
-        let width = self.width();
-        let coordinate = |points: &[i64], at: u32, axis: usize| points[at as usize * width + axis];
-        if order.len() <= LEAF {
-            for axis in 0..width {
-                let own = order.iter().map(|at| coordinate(&self.points, *at, axis));
-                self.corners[node * width + axis] = own.fold(i64::MAX, i64::min);
-            }
-            return;
-        }
-        let varies = |axis: &usize| {
-            let first = coordinate(&self.points, order[0], *axis);
-            order.iter().any(|at| coordinate(&self.points, *at, *axis) != first)
-        };
-        let axis = (1..=width).map(|turn| (last + turn) % width).find(varies).unwrap_or(last);
-        let half = order.len() / 2;
-        order.select_nth_unstable_by_key(half, |at| coordinate(&self.points, *at, axis));
-        let (low, high) = order.split_at_mut(half);
-        self.split(2 * node + 1, low, axis);
-        self.split(2 * node + 2, high, axis);
-        for axis in 0..width {
-            let [low, high] = [1, 2].map(|child| self.corners[(2 * node + child) * width + axis]);
-            self.corners[node * width + axis] = low.min(high);
+    for (item, point) in node.entries() {
+        if is_within(point, limits) {
+            limits[0] = !visit(item, !point[0]);
         }
     }
-
-    fn search(
-        &self,
-        node: usize,
-        range: Range<usize>,
-        limits: &mut [i64],
-        visit: &mut impl FnMut(T, i64) -> i64,
-    ) -> u64 {
-        let width = self.width();
-        let is_within = |point: &[i64], limits: &[i64]| point.iter().zip(limits).all(|(own, limit)| own <= limit);
-        if !is_within(&self.corners[node * width..][..width], limits) {
-            return 1;
-        }
-        if range.len() > LEAF {
-            let middle = range.start + range.len() / 2;
-            let low = self.search(2 * node + 1, range.start..middle, limits, visit);
-            return 1 + low + self.search(2 * node + 2, middle..range.end, limits, visit);
-        }
-        for at in range {
-            let point = &self.points[at * width..][..width];
-            if is_within(point, limits) {
-                let wanted = visit(self.items[at], !point[0]);
-                limits[0] = !wanted;
-            }
-        }
-        1
-    }
+    1
 }

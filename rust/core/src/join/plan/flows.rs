@@ -23,11 +23,9 @@ impl Flows {
         if !population.publishes() {
             return flows;
         }
-        for (_, subscription) in population.subscriptions().iter() {
-            let Some(target) = &subscription.publish else { continue };
-            let key = &population.queries()[subscription.last_step()].key;
-            for read in reads(population, key.left.into_iter().chain([key.right])) {
-                flows.targets.entry(read).or_default().insert(target.clone());
+        for (_, set) in population.stream_sets().sorted().into_iter().filter(|(_, set)| !set.publishes.is_empty()) {
+            for read in set.streams.iter() {
+                flows.targets.entry(read.clone()).or_default().extend(set.publishes.keys().cloned());
             }
         }
         flows

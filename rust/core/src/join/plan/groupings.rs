@@ -5,6 +5,7 @@ use super::names::{Name, Names};
 use super::parts::{OperandId, QueryId, SourceId};
 use super::population::Population;
 use super::query::{Query, Subscription, Total};
+use super::shared::{Numbers, add_sorted, remove_sorted};
 use super::stream_sets::StreamSetId;
 use super::threshold_tree::{Condition, Thresholds};
 use crate::xscl::ast::Aggregate;
@@ -39,11 +40,11 @@ impl GroupingKey {
 }
 
 /// The totals that share their series.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Grouping {
     pub(crate) key: GroupingKey,
     /// Sorted; there is at least one.
-    pub(crate) queries: Vec<QueryId>,
+    pub(crate) queries: Numbers,
     pub(crate) thresholds: Thresholds,
     pub(crate) stream_set: StreamSetId,
 }
@@ -66,8 +67,12 @@ impl Grouping {
     }
 }
 
+fn condition(query: &Query, total: &Total, since: u64) -> Condition {
+    Condition { window: query.key.window, since, least: Amount::least_above(&total.threshold, total.is_strict) }
+}
+
 /// The groupings that read one source, by their newest operands.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Groupings(HashMap<OperandId, Vec<Arc<Grouping>>, FixedState>);
 
 impl Groupings {
@@ -76,24 +81,49 @@ impl Groupings {
         for id in &population.parts().sources[source].totals {
             let query = &population.queries()[*id];
             let Some(total) = &query.key.total else { continue };
-            let (window, least) = (query.key.window, Amount::least_above(&total.threshold, total.is_strict));
-            let versions = query.subscriptions.iter().map(|number| population.subscriptions()[*number].since);
-            // In a bucket, the subscriptions that run elsewhere have the largest version.
-            let conditions = versions.filter(|since| *since < u64::MAX).map(|since| Condition { window, since, least });
+            let conditions = query.live_versions().map(|(since, _)| condition(query, total, since));
             all.entry(GroupingKey::new(source, total)).or_default().extend(conditions.map(|one| (one, *id)));
         }
         let mut groupings = Groupings(HashMap::default());
         for (key, conditions) in all.into_iter().filter(|(_, conditions)| !conditions.is_empty()) {
-            let mut queries: Vec<QueryId> = conditions.iter().map(|(_, query)| *query).collect();
-            queries.dedup();
-            let list = groupings.0.entry(key.newest_operand()).or_default();
-            let stream_set = population.queries()[queries[0]].stream_set;
-            list.push(Arc::new(Grouping { key, queries, thresholds: Thresholds::new(conditions), stream_set }));
+            groupings.add(population, key, conditions);
         }
         groupings
     }
 
-    /// The groupings of a source; None if no total reads it. They are made when they are first needed after a change.
+    /// Adds a grouping with its conditions, which are sorted by query.
+    fn add(&mut self, population: &Population, key: GroupingKey, conditions: Vec<(Condition, QueryId)>) {
+        let mut queries: Numbers = conditions.iter().map(|(_, query)| *query).collect();
+        queries.dedup();
+        let (list, stream_set) =
+            (self.0.entry(key.newest_operand()).or_default(), population.queries()[queries[0]].stream_set);
+        list.push(Arc::new(Grouping { key, queries, thresholds: Thresholds::new(conditions), stream_set }));
+    }
+
+    /// Follows a total that has just got or lost a version of subscriptions.
+    pub(super) fn count_condition(&mut self, population: &Population, id: QueryId, since: u64, is_added: bool) {
+        let query = &population.queries()[id];
+        let Some(total) = &query.key.total else { return };
+        let (key, entry) = (GroupingKey::new(query.key.right, total), (condition(query, total, since), id));
+        let list = self.0.entry(key.newest_operand()).or_default();
+        let Some(place) = list.iter().position(|grouping| grouping.key == key) else {
+            return if is_added {
+                self.add(population, key, vec![entry])
+            };
+        };
+        let grouping = Arc::make_mut(&mut list[place]);
+        let list_query = if query.live_versions().next().is_some() { add_sorted } else { remove_sorted };
+        list_query(&mut grouping.queries, id);
+        if !grouping.queries.is_empty() {
+            return grouping.thresholds.count(entry, is_added);
+        }
+        list.remove(place);
+        if list.is_empty() {
+            self.0.remove(&key.newest_operand());
+        }
+    }
+
+    /// The groupings of a source; None if no total reads it.
     pub(crate) fn of(population: &Population, id: SourceId) -> Option<&Groupings> {
         let source = population.parts().sources.get(id).filter(|source| !source.totals.is_empty())?;
         Some(source.groupings.get_or_init(|| Arc::new(Groupings::new(population, id))))

@@ -4,7 +4,7 @@ use super::parts::{DefinitionId, OperandId, Parts};
 use super::query::Side;
 
 /// What one side of a query reads of a tuple.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Layout {
     /// The pattern nodes, each with the place of its parent among them; the root first.
     pub(crate) nodes: Box<[(DefinitionId, usize)]>,

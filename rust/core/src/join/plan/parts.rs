@@ -5,12 +5,13 @@
 //! function or its measure for a threshold, and an *edge* is an equality of two operands, one left and one right of an
 //! operator. Queries share all of these, so a document is taken apart once for all of them.
 
-use super::bounds::BoundIndex;
+use super::chains::{Continuations, Feeds};
 use super::groupings::Groupings;
 use super::paths::PathId;
 use super::query::Way;
+use super::readers::BoundedReaders;
 use super::shapes::TimedReaders;
-use super::shared::{Numbers, SharedMap, SharedSlab};
+use super::shared::{Durations, Numbers, SharedMap, SharedSlab};
 use super::stream_sets::StreamSetId;
 use crate::xscl::ast::Normal;
 use foldhash::fast::FixedState;
@@ -59,9 +60,9 @@ pub struct Source {
     /// The same by what they add up, once a document has asked for them.
     pub(crate) groupings: OnceLock<Arc<Groupings>>,
     /// Windows of the queries that have it left of an operator, and how often.
-    pub left: BTreeMap<i64, u32>,
+    pub left: Durations,
     /// How far the queries that have it right look back, and how often.
-    pub right: BTreeMap<i64, u32>,
+    pub right: Durations,
     /// The longest of the windows in `left` and `right`.
     longest: Option<i64>,
     /// How many other operators have it right.
@@ -76,16 +77,9 @@ pub struct Source {
     pub(crate) by_shapes: OnceLock<Arc<TimedReaders>>,
     /// For a pattern: the stream sets of the queries that its tuples may reach, also along chains, and how many queries.
     pub(crate) stream_sets: BTreeMap<StreamSetId, u32>,
+    /// The chains whose partial matches its tuples are part of.
+    pub(crate) feeds: Feeds,
     users: u32,
-}
-
-/// The queries that have bounds on the measures of a source.
-#[derive(Debug)]
-pub(crate) struct BoundedReaders {
-    /// Those of one block.
-    pub(crate) singles: BoundIndex<QueryId>,
-    /// The others, each with how long it needs a tuple as its window.
-    pub(crate) pairs: BoundIndex<()>,
 }
 
 /// How long a tuple right of a `FOLLOWED BY` is needed: as long as a document that is earlier, or ties with it, is not
@@ -110,8 +104,7 @@ impl Source {
 
     /// Must follow each change of `left` and `right`.
     pub(crate) fn note_windows(&mut self) {
-        let windows = self.left.last_key_value().into_iter().chain(self.right.last_key_value());
-        self.longest = windows.map(|(window, _)| *window).max();
+        self.longest = self.left.longest().max(self.right.longest());
     }
 
     /// How long after its timestamp the queries without bounds need a tuple; None if none does.
@@ -177,6 +170,8 @@ pub struct Operand {
     pub as_left: HashMap<OperandId, EdgeId, FixedState>,
     /// Edges that it is right in, by the operand left in them.
     pub as_right: HashMap<OperandId, EdgeId, FixedState>,
+    /// The steps of chains that find partial matches by its values.
+    pub(crate) continuations: Continuations,
     users: u32,
 }
 
@@ -228,8 +223,8 @@ impl Parts {
             singles: Numbers::new(),
             totals: Numbers::new(),
             groupings: OnceLock::new(),
-            left: BTreeMap::new(),
-            right: BTreeMap::new(),
+            left: Durations::default(),
+            right: Durations::default(),
             longest: None,
             followers: 0,
             bounded: Numbers::new(),
@@ -237,6 +232,7 @@ impl Parts {
             timed: Numbers::new(),
             by_shapes: OnceLock::new(),
             stream_sets: BTreeMap::new(),
+            feeds: Feeds::default(),
             users: 1,
         });
         self.source_ids.insert_mut(kind, id);
@@ -281,6 +277,7 @@ impl Parts {
             reading,
             as_left: HashMap::default(),
             as_right: HashMap::default(),
+            continuations: Continuations::default(),
             users: 1,
         });
         self.definitions[definition].operands.push(id);

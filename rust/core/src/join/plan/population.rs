@@ -3,22 +3,18 @@
 //! Whoever changes one changes a copy, which costs little because copies share what is equal, while others go on with
 //! the population that they began with.
 
-use super::bounds::{Bound, BoundIndex, Dimension};
+use super::changes::{Changed, Changes, Stamp};
 use super::compile::{Blocks, Compiled, NO_PATH, Prepared, found, pair, single, total, total_readings};
 use super::conditions::Forms;
 use super::crowds::Crowds;
-use super::flows::{patterns, reads};
 use super::meaning::is_spelling_of;
 use super::names::Name;
-use super::parts::{
-    AS_FOLLOWER, BoundedReaders, DefinitionId, OperandId, Parts, QueryId, Source, SourceId, SourceKind,
-};
+use super::parts::{DefinitionId, OperandId, Parts, QueryId, SourceKind};
 use super::paths::{PathId, Paths};
 use super::query::{Held, Output, Query, QueryKey, Shape, Subscription, SubscriptionId, TotalNames};
 use super::scratch::Scratch;
-use super::shapes::TimedReaders;
 use super::shared::{Numbers, SharedMap, SharedSlab, add_sorted, remove_sorted};
-use super::stream_sets::{self, StreamSets, stream_set_id};
+use super::stream_sets::StreamSets;
 use super::trie::SetTrie;
 use crate::document::Document;
 use crate::index::{SegmentBuilder, Snapshot};
@@ -33,6 +29,7 @@ use crate::xscl::ast::{JoinQuery, NodeAt, OperatorKind, Select};
 use crate::{index, matcher};
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
+use smallvec::SmallVec;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -86,30 +83,33 @@ type Targets = BTreeMap<Arc<str>, u32>;
 #[derive(Clone, Debug)]
 pub struct Population {
     limits: QueryLimits,
-    parts: Parts,
+    pub(super) parts: Parts,
     paths: Paths,
-    queries: SharedSlab<Query>,
+    pub(super) queries: SharedSlab<Query>,
     query_ids: SharedMap<QueryKey, QueryId>,
     trie: SetTrie,
     forms: Forms,
     /// How many queries pair a left side with earlier tuples.
-    looking_back: usize,
+    pub(super) looking_back: usize,
     /// How many queries need time to pass.
-    timed: usize,
+    pub(super) timed: usize,
     /// No window of these is longer.
-    longest_timed: i64,
+    pub(super) longest_timed: i64,
     /// How many queries have bounds.
-    bounded: usize,
+    pub(super) bounded: usize,
     /// The streams that subscriptions publish, and how many of them do.
     published: SharedMap<Arc<str>, u32>,
-    subscriptions: SharedSlab<Subscription>,
+    pub(super) subscriptions: SharedSlab<Subscription>,
     ids: SharedMap<Arc<str>, SubscriptionId>,
     /// Where what is published on a stream may lead.
     targets: SharedMap<Arc<str>, Targets>,
-    stream_sets: StreamSets,
-    version: u64,
+    pub(super) stream_sets: StreamSets,
+    pub(super) version: u64,
     /// Whether what was added or removed since the last version belongs to the next.
     is_changing: bool,
+    /// How many subscriptions this version has added or removed.
+    pub(super) changed: usize,
+    pub(super) changes: Changes,
     /// The definitions as filters, by which a document finds those that it has nodes for. All copies change the same.
     filters: Arc<index::Population>,
     listed: Listed,
@@ -170,6 +170,8 @@ impl Population {
             stream_sets: StreamSets::default(),
             version: 0,
             is_changing: false,
+            changed: 0,
+            changes: Changes::default(),
             filters: Arc::default(),
             listed: Listed::default(),
             wanted: Vec::new(),
@@ -242,52 +244,9 @@ impl Population {
         self.has_deadlines().then_some(self.longest_timed)
     }
 
-    /// The `NEXT` and absence queries that read a source; None if there are none.
-    pub(crate) fn timed_readers(&self, id: SourceId) -> Option<&TimedReaders> {
-        let source = self.parts.sources.get(id).filter(|source| !source.timed.is_empty())?;
-        Some(source.by_shapes.get_or_init(|| Arc::new(TimedReaders::new(self, id))))
-    }
-
-    /// Has the shapes and groupings of some queries made again, because their subscriptions change.
-    fn forget_shapes(&mut self, queries: &[QueryId]) {
-        for key in queries.iter().map(|id| &self.queries[*id].key) {
-            if let Some(left) = key.left.filter(|_| key.needs_time()) {
-                self.parts.sources[left].by_shapes.take();
-            } else if key.total.is_some() {
-                self.parts.sources[key.right].groupings.take();
-            }
-        }
-    }
-
-    /// Whether any operator has a `WHERE`.
-    pub(crate) fn has_conditions(&self) -> bool {
-        !self.forms.is_empty()
-    }
-
     /// Whether any block has a threshold.
     pub(crate) fn has_thresholds(&self) -> bool {
         self.bounded > 0
-    }
-
-    /// The queries that have bounds on the measures of a source; None if there are none.
-    pub(crate) fn bounded_readers(&self, id: SourceId) -> Option<&BoundedReaders> {
-        let source = self.parts.sources.get(id).filter(|source| !source.bounded.is_empty())?;
-        Some(source.by_bounds.get_or_init(|| {
-            let keys = || source.bounded.iter().map(|query| (*query, &self.queries[*query].key));
-            let singles = keys().filter(|(_, key)| key.left.is_none());
-            let singles = BoundIndex::new(singles.map(|(query, key)| (query, 0, key.bounds.iter().copied())));
-            let sides = keys()
-                .filter(|(_, key)| !key.needs_time())
-                .flat_map(|(_, key)| [(key, true, key.left), (key, false, key.left.and(Some(key.right)))]);
-            let own = sides.filter(|(key, is_left, side)| *side == Some(id) && !key.bounds_of(*is_left).is_empty());
-            let pairs = BoundIndex::new(own.map(|(key, is_left, _)| {
-                let window = if is_left { key.reach() } else { key.look_back().unwrap_or(AS_FOLLOWER) };
-                let alone =
-                    |bound: &Bound| Bound { dimension: Dimension { is_left: false, ..bound.dimension }, ..*bound };
-                ((), window, key.bounds_of(is_left).iter().map(alone))
-            }));
-            Arc::new(BoundedReaders { singles, pairs })
-        }))
     }
 
     /// The subscriptions.
@@ -365,6 +324,16 @@ impl Population {
     /// Number of the state of the population: each change makes a new one.
     pub fn version(&self) -> u64 {
         self.version
+    }
+
+    /// This version, for [`Self::changes_since`].
+    pub(crate) fn stamp(&self) -> Stamp {
+        self.changes.stamp(self.version)
+    }
+
+    /// The queries that have changed since an earlier version, newest first; None if they are not known.
+    pub(crate) fn changes_since(&self, stamp: Stamp) -> Option<impl Iterator<Item = &Changed>> {
+        self.changes.since(stamp, self.version)
     }
 
     /// The definitions as filters, named by their numbers.
@@ -451,7 +420,9 @@ impl Population {
 
     /// Begins a change, if none has begun.
     fn begin(&mut self) {
-        self.version += u64::from(!std::mem::replace(&mut self.is_changing, true));
+        if !std::mem::replace(&mut self.is_changing, true) {
+            (self.version, self.changed) = (self.version + 1, 0);
+        }
     }
 
     /// Goes on where another population was: its version, and since when it had each subscription (None: it had not).
@@ -468,10 +439,10 @@ impl Population {
             }
         }
         let queries: Vec<QueryId> = self.queries.iter().map(|(id, _)| id).collect();
-        self.forget_shapes(&queries);
         for id in queries {
             self.queries[id].since = earliest.get(&id).copied().unwrap_or(self.version);
         }
+        self.recount_versions();
     }
 
     fn insert(&mut self, registration: Registration) -> Result<(), RegisterError> {
@@ -491,7 +462,6 @@ impl Population {
         let mut note_edges = |held: &Held| equalities = Numbers::from_slice(&held.edges);
         let steps = self.steps(&parsed, stream.as_ref(), &namespaces, &mut note_edges)?;
         self.remove(&id);
-        self.forget_shapes(&steps);
         let shape = match parsed.select {
             Select::Roots => Shape::Roots,
             Select::Construct { module, variables } => Shape::Constructed {
@@ -527,6 +497,7 @@ impl Population {
         };
         let number = self.subscriptions.insert(subscription);
         add_sorted(&mut self.queries[last].subscriptions, number);
+        self.count_subscription(&steps, self.version, true);
         if has_condition || self.paths.has_own_constants() {
             self.added.push(number);
         }
@@ -675,6 +646,7 @@ impl Population {
             stream_set: self.count_streams(&key, true),
             subscriptions: Numbers::new(),
             found: None,
+            versions: SmallVec::new(),
             held: step.held,
             users: 1,
         };
@@ -689,65 +661,10 @@ impl Population {
         id
     }
 
-    /// Notes that a query reads the streams of its blocks, or that it does no longer; gives its stream set.
-    fn count_streams(&mut self, key: &QueryKey, is_added: bool) -> stream_sets::StreamSetId {
-        let sides = || key.left.into_iter().chain([key.right]);
-        let (streams, sources) = (reads(self, sides()), patterns(self, sides()).map(|(id, _)| id).collect::<Numbers>());
-        let earlier = key.left.and_then(|left| match self.parts.sources[left].kind {
-            SourceKind::Found(query) => Some(self.queries[query].stream_set),
-            SourceKind::Pattern { .. } => None,
-        });
-        let id = stream_set_id(&streams);
-        self.stream_sets.count_query(id, &streams, earlier, key.kind == OperatorKind::Absence, is_added);
-        for source in sources {
-            stream_sets::count(&mut self.parts.sources[source].stream_sets, &id, is_added);
-        }
-        id
-    }
-
     /// Has the filters of some definitions replaced when the change ends.
     fn list_again(&mut self, outdated: &[DefinitionId]) {
         self.unlisted.extend(outdated);
         self.wanted.extend(outdated);
-    }
-
-    /// Notes at its sources that a query reads them, or that it does no longer.
-    fn count_reader(&mut self, id: QueryId, key: &QueryKey, is_added: bool) {
-        let change = if is_added { 1 } else { -1 };
-        let list = if is_added { add_sorted } else { remove_sorted };
-        let looks_back = key.look_back().is_some() && !key.needs_time();
-        self.looking_back = self.looking_back.wrapping_add_signed(isize::from(looks_back) * change as isize);
-        if is_added && key.needs_time() {
-            let span = key.window.saturating_add(key.look_back().unwrap_or(0));
-            self.longest_timed = if self.timed == 0 { span } else { self.longest_timed.max(span) };
-        }
-        let is_watched = key.left.is_some() && key.needs_time();
-        self.timed = self.timed.wrapping_add_signed(isize::from(key.needs_time()) * change as isize);
-        self.bounded = self.bounded.wrapping_add_signed(isize::from(!key.bounds.is_empty()) * change as isize);
-        for (is_left, source) in key.left.map(|left| (true, left)).into_iter().chain([(false, key.right)]) {
-            let source: &mut Source = &mut self.parts.sources[source];
-            if is_watched {
-                list(&mut source.timed, id);
-                source.by_shapes.take();
-            }
-            if !key.bounds_of(is_left).is_empty() {
-                list(&mut source.bounded, id);
-                source.by_bounds.take();
-            } else if is_watched {
-                // Watches keep the tuples that it needs.
-            } else if key.total.is_some() {
-                list(&mut source.totals, id);
-            } else if key.left.is_none() {
-                list(&mut source.singles, id);
-            } else if is_left {
-                stream_sets::count(&mut source.left, &key.reach(), is_added);
-            } else if let Some(look_back) = key.look_back() {
-                stream_sets::count(&mut source.right, &look_back, is_added);
-            } else {
-                source.followers = source.followers.wrapping_add_signed(change);
-            }
-            source.note_windows();
-        }
     }
 
     /// Ends a change: makes filters of new definitions, and takes away those of definitions that are gone.
@@ -816,7 +733,7 @@ impl Population {
             self.stream_sets.count_publisher(self.queries[subscription.last_step()].stream_set, publish, false);
         }
         remove_sorted(&mut self.queries[subscription.last_step()].subscriptions, number);
-        self.forget_shapes(&subscription.steps);
+        self.count_subscription(&subscription.steps, subscription.since, false);
         for query in subscription.steps.iter().rev() {
             self.drop_query(*query);
         }

@@ -77,6 +77,11 @@ impl QueryKey {
         self.total.is_some() || matches!(self.kind, OperatorKind::Next | OperatorKind::Absence)
     }
 
+    /// Its sources, each with whether it is left of the operator.
+    pub(crate) fn sides(&self) -> impl Iterator<Item = (bool, SourceId)> + use<> {
+        self.left.map(|left| (true, left)).into_iter().chain([(false, self.right)])
+    }
+
     /// How much earlier than the left side a partner may be; None if every partner is later.
     pub fn look_back(&self) -> Option<i64> {
         match self.kind {
@@ -143,6 +148,9 @@ pub struct Query {
     pub subscriptions: Numbers,
     /// The source that it is left of another operator.
     pub found: Option<SourceId>,
+    /// If it needs time to pass: for each version of its subscriptions, and whether it is an earlier step of their chains,
+    /// how many these are. Sorted.
+    pub(crate) versions: SmallVec<[(u64, bool, u32); 1]>,
     pub(crate) held: Held,
     pub(crate) users: u32,
 }
@@ -151,6 +159,24 @@ pub struct Query {
 pub(crate) type Way = SmallVec<[i64; 2]>;
 
 impl Query {
+    /// Counts one subscription more or less in [`Query::versions`]; gives whether an entry has appeared or disappeared.
+    pub(crate) fn count_version(&mut self, since: u64, is_link: bool, is_added: bool) -> bool {
+        let place = self.versions.binary_search_by_key(&(since, is_link), |(since, is_link, _)| (*since, *is_link));
+        match place {
+            Ok(at) if is_added => self.versions[at].2 += 1,
+            Ok(at) if self.versions[at].2 > 1 => self.versions[at].2 -= 1,
+            Ok(at) => return self.versions.remove(at).2 > 0,
+            Err(at) => self.versions.insert(at, (since, is_link, 1)),
+        }
+        place.is_err()
+    }
+
+    /// The entries of [`Query::versions`]. In a bucket, the subscriptions that run elsewhere have the largest version, and
+    /// are left out.
+    pub(crate) fn live_versions(&self) -> impl Iterator<Item = (u64, bool)> {
+        self.versions.iter().map(|(since, is_link, _)| (*since, *is_link)).filter(|(since, _)| *since < u64::MAX)
+    }
+
     /// Its pattern nodes that have thresholds on their way from the root, with its bounds for these.
     pub(crate) fn ways(&self, parts: &Parts) -> Vec<(DefinitionId, Way)> {
         let mut ways: Vec<(DefinitionId, Way)> = Vec::new();

@@ -8,13 +8,15 @@ use super::names::{Name, Names};
 use super::parts::{OperandId, QueryId, Source, SourceId};
 use super::population::Population;
 use super::query::{LATER, QueryKey};
-use super::stream_sets::StreamSetId;
-use super::tree::{BOUNDS, LOWER, Tree, VERSION, WINDOW};
+use super::shared::Durations;
+use super::stream_sets::{StreamSetId, count};
+use super::tree::{BOUNDS, LOWER, Point, Tree, VERSION, WINDOW};
 use crate::xscl::ast::OperatorKind;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
-use std::cell::LazyCell;
-use std::collections::{BTreeMap, BTreeSet};
+use smallvec::SmallVec;
+use std::collections::BTreeMap;
+use std::hash::Hash;
 use std::sync::{Arc, OnceLock};
 
 /// A query, for its subscriptions or for the chains that go on with it. A shape has it once for each version with which
@@ -26,7 +28,7 @@ pub(crate) struct Member {
 }
 
 /// Queries that differ only in their windows, their thresholds and the searched constants of their `WHERE`.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Shape {
     pub(crate) left: Layout,
     pub(crate) right: Layout,
@@ -57,14 +59,10 @@ impl Shape {
                 .collect();
             Layout::new(parts, if is_left { &query.left } else { &query.right }, [keys, measures, read])
         };
-        let mut points = Vec::new();
-        for (member, since) in members {
-            let key = &population.queries()[member.query].key;
-            points.extend([!key.window, since.cast_signed(), key.lower]);
-            points.extend([true, false].iter().flat_map(|is_left| key.bounds_of(*is_left)).map(|bound| bound.least));
-            points.extend(key.condition.iter().flat_map(|condition| condition.bounds()));
-        }
-        let members = Tree::new(members.iter().map(|(member, _)| *member).collect(), points);
+        let points: Vec<i64> =
+            members.iter().flat_map(|(member, since)| point_of(population, *member, *since)).collect();
+        let items: Vec<Member> = members.iter().map(|(member, _)| *member).collect();
+        let members = Tree::new(&items, &points, points.len() / items.len(), Some(VERSION));
         let (left, right, stream_set, is_reflexive) =
             (layout(true), layout(false), query.stream_set, query.key.is_reflexive);
         Shape { left, right, form, stream_set, is_reflexive, members, names: OnceLock::new() }
@@ -72,7 +70,7 @@ impl Shape {
 
     /// The longest window.
     pub(crate) fn longest(&self) -> i64 {
-        !self.members.corners(0).0[WINDOW]
+        !self.members.corners().0[WINDOW]
     }
 
     /// The first axis of the bounds of the condition.
@@ -82,12 +80,12 @@ impl Shape {
 
     /// The smallest lower bound.
     pub(crate) fn lowest(&self) -> i64 {
-        self.members.corners(0).0[LOWER]
+        self.members.corners().0[LOWER]
     }
 
     /// Whether a member was there at a version.
     pub(crate) fn was_there(&self, version: u64) -> bool {
-        self.members.corners(0).0[VERSION] <= version.cast_signed()
+        self.members.corners().0[VERSION] <= version.cast_signed()
     }
 
     /// The names of the right side's pattern nodes, and of its key operands.
@@ -105,10 +103,19 @@ fn key_operands(population: &Population, key: &QueryKey, is_left: bool) -> Vec<O
     edges.map(|edge| if is_left { edge.left } else { edge.right }).collect()
 }
 
-/// The queries that chains go on with, each with the versions of these chains.
-fn chain_versions(population: &Population) -> BTreeSet<(QueryId, u64)> {
-    let chains = population.subscriptions().iter().map(|(_, own)| (&own.steps[..own.steps.len() - 1], own.since));
-    chains.flat_map(|(steps, since)| steps.iter().map(move |step| (*step, since))).collect()
+fn point_of(population: &Population, member: Member, since: u64) -> Point {
+    let key = &population.queries()[member.query].key;
+    let mut point = Point::from_slice(&[!key.window, since.cast_signed(), key.lower]);
+    point.extend([true, false].iter().flat_map(|is_left| key.bounds_of(*is_left)).map(|bound| bound.least));
+    point.extend(key.condition.iter().flat_map(|condition| condition.bounds()));
+    point
+}
+
+/// What the queries of a shape have in common, besides their left source.
+fn shape_key(key: &QueryKey) -> impl Eq + Hash + use<'_> {
+    let dimensions: SmallVec<[Dimension; 4]> = key.bounds.iter().map(|bound| bound.dimension).collect();
+    let form = key.condition.as_ref().map(|condition| &condition.form);
+    (Awaited::by(key), &key.edges, &key.outputs, dimensions, form, key.is_reflexive)
 }
 
 /// What a left tuple is watched for: tuples of a source, as partners of one operator.
@@ -125,70 +132,90 @@ impl Awaited {
 }
 
 /// The `NEXT` and absence queries that read a source.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct TimedReaders {
     /// Those that have it left of their operator.
-    pub(crate) shapes: BTreeMap<Awaited, Vec<Shape>>,
-    /// The different sets of operands that are a key of its tuples: right of an operator, and left of one.
-    pub(crate) keys: [BTreeSet<Vec<OperandId>>; 2],
-    /// The streams of the left sides of the absences that await it.
-    pub(crate) requests: BTreeSet<Read>,
+    pub(crate) shapes: BTreeMap<Awaited, Vec<Arc<Shape>>>,
+    /// The different sets of operands that are a key of its tuples: right of an operator, and left of one. Counted.
+    pub(crate) keys: [BTreeMap<Vec<OperandId>, u32>; 2],
+    /// The streams of the left sides of the absences that await it, counted.
+    pub(crate) requests: BTreeMap<Read, u32>,
     /// The longest window.
     pub longest: i64,
+    windows: Durations,
     /// How far the windows of the absences reach back; None if no earlier document matters to any of them.
     look_back: Option<i64>,
-    /// Whether any is a `NEXT`.
-    pub(crate) has_next: bool,
+    look_backs: Durations,
+    /// How many are a `NEXT`.
+    nexts: usize,
     /// How many of the source's queries with bounds are among them.
     bounded: usize,
 }
 
 impl TimedReaders {
     pub(crate) fn new(population: &Population, source: SourceId) -> TimedReaders {
-        let bounded = population.parts().sources[source].bounded.iter().map(|id| &population.queries()[*id].key);
-        let bounded = bounded.filter(|key| key.left.is_some() && key.needs_time()).count();
-        let mut readers = TimedReaders { bounded, ..TimedReaders::default() };
+        let mut readers = TimedReaders::default();
         let mut numbers: HashMap<_, usize, FixedState> = HashMap::default();
         let mut groups: Vec<Vec<(Member, u64)>> = Vec::new();
-        let chains = LazyCell::new(|| chain_versions(population));
         for id in population.parts().sources[source].timed.iter().copied() {
             let query = &population.queries()[id];
-            let key = &query.key;
-            readers.longest = readers.longest.max(key.window);
-            readers.has_next |= key.kind == OperatorKind::Next;
-            if key.kind == OperatorKind::Absence && !key.is_reflexive && key.lower <= LATER {
-                readers.look_back = readers.look_back.max(Some(key.look_back().unwrap_or(0)));
-            }
-            let dimensions: Vec<Dimension> = key.bounds.iter().map(|bound| bound.dimension).collect();
-            let form = key.condition.as_ref().map(|condition| &condition.form);
-            let shape = (key.left, Awaited::by(key), &key.edges, &key.outputs, dimensions, form, key.is_reflexive);
-            let number = *numbers.entry(shape).or_insert_with(|| {
-                for (is_left, _) in
-                    [(false, Some(key.right)), (true, key.left)].iter().filter(|of| of.1 == Some(source))
-                {
-                    readers.keys[usize::from(*is_left)].insert(key_operands(population, key, *is_left));
-                }
-                if key.right == source && key.kind == OperatorKind::Absence {
-                    readers.requests.extend(reads(population, key.left));
-                }
-                groups.push(Vec::new());
-                groups.len() - 1
-            });
-            if key.left == Some(source) {
-                let all = query.subscriptions.iter().map(|number| population.subscriptions()[*number].since);
-                let versions: BTreeSet<u64> = all.collect();
-                groups[number].extend(versions.into_iter().map(|since| (Member { query: id, is_link: false }, since)));
-                let links = query.found.into_iter().flat_map(|_| chains.range((id, 0)..=(id, u64::MAX)));
-                groups[number].extend(links.map(|(_, since)| (Member { query: id, is_link: true }, *since)));
+            readers.count_query(population, source, &query.key, true);
+            if query.key.left == Some(source) {
+                let number = *numbers.entry(shape_key(&query.key)).or_insert_with(|| {
+                    groups.push(Vec::new());
+                    groups.len() - 1
+                });
+                groups[number]
+                    .extend(query.live_versions().map(|(since, is_link)| (Member { query: id, is_link }, since)));
             }
         }
-        // In a bucket, the subscriptions that run elsewhere have the largest version.
-        groups.iter_mut().for_each(|members| members.retain(|(_, since)| *since < u64::MAX));
         for members in groups.iter().filter(|members| !members.is_empty()) {
             let awaited = Awaited::by(&population.queries()[members[0].0.query].key);
-            readers.shapes.entry(awaited).or_default().push(Shape::new(population, members));
+            readers.shapes.entry(awaited).or_default().push(Arc::new(Shape::new(population, members)));
         }
         readers
+    }
+
+    /// Counts a new query of the source, or a removed query.
+    pub(super) fn count_query(&mut self, population: &Population, source: SourceId, key: &QueryKey, is_added: bool) {
+        let (change, is_absence) = (if is_added { 1 } else { -1 }, key.kind == OperatorKind::Absence);
+        self.windows.count(key.window, is_added);
+        if is_absence && !key.is_reflexive && key.lower <= LATER {
+            self.look_backs.count(key.look_back().unwrap_or(0), is_added);
+        }
+        (self.longest, self.look_back) = (self.windows.longest().unwrap_or(0), self.look_backs.longest());
+        self.nexts = self.nexts.wrapping_add_signed(change * isize::from(!is_absence));
+        let mut is_bounded = false;
+        for (is_left, _) in key.sides().filter(|(_, own)| *own == source) {
+            count(&mut self.keys[usize::from(is_left)], &key_operands(population, key, is_left), is_added);
+            is_bounded |= !key.bounds_of(is_left).is_empty();
+        }
+        self.bounded = self.bounded.wrapping_add_signed(change * isize::from(is_bounded));
+        if key.right == source && is_absence {
+            reads(population, key.left).iter().for_each(|read| _ = count(&mut self.requests, read, is_added));
+        }
+    }
+
+    /// Adds a member to its shape, or removes it. The queries of all members must be in the population.
+    pub(super) fn count_member(&mut self, population: &Population, member: Member, since: u64, is_added: bool) {
+        let key_of = |member: Member| &population.queries()[member.query].key;
+        let (awaited, own) = (Awaited::by(key_of(member)), shape_key(key_of(member)));
+        let shapes = self.shapes.entry(awaited).or_default();
+        let point = point_of(population, member, since);
+        match shapes.iter_mut().find(|shape| shape_key(key_of(shape.members.any_item())) == own) {
+            Some(shape) if is_added => Arc::make_mut(shape).members.insert(member, &point),
+            Some(shape) => _ = Arc::make_mut(shape).members.remove(&|other| *other == member, &point),
+            None => shapes.extend(is_added.then(|| Arc::new(Shape::new(population, &[(member, since)])))),
+        }
+        shapes.retain(|shape| !shape.members.is_empty());
+        if shapes.is_empty() {
+            self.shapes.remove(&awaited);
+        }
+    }
+
+    /// Whether any is a `NEXT`.
+    pub(crate) fn has_next(&self) -> bool {
+        self.nexts > 0
     }
 
     /// How much earlier than a request a reply may be, and still answer the request or make its absence uncertain.
@@ -210,6 +237,6 @@ impl TimedReaders {
     pub(crate) fn are_only_absences(&self, source: &Source) -> bool {
         let is_paired = !source.left.is_empty() || !source.right.is_empty() || source.followers > 0;
         let has_others = !source.singles.is_empty() || !source.totals.is_empty() || source.bounded.len() > self.bounded;
-        !self.has_next && !is_paired && !has_others
+        !self.has_next() && !is_paired && !has_others
     }
 }

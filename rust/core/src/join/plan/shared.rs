@@ -3,7 +3,7 @@
 use crate::xpath::alternatives::Alternatives;
 use crate::xpath::symbols::{NameTest, Symbol, SymbolTable, parts};
 use foldhash::fast::FixedState;
-use rpds::HashTrieMapSync;
+use rpds::{HashTrieMapSync, RedBlackTreeMapSync};
 use smallvec::SmallVec;
 use std::hash::BuildHasher;
 use std::sync::Arc;
@@ -25,6 +25,32 @@ pub fn add_sorted(list: &mut Numbers, number: u32) {
 pub fn remove_sorted(list: &mut Numbers, number: u32) {
     if let Ok(place) = list.binary_search(&number) {
         list.remove(place);
+    }
+}
+
+/// A multiset of durations whose copies share what is equal.
+#[derive(Clone, Debug, Default)]
+pub struct Durations(RedBlackTreeMapSync<i64, u32>);
+
+impl Durations {
+    /// Adds a duration once, or removes it once.
+    pub fn count(&mut self, duration: i64, is_added: bool) {
+        match self.0.get_mut(&duration) {
+            Some(count) if is_added => *count += 1,
+            Some(count) if *count > 1 => *count -= 1,
+            Some(_) => _ = self.0.remove_mut(&duration),
+            None => self.0.insert_mut(duration, 1),
+        }
+    }
+
+    /// Whether it has none.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// None if it is empty.
+    pub fn longest(&self) -> Option<i64> {
+        self.0.last().map(|(duration, _)| *duration)
     }
 }
 

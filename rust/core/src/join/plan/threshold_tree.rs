@@ -3,6 +3,7 @@
 use super::amount::Amount;
 use super::parts::QueryId;
 use std::ops::Range;
+use std::sync::Arc;
 
 /// What some subscriptions ask of a series. Equal conditions always have the same answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -21,15 +22,15 @@ pub(crate) struct Node {
     pub(crate) windows: (i64, i64),
     /// The smallest and the largest version.
     pub(crate) since: (u64, u64),
-    /// Its part of [`Thresholds::ranks`].
+    /// Its part of [`MergeSortTree::ranks`].
     pub(crate) ranks: Range<usize>,
     /// None in a leaf, which has one window and one version.
     pub(crate) children: Option<[usize; 2]>,
 }
 
-/// The conditions on the series of one grouping, of which there is at least one.
+/// At least one condition, indexed by window and threshold.
 #[derive(Debug)]
-pub(crate) struct Thresholds {
+pub(crate) struct MergeSortTree {
     /// Sorted by threshold.
     pub(crate) conditions: Vec<(Condition, QueryId)>,
     /// For each node, sorted positions in `conditions`.
@@ -38,21 +39,24 @@ pub(crate) struct Thresholds {
     pub(crate) nodes: Vec<Node>,
 }
 
-impl Thresholds {
-    pub(crate) fn new(mut conditions: Vec<(Condition, QueryId)>) -> Thresholds {
-        conditions.sort_unstable_by_key(|(condition, query)| (condition.least, *query, condition.since));
-        conditions.dedup();
+fn order((condition, query): &(Condition, QueryId)) -> (Amount, QueryId, u64) {
+    (condition.least, *query, condition.since)
+}
+
+impl MergeSortTree {
+    fn new(mut conditions: Vec<(Condition, QueryId)>) -> MergeSortTree {
+        conditions.sort_by_key(order);
         let ranked = conditions.iter().zip(0..).map(|((one, _), rank)| (one.window, one.since, rank));
         let mut ranked: Vec<(i64, u64, u32)> = ranked.collect();
         ranked.sort_unstable();
         let leaves: Vec<_> = ranked.chunk_by(|a, b| (a.0, a.1) == (b.0, b.1)).collect();
-        let mut thresholds = Thresholds { conditions, ranks: Vec::new(), nodes: Vec::new() };
-        thresholds.build(&leaves);
-        thresholds
+        let mut tree = MergeSortTree { conditions, ranks: Vec::new(), nodes: Vec::new() };
+        tree.build(&leaves);
+        tree
     }
 
     /// Adds the node of some leaves after the nodes below it; gives its number.
-    pub(crate) fn build(&mut self, leaves: &[&[(i64, u64, u32)]]) -> usize {
+    fn build(&mut self, leaves: &[&[(i64, u64, u32)]]) -> usize {
         let node = if let [leaf] = leaves {
             let ((window, since, _), start) = (leaf[0], self.ranks.len());
             self.ranks.extend(leaf.iter().map(|(.., rank)| *rank));
@@ -80,12 +84,74 @@ impl Thresholds {
         &self.nodes[self.nodes.len() - 1]
     }
 
+    /// Lowers `least` to the smallest measure of a leaf below a node, apart from the leaves that have only `removed` ranks.
+    /// The measure of a node is the smallest of its leaves.
+    fn least<M: Ord + Copy>(&self, node: &Node, measure: fn(&Node) -> M, removed: &[u32], least: &mut M) {
+        if measure(node) >= *least {
+            return;
+        }
+        if let Some(children) = node.children {
+            let mut children = children.map(|child| &self.nodes[child]);
+            children.sort_by_key(|child| measure(child));
+            children.into_iter().for_each(|child| self.least(child, measure, removed, least));
+        } else if self.ranks[node.ranks.clone()].iter().any(|rank| removed.binary_search(rank).is_err()) {
+            *least = measure(node);
+        }
+    }
+}
+
+/// The conditions on the series of one grouping: a tree, and what has changed since that was built.
+#[derive(Clone, Debug)]
+pub(crate) struct Thresholds {
+    pub(crate) base: Arc<MergeSortTree>,
+    /// The ranks of the conditions of the base that are gone, sorted.
+    pub(crate) removed: Vec<u32>,
+    pub(crate) added: Option<Arc<MergeSortTree>>,
+    longest_window: i64,
+    since: u64,
+}
+
+impl Thresholds {
+    /// An index of at least one condition.
+    pub(crate) fn new(conditions: Vec<(Condition, QueryId)>) -> Thresholds {
+        let base = Arc::new(MergeSortTree::new(conditions));
+        let (longest_window, since) = (base.root().windows.1, base.root().since.0);
+        Thresholds { base, removed: Vec::new(), added: None, longest_window, since }
+    }
+
+    /// Adds a condition, or removes one that is not the last.
+    ///
+    /// A change costs as much as the changes before it, and a new base as much as all conditions. So the base is built
+    /// again when the changes are about the square root of its size.
+    pub(crate) fn count(&mut self, entry: (Condition, QueryId), is_added: bool) {
+        let mut added = self.added.take().map_or_else(Vec::new, |tree| tree.conditions.clone());
+        let conditions = &self.base.conditions;
+        if is_added {
+            added.push(entry);
+        } else if let Some(at) = added.iter().position(|own| *own == entry) {
+            added.remove(at);
+        } else if let Ok(rank) = conditions.binary_search_by_key(&order(&entry), order) {
+            self.removed.insert(self.removed.partition_point(|own| (*own as usize) < rank), rank as u32);
+        }
+        if (added.len() + self.removed.len()).pow(2) > 4 * conditions.len() {
+            let kept = conditions.iter().zip(0..).filter(|(_, rank)| self.removed.binary_search(rank).is_err());
+            *self = Thresholds::new(kept.map(|(own, _)| *own).chain(added).collect());
+            return;
+        }
+        self.added = (!added.is_empty()).then(|| Arc::new(MergeSortTree::new(added)));
+        let root = self.added.as_deref().map(MergeSortTree::root);
+        let (mut window, mut since) = root.map_or((i64::MAX, u64::MAX), |root| (!root.windows.1, root.since.0));
+        self.base.least(self.base.root(), |node| !node.windows.1, &self.removed, &mut window);
+        self.base.least(self.base.root(), |node| node.since.0, &self.removed, &mut since);
+        (self.longest_window, self.since) = (!window, since);
+    }
+
     pub(crate) fn longest_window(&self) -> i64 {
-        self.root().windows.1
+        self.longest_window
     }
 
     /// The version of the oldest subscription.
     pub(crate) fn since(&self) -> u64 {
-        self.root().since.0
+        self.since
     }
 }

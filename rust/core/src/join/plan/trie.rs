@@ -64,15 +64,23 @@ impl SetTrie {
     /// The queries whose edges are all among `held`, which is sorted. Counts the steps that this takes.
     pub fn subsets(&self, held: &[EdgeId], steps: &mut u64) -> Vec<QueryId> {
         let mut found = Vec::new();
+        self.visit_subsets(held, steps, |queries| found.extend_from_slice(queries));
+        *steps += found.len() as u64;
+        found.sort_unstable();
+        found
+    }
+
+    /// Visits the same queries, some at a time and in no order.
+    pub fn visit_subsets(&self, held: &[EdgeId], steps: &mut u64, mut visit: impl FnMut(&[QueryId])) {
         // Edges of a query are sorted: below an edge only later ones come.
         let mut open = vec![(0_u32, 0_usize)];
         while let Some((number, from)) = open.pop() {
             let node = &self.nodes[number];
-            found.extend_from_slice(&node.queries);
+            visit(&node.queries);
             let rest = &held[from..];
-            *steps += (1 + node.queries.len() + rest.len().min(node.children.len())) as u64;
+            *steps += (1 + rest.len().min(node.children.len())) as u64;
             if node.children.len() < rest.len() {
-                #[allow(clippy::iter_over_hash_type)] // what is found is sorted at the end
+                #[allow(clippy::iter_over_hash_type)] // the order does not matter
                 for (edge, child) in &node.children {
                     if let Ok(at) = rest.binary_search(edge) {
                         open.push((*child, from + at + 1));
@@ -86,8 +94,6 @@ impl SetTrie {
                 }
             }
         }
-        found.sort_unstable();
-        found
     }
 }
 

@@ -33,7 +33,8 @@ pub struct Classes {
     idle: usize,
 }
 
-const REGULAR: ClassId = 1 << 31;
+/// The bit of the classes in which every definition has one node.
+pub(crate) const REGULAR: ClassId = 1 << 31;
 
 impl Classes {
     /// The class, one more user counted.

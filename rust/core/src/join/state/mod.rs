@@ -3,6 +3,7 @@
 pub mod admission;
 pub mod classes;
 pub mod crossing;
+pub mod deferred;
 pub mod doubts;
 pub mod expiry;
 pub mod found;
@@ -26,6 +27,7 @@ use crate::join::time::timers::Timers;
 use crate::join::time::watermarks::{StreamSlot, Watermarks};
 use admission::{Identity, Lateness, Seen};
 use classes::Classes;
+use deferred::Deferred;
 use doubts::Doubts;
 use expiry::Expiry;
 use foldhash::fast::FixedState;
@@ -126,6 +128,8 @@ pub struct Counters {
 const VALUE: u64 = 20;
 /// What a value takes at most besides its text: its entry, a posting, a cell.
 pub(crate) const VALUE_BYTES: usize = 128;
+/// There is always room to note so many tuples of a document.
+const RECENT: usize = 1024;
 /// A tuple that is kept until this time is in no postings, so that no other tuple finds it.
 pub(crate) const UNSEEN: i64 = i64::MIN + 1;
 
@@ -149,6 +153,7 @@ pub struct State {
     pub(crate) counters: Counters,
     pub(crate) timers: Timers,
     pub(crate) flows: Arc<Flows>,
+    pub(crate) deferred: Deferred,
     pub(crate) doubts: Doubts,
     pub(crate) ties: Ties,
     pub(crate) watermarks: Watermarks,
@@ -168,12 +173,15 @@ pub struct State {
     pub(crate) found_bytes: usize,
     /// The tuples that were kept since [`State::begin`], and that watches have yet to see; by ascending serial.
     pub(crate) fresh: Vec<(u64, TupleId)>,
+    /// All tuples that were kept since [`State::begin`]. Some may have expired.
+    recent: Vec<TupleId>,
 }
 
 /// A state as it was, to go back to.
 #[derive(Clone, Copy, Debug)]
 pub struct Mark {
-    serial: u64,
+    /// The serial of the last tuple before it.
+    pub(crate) serial: u64,
     counters: Counters,
 }
 
@@ -194,6 +202,7 @@ impl State {
             counters: Counters::default(),
             timers: Timers::default(),
             flows: Arc::default(),
+            deferred: Deferred::default(),
             doubts: Doubts::default(),
             ties: Ties::default(),
             expiry: Expiry::default(),
@@ -206,6 +215,7 @@ impl State {
             unit_bytes: 0,
             found_bytes: 0,
             fresh: Vec::new(),
+            recent: Vec::new(),
         }
     }
 
@@ -229,12 +239,17 @@ impl State {
 
     /// What the tuples take with their documents and values.
     pub(crate) fn tuple_bytes(&self) -> usize {
-        self.unit_bytes + self.values.memory_bytes() + self.frequent.len() * FREQUENT_BYTES
+        self.unit_bytes
+            + self.values.memory_bytes()
+            + self.frequent.len() * FREQUENT_BYTES
+            + self.deferred.memory_bytes()
     }
 
     /// Begins something that can be undone as long as the watermark does not move.
     pub fn begin(&mut self) -> Mark {
         self.seen.begin();
+        self.recent.clear();
+        self.recent.shrink_to(RECENT);
         Mark { serial: self.serial, counters: self.counters }
     }
 
@@ -243,13 +258,14 @@ impl State {
         self.fresh.binary_search(&(self.tuples[id].serial, id)).is_err()
     }
 
-    /// Undoes what was heard since then.
+    /// Undoes what was heard since then. The undone tuples stay in [`Expiry`] until they are due or truncated.
     pub fn undo(&mut self, mark: Mark) {
         self.fresh.clear();
-        let tuples = self.tuples.iter().filter(|(_, tuple)| tuple.serial > mark.serial);
-        let later: Vec<TupleId> = tuples.map(|(id, _)| id).collect();
-        later.into_iter().for_each(|id| self.expire(id));
-        self.expiry.truncate(mark.serial);
+        while let Some(id) = self.recent.pop() {
+            if self.tuples.get(id).is_some_and(|tuple| tuple.serial > mark.serial) {
+                self.expire(id);
+            }
+        }
         self.seen.undo();
         self.counters = mark.counters;
     }
@@ -354,6 +370,9 @@ impl State {
 
     /// Lets go of a tuple that is not kept.
     pub(crate) fn discard(&mut self, tuple: Tuple) {
+        if !self.deferred.is_empty() {
+            self.deferred.remove(&tuple);
+        }
         tuple.cells.iter().for_each(|cell| self.values.release(cell.value));
         self.classes.release(tuple.class);
     }
@@ -400,6 +419,10 @@ impl State {
         {
             siblings.push(id);
         }
+        if !self.deferred.is_empty() {
+            self.deferred.keep(serial, id);
+        }
+        self.recent.push(id);
         self.unit_bytes += bytes;
         self.newest = self.newest.max(time);
         if until < i64::MAX {

@@ -80,7 +80,7 @@ pub struct Cell {
 pub const NOT_POSTED: u32 = u32::MAX;
 
 /// A tuple.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Tuple {
     /// Its source.
     pub source: SourceId,

@@ -10,6 +10,7 @@ use crate::join::state::tuple::Tuple;
 use crate::join::state::twins::is_twin;
 use crate::join::state::values::ValueId;
 use smallvec::{SmallVec, smallvec};
+use std::sync::Arc;
 
 /// What a right witness with the key of a left one costs.
 const MATCH: u64 = 10;
@@ -113,7 +114,7 @@ impl Watching<'_> {
     /// is called once more, for a case without a row. With the tuple comes since when it may have waited in a source.
     pub(super) fn cases(
         &self,
-        shapes: &[Shape],
+        shapes: &[Arc<Shape>],
         is_next: bool,
         (left, waited): (&Tuple, Option<i64>),
         partners: &[Partner],
@@ -181,7 +182,7 @@ impl Watching<'_> {
                 let gap = tuple.time - left.time - partners[*partner].credit;
                 let twins =
                     if gap > 0 { Vec::new() } else { self.twins(shape, left, tuple, partners, key, allowance)? };
-                if twins.iter().any(|twin| reaches(twin, shape.members.corners(0).1)) {
+                if twins.iter().any(|twin| reaches(twin, shape.members.corners().1)) {
                     continue;
                 }
                 let mut blocks = everything(shape, gap.min(tuple.time - left.time), tuple.version);
@@ -241,7 +242,7 @@ impl Watching<'_> {
 
 /// The point that reaches all bounds, the windows from `gap` on, and the queries that were there at a version.
 fn everything(shape: &Shape, gap: i64, version: u64) -> Point {
-    let mut point: Point = smallvec![i64::MAX; shape.members.corners(0).0.len()];
+    let mut point: Point = smallvec![i64::MAX; shape.members.corners().0.len()];
     (point[WINDOW], point[VERSION]) = (!gap, version.cast_signed());
     point
 }

@@ -143,7 +143,7 @@ impl Frontiers {
 fn requests_of(population: &Population, source: SourceId) -> impl Iterator<Item = Read> {
     let readers = population.timed_readers(source);
     let own = readers.filter(|readers| readers.opens_absences() && readers.look_back(0).is_some());
-    let awaiting = readers.into_iter().flat_map(|readers| readers.requests.iter().cloned());
+    let awaiting = readers.into_iter().flat_map(|readers| readers.requests.keys().cloned());
     awaiting.chain(own.into_iter().flat_map(move |_| reads(population, [source])))
 }
 
@@ -156,7 +156,7 @@ impl Watching<'_> {
             let watched = population.timed_readers(source).into_iter().flat_map(|readers| &readers.shapes);
             sets.extend(watched.filter(|(awaited, _)| !awaited.is_next).map(|(_, shapes)| shapes[0].stream_set));
             if let Some(readers) = population.timed_readers(source).filter(|readers| !readers.requests.is_empty()) {
-                requests.extend(readers.requests.iter().cloned());
+                requests.extend(readers.requests.keys().cloned());
                 awaited.extend(reads(population, [source]));
             }
         }
@@ -261,7 +261,7 @@ impl Watching<'_> {
         let stream = Some(self.stream_of(tuple));
         let Some(readers) = population.timed_readers(tuple.source) else { return false };
         let latest = tuple.time.saturating_add(readers.look_back(0).unwrap_or(0));
-        readers.requests.iter().any(|read| self.overtaken_since(read.as_deref(), stream) < latest)
+        readers.requests.keys().any(|read| self.overtaken_since(read.as_deref(), stream) < latest)
     }
 
     /// Keeps a tuple if it is a reply whose request may still be on its way.

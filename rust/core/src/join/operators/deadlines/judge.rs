@@ -93,7 +93,7 @@ impl Watching<'_> {
     pub(super) fn judge(
         &self,
         population: &Population,
-        shapes: &[Shape],
+        shapes: &[Arc<Shape>],
         watch: &Watch,
         due: i64,
         elapsed: i64,

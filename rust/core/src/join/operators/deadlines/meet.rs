@@ -11,6 +11,7 @@ use crate::join::state::twins::is_twin;
 use crate::join::state::values::{TupleId, ValueId};
 use smallvec::SmallVec;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// Packed tuples are counted up to so many, to find the rarest value of a key.
@@ -30,7 +31,7 @@ struct Meeting {
 }
 
 /// The shapes that a left source has for what it awaits.
-pub(super) fn shapes_of(population: &Population, left: SourceId, awaited: Awaited) -> &[Shape] {
+pub(super) fn shapes_of(population: &Population, left: SourceId, awaited: Awaited) -> &[Arc<Shape>] {
     population.timed_readers(left).and_then(|readers| readers.shapes.get(&awaited)).map_or(&[], |shapes| shapes)
 }
 
@@ -97,7 +98,7 @@ impl Watching<'_> {
         let length = |operand: &&OperandId| -> usize {
             self.state.tuples[id].cells_of(**operand).map(|cell| self.holders(cell.value)).sum()
         };
-        let keys = readers.keys[usize::from(is_left)].iter();
+        let keys = readers.keys[usize::from(is_left)].keys();
         let rarest = keys.filter_map(|key| if key.len() == 1 { key.first() } else { key.iter().min_by_key(length) });
         let mut operands: SmallVec<[OperandId; 2]> = rarest.copied().collect();
         operands.sort_unstable();
@@ -113,16 +114,16 @@ impl Watching<'_> {
 
     /// The smallest gap at which a right tuple means anything to some readers.
     pub(super) fn shortest_gap(&self, readers: &TimedReaders) -> i64 {
-        readers.look_back(self.state.settings.grace_us).map_or(i64::from(!readers.has_next), |look_back| -look_back)
+        readers.look_back(self.state.settings.grace_us).map_or(i64::from(!readers.has_next()), |look_back| -look_back)
     }
 
-    pub(super) fn open_watch(&mut self, id: TupleId, awaited: Awaited, shapes: &[Shape]) {
+    pub(super) fn open_watch(&mut self, id: TupleId, awaited: Awaited, shapes: &[Arc<Shape>]) {
         let (left, mut shortest) = (&self.state.tuples[id], None);
         let (set, partition) = (shapes[0].stream_set, self.state.partition.as_ref().filter(|_| !awaited.is_next));
         let from = partition.map_or(0, |partition| partition.shortest_open(set, left.time));
         self.cases(shapes, awaited.is_next, (left, None), &[], |case| case.shortest(from, &mut shortest));
         if let Some(shortest) = shortest.filter(|_| self.watches.find(id, awaited).is_none()) {
-            let longest = shapes.iter().map(Shape::longest).fold(0, i64::max);
+            let longest = shapes.iter().map(|shape| shape.longest()).fold(0, i64::max);
             let due = if awaited.is_next { IDLE } else { left.time.saturating_add(shortest) };
             let last = left.parts.last().map(|part| &self.state.documents[part.document]);
             let tie = last.map_or(0, |document| xxh3_64(document.id.as_bytes()) as u32);

@@ -13,12 +13,13 @@ use crate::join::state::key_index::{Purpose, Summary};
 use crate::join::state::tuple::Tuple;
 use crate::join::state::values::{TupleId, ValueId};
 use smallvec::SmallVec;
+use std::sync::Arc;
 
 /// The `NEXT` and absence queries between two sources.
 struct Queries<'p> {
     absence: Awaited,
     next: Awaited,
-    absences: &'p [Shape],
+    absences: &'p [Arc<Shape>],
     has_next: bool,
 }
 
@@ -32,8 +33,8 @@ impl<'p> Queries<'p> {
 
     /// False only if no tuples of two summaries with one of some gaps mean anything to these queries.
     fn may_meet(&self, left: &Summary, right: &Summary, (shortest, longest): (i64, i64)) -> bool {
-        let may_satisfy = |shape: &Shape| {
-            let bounds = &shape.members.corners(0).0[shape.first_constant()..];
+        let may_satisfy = |shape: &Arc<Shape>| {
+            let bounds = &shape.members.corners().0[shape.first_constant()..];
             shape.form.as_ref().is_none_or(|form| left.may_satisfy(right, form, bounds))
         };
         let (least, most) = left.gaps_to(right);
@@ -191,7 +192,7 @@ impl Watching<'_> {
                 Some(())
             });
         }
-        let lowest = queries.absences.iter().map(Shape::lowest).fold(LATER, i64::min);
+        let lowest = queries.absences.iter().map(|shape| shape.lowest()).fold(LATER, i64::min);
         (!is_certain).then(|| lowest.min(i64::from(!(queries.has_next && self.state.ties.has_probes()))))
     }
 
@@ -205,7 +206,7 @@ impl Watching<'_> {
             let Some(rows) = shape.right.rows(reply, allowance) else { return false };
             rows.iter().all(|row| {
                 let points = self.twins(shape, request, reply, &twins, shape.right.key(row), allowance);
-                points.iter().flatten().any(|twin| reaches(twin, shape.members.corners(0).1))
+                points.iter().flatten().any(|twin| reaches(twin, shape.members.corners().1))
             })
         })
     }

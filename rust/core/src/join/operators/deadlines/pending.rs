@@ -8,6 +8,7 @@ use crate::join::plan::query::Subscription;
 use crate::join::plan::shapes::{Awaited, Member, Shape};
 use crate::join::state::found::Pending;
 use std::collections::{BTreeSet, BinaryHeap};
+use std::sync::Arc;
 
 impl Watching<'_> {
     /// How many absences and pairs of a subscription would be reported if no document came, and the first `limit` of them.
@@ -21,7 +22,8 @@ impl Watching<'_> {
         for step in subscription.steps.iter().copied() {
             let query = &population.queries()[step];
             let Some(source) = query.key.left.filter(|_| query.key.needs_time()) else { continue };
-            let shape = [Shape::new(population, &[(Member { query: step, is_link: false }, subscription.since)])];
+            let shape =
+                [Arc::new(Shape::new(population, &[(Member { query: step, is_link: false }, subscription.since)]))];
             let (mut known, mut silences) = (BTreeSet::new(), BTreeSet::new());
             let awaiting = self.watches.all.iter().filter(|(_, watch)| watch.awaited == Awaited::by(&query.key));
             let source_of = |own: &Watch| {

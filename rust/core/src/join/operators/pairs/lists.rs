@@ -5,8 +5,8 @@
 //! and what a group of them satisfies is decided once. Tuples that have a rarer value as well are looked at singly, and
 //! it is they that are asked whether they have the frequent ones.
 //!
-//! If conditions decide, a long list is not walked either: its [index](crate::join::state::key_index) gives the tuples
-//! that may satisfy one.
+//! If conditions decide, or if a long list reaches far beyond the windows, that list is not walked either: its
+//! [index](crate::join::state::key_index) gives the tuples that may satisfy a query.
 
 use super::decisions::{EMPTY, later};
 use super::{Joining, Pairing};
@@ -119,7 +119,7 @@ impl Pairing<'_> {
             let decisions = &mut *self.decisions;
             let mut with = |set| edges.iter().fold(set, |set, edge| decisions.with(set, *edge));
             let (own, more, both) = (with(EMPTY), with(passed), with(all));
-            let mut wanted = |set| decisions.wanted(population, set);
+            let mut wanted = |set| decisions.wanted(population, &self.state.classes, set);
             // The edges that are passed over lead to nothing, the base does: so they have none in common.
             let (of_own, of_more, of_both, of_base) = (wanted(own), wanted(more), wanted(both), wanted(base));
             if of_more == 0 && of_both == of_base {
@@ -150,8 +150,8 @@ impl Pairing<'_> {
         chosen
     }
 
-    /// Searches the long lists in place of walking them, if any query has a condition that they, and the lists with the
-    /// `passed` edges, lead to.
+    /// Searches the long lists in place of walking them, if that can pass over tuples. It depends on the queries that
+    /// these lists, and the lists with the `passed` edges, lead to.
     fn search_indexes(
         &mut self,
         run: &mut Joining<'_>,
@@ -169,10 +169,16 @@ impl Pairing<'_> {
                 searched.extend((!searched.contains(&(place, group.operand))).then_some((place, group.operand)));
             }
         }
-        let Some(class) = class.filter(|_| population.has_conditions()) else { return };
+        let Some(class) = class else { return };
         let (left, right) = if is_left { (tuple.class, class) } else { (class, tuple.class) };
         let decided = self.decisions.decide(population, &self.state.classes, edges, left, right);
-        if !decided.has_conditions() {
+        let outlasts_windows = |(place, _): &(usize, OperandId)| {
+            let frequent = &self.state.frequent[&lists.walked[*place].value];
+            let distances =
+                [frequent.earliest, frequent.latest].map(|time| time.saturating_sub(tuple.time).saturating_abs());
+            distances[0].max(distances[1]) / 2 > decided.longest_window()
+        };
+        if !decided.has_conditions() && !searched.iter().any(outlasts_windows) {
             return;
         }
         let (own, forms) =
@@ -183,7 +189,7 @@ impl Pairing<'_> {
                 (self.state.take_index(population, (*value, operand), Purpose::Pairs, |_, _| true), 0);
             let mut test = |other: &Summary| {
                 let (left, right) = if is_left { (&own, other) } else { (other, &own) };
-                run.budget.cost.charge(payer.clone(), forms as u64) && decided.may_hold(population, left, right)
+                run.budget.cost.charge(payer.clone(), forms.max(1) as u64) && decided.may_hold(population, left, right)
             };
             while let Some((place, id)) = index.next(self.state, from, &mut test) {
                 lists.indexed.push(id);

@@ -7,6 +7,7 @@
 
 mod conditions;
 pub mod decisions;
+mod deferral;
 mod lists;
 mod ties;
 mod twins;
@@ -25,7 +26,7 @@ use crate::join::state::found::{Found, Given};
 use crate::join::state::tuple::{Cell, DocumentId, NOT_POSTED, Part, Tuple};
 use crate::join::state::values::TupleId;
 use conditions::Pair;
-use decisions::{Decided, Decisions, EMPTY, PossibleQuery, later};
+use decisions::{Decided, Decisions, EMPTY, PossibleQuery, Scope, later};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use hashbrown::hash_map::Entry;
@@ -68,6 +69,8 @@ pub(crate) struct Joining<'p> {
     pub(crate) waiting: VecDeque<Tuple>,
     /// Those that have been joined, and are kept once all have.
     pub(crate) done: SmallVec<[Tuple; 2]>,
+    /// The sources whose tuples of the document are deferred, sorted.
+    deferred: SmallVec<[SourceId; 2]>,
     /// Queries of one block that take part, by source.
     singles: HashMap<SourceId, Arc<[QueryId]>, FixedState>,
     /// What was given out already by queries that may give the same out twice, and whether it was reported.
@@ -76,8 +79,14 @@ pub(crate) struct Joining<'p> {
 
 impl<'p> Joining<'p> {
     pub(crate) fn new(population: &'p Population, budget: &'p mut Budget, joined: Joined) -> Joining<'p> {
-        let (waiting, done, singles, given) = Default::default();
-        Joining { population, budget, joined, waiting, done, singles, given }
+        let (waiting, done, deferred, singles, given) = Default::default();
+        Joining { population, budget, joined, waiting, done, deferred, singles, given }
+    }
+
+    /// Whether a new tuple is deferred.
+    #[inline]
+    pub(crate) fn defers(&self, tuple: &Tuple) -> bool {
+        self.deferred.binary_search(&tuple.source).is_ok()
     }
 }
 
@@ -144,10 +153,15 @@ impl Pairing<'_> {
             self.single(run, tuple);
         }
         if run.population.parts().sources.get(tuple.source).is_some_and(Source::may_pair) {
+            if run.defers(tuple) {
+                self.state.defer(run.population, tuple);
+                self.decisions.scope = Scope::Subscriptions;
+            }
             self.pairs(run, tuple, false);
             if run.population.looks_back() || tuple.time <= self.state.newest {
                 self.pairs(run, tuple, true);
             }
+            self.decisions.scope = Scope::All;
         }
     }
 
@@ -199,7 +213,8 @@ impl Pairing<'_> {
                 return;
             }
             let head = self.state.heads[other as usize];
-            if self.is_same_document(head.name, other, tuple) {
+            let is_later = || self.decisions.scope == Scope::Chains && self.state.tuples[other].serial > tuple.serial;
+            if is_later() || self.is_same_document(head.name, other, tuple) {
                 continue;
             }
             let key = (head.edges, head.class);
@@ -423,7 +438,8 @@ impl Pairing<'_> {
         if !run.budget.cost.charge(Payer::Query(id), RESULT + BLOCK * blocks) {
             return;
         }
-        let mut found = query.found;
+        let mut found = query.found.filter(|_| self.decisions.scope != Scope::Subscriptions);
+        reports &= self.decisions.scope != Scope::Chains;
         if query.repeats {
             let documents = tuples().flat_map(|tuple| tuple.parts.iter().map(|part| part.document)).collect();
             match run.given.entry((id, documents, nodes.clone())) {

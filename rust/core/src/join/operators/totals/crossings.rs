@@ -8,7 +8,7 @@ use super::outlook::{LONG_SERIES, Outlook};
 use super::step::Step;
 use crate::join::plan::amount::{Amount, Decimal};
 use crate::join::plan::parts::QueryId;
-use crate::join::plan::threshold_tree::{Condition, Node, Thresholds};
+use crate::join::plan::threshold_tree::{Condition, MergeSortTree, Node, Thresholds};
 use std::ops::Range;
 
 /// A condition that holds with the rows of a timestamp, and not without them.
@@ -25,6 +25,21 @@ impl Thresholds {
     /// Adds the conditions that a step crosses, in this version of the population. Gives the number of nodes that were
     /// visited, and the series' new outlook if it needed one.
     pub(super) fn find(&self, step: &Step<'_>, version: u64, crossed: &mut Vec<Crossed>) -> (u64, Option<Outlook>) {
+        let (mut visited, outlook) = self.base.find(step, version, crossed);
+        crossed.retain(|one| self.removed.binary_search(&one.rank).is_err());
+        if let Some(added) = &self.added {
+            let first = crossed.len();
+            visited += added.search(added.root(), step, 0..step.series.len(), crossed);
+            // No rank of these may seem to follow one of the base.
+            crossed[first..].iter_mut().for_each(|one| one.rank += self.base.conditions.len() as u32 + 1);
+        }
+        (visited, outlook)
+    }
+}
+
+impl MergeSortTree {
+    /// As [`Thresholds::find`].
+    fn find(&self, step: &Step<'_>, version: u64, crossed: &mut Vec<Crossed>) -> (u64, Option<Outlook>) {
         let (all, root) = (0..step.series.len(), self.nodes.len() - 1);
         let mut search = |nodes: &[u32]| -> u64 {
             nodes.iter().map(|node| self.search(&self.nodes[*node as usize], step, all.clone(), crossed)).sum()

@@ -3,6 +3,7 @@
 use super::crossings::Crossed;
 use super::moment::{MOMENT_BYTES, Moment, Row};
 use super::series::Series;
+use crate::join::plan::changes::{Changed, Stamp};
 use crate::join::plan::groupings::{Grouping, GroupingKey, Groupings};
 use crate::join::plan::population::Population;
 use crate::join::plan::stream_sets::StreamSetId;
@@ -66,6 +67,7 @@ pub struct Ledger {
     hasher: RandomState,
     /// The version of the population that the groups are of.
     pub(super) version: u64,
+    stamp: Stamp,
     bytes: usize,
     values: usize,
     /// How many ranges of windows were compared with thresholds.
@@ -106,7 +108,15 @@ impl Ledger {
         if std::mem::replace(&mut self.version, population.version()) == population.version() {
             return;
         }
-        let numbers: Vec<u32> = self.group_ids.values().copied().collect();
+        let group_of =
+            |Changed { key, .. }: &Changed| self.group_ids.get(&GroupingKey::new(key.right, key.total.as_ref()?));
+        let mut numbers: Vec<u32> =
+            match population.changes_since(std::mem::replace(&mut self.stamp, population.stamp())) {
+                Some(changes) => changes.filter_map(group_of).copied().collect(),
+                None => self.group_ids.values().copied().collect(),
+            };
+        numbers.sort_unstable();
+        numbers.dedup();
         for number in numbers {
             let group = &mut self.groups[number];
             // The numbers in the key may have been given to the total of another stream.

@@ -11,7 +11,7 @@ const FIRST_REACH: usize = 16;
 const LEAST_REACH: usize = 2;
 const MOST_REACH: usize = LONG_SERIES;
 
-/// The nodes of [`Thresholds`](crate::join::plan::threshold_tree::Thresholds) below which the next steps of a series can cross.
+/// The nodes of a grouping's merge sort tree below which the next steps of a series can cross.
 #[derive(Debug)]
 pub(super) struct Outlook {
     pub(super) nodes: Vec<u32>,

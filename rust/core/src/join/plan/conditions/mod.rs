@@ -100,10 +100,6 @@ pub(crate) struct Forms {
 }
 
 impl Forms {
-    pub(crate) fn is_empty(&self) -> bool {
-        self.known.is_empty()
-    }
-
     /// The number of a condition's form, one more user counted. The condition shares the form from now on.
     pub(crate) fn acquire(&mut self, condition: &mut Condition) -> FormId {
         let (id, users) = match self.known.get_key_value(&condition.form) {

@@ -1,0 +1,101 @@
+//! Which tuples are [deferred](crate::join::state::deferred), and how their pairs are formed later.
+
+use super::decisions::{EMPTY, Scope};
+use super::{Joining, Pairing};
+use crate::join::plan::budget::Payer;
+use crate::join::plan::parts::{OperandId, SourceId};
+use crate::join::plan::population::Population;
+use crate::join::state::State;
+use crate::join::state::deferred::keys_of;
+use crate::join::state::tuple::Tuple;
+use crate::join::state::values::{TupleId, ValueId};
+use smallvec::SmallVec;
+
+/// A tuple is deferred if its key has so many tuples, or if each of its pairs may go to so many steps.
+const BUSY: usize = 8;
+
+impl State {
+    /// The operands as which kept tuples have a value, each with a timestamp that none of these tuples exceeds.
+    fn operands_with(&self, value: ValueId) -> impl Iterator<Item = (OperandId, i64)> {
+        let counted = self.frequent.get(&value).and_then(|own| Some((own.groups.as_ref()?, own.latest)));
+        let groups =
+            counted.into_iter().flat_map(|(groups, latest)| groups.iter().map(move |own| (own.operand, latest)));
+        let postings = if counted.is_some() { &[] } else { self.values.postings(value) };
+        groups.chain(postings.iter().map(|posting| (posting.operand, self.heads[posting.tuple as usize].time)))
+    }
+
+    /// Whether a kept tuple may continue a pair of a new tuple.
+    fn may_be_continued(&self, population: &Population, tuple: &Tuple) -> bool {
+        keys_of(population, tuple).flat_map(|value| self.operands_with(value)).any(|(operand, time)| {
+            let look_back =
+                population.parts().operands.get(operand).and_then(|own| own.continuations.look_backs.longest());
+            look_back.is_some_and(|look_back| time >= tuple.time.saturating_sub(look_back))
+        })
+    }
+}
+
+impl Pairing<'_> {
+    /// Chooses the sources whose new tuples are deferred, if any `may_defer`. Gives the values of the deferred tuples
+    /// that must be paired before the document is joined.
+    pub(crate) fn choose_deferred(&mut self, run: &mut Joining<'_>, may_defer: bool) -> Vec<ValueId> {
+        let population = run.population;
+        let may_wait =
+            |source| may_defer && population.parts().sources.get(source).is_some_and(|own| own.feeds.may_wait());
+        let (mut wanted, mut refused) = (SmallVec::<[SourceId; 2]>::new(), SmallVec::<[SourceId; 2]>::new());
+        for tuple in run.waiting.iter().filter(|tuple| may_wait(tuple.source)) {
+            let mut continued = self.state.deferred.continued_by(population, tuple).peekable();
+            let continues = continued.peek().is_some();
+            if continued.any(|(_, is_end)| is_end) || self.state.may_be_continued(population, tuple) {
+                refused.push(tuple.source);
+                continue;
+            }
+            drop(continued);
+            if wanted.last() != Some(&tuple.source) && (continues || self.is_busy(population, tuple)) {
+                wanted.push(tuple.source);
+            }
+        }
+        if let Some(source) = run.waiting.iter().map(|tuple| tuple.source).find(|source| may_wait(*source)) {
+            self.pay_for_decisions(run, &Payer::reader(population, source));
+            refused.sort_unstable();
+            wanted.retain(|source| refused.binary_search(source).is_err());
+            wanted.sort_unstable();
+            run.deferred = wanted;
+        }
+        let joined = run.waiting.iter().filter(|tuple| !self.state.deferred.is_empty() && !run.defers(tuple));
+        joined.flat_map(|tuple| self.state.deferred.continued_by(population, tuple)).map(|(value, _)| value).collect()
+    }
+
+    /// Whether a new tuple may have many pairs for chains.
+    fn is_busy(&mut self, population: &Population, tuple: &Tuple) -> bool {
+        // The edges that it has with any kept tuple, and those on long lists.
+        let (mut all, mut busy) = (EMPTY, EMPTY);
+        for cell in &tuple.cells {
+            let Some(own) = population.parts().operands.get(cell.operand).filter(|own| own.is_joined()) else {
+                continue;
+            };
+            let (is_long, mut before) = (self.state.values.postings(cell.value).len() >= BUSY, None);
+            for (other, _) in self.state.operands_with(cell.value).filter(|(own, _)| before.replace(*own) != Some(*own))
+            {
+                for edge in own.as_left.get(&other).into_iter().chain(own.as_right.get(&other)) {
+                    all = self.decisions.with(all, *edge);
+                    busy = if is_long { self.decisions.with(busy, *edge) } else { busy };
+                }
+            }
+        }
+        self.decisions.scope = Scope::Chains;
+        let mut steps =
+            |set| if set == EMPTY { 0 } else { self.decisions.wanted(population, &self.state.classes, set) };
+        let is_busy = steps(busy) > 0 || steps(all) >= BUSY;
+        self.decisions.scope = Scope::All;
+        is_busy
+    }
+
+    /// Passes the pairs of a deferred tuple with the tuples before it on to chains.
+    pub(crate) fn catch_up(&mut self, run: &mut Joining<'_>, id: TupleId) {
+        let tuple = self.state.tuples[id].clone();
+        self.decisions.scope = Scope::Chains;
+        self.pairs(run, &tuple, false);
+        self.pairs(run, &tuple, true);
+        self.decisions.scope = Scope::All;
+    }
+}

@@ -1,0 +1,144 @@
+"""Chains on busy keys, whose pairs are formed only when a later step comes, against the definition of joins."""
+
+from collections import Counter
+from datetime import timedelta
+from functools import partial
+from random import Random
+
+import pytest
+
+from sardonyx import Broker, BrokerSettings, Document, JoinSettings, Limits
+from tests.property.profiles import SEED, rounds
+from tests.support.drivers import join_runs
+from tests.support.generators.joins import Action, Scenario
+from tests.support.oracles.join_queries import Message, Subscription
+from tests.support.oracles.join_reader import read
+
+SECOND_US = 1_000_000
+CHAIN = "/t[k->a] FOLLOWED BY{a = b, 1 h} /t[k->b] FOLLOWED BY{a = c, 1 h} /z[k->c]"
+
+
+def chain(random):
+    """Three or four steps, of which only the last is rare."""
+    count, threshold = random.choice((3, 3, 3, 4)), random.choice(("", "", "[v > #]"))
+    names = [f"S/{random.choice('mmn')}" for _ in range(count - 1)] + [random.choice(("S/z", "S/z", "S/z", "D//x"))]
+    blocks = [f"{name}[id->k{n}][@c->c{n}][v->v{n}]" for n, name in enumerate(names)]
+    text = blocks[0] + threshold
+    for step in range(1, count):
+        kinds = ["FOLLOWED BY"] * 6 + ["JOIN"] * 2 + ["NEXT"] + ["NOT FOLLOWED BY"] * (step == count - 1)
+        kind, earlier = random.choice(kinds), random.randrange(step)
+        key = random.choice([f"k{earlier} = k{step}"] * 5 + [f"c{earlier} = c{step}"])
+        where = random.choice(("", "", f" WHERE v{step} > v{earlier} + #"))
+        lower = random.choice(("", "", "", "0 s TO ", "-3 s TO ")) if kind == "FOLLOWED BY" and step == 1 else ""
+        window = random.choice((2, 5, 12) if count == 4 or kind == "JOIN" else (3, 8, 25))
+        text += f" {kind}{{{key}{where}, {lower}{window} s}} {blocks[step]}"
+    return text
+
+
+def message(random, number, lateness):
+    name = random.choice("zx") if random.random() < 0.06 else random.choice("mmn")
+    ids = "".join(f"<id>{each}</id>" for each in random.choice(("7",) * 8 + ("8", "78")))
+    xml = f"<{name} c='{random.choice('123')}'>{ids}<v>{random.randrange(10)}</v></{name}>"
+    return Message(f"d{number}", "S", (number * 3 // 4 - random.randint(0, lateness + 1)) * SECOND_US, xml)
+
+
+def register(name, text):
+    return Action("register", Subscription(name, read(text)), text)
+
+
+def scenario(seed):
+    random = Random(seed)
+    templates = [chain(random) for _ in range(random.choice((1, 1, 2)))]
+    texts = sorted({each.replace("#", str(n)) for each in templates for n in random.sample(range(7), 2)})
+    texts.append("S/x PUBLISH D")
+    lateness = random.choice((0, 0, 2, 20))
+    messages = [message(random, number, lateness) for number in range(90)]
+    later = [Action("publish", messages=tuple(messages[start : start + 10])) for start in range(0, 90, 10)]
+    for edit in (register("new", texts[0]), register("other", chain(random).replace("#", "2"))):
+        later.insert(random.randrange(len(later)), edit)
+    later.insert(random.randrange(len(later)), Action("unregister", name=random.choice(("s0", "s1", "new"))))
+    actions = (*(register(f"s{n}", text) for n, text in enumerate(texts)), *later, Action("advance", time_us=10**12))
+    return Scenario(seed, lateness * SECOND_US, seed % 2 == 0, actions)
+
+
+@rounds(8, 300)
+def test_agrees_with_definition(tmp_path, count):
+    notified = 0
+    for seed in range(SEED, SEED + count):
+        made = scenario(seed)
+        told = join_runs.expected(made, most=10**6)
+        play = partial(join_runs.played, restart=tmp_path / "state" if seed % 3 == 0 else None, restarts=3)
+        assert join_runs.fault(made, told, play) is None, (seed, [action.text for action in made.actions])
+        notified += sum(each.total() for each in told.told)
+    assert notified > 20 * count
+
+
+def readings(numbers, name="t", stream=None):
+    return [
+        Document(f"{name}{n}", f"<{name}><k>A</k></{name}>", stream, join_runs.timestamp(n * SECOND_US))
+        for n in numbers
+    ]
+
+
+@pytest.mark.parametrize("text", [CHAIN, CHAIN.replace("/z[k->c]", "/t[k->c] FOLLOWED BY{a = d, 1 h} /z[k->d]")])
+def test_a_busy_key_stores_documents_and_not_pairs(text):
+    broker = Broker()
+    broker.register("chain", text, language="xscl")
+    report = broker.publish_many(readings(range(2000)))
+    assert not (report.notifications or report.dead_letters)
+    stats = broker.stats()
+    assert stats["join_state_units"] < 2100
+    assert stats["join_pairs"] < 3 * 2000
+
+
+def test_the_last_step_gets_every_pair_once_and_the_state_shrinks():
+    broker = Broker()
+    broker.register("chain", CHAIN, language="xscl")
+    broker.publish_many(readings(range(100)))
+    for last, count in ((100, 100), (151, 150)):
+        found = Counter(each.documents for each in broker.publish_many(readings([last], "z")).notifications)
+        numbers = [n for n in range(last) if n != 100]
+        assert found == Counter((f"t{a}", f"t{b}", f"z{last}") for a in numbers for b in numbers if a < b)
+        assert len(numbers) == count
+        broker.publish_many(readings(range(last + 1, last + 51)))
+    assert broker.stats()["join_state_deferred"] > 0
+    broker.publish_many(readings([10**5], "z"))
+    assert [broker.stats()[f"join_state_{name}"] for name in ("units", "deferred")] == [1, 0]
+
+
+def test_short_first_steps_are_not_compared_with_all_that_a_long_last_step_keeps():
+    broker = Broker()
+    broker.register("chain", CHAIN.replace("b, 1 h", "b, 10 s"), language="xscl")
+    broker.publish_many(readings(range(1000)))
+    assert len(broker.publish_many(readings([1000], "z")).notifications) == 10 * 1000 - 55
+    assert broker.stats()["join_pairs"] < 50 * 1000
+
+
+def test_a_result_continues_the_pairs_of_its_own_document():
+    broker = Broker()
+    broker.register("copy", "SELECT <z><k>A</k></z> FROM S/t[k->a][last] PUBLISH D", language="xscl")
+    text = "S/t[k->a] FOLLOWED BY{a = b, 1 h} S/t[k->b] JOIN{a = c, 1 h} D/z[k->c]"
+    broker.register("chain", text, language="xscl")
+    broker.publish_many(readings(range(30), stream="S"))
+    report = broker.publish(Document("last", "<t><k>A</k><last/></t>", "S", join_runs.timestamp(30 * SECOND_US)))
+    assert Counter(each.subscription_id for each in report.notifications) == {"copy": 1, "chain": 31 * 30 // 2}
+
+
+def test_each_deferred_document_has_its_own_budget():
+    """The pairs cost more than one document may, and the last step passes none of them."""
+    broker = Broker(BrokerSettings(limits=Limits(cost_limit=1_000_000)))
+    broker.register("chain", CHAIN.replace("a = c,", "a = c WHERE a != c,"), language="xscl")
+    broker.publish_many(readings(range(200)))
+    report = broker.publish_many(readings([200], "z"))
+    assert (report.notifications, report.dead_letters) == ((), ())
+    assert broker.stats()["join_state_units"] > 200 * 199 // 2
+
+
+def test_pairs_that_have_no_room_give_one_dead_letter():
+    broker = Broker(BrokerSettings(joins=JoinSettings(state_bytes=1_000_000, lateness=timedelta(0))))
+    broker.register("chain", CHAIN, language="xscl")
+    assert not broker.publish_many(readings(range(200))).dead_letters
+    letters = broker.publish_many(readings([200], "z")).dead_letters
+    assert [(each.kind, each.subscription_id, each.document_id) for each in letters] == [
+        ("state_limit", "chain", "z200")
+    ]
