@@ -25,9 +25,10 @@ from tests.support.formats import alert, atom, cancel, edxl, invoice, sbdh
 pytest.importorskip("pyspark")
 
 from sardonyx.spark.pipeline.prefilter import stage
-from sardonyx.spark.pipeline.prefilter.progress import CaughtUp
+from sardonyx.spark.pipeline.prefilter.progress import CaughtUp, ProgressReporter
 from sardonyx.spark.pipeline.prefilter.task import WantedTask
 from sardonyx.spark.pipeline.settings import PipelineSettings
+from sardonyx.spark.portability import Py4JError
 from sardonyx.spark.streams.logs import SparkLogs
 
 SINK = {"format": "kafka", "options": {"topic": "wanted"}}
@@ -185,3 +186,61 @@ def test_limited_files_are_complete_only_after_a_new_listing_that_does_not_fill_
     batches = [(number, {"logOffset": number - 1}, {"logOffset": number}) for number in range(3)]
     assert [second_of(limited, *each) for each in batches] == [None, None, 2]
     assert [second_of(plain, *each) for each in batches] == [0, 1, 2]
+
+
+class Reporter(ProgressReporter):
+    """Of a Kafka source. Its commits raise the `failures`, and then succeed."""
+
+    def __init__(self, folder: Path, trigger: str | float, *failures: str) -> None:
+        source = {"stream": "s", "format": "kafka", "options": {"subscribe": "all"}}
+        given = {"source": source, "subscriptions": "sqlite:///store.db", "sink": SINK, "trigger": trigger}
+        given["checkpoint"] = str(folder)
+        spark: Any = SimpleNamespace(_jvm=None)
+        super().__init__(spark, PipelineSettings(**given, prefilter=True), SparkLogs(LocalFolder(folder)))
+        self.failures, self.committed = list(failures), list[datetime | None]()
+
+    def _commit(self, _group: str, until: datetime | None) -> None:
+        if self.failures:
+            raise Py4JError(self.failures.pop(0))
+        self.committed.append(until)
+
+
+def query_after(batch_id: int, end: int, latest: int) -> Any:
+    offsets = {"startOffset": 0, "endOffset": end, "latestOffset": latest}
+    source = {name: {"all": {"0": offset}} for name, offset in offsets.items()}
+    moment = f"2026-01-01T00:00:0{batch_id}.000Z"
+    return SimpleNamespace(lastProgress={"batchId": batch_id, "timestamp": moment, "sources": [source]})
+
+
+@pytest.mark.parametrize(
+    ("end", "logs", "is_complete"),
+    [(9, ("offsets", "commits"), True), (5, ("offsets", "commits"), False), (9, ("offsets",), False)],
+    ids=["complete", "stopped between batches", "stopped in a batch"],
+)
+def test_available_now_reports_its_start_unless_it_was_stopped(
+    tmp_path: Path, end: int, logs: tuple[str, ...], is_complete: bool
+) -> None:
+    before = datetime.now(UTC)
+    reporter = Reporter(tmp_path, "available_now")
+    after = datetime.now(UTC)
+    reporter.announce()
+    for name in logs:
+        (tmp_path / name).mkdir()
+        (tmp_path / name / "0").touch()
+    reporter.follow(query := query_after(0, end, 9))
+    reporter.finish(query)
+    assert [each and before <= each <= after for each in reporter.committed] == [None, *[True] * is_complete]
+
+
+@pytest.mark.parametrize(("failure", "is_logged"), [("UnknownTopicOrPartitionException", False), ("Timeout", True)])
+def test_a_failed_announcement_is_retried_after_each_batch_until_it_succeeds(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture, failure: str, is_logged: bool
+) -> None:
+    reporter = Reporter(tmp_path, 1.0, failure, failure)
+    reporter.announce()
+    counts = []
+    for batch_id, end in enumerate((2, 4, 6, 9)):
+        reporter.follow(query_after(batch_id, end, 9))
+        counts.append(len(reporter.committed))
+    assert (counts, reporter.committed) == ([0, 1, 1, 2], [None, datetime(2026, 1, 1, 0, 0, 3, tzinfo=UTC)])
+    assert caplog.text.count("cannot report progress") == is_logged
