@@ -86,6 +86,9 @@ class Batch:
     """The `Source.partitions` that had no backlog left when it took this batch, although others may have."""
     produced_until: datetime | None = None
     """With `is_caught_up`, for a source behind a pipeline: the pipeline had passed on all that it had at this time."""
+    is_progress: bool = True
+    """Without `is_in_order`: whether the batch brings the source nearer to being caught up. If no batch does, the
+    source's hold ends after `hold_timeout`."""
 
     def __post_init__(self) -> None:
         # A busy service goes through the messages again, which a generator would not survive.

@@ -330,7 +330,7 @@ class Runner:
         attempts, first_poll = 0, self._first_poll
         mark = None if first_poll is None or first_poll.is_over else first_poll.mark
         # A fault may last. If such a batch counted as progress, the source's hold would never end.
-        inputs = self._inputs if batch.is_in_order or batch.problem is None else {}
+        inputs = self._inputs if batch.is_in_order or (batch.is_progress and batch.problem is None) else {}
         while messages:
             try:
                 async with self._workers:

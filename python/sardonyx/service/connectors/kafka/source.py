@@ -11,7 +11,7 @@ from sardonyx.kafka.cluster import Cluster
 from sardonyx.kafka.connection import Connection
 from sardonyx.kafka.reader import Reader
 from sardonyx.kafka.records import Received, read_record
-from sardonyx.service.connectors.kafka.producer import Producer
+from sardonyx.service.connectors.kafka.producer import Prefilter, Producer
 from sardonyx.service.contracts.sources import Batch, Source
 from sardonyx.service.sources.context import Context
 from sardonyx.service.sources.named_streams import NamedStreams
@@ -58,7 +58,7 @@ class TopicSource(KafkaLink):
         self._topic, self._group, self._skips_history_as = topic, group, skips_history_as
         self._saved: tuple[str, dict[int, int]] | None = None
         self._reader = Reader(self._connection, topic, group)
-        self._producer = Producer(self._connection, topic, context.marks)
+        self._producer: Producer = Prefilter(self._connection, topic, context.marks)
         self._named = NamedStreams(context)
         self.other_streams = self._named.names
 
@@ -67,12 +67,12 @@ class TopicSource(KafkaLink):
         await self._open()
         while True:
             records = await self._connection.call(self._reader.take)
-            reader, offsets = self._reader, self._reader.position[1]
+            reader, (topic_id, offsets) = self._reader, self._reader.position
             self.partitions = tuple(offsets) if len(offsets) > 1 else ()
             batch = await asyncio.to_thread(self._batch, records) if records else Batch()
             batch = replace(batch, is_caught_up=reader.is_caught_up, caught_up_partitions=reader.caught_up_partitions)
             batch = replace(batch, follows_loss=True) if reader.has_lost else batch
-            batch = await self._producer.applied_to(batch, records, offsets.get(0, 0))
+            batch = await self._producer.applied_to(batch, records, topic_id, offsets)
             reader.has_lost, self.producer_seconds = False, self._producer.interval_seconds
             yield batch
 
