@@ -70,7 +70,7 @@ def progress_at(sites, worker, **joins):
 
     settings = worker.settings.model_copy(update={"joins": JoinSettings(**joins)})
     inputs = find_inputs(settings, Catalog(settings))
-    with closing(Upstream(settings, worker.control.reports)) as upstream:
+    with closing(Upstream(settings, worker.control.reports, worker.control.sources)) as upstream:
         progress = SiteProgress(settings, upstream)
 
         def after(taken, most=10**6):
@@ -131,3 +131,20 @@ def test_a_site_with_a_backlog_reports_where_that_begins(cluster, tmp_path, monk
         with sites.running("b"):
             wanted = [(None, to_microseconds(NOON + timedelta(minutes=3)), True)]
             until(lambda: after(0) == wanted, "the time of the first document that b has not routed")
+
+
+def test_a_backlog_has_the_times_that_joins_find_in_it(cluster, tmp_path):
+    sites = Sites(tmp_path, cluster[0], [("a", "a")])
+    joins = JoinSettings(timestamps={"shop": "/*/@at"}, ahead_by_stream={"forecasts": "10 d"})
+    settings = sites.settings["a"].model_copy(update={"joins": joins})
+    topic, noon_us, tomorrow = settings.topic("documents"), to_microseconds(NOON), datetime.now(UTC) + timedelta(days=1)
+    with closing(Upstream(settings, {}, {})) as upstream:
+
+        def time_of(offset, xml, **headers):
+            sites.admin.send(topic, [("d", xml)], headers=headers, timestamp=noon_us // 1000 + 7)
+            return upstream.next_time_us(None, {0: offset})
+
+        assert time_of(0, f"<a at='{NOON.isoformat()}'/>", stream="shop") == noon_us
+        assert time_of(1, "<a/>", stream="forecasts", timestamp=tomorrow.isoformat()) == noon_us + 7000
+        assert time_of(2, "<a at='soon'/>", stream="shop") == progress_reports.NEVER_US
+        assert upstream.next_time_us(None, {0: 3}) is None

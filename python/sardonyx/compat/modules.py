@@ -37,7 +37,6 @@ MOVED = {
     "routing.kafka.neighbours": "routing.kafka.control.neighbours",
     "routing.kafka.outbox": "routing.kafka.data.outbox",
     "routing.kafka.plans": "routing.kafka.data.plans",
-    "routing.kafka.queues": "routing.kafka.data.queues",
     "routing.kafka.registrations": "routing.kafka.control.registrations",
     "routing.kafka.shard_index": "routing.kafka.data.shard_index",
     "routing.kafka.shard_status": "routing.kafka.admin.shard_status",

@@ -2,7 +2,8 @@
 
 A report has a time for each root, the site where documents are published. These times travel along the roots' spanning
 trees, so a cycle of links cannot keep them from advancing. A link's records are in no order of time, so a report counts
-only for a reader that has reached the offsets which it names.
+only for a reader that has reached the offsets which it names. A report of the same form, named `MATCHED`, tells the
+services of a site how complete its topic `matched` is.
 """
 
 from __future__ import annotations
@@ -15,12 +16,16 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
-__all__ = ["INTERVAL_S", "Completed", "LinkEnd", "LinkReports", "ProgressReport", "report_name"]
+__all__ = ["INTERVAL_S", "MATCHED", "NEVER_US", "Completed", "LinkEnd", "LinkReports", "ProgressReport", "report_name"]
 
 INTERVAL_S = 1.0
 """The time between the reports of a site."""
 SILENT_S = 5.0
 """A neighbour that has sent no report for so long is failing."""
+MATCHED = "matched"
+"""The name of the report about the topic `matched`, and of that topic among its `ProgressReport.links`."""
+NEVER_US = -(2**62)
+"""Before all timestamps."""
 
 Completed = Mapping[str, int | None]
 """By root, the event time in microseconds up to which its documents have come; None if that is unknown. A root that
@@ -142,4 +147,4 @@ class LinkReports:
 
 def _bounded(time_us: int) -> int:
     """A time that the core can take."""
-    return min(max(int(time_us), -(2**62)), 2**62)
+    return min(max(int(time_us), NEVER_US), 2**62)

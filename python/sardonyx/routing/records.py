@@ -3,23 +3,23 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
+from functools import lru_cache
 from json.encoder import encode_basestring_ascii as _quoted
 from typing import Any, NamedTuple
 
 from sardonyx.inputs.bodies import contents, is_plain
 from sardonyx.inputs.documents import FileReader
 from sardonyx.inputs.messages import SERVICE, Message, MessageReader, header_texts
+from sardonyx.joins.extraction import stated_times
 from sardonyx.kafka.records import Received, Record, read_record
 from sardonyx.model import DeadLetter, Document, Notification, to_microseconds
-from sardonyx.settings import Limits
+from sardonyx.settings import BrokerSettings, Limits
 
-__all__ = ["SERVICE", "Arrival", "arrivals", "dead_letter", "earliest_time_us", "notification", "portions", "refusal"]
+__all__ = ["SERVICE", "Arrival", "arrivals", "dead_letter", "earliest_times", "notification", "portions", "refusal"]
 
 _PACKED_AT_ONCE = 16
-_BY_KEY = MessageReader(escapes_ids=False, refuses_unreadable_time=False, empty_fault=None)
-_BY_OFFSET = replace(_BY_KEY, key_is_id=False)
 
 
 class Arrival(NamedTuple):
@@ -48,12 +48,16 @@ def arrivals(
     sources: Mapping[str, Mapping[str, Any]],
     limits: Limits | None = None,
     key_is_id: bool = True,
+    dated_streams: Collection[str] = (),
 ) -> tuple[list[Arrival], list[Record]]:
     """The documents that records hold, and dead letters for what is wrong with some.
 
     Besides the headers of `MessageReader`, a site reads `source`, which must be among its `sources`, and on links
     `root-site`, `origin-site` and `parts`. The header `SERVICE` travels on as the source `sardonyx-service:MARK`.
     Only the site where a record is published decodes its value. `limits` and `key_is_id` are that site's settings.
+
+    A document of the `dated_streams` has no timestamp unless its publisher gave one, so that joins read it from the
+    document. Routing names no such streams: the record's time travels on, for the sites that declare no timestamp.
 
     >>> (one, other), refused = arrivals(
     ...     [Received(b"m1", b"<a/>", [("stream", b"alerts")], 0, 6), Received(None, b"<a/>", None, 0, 7)], "london", {}
@@ -63,10 +67,11 @@ def arrivals(
     >>> arrivals([Received(b"m1", b"<a/>", [("source", b"newsroom")], 0, 6)], "london", {})[1][0].key
     b'm1'
     """
-    accepted, refused = [], []
+    accepted, refused, dated = [], [], frozenset(dated_streams)
     for record in records:
         said, neighbour = header_texts(record.headers), record.neighbour
-        reader = _BY_KEY if key_is_id or neighbour is not None else _BY_OFFSET
+        of_source = sources.get(said["source"], {}).get("stream") if "source" in said and neighbour is None else None
+        reader = _reader(key_is_id or neighbour is not None, dated, of_source)
         message, arrived_at, ignored = read_record(reader, record, site, said)
         name = message.document_id or message.name
         if message.fault is not None:
@@ -99,14 +104,33 @@ def arrivals(
     return accepted, refused
 
 
-def earliest_time_us(records: Iterable[Received]) -> int | None:
-    """The smallest timestamp that the documents of some records get; None if there is none.
+@lru_cache(maxsize=256)
+def _reader(key_is_id: bool, dated_streams: frozenset[str], stream: str | None) -> MessageReader:
+    return MessageReader(
+        stream, dated_streams, key_is_id=key_is_id, escapes_ids=False, refuses_unreadable_time=False, empty_fault=None
+    )
 
-    >>> earliest_time_us([Received(None, b"<a/>", [("timestamp", b"1970-01-01T00:00:02Z")], 0, 6, 9_000_000)])
-    2000000
+
+def earliest_times(
+    records: Iterable[Received], sources: Mapping[str, Mapping[str, Any]], settings: BrokerSettings
+) -> dict[str | None, int]:
+    """By stream, the smallest timestamp in microseconds that joins find for the documents of some records.
+
+    A document about the future counts with its arrival, since it says nothing about the documents behind it.
+
+    >>> record = Received(None, b"<a/>", [("timestamp", b"1970-01-01T00:00:02Z")], 0, 6, 9_000_000)
+    >>> earliest_times([record], {}, BrokerSettings())
+    {None: 2000000}
     """
-    times = (read_record(_BY_KEY, record, "").message.timestamp for record in records)
-    return min(map(to_microseconds, filter(None, times)), default=None)
+    earliest: dict[str | None, int] = {}
+    for portion in portions(records):
+        arrived, _ = arrivals(portion, "", sources, settings.limits, dated_streams=settings.joins.timestamps or ())
+        documents = [each.document for each in arrived]
+        for at, stated_us in stated_times(settings, documents).items():
+            stream, arrival = documents[at].stream, documents[at].arrival
+            time_us = stated_us if arrival is None else min(stated_us, to_microseconds(arrival))
+            earliest[stream] = min(time_us, earliest.get(stream, time_us))
+    return earliest
 
 
 def portions(records: Iterable[Received]) -> Iterator[list[Received]]:

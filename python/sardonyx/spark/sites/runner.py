@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Any
 
 import pyarrow as pa
+import pyarrow.compute as pc
 import pyspark
 from pyspark.errors import PySparkException
 from pyspark.sql import DataFrame
@@ -128,11 +129,6 @@ class SparkRunner:
         brokers = {"here": self._router.broker, "wanted": self._router.wanted, "population": self._population}
         self._indexes = {name: LatestIndex(one, self._home / name, settings.limits) for name, one in brokers.items()}
         self._join_settings = broker.joins
-        if broker.joins.timestamps:
-            clients.LOG.warning(
-                "%s: at a site, the time of a Kafka record outranks joins.timestamps, so joins may use other times "
-                "than the documents state. Publish documents with the header timestamp", settings.site,
-            )  # fmt: skip
         self._joins = BatchJoins(
             self._home / "population",
             self._home,
@@ -141,7 +137,7 @@ class SparkRunner:
             settings.notification_ids,
             optional_timestamps=True,
         )
-        self._upstream = Upstream(settings, self._control.reports)
+        self._upstream = Upstream(settings, self._control.reports, self._control.sources)
         self._input_progress = SiteProgress(settings, self._upstream)
         self._inputs: list[Input] = []
         self._offsets: dict[str, dict[int, int]] = {}
@@ -355,11 +351,15 @@ class SparkRunner:
         try:
             is_whole = False
             while not is_whole:
-                task = self._task()
-                routed = to_arrow(batch.mapInArrow(task.records, ROUTED))["routed"]
+                task = self._task(has_joins=has_joins)
+                routed, *earliest = to_arrow(batch.mapInArrow(task.records, ROUTED)).columns
                 self._confirm_inputs()
-                is_whole = routed.null_count == 0
-                joined = self._joined(batch, batch_id, task, timing) if timing is not None and is_whole else []
+                streams, times_us = (pc.list_flatten(each).to_pylist() for each in earliest)
+                self._input_progress.note_documents(zip(streams, times_us, strict=True))
+                is_whole, joined = routed.null_count == 0, list[Record]()
+                if timing is not None and is_whole:
+                    progress = [*timing.progress, *self._input_progress.replays()]
+                    joined = self._joined(batch, batch_id, task, timing._replace(progress=progress))
                 last_id, last_ends = (batch_id, ends) if is_whole else (None, None)
                 self._commit(routed.drop_null(), joined, last_id, task.handover, last_ends)
             # Only now: a batch that Kafka has not committed is not repeated, so its deadlines must tick again.
@@ -368,7 +368,7 @@ class SparkRunner:
             if has_joins:
                 batch.unpersist()
 
-    def _task(self) -> RouteTask:
+    def _task(self, *, has_joins: bool) -> RouteTask:
         handover = self._dispatcher.handover()
         stale = self._control.liveness.stale()  # first: the index must have what the heartbeats vouch for
         watermarks = self._control.liveness.watermarks()
@@ -385,6 +385,7 @@ class SparkRunner:
             positions={site: dict(offsets) for site, offsets in self._offsets.items()},
             handover=handover,
             key_is_id=self.settings.key_is_id,
+            joins=self._join_settings if has_joins else None,
             stale=stale,
             watermarks=watermarks,
             # Last: these must have every change that the indexes have.

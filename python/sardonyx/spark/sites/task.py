@@ -20,11 +20,11 @@ from sardonyx.routing import Router, Sites
 from sardonyx.routing.heartbeats import Watermark
 from sardonyx.routing.history import History
 from sardonyx.routing.kafka.data.outbox import route, routed, weight
-from sardonyx.routing.records import arrivals, portions
-from sardonyx.routing.shards import Handover, match_handed
+from sardonyx.routing.records import arrivals, earliest_times, portions
+from sardonyx.routing.shards import Handover, header, match_handed
 from sardonyx.routing.source_routes import SourceRoutes
 from sardonyx.routing.versions import Versions
-from sardonyx.settings import BrokerSettings, Limits
+from sardonyx.settings import BrokerSettings, JoinSettings, Limits
 from sardonyx.spark.task_overhead import reduce_task_overhead
 from sardonyx.spark.worker import IndexReference
 
@@ -33,10 +33,11 @@ if TYPE_CHECKING:
 
 __all__ = ["DOCUMENT_COLUMNS", "ROUTED", "RouteTask", "match_saved"]
 
-ROUTED = "routed binary"
-"""The column of `RouteTask.records`."""
+ROUTED = "routed binary, streams array<string>, earliest_us array<long>"
+"""The columns of `RouteTask.records`."""
 DOCUMENT_COLUMNS = "document_id string, stream string, timestamp timestamp, payload binary"
 
+_ORIGIN = ("stream", "source", "root-site")
 _DOCUMENTS = pa.schema(
     [
         ("document_id", pa.string()),
@@ -77,12 +78,15 @@ class RouteTask:
     history: Broadcast[History] | None = None
     """The recent edits of `here`."""
     key_is_id: bool = True
+    joins: JoinSettings | None = None
+    """None if the site has no joins."""
 
     def records(self, batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
         """What documents lead to, some documents a row, and a null if there are more than fit.
 
         A row is a pickle of the records, and of what was read: by site and partition the next offset, and how many
-        documents there were. Records of one document share its payload, which so travels once.
+        documents there were. Records of one document share its payload, which so travels once. For joins, the row
+        also has the streams of the documents, each with its earliest timestamp.
         """
         reduce_task_overhead()
         room, most, is_full = self.room, 1, False
@@ -99,11 +103,20 @@ class RouteTask:
                     place = (one.neighbour or "here", one.partition)
                     reached[place] = (one.offset + 1, reached.get(place, (0, 0))[1] + 1)
                 row = pickle.dumps(([tuple(record) for record in records], reached), pickle.HIGHEST_PROTOCOL)
-                yield _row(row)
+                yield _row(row, self._earliest(part))
                 room -= len(row)
                 is_full = room <= 0
         if is_full:
-            yield _row(None)
+            yield _row(None, {})
+
+    def _earliest(self, records: list[Received]) -> dict[str | None, int]:
+        """A partition is in order, so only its first record of each stream and origin is read."""
+        if self.joins is None or not self.links:
+            return {}
+        first: dict[tuple[object, ...], Received] = {}
+        for one in records:
+            first.setdefault((one.neighbour, one.partition, *(header(one, name) for name in _ORIGIN)), one)
+        return earliest_times(first.values(), self.sources, BrokerSettings(limits=self.limits, joins=self.joins))
 
     def _is_new(self, one: Received) -> bool:
         return one.offset >= self.positions.get(one.neighbour or "here", {}).get(one.partition, 0)
@@ -111,9 +124,10 @@ class RouteTask:
     def documents(self, batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
         """The documents themselves, for joins."""
         routes = SourceRoutes(self.site, Sites([*self.links, (self.site, self.site)]))
+        dated = (self.joins and self.joins.timestamps) or ()
         for received in (each for batch in batches for each in portions(filter(routes.is_for_here, _received(batch)))):
             # A document that comes in part satisfies no join.
-            arrived, _ = arrivals(received, self.site, self.sources, self.limits, self.key_is_id)
+            arrived, _ = arrivals(received, self.site, self.sources, self.limits, self.key_is_id, dated)
             given = [arrival.document for arrival in arrived if not arrival.parts]
             columns = [[getattr(one, name) for one in given] for name in _DOCUMENTS.names]
             yield pa.record_batch(columns, schema=_DOCUMENTS)
@@ -195,5 +209,10 @@ def _received(batch: pa.RecordBatch) -> list[Received]:
     return list(map(Received, keys, values, said, *columns, times.to_pylist(), sites))
 
 
-def _row(pickled: bytes | None) -> pa.RecordBatch:
-    return pa.record_batch({"routed": pa.array([pickled], pa.binary())})
+def _row(pickled: bytes | None, earliest: Mapping[str | None, int]) -> pa.RecordBatch:
+    columns = {
+        "routed": pa.array([pickled], pa.binary()),
+        "streams": pa.array([list(earliest)], pa.list_(pa.string())),
+        "earliest_us": pa.array([list(earliest.values())], pa.list_(pa.int64())),
+    }
+    return pa.record_batch(columns)

@@ -19,6 +19,7 @@ __all__ = [
     "End",
     "HeartbeatReader",
     "Propagation",
+    "StateReader",
     "outdated_transit_sites",
     "registrations_end",
     "wait_in_force",
@@ -27,7 +28,7 @@ __all__ = [
 
 POLL_S = 0.1
 _TAIL = 64
-"""So many offsets at the end of `interests` nearly always hold a heartbeat."""
+"""So many offsets at the end of `interests` nearly always hold a heartbeat and a report of progress."""
 
 
 class End(NamedTuple):
@@ -64,31 +65,42 @@ class Propagation:
         return tuple(site for site, offset in self.acknowledged.items() if offset == UNKNOWN)
 
 
-class HeartbeatReader:
-    """Finds the last heartbeat of a site without reading its routing table. Not thread-safe."""
+class StateReader:
+    """Finds the last value of a name in `Announcements.state`, without reading the routing table. Not thread-safe."""
 
-    def __init__(self, settings: SiteSettings, reader: Consumer) -> None:
+    def __init__(self, settings: SiteSettings, reader: Consumer, name: str) -> None:
         """`reader` is a `clients.reader`, which `latest` assigns."""
-        self._topic, self._reader = settings.topic("interests"), reader
-        self._last: Heartbeat | None = None
+        self._topic, self._reader, self._key = settings.topic("interests"), reader, state_key(name)
+        self._last: bytes | None = None
         self._end = 0
 
-    def latest(self) -> Heartbeat | None:
-        """None if the site has sent none. Raises `KafkaException`."""
+    def latest(self) -> bytes | None:
+        """None if the site has written none. Raises `KafkaException`."""
         oldest, end = self._reader.get_watermark_offsets(TopicPartition(self._topic, 0), clients.WAIT_S)
         if end < self._end:  # the topic was re-created
             self._last, self._end = None, 0
-        oldest, start, key = max(oldest, self._end), end, state_key(HEARTBEAT)
+        oldest, start = max(oldest, self._end), end
         while start > oldest:
             start, stop = max(oldest, start - max(_TAIL, 8 * (end - start))), start
             messages = clients.read_on(self._reader, self._topic, 0, start, stop)
-            values = [message.value() for message in messages if message.key() == key]
+            values = [message.value() for message in messages if message.key() == self._key]
             self._reader.unassign()
             if values:
-                self._last = Heartbeat.from_bytes(values[-1])
+                self._last = values[-1]
                 break
         self._end = end
         return self._last
+
+
+class HeartbeatReader:
+    """A `StateReader` for the heartbeats of a site."""
+
+    def __init__(self, settings: SiteSettings, reader: Consumer) -> None:
+        self._state = StateReader(settings, reader, HEARTBEAT)
+
+    def latest(self) -> Heartbeat | None:
+        """None if the site has sent none. Raises `KafkaException`."""
+        return Heartbeat.from_bytes(self._state.latest())
 
 
 def registrations_end(settings: SiteSettings) -> End:

@@ -13,8 +13,8 @@ from sardonyx.model import Subscription
 from sardonyx.routing.kafka.control.following import AT_ONCE
 from sardonyx.routing.kafka.control.registrations import Registration
 from sardonyx.routing.kafka.data.plans import Plans
-from sardonyx.routing.kafka.data.queues import Queues, runs_on
 from sardonyx.routing.kafka.ledger import Ledger
+from sardonyx.routing.kafka.queues import Queues, runs_on
 from sardonyx.routing.kafka.settings import SiteSettings
 from sardonyx.routing.partitions import Partitions
 from sardonyx.routing.shards import POSSIBLE_VISITS, VISITS

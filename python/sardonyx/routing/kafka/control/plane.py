@@ -93,11 +93,11 @@ class Control:
         self._announcer = Announcer(settings, router.sites, self._catalog, self._stop, self.liveness.workers, progress)
         self.reports = self._announcer.reports
         """What each neighbour has reported of its progress, while this process leads."""
-        self._reporter = Reporter(settings, self._catalog, self.reports)
         self._threads: list[threading.Thread] = []
         self._failure: BaseException | None = None
         self.sources: dict[str, Mapping[str, Any]] = {}
         """The sources that are registered here."""
+        self._reporter = Reporter(settings, self._catalog, self.reports, self.sources)
 
     @property
     def joins(self) -> set[str]:
@@ -137,8 +137,7 @@ class Control:
                 self._router.table.withdrawn_at = dict.fromkeys(self._router.sites.neighbours, time.time())
             self._announcer.projection = accepts_projections(self._settings, self._lag_s)
             self._spawn("announcer", partial(self._announcer.run, aggregates))
-            if self.reports:
-                self._spawn("reporter", partial(self._reporter.run, lambda: self.leads, self._stop))
+            self._spawn("reporter", partial(self._reporter.run, lambda: self.leads, self._stop))
 
     def _spawn(self, name: str, work: Callable[[], None]) -> None:
         def run() -> None:

@@ -1,4 +1,4 @@
-"""`Reporter`: the leader of a site tells the neighbours, in the topic `interests`, what the site has completed.
+"""`Reporter`: the leader of a site tells its neighbours and services, in the topic `interests`, what it has completed.
 
 It goes by committed offsets alone, so it speaks for all workers, and for Spark. It reads the ends of the links after
 those offsets, so these ends include all that came of the documents before them.
@@ -17,10 +17,19 @@ from sardonyx.kafka.clients import LOG, OFFSET_BEGINNING, KafkaException, TopicP
 from sardonyx.routing.kafka.catalog import Catalog
 from sardonyx.routing.kafka.control.announcements import state_key
 from sardonyx.routing.kafka.control.following import POLL_S
-from sardonyx.routing.kafka.control.upstream import Upstream
+from sardonyx.routing.kafka.control.matching import MatchingProgress
+from sardonyx.routing.kafka.control.upstream import Sources, Upstream
 from sardonyx.routing.kafka.ledger import Ledger
 from sardonyx.routing.kafka.settings import SiteSettings
-from sardonyx.routing.progress_reports import INTERVAL_S, Completed, LinkEnd, LinkReports, ProgressReport, report_name
+from sardonyx.routing.progress_reports import (
+    INTERVAL_S,
+    MATCHED,
+    Completed,
+    LinkEnd,
+    LinkReports,
+    ProgressReport,
+    report_name,
+)
 
 __all__ = ["Reporter"]
 
@@ -33,9 +42,11 @@ WARNING_S = 60.0
 class Reporter:
     """`run` is for one thread."""
 
-    def __init__(self, settings: SiteSettings, catalog: Catalog, reports: Mapping[str, LinkReports]) -> None:
+    def __init__(
+        self, settings: SiteSettings, catalog: Catalog, reports: Mapping[str, LinkReports], sources: Sources
+    ) -> None:
         """`reports` are those of the neighbours."""
-        self._settings, self._catalog, self._reports = settings, catalog, reports
+        self._settings, self._catalog, self._reports, self._sources = settings, catalog, reports, sources
         self.patience_s = PATIENCE_S
         """Set it before `run`, if the site commits less often than workers do."""
 
@@ -46,7 +57,8 @@ class Reporter:
             if not leads():
                 continue
             try:
-                with closing(_Term(self._settings, self._catalog, self._reports, self.patience_s)) as term:
+                term = _Term(self._settings, self._catalog, self._reports, self._sources, self.patience_s)
+                with closing(term):
                     while leads() and not stop.is_set():
                         began = time.monotonic()
                         term.report()
@@ -54,7 +66,7 @@ class Reporter:
             except KafkaException as error:
                 if time.monotonic() >= warn_at and not stop.is_set():
                     warn_at = time.monotonic() + WARNING_S
-                    text = "%s: cannot report its progress, so the joins of other sites wait: %s"
+                    text = "%s: cannot report its progress, so the joins of other sites and of services wait: %s"
                     LOG.warning(text, self._settings.site, error.args[0].str())
                 stop.wait(clients.AGAIN_S)
 
@@ -67,10 +79,12 @@ class _Term:
     """What a process knows while it leads. Methods raise `KafkaException`."""
 
     def __init__(
-        self, settings: SiteSettings, catalog: Catalog, reports: Mapping[str, LinkReports], patience_s: float
-    ) -> None:
+        self, settings: SiteSettings, catalog: Catalog, reports: Mapping[str, LinkReports], sources: Sources,
+        patience_s: float,
+    ) -> None:  # fmt: skip
         self._settings, self._catalog, self._reports, self._patience_s = settings, catalog, reports, patience_s
-        self._upstream = Upstream(settings, reports)
+        self._upstream = Upstream(settings, reports, sources)
+        self._matching = MatchingProgress(settings)
         # With this isolation level, asking for offsets does not wait for open transactions.
         self._group = clients.consumer(settings.cluster(), settings.group, isolation_level="read_uncommitted")
         self._writer = clients.plain_producer(settings.cluster())
@@ -86,17 +100,25 @@ class _Term:
     def close(self) -> None:
         self._writer.purge(blocking=False)
         self._upstream.close()
+        self._matching.close()
         self._group.close()
 
     def report(self) -> None:
-        """Write one report."""
-        settings, documents, now = self._settings, self._settings.topic("documents"), round(time.time(), 3)
-        completed = {settings.site: self._own(documents), **self._in_transit()}
-        ends = self._catalog.ends(self._links.values())
-        report = ProgressReport(now, {name: LinkEnd(*ends[topic]) for name, topic in self._links.items()}, completed)
-        key, self._reported_at = state_key(report_name(now, self._reported_at)), now
+        """Write a report for the neighbours, and one for the services."""
+        site, now = self._settings.site, round(time.time(), 3)
+        routed = {site: self._own(self._settings.topic("documents")), **self._of_others()}
+        if self._links:
+            onward = {root: time_us for root, time_us in routed.items() if root == site or root in self._onward}
+            self._write(report_name(now, self._reported_at), now, self._links, onward)
+            self._reported_at = now
+        self._write(MATCHED, now, {MATCHED: self._settings.topic("matched")}, self._matching.completed(routed))
+
+    def _write(self, name: str, now: float, topics: Mapping[str, str], completed: Completed) -> None:
+        """Report that some topics, by reader, have all that came of the documents up to `completed`."""
+        ends = self._catalog.ends(topics.values())
+        report = ProgressReport(now, {reader: LinkEnd(*ends[topic]) for reader, topic in topics.items()}, completed)
         with suppress(BufferError):  # the next report replaces it
-            self._writer.produce(settings.topic("interests"), report.to_bytes(), key)
+            self._writer.produce(self._settings.topic("interests"), report.to_bytes(), state_key(name))
         self._writer.poll(0)
 
     def _own(self, documents: str) -> int:
@@ -117,18 +139,17 @@ class _Term:
             self._probes.append((now_us, routed))
         return now_us if next_us is None else min(next_us, now_us)
 
-    def _in_transit(self) -> Completed:
-        """What the neighbours have completed, as far as this site has routed it."""
-        if not self._onward:
+    def _of_others(self) -> Completed:
+        """What the other sites have completed, as far as this site has routed it."""
+        if not self._reports:
             return {}
         positions = Ledger(self._settings, self._group).total().positions
         completed: dict[str, int | None] = {}
         for name, reports in self._reports.items():
-            if not self._onward.isdisjoint(self._upstream.roots(name)):
-                topic_id, ends = reports.end
-                read = LinkEnd(topic_id, {**dict.fromkeys(ends, 0), **positions.get(f"{name} {topic_id}", {})})
-                completed |= self._upstream.completed(name, read, self._patience_s)
-        return {root: time_us for root, time_us in completed.items() if root in self._onward}
+            topic_id, ends = reports.end
+            read = LinkEnd(topic_id, {**dict.fromkeys(ends, 0), **positions.get(f"{name} {topic_id}", {})})
+            completed |= self._upstream.completed(name, read, self._patience_s)
+        return completed
 
 
 def _offset(place: TopicPartition, topic_id: str) -> int:

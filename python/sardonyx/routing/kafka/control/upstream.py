@@ -4,26 +4,31 @@ from __future__ import annotations
 
 import math
 from collections.abc import Mapping
+from typing import Any
 
 from sardonyx.kafka import clients
 from sardonyx.kafka.clients import LOG, KafkaException
 from sardonyx.kafka.peek import Peek
 from sardonyx.routing.kafka.settings import SiteSettings
-from sardonyx.routing.progress_reports import Completed, LinkEnd, LinkReports
-from sardonyx.routing.records import earliest_time_us
+from sardonyx.routing.progress_reports import NEVER_US, Completed, LinkEnd, LinkReports
+from sardonyx.routing.records import earliest_times
 from sardonyx.settings import microseconds
 
-__all__ = ["Upstream"]
+__all__ = ["TOLERANCE_US", "Sources", "Upstream"]
 
 TOLERANCE_US = 5_000_000
 """By so much more than `lateness` a document may be older than a report before it, without disproving that report."""
+
+Sources = Mapping[str, Mapping[str, Any]]
+"""The sources that are registered at a site."""
 
 
 class Upstream:
     """For one thread, except that several may ask about different links at once."""
 
-    def __init__(self, settings: SiteSettings, reports: Mapping[str, LinkReports]) -> None:
-        """`reports` are by neighbour, and somebody else keeps them up to date."""
+    def __init__(self, settings: SiteSettings, reports: Mapping[str, LinkReports], sources: Sources) -> None:
+        """`reports` are by neighbour. Somebody else keeps them and the `sources` up to date."""
+        self._sources, self._broker = sources, settings.for_broker()
         self._settings, self._reports, self._sites = settings, reports, settings.sites
         self._peeks = {site: Peek(settings.cluster(site), settings.group_at(site)) for site in (None, *reports)}
         self._roots: dict[str, list[str]] = {}
@@ -38,11 +43,13 @@ class Upstream:
     def next_time_us(self, neighbour: str | None, offsets: Mapping[int, int]) -> int | None:
         """The earliest event time among the next records of a link, or of `documents`; None if there are none.
 
-        Raises `KafkaException`.
+        It is `NEVER_US` if none of them has a readable time. Raises `KafkaException`.
         """
         settings = self._settings
         topic = settings.topic("documents" if neighbour is None else f"link.{settings.site}", neighbour)
-        return earliest_time_us(self._peeks[neighbour].records(topic, offsets))
+        records = [each._replace(neighbour=neighbour) for each in self._peeks[neighbour].records(topic, offsets)]
+        times = earliest_times(records, dict(self._sources), self._broker).values()
+        return min(times, default=NEVER_US if records else None)
 
     def completed(self, neighbour: str, read: LinkEnd, patience_s: float) -> Completed:
         """How far the roots behind a link are complete for its reader, who keeps up if it lags at most `patience_s`.

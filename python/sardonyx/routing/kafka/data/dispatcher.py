@@ -16,8 +16,8 @@ from sardonyx.errors import SettingsError
 from sardonyx.kafka.clients import LOG, KafkaException
 from sardonyx.routing.kafka.control.subscriptions import LocalSubscriptions, SampledSubscriptions
 from sardonyx.routing.kafka.data.plans import Plans
-from sardonyx.routing.kafka.data.queues import Queues, runs_on
 from sardonyx.routing.kafka.data.shard_worker import Offload, ShardWorker
+from sardonyx.routing.kafka.queues import Queues, runs_on
 from sardonyx.routing.kafka.settings import SiteSettings
 from sardonyx.routing.partitions import Partitions
 from sardonyx.routing.shards import Handover

@@ -17,10 +17,10 @@ from sardonyx.kafka.records import Received, Record
 from sardonyx.routing.kafka.control.subscriptions import LocalSubscriptions
 from sardonyx.routing.kafka.data.outbox import routed
 from sardonyx.routing.kafka.data.plans import Plans
-from sardonyx.routing.kafka.data.queues import Position, Queues, runs_on
 from sardonyx.routing.kafka.data.shard_index import ShardIndex
 from sardonyx.routing.kafka.data.stage import Stage
 from sardonyx.routing.kafka.progress import Progress
+from sardonyx.routing.kafka.queues import Position, Queues, runs_on
 from sardonyx.routing.kafka.settings import SiteSettings
 from sardonyx.routing.kafka.topics import require_topics
 from sardonyx.routing.records import Arrival, dead_letter

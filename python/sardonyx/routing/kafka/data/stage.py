@@ -15,7 +15,7 @@ from sardonyx.kafka.loop import TransactionalLoop
 from sardonyx.kafka.records import Received, Record
 from sardonyx.routing.kafka.catalog import Catalog, TopicWatch, recreated_error
 from sardonyx.routing.kafka.data.outbox import Outbox
-from sardonyx.routing.kafka.data.queues import Position, Queues
+from sardonyx.routing.kafka.queues import Position, Queues
 from sardonyx.routing.kafka.settings import SiteSettings
 
 __all__ = ["Stage"]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import re
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 
 from confluent_kafka import ConsumerGroupTopicPartitions
@@ -91,7 +91,7 @@ class Queues:
 
     def is_used(self, queue: str, count: int) -> bool:
         """Whether it holds any record, read or not."""
-        ends = self._high_watermarks(queue, count)
+        ends = self.high_watermarks(queue, count)
         return any(self._watermarks(queue, partition)[0] < end for partition, end in ends.items())
 
     def head(self, queue: str, partition: int) -> Received | None:
@@ -106,9 +106,27 @@ class Queues:
 
     def is_drained(self, queue: str, count: int) -> bool:
         """Whether nothing waits, not even in a transaction that is open, or committed and not yet visible."""
-        ends = self._high_watermarks(queue, count)
+        ends = self.high_watermarks(queue, count)
         is_stable = all(end <= self._watermarks(queue, partition)[1] for partition, end in ends.items())
         return is_stable and not self.waiting(queue, count)
+
+    def has_passed(self, queue: str, ends: Mapping[int, int]) -> bool:
+        """Whether the results of all records before some `high_watermarks` are committed."""
+        positions = self.positions(queue) if any(ends.values()) else {}
+        for partition, end in ends.items():
+            position = positions.get(partition, Position())
+            if (position.offset or 0) >= end:
+                continue
+            # Only markers of transactions may be left, or records that retention has deleted.
+            if self._watermarks(queue, partition)[1] < end:
+                return False
+            if (head := next(self._unread(queue, partition, position)[1], None)) is not None and head.offset < end:
+                return False
+        return True
+
+    def high_watermarks(self, queue: str, count: int) -> dict[int, int]:
+        """By partition, the offset after all that was written, also in open transactions."""
+        return clients.high_watermarks(self._admin, self._settings.topic(queue), range(count))
 
     def has_workers(self, queue: str) -> bool:
         """Whether its group has members; true also if Kafka does not say."""
@@ -125,9 +143,6 @@ class Queues:
             yield from map(clients.received, clients.read_on(self._reader, topic, partition, start))
         finally:
             self._reader.unassign()
-
-    def _high_watermarks(self, queue: str, count: int) -> dict[int, int]:
-        return clients.high_watermarks(self._admin, self._settings.topic(queue), range(count))
 
     def _watermarks(self, queue: str, partition: int) -> tuple[int, int]:
         """The oldest offset, and the last stable one."""
