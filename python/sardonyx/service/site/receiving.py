@@ -18,6 +18,7 @@ from sardonyx.service.connectors.kafka.cluster import Site
 from sardonyx.service.connectors.kafka.source import TopicSource
 from sardonyx.service.contracts.messages import Message
 from sardonyx.service.contracts.sources import Batch
+from sardonyx.service.site.progress import SiteReports
 from sardonyx.service.sources.context import Context
 from sardonyx.store import outbox
 
@@ -41,6 +42,11 @@ class Receiver(TopicSource):
         # What `matched` holds before the first registration was matched for others.
         super().__init__(context, site.cluster, site.settings.topic("matched"), group, site.settings.site)
         self._context, self._has_offsets = context, has_offsets
+        self._producer = self._reports = SiteReports(self._connection, site.settings, group, context.marks)
+
+    def _disconnect(self) -> None:
+        super()._disconnect()
+        self._reports.disconnect()
 
     async def _open(self) -> None:
         await super()._open()
