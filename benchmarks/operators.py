@@ -211,10 +211,12 @@ def table_of(events: Sequence[Event]) -> pa.Table:
 class Passes:
     """Publishes the same documents again and again, each time later, and then lets all windows pass."""
 
-    def __init__(self, broker: Broker, events: Sequence[Event]) -> None:
+    def __init__(self, broker: Broker, events: Sequence[Event], streams: Sequence[str] | None = None) -> None:
         self.end_ms = events[-1].time_ms + _LONGEST_WINDOW_MS + 2
         """When the first pass ends."""
         self._broker, self._table = broker, table_of(events)
+        if streams is not None:
+            self._table = self._table.append_column("stream", pa.array(streams))
         self._length_ms, self._shift_ms = self.end_ms - events[0].time_ms + 1, 0
 
     def run(self) -> tuple[pa.Table, float]:

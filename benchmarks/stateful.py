@@ -5,7 +5,7 @@ from __future__ import annotations
 import multiprocessing
 import statistics
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import ProcessPoolExecutor
 from datetime import timedelta
 from random import Random
@@ -15,9 +15,9 @@ from tests.support.oracles.esper import Event
 
 from benchmarks.measure import Figure, median_ratio, resident_bytes
 from benchmarks.operators import OPERATORS, Operator, Passes, broker_of, table_of
-from sardonyx import Broker, BrokerSettings, JoinSettings, _core
+from sardonyx import Broker, BrokerSettings, JoinSettings, Subscription, _core
 
-__all__ = ["hot_key", "open_deadlines", "run", "shared"]
+__all__ = ["edit", "hot_key", "many_streams", "open_deadlines", "run", "shared"]
 
 _NOTIFIED = 3
 """So many subscriptions are typical ones, and are notified."""
@@ -25,7 +25,7 @@ _PAGE = 10_000
 _HOT_KEY_QUERIES = {
     name: (f"/m[id->a][v->p] {name}{{a = b WHERE q > p * 1.5, 1 d}} /m[id->b][v->q]", timedelta(hours=hours))
     for name, hours in (("JOIN", 0), ("FOLLOWED BY", 0), ("NOT FOLLOWED BY", 0), ("NEXT", 3))
-}
+} | {"chain": ("/m[id->a] FOLLOWED BY{a = b, 1 d} /m[id->b] FOLLOWED BY{a = c, 1 d} /z[id->c]", timedelta(0))}
 """Each with its lateness."""
 
 
@@ -66,6 +66,48 @@ def hot_key(name: str, count: int, rounds: int) -> Iterator[Figure]:
     )
 
 
+def many_streams(operator: Operator, count: int, rounds: int) -> Iterator[Figure]:
+    """So many customers with a stream and a subscription each, against the same on one stream."""
+    random, events = Random(3), operator.events(count, 120)
+    customers = {each.values[1]: each.values[2] for each in events if each.type != "Shipment"}
+    own = [(f"c{number}", operator.typical(random)) for number in range(count)]
+
+    def passes(stream_of: Callable[[str], str]) -> Passes:
+        broker = Broker()
+        broker.register_many(
+            Subscription(name, operator.text(f"[customer = '{name}']", *typical), "xscl", stream=stream_of(name))
+            for name, typical in own
+        )
+        return Passes(broker, events, [stream_of(str(customers[each.values[1]])) for each in events])
+
+    both = [passes(str), passes(lambda _: "all")]
+    first, second = (sorted(map(tuple, each.run()[0]["documents"].to_pylist())) for each in both)
+    assert first, operator.name
+    assert first == second, (operator.name, len(first), len(second))
+    many, one = zip(*([each.run()[1] for each in both] for _ in range(rounds)), strict=True)
+    yield Figure("stateful", f"{operator.name}, {count:,} streams against one", median_ratio(many, one), "times", 1.2)
+
+
+def edit(operator: Operator, count: int, rounds: int) -> Iterator[Figure]:
+    """Replacing one of so many similar joins and publishing a document, against the same among a tenth of them."""
+    random, events = Random(3), iter(operator.events(100, 600))
+    brokers = [broker_of(operator.text(*operator.near_miss(random)) for _ in range(n)) for n in (count, count // 10)]
+
+    def each(broker: Broker, documents: list[pa.Table]) -> float:
+        start = time.process_time()
+        for document in documents:
+            query = operator.text(*operator.near_miss(random))
+            broker.register(str(random.randrange(count // 10)), query, language="xscl")
+            broker.publish_batch(document, threads=1)
+        return (time.process_time() - start) / len(documents)
+
+    pages = ([table_of([next(events)]) for _ in range(200)] for _ in range(1 + rounds))
+    many, few = zip(*[[each(broker, page) for broker in brokers] for page in pages][1:], strict=True)
+    title = f"{operator.name}, one edit among {count:,}"
+    yield Figure("stateful", title, statistics.median(many) * 1e6, "µs")
+    yield Figure("stateful", f"{title} against {count // 10:,}", median_ratio(many, few), "times", 3)
+
+
 def open_deadlines(count: int, results: bool) -> int:
     """By how many bytes the resident memory grows while so many orders wait for their shipment."""
     broker = Broker(BrokerSettings(joins=JoinSettings(results=results, state_bytes=2**32)))
@@ -89,6 +131,8 @@ def run(full: bool, size: int | None = None) -> Iterator[Figure]:
     count = size or (100_000 if full else 10_000)
     for operator in OPERATORS:
         yield from shared(operator, count, 2_000 if full else 300, 7 if full else 3)
+        yield from many_streams(operator, min(count, 1_000), 7 if full else 3)
+        yield from edit(operator, count, 3)
     for name in _HOT_KEY_QUERIES:
         yield from hot_key(name, min(count, 50_000), 3)
     deadlines = -(-10 * count // _PAGE) * _PAGE

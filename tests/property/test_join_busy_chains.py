@@ -142,3 +142,60 @@ def test_pairs_that_have_no_room_give_one_dead_letter():
     assert [(each.kind, each.subscription_id, each.document_id) for each in letters] == [
         ("state_limit", "chain", "z200")
     ]
+
+
+LONG_LAST_STEP = CHAIN.replace("b, 1 h", "b, 10 s").replace("c, 1 h", "c, 1000 h")
+
+
+def test_a_key_that_was_busy_once_keeps_no_later_documents():
+    broker = Broker()
+    broker.register("chain", LONG_LAST_STEP, language="xscl")
+    broker.publish_many(readings([*range(10), *range(100, 100 + 60 * 1000, 60)]))
+    assert broker.stats()["join_state_units"] < 100
+    assert len(broker.publish_many(readings([10**5], "z")).notifications) == 45
+
+
+def test_deferring_costs_no_document_its_room():
+    """Each burst has a few pairs, and holds many documents that have none."""
+    broker = Broker(BrokerSettings(joins=JoinSettings(state_bytes=1_000_000)))
+    broker.register(
+        "chain",
+        LONG_LAST_STEP.replace("a = b,", "a = b WHERE p < q,").replace("a]", "a][v->p]").replace("b]", "b][v->q]"),
+        language="xscl",
+    )
+    for burst in range(30):
+        values = [0] * 8 + [9] * 200
+        documents = [
+            Document(
+                f"{burst}-{n}", f"<t><k>A</k><v>{value}</v></t>", None, join_runs.timestamp(burst * 100 * SECOND_US + n)
+            )
+            for n, value in enumerate([*reversed(values), 1])
+        ]
+        assert not broker.publish_many(documents).dead_letters
+    assert len(broker.publish_many(readings([10**5], "z")).notifications) == 30 * 8
+
+
+def test_the_pairs_of_an_early_step_may_use_the_budgets_of_later_documents():
+    broker = Broker(BrokerSettings(limits=Limits(cost_limit=1_000_000)))
+    steps = "/a[k->a] FOLLOWED BY{a = b, 1 h} /b[k->b] FOLLOWED BY{a = c, 1 h} /c[k->c]"
+    broker.register("chain", steps + " FOLLOWED BY{a = d WHERE a != d, 1 h} /z[k->d]", language="xscl")
+    broker.publish_many([*readings(range(100), "a"), *readings([100], "b"), *readings(range(101, 201), "c")])
+    assert not broker.publish_many(readings([201], "z")).dead_letters
+    assert broker.stats()["join_state_units"] > 100 * 100
+
+
+def test_results_that_continue_many_keys_are_made_twice_at_most():
+    broker, keys = Broker(), range(50)
+    broker.register("copy", "S/batch/i PUBLISH D", language="xscl")
+    text = "S/t[k->a] FOLLOWED BY{a = b, 1 h} S/t[k->b] FOLLOWED BY{a = c, 1 h} D//i[k->c]"
+    broker.register("chain", text, language="xscl")
+    broker.publish_many(
+        Document(f"{key}-{n}", f"<t><k>{key}</k></t>", "S", join_runs.timestamp(n * SECOND_US))
+        for n in range(10)
+        for key in keys
+    )
+    before = broker.stats()["join_decision_hits"]
+    batch = f"<batch>{''.join(f'<i><k>{key}</k></i>' for key in keys)}</batch>"
+    report = broker.publish(Document("batch", batch, "S", join_runs.timestamp(10 * SECOND_US)))
+    assert Counter(each.subscription_id for each in report.notifications) == {"copy": 50, "chain": 50 * 45}
+    assert broker.stats()["join_decision_hits"] - before < 50 * 10

@@ -188,3 +188,11 @@ def test_near_misses_of_a_hot_key_are_not_compared_again_and_again(query, names,
     broker = joining(query)
     broker.publish_many(event(name, n * step, "<on/>", n) for n in range(2000) for name in names)
     assert broker.stats()["join_pairs"] < 10 * 2000
+
+
+def test_a_state_that_is_too_full_to_mark_ties_says_so_once(caplog):
+    broker = joining(UNANSWERED.format("1 d"), state_bytes=100_000)
+    for key in range(10_000):
+        if broker.publish(event("request", 0, number=key, key=key)).dead_letters:
+            break
+    assert caplog.text.count("seven eighths full") == 1

@@ -32,6 +32,11 @@ _WARNINGS = {
         "streams fire their deadlines, perhaps before their partners come. Raise JoinSettings.lateness, or join the "
         "streams separately. This is not logged again"
     ),
+    "nearly_full": (
+        "times that the state of joins has become seven eighths full: %s, such as at the document %r. Until it "
+        "shrinks, an absence whose reply came just before its request may not be marked as uncertain. Raise "
+        "JoinSettings.state_bytes"
+    ),
     "tie": (
         "joins for which equal timestamps have prevented a pair, or decided a step of NEXT: %s, such as %r. A plain "
         "window needs a later partner; FOLLOWED BY admits an equal timestamp with a window such as 0 s TO 1 h, unless "
@@ -52,7 +57,7 @@ _log = logging.getLogger("sardonyx")
 class JoinWarning(NamedTuple):
     """Something that the user should know, although the answers follow the rules."""
 
-    kind: Literal["conflict", "lagging", "tie", "uncertain", "uncertain_tie"]
+    kind: Literal["conflict", "lagging", "nearly_full", "tie", "uncertain", "uncertain_tie"]
     subject: str
     """The id of the document, subscription or notification that it is about."""
 

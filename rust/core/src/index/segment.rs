@@ -14,6 +14,8 @@ use crate::predicates::{PredicateIndex, Strings};
 use crate::xpath::ast::{Cell, ConstantRef, ExprId, Query};
 use crate::xpath::symbols::{NameTest, SymbolTable, Symbols};
 use bytemuck::{Pod, Zeroable};
+use foldhash::fast::RandomState;
+use hashbrown::HashMap;
 use std::ops::Range;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -85,6 +87,8 @@ pub struct Segment {
     image: Image,
     symbols: Symbols,
     streams: Vec<Box<str>>,
+    /// The numbers of the streams by name, made when first needed.
+    stream_numbers: OnceLock<HashMap<Box<str>, u32, RandomState>>,
     prefixes: Vec<Box<str>>,
     pub(super) tables: Tables,
     /// For warnings, made when first needed.
@@ -106,6 +110,7 @@ impl Segment {
             image,
             symbols,
             streams,
+            stream_numbers: OnceLock::new(),
             prefixes,
             tables: Tables::default(),
             forms: OnceLock::new(),
@@ -129,7 +134,28 @@ impl Segment {
 
     /// The number of a stream; `None` if no subscription names it.
     pub fn stream_number(&self, name: &str) -> Option<u32> {
-        self.streams.iter().position(|known| &**known == name).map(|at| at as u32 + 1)
+        self.stream_numbers.get_or_init(|| self.streams.iter().cloned().zip(1..).collect()).get(name).copied()
+    }
+
+    /// Visits those of some subscriptions that read a stream, or every stream.
+    #[inline]
+    pub(crate) fn visit_readers(&self, subscriptions: Range<u32>, stream: u32, mut visit: impl FnMut(u32)) {
+        /// So many are ruled out at once, by vector instructions.
+        const LANES: usize = 32;
+        let (all, reads) =
+            (self.image.section(Section::SubscriptionStreams), |own: u32| (own == ANY_STREAM) | (own == stream));
+        let Some(streams): Option<&[u32]> = all.get(subscriptions.start as usize..subscriptions.end as usize) else {
+            return subscriptions.filter(|own| reads(self.stream_of(*own))).for_each(visit);
+        };
+        for (chunk, first) in streams.chunks(LANES).zip(subscriptions.step_by(LANES)) {
+            if chunk.iter().fold(false, |any, own| any | reads(*own)) {
+                chunk
+                    .iter()
+                    .zip(first..)
+                    .filter(|(own, _)| reads(**own))
+                    .for_each(|(_, subscription)| visit(subscription));
+            }
+        }
     }
 
     /// Stream number of a subscription.

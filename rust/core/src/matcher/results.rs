@@ -67,12 +67,12 @@ impl Matches {
         if part.removed.count() > 0 || !all_streams {
             let own_stream = stream.and_then(|name| part.segment.stream_number(name)).unwrap_or(ANY_STREAM);
             let all = std::mem::take(&mut satisfied);
-            for subscription in all.into_iter().flatten() {
-                let wanted = part.segment.stream_of(subscription);
-                let reads = wanted == ANY_STREAM || wanted == own_stream;
-                if reads && !part.removed.contains(subscription) {
-                    append(&mut satisfied, subscription..subscription + 1);
-                }
+            for subscriptions in all {
+                part.segment.visit_readers(subscriptions, own_stream, |subscription| {
+                    if !part.removed.contains(subscription) {
+                        append(&mut satisfied, subscription..subscription + 1);
+                    }
+                });
             }
         }
         if !satisfied.is_empty() {

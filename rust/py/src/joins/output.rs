@@ -59,6 +59,7 @@ pub(crate) fn outcome_dict(py: Python<'_>, tables: Tables) -> PyResult<Bound<'_,
     let warnings = tables.warnings.iter().map(|warning| match warning {
         Warning::Conflict(document_id) => ("conflict", &**document_id),
         Warning::Lagging(document_id) => ("lagging", &**document_id),
+        Warning::NearlyFull(document_id) => ("nearly_full", &**document_id),
         Warning::Tie(subscription_id) => ("tie", &**subscription_id),
     });
     dict.set_item("warnings", warnings.collect::<Vec<_>>())?;

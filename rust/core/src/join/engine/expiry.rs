@@ -55,33 +55,45 @@ impl Engine {
         }
     }
 
-    /// Lets go of the replies that are kept only as near misses, before they can cost a document its room.
+    /// Lets go of the replies that are kept only as near misses, before they can cost a document its room. Gives
+    /// whether that has begun just now.
     #[inline]
-    pub(crate) fn make_room(&mut self, population: &Population) {
+    pub(crate) fn make_room(&mut self, population: &Population) -> bool {
         let eighths = if self.state.expiry.is_tight { 6 } else { 7 };
         let is_tight =
             population.has_deadlines() && self.memory_bytes() > self.state.settings.state_bytes / 8 * eighths;
         if std::mem::replace(&mut self.state.expiry.is_tight, is_tight) || !is_tight {
-            return;
+            return false;
         }
+        self.expire_needless(population);
+        let mut sets = self.state.watermarks.sets().iter();
+        self.state.settings.grace_us > 0 && sets.any(|set| population.stream_sets().has_absences(set.id))
+    }
+
+    /// Has each tuple expire as soon as its readers allow, and lets go of those that are due by that.
+    pub(super) fn expire_needless(&mut self, population: &Population) {
+        let grace = self.state.expiry.grace(&self.state.settings);
         for slot in 0..self.state.expiry.heaps.len() {
             let mut entries = std::mem::take(&mut self.state.expiry.heaps[slot]).into_vec();
             for Reverse((until, id, serial)) in &mut entries {
                 let Some(tuple) = self.state.tuples.get(*id).filter(|kept| kept.serial == *serial) else { continue };
-                if let Some(look_back) = population.timed_readers(tuple.source).and_then(|own| own.look_back(0)) {
+                let look_back = population.timed_readers(tuple.source).and_then(|own| own.look_back(grace));
+                let feeds = population.parts().sources.get(tuple.source).is_some_and(|own| !own.feeds.spans.is_empty());
+                if look_back.is_some() || feeds {
                     let needed = population.needed_until(tuple, &self.state.values).unwrap_or(i64::MIN);
-                    *until = needed.max(tuple.time.saturating_add(look_back)).min(*until);
+                    *until = needed.max(tuple.time.saturating_add(look_back.unwrap_or(0))).min(*until);
                 }
             }
             self.state.expiry.heaps[slot] = entries.into();
-            self.expire_tuples(population, slot, self.state.watermarks.slowest_reader(slot).unwrap_or(i64::MAX));
+            let watermark = self.state.watermarks.slowest_reader(slot).unwrap_or(i64::MAX);
+            self.expire_tuples(population, slot, watermark);
         }
     }
 
     fn expire_tuples(&mut self, population: &Population, slot: StreamSlot, watermark: i64) {
         while let Some((tuple, serial)) = self.state.expiry.pop(slot, watermark) {
             let Some(kept) = self.state.tuples.get(tuple).filter(|kept| kept.serial == serial) else { continue };
-            if let Some(until) = self.state.deferred.held_until(population, kept).filter(|until| *until >= watermark) {
+            if let Some(until) = self.state.deferred.held_until(population, kept, watermark) {
                 self.state.expiry.push(slot, until, tuple, serial);
             } else if self.deadlines.watches.is_pinned(tuple) {
                 self.deadlines.watches.hold_outlived(tuple);

@@ -6,17 +6,16 @@ use crate::join::operators::totals::Rows;
 use crate::join::plan::budget::{Budget, Limits, Payer};
 use crate::join::plan::population::Population;
 use crate::join::state::tuple::Tuple;
-use crate::join::state::values::TupleId;
+use crate::join::state::values::{TupleId, ValueId};
 use crate::join::state::{Arrived, StateFull};
-use std::collections::BTreeSet;
 
 /// Why a document was not joined. Nothing of it was kept.
 #[derive(Debug)]
 pub enum NotJoined {
     /// It has no room in the state.
     Full(StateFull),
-    /// It may continue the pairs of the deferred tuples with these serials, which must be formed first.
-    Unpaired(BTreeSet<u64>),
+    /// It may continue the pairs of the deferred tuples with these values, which must be formed first.
+    Unpaired(Vec<ValueId>),
 }
 
 impl Engine {
@@ -58,7 +57,7 @@ impl Engine {
             }
         }
         let needed = needed + rows.most_bytes();
-        let may_defer = may_defer && self.state.partition.is_none();
+        let may_defer = may_defer && self.state.partition.is_none() && !self.is_half_full();
         let continued = self.pairing().choose_deferred(&mut run, may_defer);
         if needed > limit || !continued.is_empty() {
             run.waiting.into_iter().for_each(|tuple| self.state.discard(tuple));
@@ -66,7 +65,7 @@ impl Engine {
             return Err(if needed > limit {
                 NotJoined::Full(StateFull { needed, limit })
             } else {
-                NotJoined::Unpaired(self.state.deferred_with(population, continued))
+                NotJoined::Unpaired(continued)
             });
         }
         let joined = self.join_waiting(run).map_err(NotJoined::Full);
@@ -137,7 +136,11 @@ impl Engine {
     pub(crate) fn keep(&mut self, population: &Population, tuple: Tuple, siblings: usize) {
         let stored_until = self.state.partition.as_ref().and_then(|partition| partition.timed_until(&tuple));
         let until = population.needed_until(&tuple, &self.state.values).max(stored_until);
-        let until = until.max(self.state.deferred.held_until(population, &tuple));
+        let held = (!self.state.deferred.is_empty()).then(|| {
+            let watermark = self.state.retained_from(population, tuple.source).max(self.state.horizon);
+            self.state.deferred.held_until(population, &tuple, watermark)
+        });
+        let until = until.max(held.flatten());
         if let Some(readers) = population.has_deadlines().then(|| population.timed_readers(tuple.source)).flatten() {
             let grace = self.state.expiry.grace(&self.state.settings);
             let look_back = readers.look_back(grace).filter(|_| readers.concerns_requests(siblings)).unwrap_or(0);

@@ -1,5 +1,6 @@
 //! The engine takes documents and time through the operators, and makes notifications of what these find.
 
+mod catch_up;
 mod expiry;
 mod joining;
 pub mod passing;
@@ -69,6 +70,11 @@ impl Engine {
     pub fn room(&self) -> usize {
         let half = (self.state.settings.state_bytes / 2).saturating_sub(self.state.found_bytes);
         half.min(self.state.settings.state_bytes.saturating_sub(self.memory_bytes()))
+    }
+
+    /// Whether the engine takes more than half of what it may.
+    pub(crate) fn is_half_full(&self) -> bool {
+        self.memory_bytes() > self.state.settings.state_bytes / 2
     }
 
     /// What a document will take, as far as it can be known before it is looked at.

@@ -1,6 +1,7 @@
 //! A batch of documents, from trees to notifications; results on derived streams go the same way again.
 
 use super::Engine;
+use super::catch_up::{catch_up, catch_up_if_half_full};
 use super::joining::NotJoined;
 use super::passing::{Passing, Reach, pass};
 use super::results::{Kind, Notification, READ_BYTES, Results, hexadecimal, key_of, own_limits};
@@ -16,6 +17,7 @@ use crate::join::plan::population::Population;
 use crate::join::plan::query::{Shape, SubscriptionId};
 use crate::join::state::admission::{Admission, Lateness, UNKNOWN_CONTENT, sources_of};
 use crate::join::state::found::{Failure, Found, Reason, notification_id};
+use crate::join::state::values::{TupleId, ValueId};
 use crate::join::state::{Arrived, Settings, StateFull, stamped};
 use crate::join::time::MOMENTS;
 use crate::join::time::{duration, written};
@@ -103,6 +105,8 @@ pub enum Warning {
     Lagging(Arc<str>),
     /// Equal timestamps have prevented a pair of the subscription with this id, or decided a step of its chain.
     Tie(Arc<str>),
+    /// From the document with this id on, the state is too full to keep the replies that mark absences as ties.
+    NearlyFull(Arc<str>),
 }
 
 /// Why a document was not heard.
@@ -221,7 +225,10 @@ pub fn publish(
         let Message { number, stream, id, time, arrival, now, version, digest, .. } = *message;
         let ((time, clock), slot) = (stamped(before, time, arrival), engine.state.watermarks.enter(stream));
         latest = latest.max(Some((clock, number, now)));
-        engine.make_room(population);
+        catch_up_if_half_full(population, engine, Occasion { number, time, now, wanted, allowance: 0 }, outcome);
+        if engine.make_room(population) {
+            outcome.warnings.push(Warning::NearlyFull(id.into()));
+        }
         let hold = engine.state.watermarks.least_hold();
         if hold < i64::MAX && !engine.has_room(population, id, &message.witnesses.tuples) {
             engine.state.watermarks.end_holds();
@@ -293,7 +300,7 @@ pub(crate) fn hear_all(
     unsearched: Vec<DefinitionId>,
     wanted: Wanted,
 ) -> Outcome {
-    let occasion = Occasion { number, time: arrived.time, now, wanted };
+    let occasion = Occasion { number, time: arrived.time, now, wanted, allowance: 0 };
     within_budget(population, engine, occasion, unsearched, &|hearing| hearing.hear(arrived, false))
 }
 
@@ -308,13 +315,19 @@ pub(crate) fn tell_fired(
     let Passing { number, now, wanted, .. } = *passing;
     let mut outcome = Outcome::default();
     if !fired.found.is_empty() || !fired.links.is_empty() {
-        outcome = within_budget(population, engine, Occasion { number, time, now, wanted }, Vec::new(), &|hearing| {
-            hearing.tell(&fired.found);
-            if !fired.links.is_empty() {
-                hearing.follow(&fired.links);
-            }
-            true
-        });
+        outcome = within_budget(
+            population,
+            engine,
+            Occasion { number, time, now, wanted, allowance: 0 },
+            Vec::new(),
+            &|hearing| {
+                hearing.tell(&fired.found);
+                if !fired.links.is_empty() {
+                    hearing.follow(&fired.links);
+                }
+                true
+            },
+        );
     }
     engine.state.doubt_results(population, &fired.failures, time);
     outcome.failures.extend(fired.failures);
@@ -326,20 +339,22 @@ pub(crate) fn tell_fired(
 
 /// A document or a timer, for which there is a budget.
 #[derive(Clone, Copy)]
-struct Occasion {
+pub(super) struct Occasion {
     /// The number of the document in its batch.
-    number: u32,
+    pub(super) number: u32,
     /// Its timestamp, or the due time.
-    time: i64,
-    now: i64,
-    wanted: Wanted,
+    pub(super) time: i64,
+    pub(super) now: i64,
+    pub(super) wanted: Wanted,
+    /// What it may cost, if that is more than the settings allow.
+    pub(super) allowance: u64,
 }
 
 /// Does `first`, which says whether anything was heard, and joins the documents that come of it. Where the budget does not
 /// suffice, all is undone, and tried again without the most expensive subscriptions.
 ///
 /// If a document needs the pairs of deferred tuples, all is undone too, and tried again once these pairs are formed.
-fn within_budget(
+pub(super) fn within_budget(
     population: &Population,
     engine: &mut Engine,
     occasion: Occasion,
@@ -359,39 +374,11 @@ fn within_budget(
                 return all;
             }
             Err(serials) => {
-                // A result may need the pairs of its own document, which is no longer there to be paired.
-                may_defer &= serials.last().is_none_or(|last| !engine.state.deferred_siblings(*last).is_empty());
-                pair_deferred(population, engine, occasion, &serials, earlier.get_or_insert_default());
+                // A result may need the pairs of its own document, which has been undone.
+                may_defer &= serials.iter().all(|serial| engine.state.deferred.contains(*serial));
+                catch_up(population, engine, occasion, &serials, earlier.get_or_insert_default());
             }
         }
-    }
-}
-
-/// Forms the pairs of deferred tuples. Each of their documents has a budget for that, as it had when it came.
-fn pair_deferred(
-    population: &Population,
-    engine: &mut Engine,
-    occasion: Occasion,
-    serials: &BTreeSet<u64>,
-    all: &mut Outcome,
-) {
-    let mut failed = HashSet::<Arc<str>, FixedState>::default();
-    for serial in serials {
-        let tuples = engine.state.deferred_siblings(*serial);
-        let useful: Vec<_> =
-            tuples.iter().copied().filter(|id| engine.state.is_worth_pairing(population, *id)).collect();
-        let own = tuples.iter().map(|id| engine.state.tuples[*id].clone()).collect::<Vec<_>>();
-        if !useful.is_empty() {
-            let occasion = Occasion { time: own[0].time, ..occasion };
-            let mut outcome = within_budget(population, engine, occasion, Vec::new(), &|hearing| {
-                let joined = hearing.engine.join_deferred(population, &useful, hearing.budget, hearing.counts_only);
-                hearing.add_or_refuse(joined);
-                true
-            });
-            outcome.failures.retain(|failure| failed.insert(failure.subscription_id.clone()));
-            all.add(outcome);
-        }
-        own.iter().for_each(|tuple| engine.state.deferred.remove(tuple));
     }
 }
 
@@ -399,7 +386,7 @@ fn pair_deferred(
 fn attempt_all(
     population: &Population,
     engine: &mut Engine,
-    Occasion { number, time, now, wanted }: Occasion,
+    Occasion { number, time, now, wanted, allowance }: Occasion,
     unsearched: Vec<DefinitionId>,
     may_defer: bool,
     first: &dyn Fn(&mut Hearing<'_>) -> bool,
@@ -408,6 +395,7 @@ fn attempt_all(
     let room = engine.room() as u64;
     let limits = Limits { cost: cost_limit, output: wanted.output_bytes, state: state_bytes as u64, room };
     let mut budget = Budget::new(population, limits, unsearched);
+    budget.allow(allowance);
     loop {
         let mark = engine.state.begin();
         let mut hearing = Hearing {
@@ -422,17 +410,18 @@ fn attempt_all(
             derived: VecDeque::new(),
             rows: Vec::new(),
             may_defer,
-            unpaired: BTreeSet::new(),
+            unpaired: Vec::new(),
         };
         let is_heard = first(&mut hearing);
-        while let Some(next) = hearing.derived.pop_front().filter(|_| hearing.unpaired.is_empty()) {
+        while let Some(next) = hearing.derived.pop_front() {
             hearing.hear_derived(&next);
             hearing.outcome.derived.push((number, Derived { is_first: hearing.outcome.derived.is_empty(), ..next }));
         }
         let Hearing { mut outcome, rows, unpaired, .. } = hearing;
         if !unpaired.is_empty() {
+            let serials = engine.state.deferred_with(population, unpaired);
             engine.state.undo(mark);
-            return Err(unpaired);
+            return Err(serials);
         }
         if budget.settle(population) {
             if is_heard {
@@ -478,7 +467,7 @@ struct Asker {
 type Askers = SmallVec<[Asker; 2]>;
 
 /// One attempt to join a document.
-struct Hearing<'h> {
+pub(super) struct Hearing<'h> {
     population: &'h Population,
     engine: &'h mut Engine,
     /// The number of the document in its batch.
@@ -494,8 +483,8 @@ struct Hearing<'h> {
     /// What the documents that were heard add to totals.
     rows: Vec<Rows>,
     may_defer: bool,
-    /// The serials of the deferred tuples whose pairs a document needs. If there are any, the attempt is given up.
-    unpaired: BTreeSet<u64>,
+    /// The values of the deferred tuples whose pairs the documents need. If there are any, the attempt is undone.
+    unpaired: Vec<ValueId>,
 }
 
 impl Hearing<'_> {
@@ -559,8 +548,8 @@ impl Hearing<'_> {
                                 && !self.engine.watching().hear_partly_late(population, arrived, first_serial),
                         )
                     }
-                    Err(NotJoined::Unpaired(serials)) => {
-                        self.unpaired = serials;
+                    Err(NotJoined::Unpaired(values)) => {
+                        self.unpaired.extend(values);
                         return false;
                     }
                     Err(NotJoined::Full(full)) => {
@@ -581,6 +570,13 @@ impl Hearing<'_> {
     fn follow(&mut self, links: &[Link]) {
         let joined = self.engine.join_links(self.population, links, self.budget, self.counts_only);
         self.add_or_refuse(joined);
+    }
+
+    /// Lets chains go on with the pairs of deferred tuples; gives what that has cost.
+    pub(super) fn pair_deferred(&mut self, tuples: &[TupleId]) -> u64 {
+        let joined = self.engine.join_deferred(self.population, tuples, self.budget, self.counts_only);
+        self.add_or_refuse(joined);
+        self.budget.cost.spent()
     }
 
     fn add_or_refuse(&mut self, joined: Result<Joined, StateFull>) {

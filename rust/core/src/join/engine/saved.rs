@@ -506,7 +506,13 @@ pub fn restore(engine: &mut Engine, population: &mut Population, bytes: &[u8]) -
             DEFERRED => {
                 while !section.is_empty() {
                     if let (Some(id), until) = (number(Numbered::Tuple, section.small()?), section.signed()?) {
-                        engine.state.deferred.insert(population, &engine.state.tuples[id], Some(id), until);
+                        engine.state.deferred.insert(
+                            population,
+                            &engine.state.tuples[id],
+                            Some(id),
+                            until,
+                            engine.state.serial,
+                        );
                     }
                 }
             }

@@ -70,7 +70,7 @@ pub struct BoundIndex<T> {
     /// A tree for each list of dimensions, by the first of them.
     trees: HashMap<Dimension, Vec<Arc<Tree<T>>>, FixedState>,
     bytes: usize,
-    /// No item has a longer window.
+    /// The longest window of the items.
     pub(crate) longest: i64,
 }
 
@@ -155,7 +155,12 @@ impl<T: Copy> BoundIndex<T> {
         bounds: impl Iterator<Item = Bound>,
     ) -> bool {
         let (dimensions, point) = point_of(window, bounds);
-        self.edit(&dimensions, |points| points.remove(&is_it, &point)).unwrap_or(false)
+        let was_there = self.edit(&dimensions, |points| points.remove(&is_it, &point)).unwrap_or(false);
+        if was_there && window == self.longest {
+            let windows = self.trees.values().flatten().map(|tree| !tree.points.corners().0[0]);
+            self.longest = windows.fold(i64::MIN, i64::max);
+        }
+        was_there
     }
 
     /// Any item; None if there is none.

@@ -162,6 +162,16 @@ impl Purse {
         own.min(self.limit.saturating_sub(self.spent))
     }
 
+    /// What all payers have spent in this attempt.
+    pub fn spent(&self) -> u64 {
+        self.spent
+    }
+
+    /// Whether any payer has asked in vain in this attempt.
+    pub fn is_short(&self) -> bool {
+        self.is_short
+    }
+
     /// Whether there is nothing left for anybody.
     pub fn is_spent(&self) -> bool {
         self.spent > self.limit
@@ -252,6 +262,13 @@ impl Budget {
             budget.leave_out(population, Vec::new());
         }
         budget
+    }
+
+    /// Lets the attempts cost so much altogether, if that is more than the limit.
+    pub fn allow(&mut self, cost: u64) {
+        if cost > self.left {
+            (self.left, self.cost.limit) = (cost, cost / 2);
+        }
     }
 
     /// Ends an attempt: whether there was enough for all who took payer. If not, the next one begins, without those who are

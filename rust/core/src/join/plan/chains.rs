@@ -12,14 +12,14 @@ pub(crate) struct Feeds {
     pub(crate) spans: Durations,
     /// For each step: how long after a pair's timestamp the chain may use that pair.
     pub(crate) lifetimes: Durations,
-    /// How many steps must pass their pairs on at once: the next step has a deadline, or a key that a tuple does not tell.
-    eager: u32,
+    /// How many steps must pass their pairs on at once: the next step has a deadline, or a key that a tuple does not determine.
+    eager_steps: u32,
 }
 
 impl Feeds {
     /// Whether there is any step, and all of them can wait.
     pub(crate) fn may_wait(&self) -> bool {
-        self.eager == 0 && !self.spans.is_empty()
+        self.eager_steps == 0 && !self.spans.is_empty()
     }
 }
 
@@ -33,7 +33,7 @@ pub(crate) struct Continuations {
 }
 
 /// Whether a value of one side's tuple is the value that the pairs of a step have as an operand.
-fn tells(parts: &Parts, step: &QueryKey, is_left: bool, operand: OperandId) -> bool {
+fn determines(parts: &Parts, step: &QueryKey, is_left: bool, operand: OperandId) -> bool {
     let operand = &parts.operands[operand];
     let output = step.outputs[parts.definitions[operand.definition].key.path as usize];
     let is_compared = |edge: &EdgeId| {
@@ -55,14 +55,16 @@ impl Population {
                 (later.map(QueryKey::reach).fold(0, i64::saturating_add), place + 2 == steps.len());
             for (is_left, source) in step.sides() {
                 let mut edges = next.edges.iter().map(|edge| &parts.edges[*edge]).filter(|_| !next.needs_time());
-                if let Some(operand) = edges.find(|edge| tells(parts, step, is_left, edge.left)).map(|edge| edge.right)
+                if let Some(operand) =
+                    edges.find(|edge| determines(parts, step, is_left, edge.left)).map(|edge| edge.right)
                 {
                     let continuations = &mut parts.operands[operand].continuations;
+                    // A tie matters only at the last step, which is never deferred, and so would not be probed later.
                     continuations.look_backs.count(next.look_back().unwrap_or(-i64::from(!is_end)), is_added);
                     continuations.ends = continuations.ends.wrapping_add_signed(change * i32::from(is_end));
                 } else {
                     let feeds = &mut parts.sources[source].feeds;
-                    feeds.eager = feeds.eager.wrapping_add_signed(change);
+                    feeds.eager_steps = feeds.eager_steps.wrapping_add_signed(change);
                 }
                 if !next.needs_time() {
                     let own = if is_left { step.reach() } else { step.look_back().unwrap_or(0) };

@@ -108,7 +108,7 @@ pub struct Population {
     /// Whether what was added or removed since the last version belongs to the next.
     is_changing: bool,
     /// How many subscriptions this version has added or removed.
-    pub(super) changed: usize,
+    pub(super) edit_count: usize,
     pub(super) changes: Changes,
     /// The definitions as filters, by which a document finds those that it has nodes for. All copies change the same.
     filters: Arc<index::Population>,
@@ -170,7 +170,7 @@ impl Population {
             stream_sets: StreamSets::default(),
             version: 0,
             is_changing: false,
-            changed: 0,
+            edit_count: 0,
             changes: Changes::default(),
             filters: Arc::default(),
             listed: Listed::default(),
@@ -421,7 +421,7 @@ impl Population {
     /// Begins a change, if none has begun.
     fn begin(&mut self) {
         if !std::mem::replace(&mut self.is_changing, true) {
-            (self.version, self.changed) = (self.version + 1, 0);
+            (self.version, self.edit_count) = (self.version + 1, 0);
         }
     }
 

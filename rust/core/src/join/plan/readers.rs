@@ -84,7 +84,7 @@ impl Population {
         change: impl FnOnce(&mut T, &Population),
     ) {
         if let Some(mut built) = index(&mut self.parts.sources[source]).take()
-            && self.changed < self.update_limit()
+            && self.edit_count < self.update_limit()
         {
             change(Arc::make_mut(&mut built), self);
             *index(&mut self.parts.sources[source]) = built.into();
@@ -93,14 +93,14 @@ impl Population {
 
     /// Notes that the queries of some steps have a new subscription of a version, or are about to lose one.
     pub(super) fn count_subscription(&mut self, steps: &[QueryId], since: u64, is_added: bool) {
-        self.changed += 1;
+        self.edit_count += 1;
         self.count_chain(steps, is_added);
         let limit = self.update_limit();
-        if self.changed >= limit {
+        if self.edit_count >= limit {
             self.changes = Changes::default();
         }
         for (place, id) in steps.iter().copied().enumerate() {
-            if self.changed < limit {
+            if self.edit_count < limit {
                 self.changes.note(self.version, id, &self.queries[id], 4 * limit);
             }
             let (is_link, key) = (place + 1 < steps.len(), &self.queries[id].key);

@@ -1,7 +1,7 @@
 //! Deferred tuples, whose pairs have not been passed on to chains yet.
 //!
 //! On a busy key, the first steps of a chain have many more pairs than tuples, and often no last step comes for them.
-//! So such a tuple is *deferred*: it is kept in place of its pairs, and so are the tuples that share a value with it.
+//! So such a tuple is *deferred*: it is kept in place of its pairs, and so are the earlier tuples that share a value with it.
 //! When a tuple of a later step comes with one of its values, the deferred tuple is paired with the tuples that came before
 //! it. Each pair is still formed only once, by the later of its two tuples.
 
@@ -17,7 +17,10 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// What a deferred tuple takes, and each of its values at most.
 const TUPLE_BYTES: usize = 48;
-const VALUE_BYTES: usize = 96;
+const VALUE_BYTES: usize = 104;
+/// A tuple is held for so many times its age, and then looked at again.
+const AGES: i64 = 3;
+const LEAST_AGE_US: i64 = 1_000_000;
 
 /// The deferred tuples that have a value.
 #[derive(Debug)]
@@ -26,6 +29,8 @@ struct Holders {
     serials: VecDeque<u64>,
     /// The last watermark at which a chain may use one of their pairs.
     until: i64,
+    /// No tuple with a larger serial is part of their pairs, or is of their documents.
+    last_partner: u64,
 }
 
 /// The deferred tuples of a state.
@@ -46,16 +51,32 @@ impl Deferred {
         self.tuples.len()
     }
 
+    pub(crate) fn contains(&self, serial: u64) -> bool {
+        self.tuples.contains_key(&serial)
+    }
+
     pub(crate) fn memory_bytes(&self) -> usize {
         self.tuples.len() * TUPLE_BYTES + self.by_value.len() * VALUE_BYTES
     }
 
-    /// Defers a tuple that is newer than all deferred tuples. It has a number if it is kept already.
-    pub(crate) fn insert(&mut self, population: &Population, tuple: &Tuple, id: Option<TupleId>, until: i64) {
+    /// Defers a tuple that is newer than all deferred tuples. It has a number if it is kept already. `serial` is
+    /// that of the state's newest tuple.
+    pub(crate) fn insert(
+        &mut self,
+        population: &Population,
+        tuple: &Tuple,
+        id: Option<TupleId>,
+        until: i64,
+        serial: u64,
+    ) {
         self.tuples.insert(tuple.serial, (id, until));
         for value in keys_of(population, tuple) {
-            let holders = self.by_value.entry(value).or_insert_with(|| Holders { serials: VecDeque::new(), until });
-            holders.until = holders.until.max(until);
+            let holders = self.by_value.entry(value).or_insert_with(|| Holders {
+                serials: VecDeque::new(),
+                until,
+                last_partner: 0,
+            });
+            (holders.until, holders.last_partner) = (holders.until.max(until), serial);
             if holders.serials.back() != Some(&tuple.serial) {
                 holders.serials.push_back(tuple.serial);
             }
@@ -98,17 +119,18 @@ impl Deferred {
         })
     }
 
-    /// Until which watermark a tuple is kept for deferred tuples, itself included; None if it is not.
+    /// If deferred tuples need a tuple at a watermark, itself included: the watermark after which to ask again.
     #[inline]
-    pub(crate) fn held_until(&self, population: &Population, tuple: &Tuple) -> Option<i64> {
+    pub(crate) fn held_until(&self, population: &Population, tuple: &Tuple, watermark: i64) -> Option<i64> {
         if self.is_empty() {
             return None;
         }
         let span = population.parts().sources.get(tuple.source)?.feeds.spans.longest()?;
-        let until = tuple.cells.iter().filter_map(|cell| self.by_value.get(&cell.value)).map(|own| own.until).max()?;
-        // Later tuples will ask for more. Doubling keeps the number of extensions small.
-        let doubled = until.saturating_add(until.saturating_sub(tuple.time).max(0));
-        Some(doubled.min(tuple.time.saturating_add(span)).min(i64::MAX - 1))
+        let (end, now) = (tuple.time.saturating_add(span).min(i64::MAX - 1), watermark.max(tuple.time));
+        let mut holders = tuple.cells.iter().filter_map(|cell| self.by_value.get(&cell.value));
+        let is_held = end >= watermark && holders.any(|own| own.until >= watermark && own.last_partner >= tuple.serial);
+        let age = now.saturating_sub(tuple.time).max(LEAST_AGE_US);
+        is_held.then(|| now.saturating_add(age.saturating_mul(AGES)).min(end))
     }
 }
 
@@ -125,7 +147,7 @@ impl State {
         let feeds = &population.parts().sources[tuple.source].feeds;
         let after = |time: i64, duration: Option<i64>| time.saturating_add(duration.unwrap_or(0));
         let until = after(tuple.time.max(self.newest), feeds.lifetimes.longest());
-        self.deferred.insert(population, tuple, None, until.min(after(tuple.time, feeds.spans.longest())));
+        self.deferred.insert(population, tuple, None, until.min(after(tuple.time, feeds.spans.longest())), self.serial);
     }
 
     /// The serials of the deferred tuples that have some values, and of those whose pairs these tuples continue in turn.
@@ -155,13 +177,26 @@ impl State {
     /// The deferred tuples of the document that has the deferred tuple with a serial; ascending. They are paired
     /// together, since two of them may lead to the same result.
     pub(crate) fn deferred_siblings(&self, serial: u64) -> Vec<TupleId> {
-        let (all, document) = (&self.deferred.tuples, |id: TupleId| self.tuples[id].parts[0].document);
-        let Some((Some(own), _)) = all.get(&serial) else { return Vec::new() };
-        let sibling = |(_, (id, _)): (_, &(Option<TupleId>, i64))| id.filter(|id| document(*id) == document(*own));
-        let mut siblings: Vec<TupleId> = all.range(..serial).rev().map_while(sibling).collect();
+        let mut siblings: Vec<TupleId> = self.deferred_siblings_before(serial).collect();
         siblings.reverse();
-        siblings.extend(all.range(serial..).map_while(sibling));
+        siblings.extend(self.of_same_document(serial, self.deferred.tuples.range(serial..)));
         siblings
+    }
+
+    /// Those of them that come before that tuple, nearest first.
+    pub(crate) fn deferred_siblings_before(&self, serial: u64) -> impl Iterator<Item = TupleId> {
+        self.of_same_document(serial, self.deferred.tuples.range(..serial).rev())
+    }
+
+    /// The first of some deferred tuples, as long as they are of the document that has the deferred tuple with a serial.
+    fn of_same_document<'d>(
+        &self,
+        serial: u64,
+        others: impl Iterator<Item = (&'d u64, &'d (Option<TupleId>, i64))>,
+    ) -> impl Iterator<Item = TupleId> {
+        let document = |id: TupleId| self.tuples[id].parts[0].document;
+        let own = self.deferred.tuples.get(&serial).and_then(|(id, _)| id.map(document));
+        others.map_while(move |(_, (id, _))| id.filter(|id| Some(document(*id)) == own))
     }
 
     /// Whether a chain may still use a pair of a deferred tuple.

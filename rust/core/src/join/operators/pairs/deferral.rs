@@ -1,8 +1,8 @@
 //! Which tuples are [deferred](crate::join::state::deferred), and how their pairs are formed later.
 
 use super::decisions::{EMPTY, Scope};
-use super::{Joining, Pairing};
-use crate::join::plan::budget::Payer;
+use super::{Joined, Joining, Pairing, RESULT};
+use crate::join::plan::budget::{Budget, Limits, Payer};
 use crate::join::plan::parts::{OperandId, SourceId};
 use crate::join::plan::population::Population;
 use crate::join::state::State;
@@ -11,8 +11,10 @@ use crate::join::state::tuple::Tuple;
 use crate::join::state::values::{TupleId, ValueId};
 use smallvec::SmallVec;
 
-/// A tuple is deferred if its key has so many tuples, or if each of its pairs may go to so many steps.
+/// Deferring pays off for a tuple that has so many pairs.
 const BUSY: usize = 8;
+/// The most that counting the pairs of a tuple may cost.
+const SAMPLE_COST: u64 = 4_000_000;
 
 impl State {
     /// The operands as which kept tuples have a value, each with a timestamp that none of these tuples exceeds.
@@ -50,7 +52,7 @@ impl Pairing<'_> {
                 continue;
             }
             drop(continued);
-            if wanted.last() != Some(&tuple.source) && (continues || self.is_busy(population, tuple)) {
+            if continues || (self.is_busy(population, tuple) && self.has_many_pairs(population, tuple)) {
                 wanted.push(tuple.source);
             }
         }
@@ -59,13 +61,35 @@ impl Pairing<'_> {
             refused.sort_unstable();
             wanted.retain(|source| refused.binary_search(source).is_err());
             wanted.sort_unstable();
+            wanted.dedup();
             run.deferred = wanted;
         }
         let joined = run.waiting.iter().filter(|tuple| !self.state.deferred.is_empty() && !run.defers(tuple));
         joined.flat_map(|tuple| self.state.deferred.continued_by(population, tuple)).map(|(value, _)| value).collect()
     }
 
-    /// Whether a new tuple may have many pairs for chains.
+    /// Whether a tuple of a busy key is taken to have many pairs. A sample with n pairs vouches for the next n such tuples of
+    /// its source. So sampling costs little for each tuple, and the deferred tuples are never more than the pairs saved.
+    fn has_many_pairs(&mut self, population: &Population, tuple: &Tuple) -> bool {
+        if let Some(credit) = self.credits.get_mut(&tuple.source).filter(|credit| **credit > 0) {
+            *credit -= 1;
+            return true;
+        }
+        let limits = Limits { cost: SAMPLE_COST, output: 0, state: 0, room: 0 };
+        let mut budget = Budget::new(population, limits, Vec::new());
+        let mut sample = Joining::new(population, &mut budget, Joined::default());
+        sample.is_sample = true;
+        self.pair_for_chains(&mut sample, tuple);
+        let pairs = sample.joined.count;
+        // A list that is too long for the budget is not walked at all.
+        let pairs = if budget.cost.is_short() { pairs.max(SAMPLE_COST / RESULT / 4) } else { pairs };
+        if pairs >= BUSY as u64 {
+            self.credits.insert(tuple.source, pairs);
+        }
+        pairs >= BUSY as u64
+    }
+
+    /// Whether the key of a new tuple has many tuples, or if each of its pairs may go to many steps.
     fn is_busy(&mut self, population: &Population, tuple: &Tuple) -> bool {
         // The edges that it has with any kept tuple, and those on long lists.
         let (mut all, mut busy) = (EMPTY, EMPTY);
@@ -93,9 +117,13 @@ impl Pairing<'_> {
     /// Passes the pairs of a deferred tuple with the tuples before it on to chains.
     pub(crate) fn catch_up(&mut self, run: &mut Joining<'_>, id: TupleId) {
         let tuple = self.state.tuples[id].clone();
+        self.pair_for_chains(run, &tuple);
+    }
+
+    fn pair_for_chains(&mut self, run: &mut Joining<'_>, tuple: &Tuple) {
         self.decisions.scope = Scope::Chains;
-        self.pairs(run, &tuple, false);
-        self.pairs(run, &tuple, true);
+        self.pairs(run, tuple, false);
+        self.pairs(run, tuple, true);
         self.decisions.scope = Scope::All;
     }
 }

@@ -41,6 +41,8 @@ pub(crate) struct Pairs {
     pub(crate) decisions: Decisions,
     /// Marks the heads of the tuples that the current search has touched.
     stamp: u32,
+    /// By source, how many more tuples of busy keys are deferred before the next sample.
+    credits: HashMap<SourceId, u64, FixedState>,
 }
 
 /// The [`Pairs`] together with the shared state.
@@ -48,13 +50,14 @@ pub(crate) struct Pairing<'s> {
     state: &'s mut State,
     decisions: &'s mut Decisions,
     stamp: &'s mut u32,
+    credits: &'s mut HashMap<SourceId, u64, FixedState>,
 }
 
 impl Pairs {
     /// Sets them to work on the shared state.
     #[inline]
     pub(crate) fn with<'s>(&'s mut self, state: &'s mut State) -> Pairing<'s> {
-        Pairing { state, decisions: &mut self.decisions, stamp: &mut self.stamp }
+        Pairing { state, decisions: &mut self.decisions, stamp: &mut self.stamp, credits: &mut self.credits }
     }
 }
 
@@ -71,6 +74,8 @@ pub(crate) struct Joining<'p> {
     pub(crate) done: SmallVec<[Tuple; 2]>,
     /// The sources whose tuples of the document are deferred, sorted.
     deferred: SmallVec<[SourceId; 2]>,
+    /// Whether pairs are only counted, to see if deferring pays off.
+    is_sample: bool,
     /// Queries of one block that take part, by source.
     singles: HashMap<SourceId, Arc<[QueryId]>, FixedState>,
     /// What was given out already by queries that may give the same out twice, and whether it was reported.
@@ -80,7 +85,7 @@ pub(crate) struct Joining<'p> {
 impl<'p> Joining<'p> {
     pub(crate) fn new(population: &'p Population, budget: &'p mut Budget, joined: Joined) -> Joining<'p> {
         let (waiting, done, deferred, singles, given) = Default::default();
-        Joining { population, budget, joined, waiting, done, deferred, singles, given }
+        Joining { population, budget, joined, waiting, done, deferred, is_sample: false, singles, given }
     }
 
     /// Whether a new tuple is deferred.
@@ -436,6 +441,10 @@ impl Pairing<'_> {
         let tuples = || sides.into_iter().flatten();
         let blocks = tuples().map(|tuple| tuple.parts.len() as u64).sum::<u64>();
         if !run.budget.cost.charge(Payer::Query(id), RESULT + BLOCK * blocks) {
+            return;
+        }
+        if run.is_sample {
+            run.joined.count += 1;
             return;
         }
         let mut found = query.found.filter(|_| self.decisions.scope != Scope::Subscriptions);
