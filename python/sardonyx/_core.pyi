@@ -561,12 +561,14 @@ class JoinPlan:
         segments: list[JoinSegment] | None,
         inputs: Sequence[tuple[str | None, int | None, bool]],
         advance_us: int | None,
+        has_clock: bool,
+        advances: Sequence[tuple[int, int, int]],
         void: bytes,
     ) -> JoinBucket:
         """Start a bucket on its concatenated parcels (uint8); `segments` is None for a table.
 
         `time` and the sorted `void` marks are from the batch before, or the marks from a first pass over the table.
-        `inputs` are those of `JoinState.report_progress`.
+        `inputs` are those of `JoinState.report_progress`. `advances` have a stream set, its clock and a time.
         """
     def merge(self, segments: list[JoinSegment], is_serial: bool, time: JoinTime, void: bytes) -> Any:
         """One segment with what is still needed of these and has no `void` mark, if anything."""
@@ -585,7 +587,10 @@ class JoinBucket:
         An outcome is what `JoinState.hear` gives, with the `marks` of each notification.
         """
     def finish(self) -> dict[str, Any]:
-        """The new `segment`, `clock_us`, `watermarks`, `fired`, `hot_keys`, `void` and `tentative` marks, counts."""
+        """The new `segment`, `clock_us`, `watermarks`, `fired`, `hot_keys`, `void` and `tentative` marks, counts.
+
+        If stream sets have their own clocks, `stream_sets` has the id, largest timestamp and next deadline of each.
+        """
 
 def join_in_step(
     states: Sequence[tuple[JoinState, Index]],
@@ -740,6 +745,7 @@ class JoinState:
         timestamps_us: Any,
         streams: Any | None = None,
         texts: Any | None = None,
+        trees: Sequence[Tree | None] | None = None,
     ) -> dict[str, Any]:
         """Read timestamps; nothing is kept. Keys: `timestamps` (`document`, `timestamp_us`) and `errors`."""
     def pending(self, index: Index, subscription_id: str, limit: int) -> tuple[int, list[tuple[list[str], int]]]:

@@ -11,6 +11,7 @@ pytest.importorskip("pyspark")
 from sardonyx import Broker, Document, JoinSettings, Limits, Subscription
 from sardonyx.joins.progress import InputProgress
 from sardonyx.model import to_microseconds
+from sardonyx.spark.joins.timing import Advance
 from tests.property.profiles import SEED, rounds
 from tests.support.drivers import join_runs
 from tests.support.drivers.join_buckets import Cluster, Oracle
@@ -69,6 +70,18 @@ class Both:
         assert not found or alarm_us < time_us, "a stream would not have ticked"
         assert self.cluster.next_deadline_us is None or self.cluster.next_deadline_us >= time_us
         return found
+
+    def use_clock(self):
+        self.oracle.broker.joins.use_clock()
+        self.cluster.has_clock = True
+
+    def advance_one(self, set_id, time_us):
+        clock_us, alarm_us = self.cluster.times[set_id]
+        found = self.cluster.publish([], advances=[Advance(set_id, clock_us, time_us)])
+        assert not found or alarm_us < time_us, "a stream would not have ticked"
+        _, alarm_us = self.cluster.times[set_id]
+        assert alarm_us is None or alarm_us >= time_us
+        return self._compared(found, self.oracle.advance(time_us, [set_id]))
 
     def _compared(self, found, wanted):
         assert (found - wanted, wanted - found) == ({}, {})
@@ -331,3 +344,68 @@ def test_buckets_wait_for_an_input_that_is_behind(tmp_path):
     both.report()
     found = both.publish(documents("ship", range(15, 18), 6) + documents("other", [0], 54))
     assert Counter(row[1] for row in found.elements()) == {UNSHIPPED: 2, CHANGED: 1, TWICE: 1}
+
+
+def test_a_hold_loads_no_key_whose_deadline_it_holds(tmp_path):
+    both = Both(tmp_path, UNSHIPPED)
+    both.report(InputProgress(None, None))
+    for number in range(4):
+        assert not both.publish(documents("order", range(20 * number, 20 * number + 20), 100 * number))
+    assert both.cluster.counts["join_loaded_units"] == 0
+    both.report()
+    assert both.publish(documents("other", [0], 1000)).total() == 80
+
+
+def of_stream(query, stream):
+    return query.replace("S/", f"{stream}/")
+
+
+def test_with_a_clock_another_stream_neither_fires_nor_delays_a_deadline(tmp_path):
+    (both := Both(tmp_path, UNSHIPPED, of_stream(UNSHIPPED, "T"))).use_clock()
+    own = both.oracle.broker.joins.stream_sets_reading(["S"])[0]
+    both.publish(documents("order", range(9), 0))
+    for second in range(1000, 1100, 20):
+        both.publish(documents("order", [second], second, stream="T"))
+    assert both.cluster.counts["join_loaded_units"] == 4, "only the keys of T that were due"
+    assert not both.cluster.publish(documents("ship", range(5), 1), advances=[Advance(own, at(0), at(11))]), "not idle"
+    assert both.cluster.times[own] == (at(1), at(10))
+    found = both.cluster.publish(documents("other", [0], 1080, stream="T"), advances=[Advance(own, at(1), at(11))])
+    assert sorted(row[0] for row in found.elements()) == [f"order0-{n}" for n in range(5, 9)]
+
+
+def test_stream_sets_share_their_time_if_the_deadlines_of_one_feed_another(tmp_path):
+    both = Both(
+        tmp_path, f"{UNSHIPPED} PUBLISH overdue", "overdue/result->r[.//id->a] FOLLOWED BY{a = b, 1 h} T/ship[id->b]"
+    )
+    both.cluster.has_clock = True
+    both.publish(documents("order", [1], 0))
+    assert both.cluster.times.keys() == {None}
+    assert both.publish(documents("other", [0], 30, stream="T")).total() == 1
+
+
+@rounds(3, 200)
+def test_random_streams_with_their_own_clocks(tmp_path, count):
+    """The streams have the same keys, and T is minutes ahead."""
+    met = Counter()
+    for seed in range(SEED, SEED + count):
+        random, earlier = Random(seed), []
+        queries = [of_stream(query, stream) for stream in "ST" for query in random.sample(RESTATED[:6], 2)]
+        both = Both(tmp_path / str(seed), *queries, UNSHIPPED.replace("S/ship", "U/ship"), buckets=1 + seed % 3)
+        both.use_clock()
+        for second in range(0, 36, 3):
+            batch = []
+            for number in range(10):
+                name, stream = random.choice([("order", "S"), ("order", "T")] * 3 + [("ship", each) for each in "STU"])
+                time = START + timedelta(seconds=second + 500 * (stream == "T") + random.randint(-4, 12) / 4)
+                xml = f"<{name}><id>{random.randrange(6)}</id><n>{random.randint(1, 3)}</n></{name}>"
+                batch.append(Document(f"{second}-{number}", xml, stream, time))
+            conflict = [replace(random.choice(earlier), payload=batch[0].payload)] if earlier else []
+            both.report(*[InputProgress(None, at(second - 5))] * (random.random() < 0.2))
+            met.update(published=both.publish(batch + conflict[: random.random() < 0.3]).total())
+            set_id, (clock_us, _) = random.choice(sorted(both.cluster.times.items()))
+            if clock_us is not None and not both.cluster.progress and random.random() < 0.5:
+                met.update(advanced=both.advance_one(set_id, clock_us + random.randint(0, 9) * 1_000_000).total())
+            earlier = batch
+        both.report()
+        both.advance(at(1000))
+    assert min(met["published"], met["advanced"]) > 0, met

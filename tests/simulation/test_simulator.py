@@ -4,6 +4,8 @@ from dataclasses import replace
 
 import pytest
 
+from sardonyx import Broker, Document
+from sardonyx.joins.engine import JoinEngine
 from tests.support.simulator import delivery, scenario
 from tests.support.simulator.checking import PropertyError, check
 from tests.support.simulator.model import CLOCK_SKEW, Event, Input, Query, World
@@ -60,3 +62,46 @@ def test_a_failure_names_its_seed_and_a_small_case():
     small = str(raised.value).partition("A small case on faulty")[2]
     assert 1 <= small.count("written to") <= 3
     assert "Restart" not in small
+
+
+def ignore_progress(patch):
+    patch.setattr(JoinEngine, "report_progress", lambda *_: False)
+
+
+def share_one_watermark(patch):
+    """Each batch moves the clocks of all streams."""
+    publish_many = Broker.publish_many
+
+    def publish_everywhere(broker, documents, **options):
+        report = publish_many(broker, documents, **options)
+        if latest := max((each.timestamp for each in documents), default=None):
+            publish_many(broker, [Document("clock", "<clock/>", stream, latest) for stream in CLOCK_SKEW])
+        return report
+
+    patch.setattr(Broker, "publish_many", publish_everywhere)
+
+
+def report_each_witness_of_a_pause(patch):
+    """An absence with a condition has no rule for pauses."""
+    subscription = Query.subscription.fget
+
+    def with_condition(query):
+        is_silence = query.id == "silent"
+        return subscription(replace(query, text=query.text.replace("b,", "b WHERE true(),")) if is_silence else query)
+
+    patch.setattr(Query, "subscription", property(with_condition))
+
+
+@pytest.mark.parametrize(
+    ("fault", "switch"),
+    [(ignore_progress, "backlogs"), (share_one_watermark, "slow_clock"), (report_each_witness_of_a_pause, "busy_key")],
+)
+def test_a_fault_of_time_is_found(fault, switch, monkeypatch):
+    def play():
+        for seed in range(3):
+            check(scenario.generate(seed, {"ties", switch}), EngineRunner(), shrinks=False)
+
+    play()
+    fault(monkeypatch)
+    with pytest.raises(PropertyError):
+        play()

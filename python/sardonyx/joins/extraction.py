@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from typing import Any, NamedTuple
 
 import pyarrow as pa
 
 from sardonyx import _core
+from sardonyx.inputs.parsed import PARSED, parsed, trees_of
 from sardonyx.joins.reception import payloads_of
 from sardonyx.model import Document, to_microseconds
 from sardonyx.settings import BrokerSettings, Limits
 
-__all__ = ["Extracted", "Extractor", "stated_times"]
+__all__ = ["Extracted", "Extractor", "stated_times", "with_tree_for_time"]
 
 
 class Extracted(NamedTuple):
@@ -46,7 +48,8 @@ class Extractor:
 
     def timestamps(self, documents: Sequence[Document], limits: Limits) -> Extracted:
         """The timestamp of each document: its own, or else the one that the XPath of its stream finds."""
-        answer = self.compiled.timestamps(limits.for_core(), *_columns(documents))
+        trees = trees_of([each.payload for each in documents])
+        answer = self.compiled.timestamps(limits.for_core(), *_columns(documents), trees)
         return Extracted(answer["timestamps"], answer["errors"])
 
 
@@ -65,6 +68,14 @@ def stated_times(settings: BrokerSettings, documents: Sequence[Document]) -> dic
         found = extractor.timestamps([documents[at] for at in unread], settings.limits).rows.to_pydict()
         times |= {unread[at]: time_us for at, time_us in zip(found["document"], found["timestamp_us"], strict=True)}
     return times
+
+
+def with_tree_for_time(settings: BrokerSettings, document: Document) -> Document:
+    """The document with its tree if `stated_times` must read it, so that one parse serves that and matching."""
+    is_read = document.timestamp is None and document.stream in (settings.joins.timestamps or ())
+    if not is_read or not document.payload or isinstance(document.payload, PARSED):
+        return document
+    return replace(document, payload=parsed(document.payload, settings.limits))
 
 
 def _columns(documents: Sequence[Document]) -> tuple[pa.Array, pa.Array, pa.Array, pa.Array, pa.Array | None]:

@@ -50,7 +50,7 @@ fn marks_of(bytes: &[u8]) -> Vec<u64> {
 #[derive(FromPyObject, IntoPyObject)]
 #[pyo3(from_item_all)]
 struct FiredItems {
-    /// The id, `done` and `certain` of each stream set.
+    /// The id, `done`, `certain` and `rung` of each stream set.
     #[pyo3(default)]
     sets: Vec<Vec<i128>>,
     /// These two stand for all stream sets in release 0.3.0 and earlier.
@@ -72,20 +72,23 @@ impl TryFrom<FiredItems> for Fired {
         FiredItems { sets, done_us, certain_us, others_us, rung_us, mark, epoch }: FiredItems,
     ) -> PyResult<Fired> {
         let read = |numbers: Vec<i128>| {
-            let [id, done, certain] = numbers[..] else { return None };
-            Some((id.try_into().ok()?, FiredUntil { done: done.try_into().ok()?, certain: certain.try_into().ok()? }))
+            let time = |place: usize| i64::try_from(*numbers.get(place)?).ok();
+            let until = FiredUntil { done: time(1)?, certain: time(2)?, rung: time(3).unwrap_or(i64::MIN) };
+            Some((u64::try_from(numbers[0]).ok()?, until))
         };
         let sets = sets.into_iter().map(read).collect::<Option<_>>();
         let sets = sets.ok_or_else(|| PyValueError::new_err("a stream set needs an id and two times"))?;
-        let single = done_us.zip(certain_us).map(|(done, certain)| FiredUntil { done, certain });
+        let single = done_us.zip(certain_us).map(|(done, certain)| FiredUntil { done, certain, rung: i64::MIN });
         Ok(Fired { sets, single, others: others_us, rung: rung_us, mark, epoch })
     }
 }
 
 impl From<Fired> for FiredItems {
     fn from(Fired { sets, single, others, rung, mark, epoch }: Fired) -> FiredItems {
-        let sets =
-            sets.into_iter().map(|(id, until)| vec![id.into(), until.done.into(), until.certain.into()]).collect();
+        let numbers = |(id, until): (u64, FiredUntil)| -> Vec<i128> {
+            vec![id.into(), until.done.into(), until.certain.into(), until.rung.into()]
+        };
+        let sets = sets.into_iter().map(numbers).collect();
         let (done_us, certain_us) = single.map(|until| (until.done, until.certain)).unzip();
         FiredItems { sets, done_us, certain_us, others_us: others, rung_us: rung, mark, epoch }
     }
@@ -249,6 +252,8 @@ impl JoinPlan {
         segments: Option<Vec<Py<JoinSegment>>>,
         inputs: Inputs,
         advance_us: Option<i64>,
+        has_clock: bool,
+        advances: Vec<(u64, i64, i64)>,
         void: &[u8],
     ) -> PyResult<JoinBucket> {
         let (parcels, segments) = (shared(parcels)?, segments.as_deref().map(segments_of));
@@ -264,6 +269,8 @@ impl JoinPlan {
             refuses_undated,
             fired: time.fired.clone(),
             advance: advance_us,
+            has_clock,
+            advances,
             void: marks_of(void),
         };
         let bucket = || Bucket::new(self.plan.clone(), settings.session.settings(), batch, parcels).map_err(malformed);
@@ -350,6 +357,7 @@ impl JoinBucket {
         dict.set_item("fired", summary.fired.map(FiredItems::from))?;
         dict.set_item("tentative", PyBytes::new(py, &tentative))?;
         dict.set_item("next_deadline_us", summary.next_deadline)?;
+        dict.set_item("stream_sets", summary.stream_sets)?;
         dict.set_item("open_deadlines", summary.open_deadlines)?;
         dict.set_item("documents", summary.documents)?;
         dict.set_item("late_documents", summary.late)?;

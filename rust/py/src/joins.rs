@@ -404,7 +404,7 @@ impl JoinState {
     }
 
     /// The timestamps of documents, and why some have none. Nothing is kept.
-    #[pyo3(signature = (limits, payloads, ids, timestamps_us, streams=None, texts=None))]
+    #[pyo3(signature = (limits, payloads, ids, timestamps_us, streams=None, texts=None, trees=None))]
     #[allow(clippy::too_many_arguments)] // they are Python's
     fn timestamps<'py>(
         &self,
@@ -415,9 +415,10 @@ impl JoinState {
         timestamps_us: Chunks,
         streams: Option<Chunks>,
         texts: Option<Chunks>,
+        trees: Option<Trees>,
     ) -> PyResult<Bound<'py, PyDict>> {
-        let (limits, columns) =
-            (AllLimits::read(Some(limits))?.document, Columns::new(payloads, ids, timestamps_us, streams, texts)?);
+        let limits = AllLimits::read(Some(limits))?.document;
+        let columns = Columns { trees, ..Columns::new(payloads, ids, timestamps_us, streams, texts)? };
         let tables = work(py, || {
             let mut errors = ErrorTable::default();
             let (dated, unreadable) = self.session.timestamps(&limits, &columns.given(&mut errors)?);

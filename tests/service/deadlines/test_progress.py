@@ -8,7 +8,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from sardonyx import Document
+from sardonyx import Document, _core
 from sardonyx.joins.idle import Idle
 from sardonyx.service.contracts.messages import Message
 from sardonyx.service.contracts.sources import Batch, Source, SourceError
@@ -78,6 +78,18 @@ def test_a_timestamp_in_the_future_is_progress_only_if_joins_accept_it(past, ahe
     depot.poll(replace(ship(1, 0), timestamp=datetime.now(UTC) + timedelta(days=1)))
     ((source,),) = (each.inputs for each in past.service.stages.publishing.timekeeper.outages.progress())
     assert (kinds(past), source.largest_us is None) == (["future_timestamp"] * is_refused, is_refused)
+
+
+@for_both_owners
+def test_a_document_that_states_its_time_is_parsed_once(past, tenant):
+    start(past, shop := Feed(past, "shop"), broker={"joins": {"timestamps": {"shop": "/*/@at"}}})
+    past.become(tenant)
+    past.subscribe(SHIPPED.replace("depot/", "shop/"))
+    ordered = Message(f"<order at='{at(0).isoformat()}'><id>1</id></order>")
+    shipped = Document("s1", f"<ship at='{at(1).isoformat()}'><order>1</order></ship>", "shop")
+    before = _core.parse_count()
+    shop.poll(ordered, shipped)
+    assert (_core.parse_count() - before, len(past.told())) == (2, 1)
 
 
 def test_the_only_source_of_a_join_delays_no_pair_and_logs_no_report(past):

@@ -6,8 +6,10 @@ from collections import Counter, defaultdict
 from copy import deepcopy
 from dataclasses import replace
 from datetime import UTC
+from functools import partial
 from random import Random
 from types import SimpleNamespace
+from unittest.mock import patch
 
 import pyarrow as pa
 
@@ -16,7 +18,7 @@ from sardonyx.model import from_microseconds, to_microseconds
 from sardonyx.notification_ids import NotificationIds
 from sardonyx.spark.column.task import WitnessTask
 from sardonyx.spark.joins.buckets import task as stages
-from sardonyx.spark.joins.buckets.results import must_fire_again, next_deadline, repairs_left, void_marks
+from sardonyx.spark.joins.buckets.results import join_times, must_fire_again, next_deadline, repairs_left, void_marks
 from sardonyx.spark.joins.buckets.segments import BucketState
 
 
@@ -75,8 +77,9 @@ class Oracle:
         given = {document.document_id for document in documents}
         return self._counted(self.broker.publish_many(documents, together=True), given, with_filters)
 
-    def advance(self, time_us):
-        return self._counted(self.broker.advance(from_microseconds(time_us)), (), True)
+    def advance(self, time_us, stream_sets=None):
+        with patch.object(self.broker.joins, "advance", partial(self.broker.joins.advance, stream_sets=stream_sets)):
+            return self._counted(self.broker.advance(from_microseconds(time_us)), (), True)
 
     def _counted(self, report, given, with_filters):
         self.report = report
@@ -108,6 +111,7 @@ class Cluster:
         self.settings = {"cost_limit": self.limits.cost_limit, **settings.for_core()}
         self.stores, self.saved, self.random = defaultdict(MapState), None, Random(buckets)
         self.due, self.was_dated, self.arrival_us, self.progress = {}, False, None, ()
+        self.has_clock = False
         folder.mkdir(exist_ok=True)
 
     def change(self, subscriptions):
@@ -146,16 +150,20 @@ class Cluster:
     def next_deadline_us(self):
         return next_deadline(self.reports)
 
+    @property
+    def times(self):
+        return join_times(self.reports)
+
     def advance(self, time_us):
         """Run a batch that has only a tick; it advances unless the time is None."""
         return self.publish([], advance_us=time_us)
 
-    def publish(self, documents, as_table=False, advance_us=None):
+    def publish(self, documents, as_table=False, advance_us=None, advances=()):
         reference = SimpleNamespace(index=lambda: self.index, limits=self.limits.for_core(), unpacking={})
         witnesses = WitnessTask(reference, self.settings, self.arrival_us or time.time_ns() // 1000)
         plan = () if as_table else (self.saved, SimpleNamespace(value=self.saved), self.was_dated)
         task, self.arrival_us = stages.BucketTask(witnesses, self.buckets, NotificationIds(), *plan), None
-        task = replace(task, advance_us=advance_us, progress=self.progress)
+        task = replace(task, advance_us=advance_us, progress=self.progress, has_clock=self.has_clock, advances=advances)
         task = task if as_table else self._repairing(task)
         routed = [task.tick()]
         if documents:

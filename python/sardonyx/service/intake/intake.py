@@ -17,6 +17,7 @@ from sardonyx.inputs.feeds import Entry
 from sardonyx.inputs.messages import MessageReader
 from sardonyx.inputs.parsed import parsed
 from sardonyx.inputs.trimmed import forms
+from sardonyx.joins.extraction import with_tree_for_time
 from sardonyx.joins.reception import is_too_far_ahead
 from sardonyx.model import DeadLetter, Document
 from sardonyx.profiles import Profile
@@ -297,7 +298,7 @@ class Intake:
         refused: list[tuple[Message, DeadLetter]] = []
         for message in messages:
             if isinstance(message, Document):
-                found.append(_Brought(message, 0, None))
+                found.append(_Brought(self._with_tree(message), 0, None))
             elif letter := self._fault(message):
                 refused.append((message, letter))
             else:
@@ -310,6 +311,7 @@ class Intake:
                     documents = self.repeats.unless_redelivered(message, envelope, documents)
                 if message.idempotency_key and not message.document_id:
                     documents = self._with_keys(documents, message.idempotency_key)
+                documents = list(map(self._with_tree, documents))
                 if message.is_known_by_content:
                     by_content.update(map(id, documents))
                 # An envelope changes while most of its contents stay, and these are not news.
@@ -319,6 +321,9 @@ class Intake:
         if how.is_polled:
             found.sort(key=lambda each: math.inf if each.time_us is None else each.time_us)
         return [found[at] for at in causal_order([each.document for each in found])], refused, by_content
+
+    def _with_tree(self, document: Document) -> Document:
+        return with_tree_for_time(self._settings.broker, document) if self._publishing.has_joins else document
 
     def _with_keys(self, documents: Sequence[Document], idempotency_key: str) -> list[Document]:
         """The documents of one message with their `repeat_key`. Equal events in an envelope differ by position."""

@@ -204,6 +204,11 @@ class Deadlines:
                 return 0, matches
         return count, Matches()
 
+    @property
+    def is_crowded(self) -> bool:
+        """Whether an owner had so many open deadlines at the last `measure` that `make_way` reads timestamps."""
+        return bool(self._crowded)
+
     def measure(self, owners: Collection[str]) -> None:
         """Note which of some owners have many open deadlines."""
         for owner in owners:

@@ -14,6 +14,7 @@ from typing import Any
 
 from sardonyx.document_batches import documents_at_once
 from sardonyx.inputs.parsed import parsed
+from sardonyx.joins.extraction import with_tree_for_time
 from sardonyx.joins.output import Joined
 from sardonyx.model import Document, Notification
 from sardonyx.service.areas.parts import PartSelector
@@ -215,6 +216,8 @@ class Publisher:
             documents += own
             also |= further or {}
             is_dated |= {name: each and is_dated.get(name, True) for name, each in dating.items()}
+        if self.deadlines.is_crowded:
+            documents = [with_tree_for_time(index.broker.settings, each) for each in documents]
         batch = None
         for document in documents:
             if isinstance(document, Incoming) or population.profile(document.stream) is not None:

@@ -35,7 +35,7 @@ from sardonyx.joins.output import JoinOutput
 from sardonyx.joins.progress import InputProgress
 from sardonyx.joins.restarts import dropped_state_warnings
 from sardonyx.settings import JoinSettings, Limits
-from sardonyx.spark.joins.timing import Advance, Timing
+from sardonyx.spark.joins.timing import UNTIMED, Advance, Timing
 from sardonyx.system.storage import Folder, Location, open_folder
 
 __all__ = ["DurableJoins", "JoinedBatch", "engine_of", "moved", "oldest_batch", "witness_table"]
@@ -59,7 +59,6 @@ _METADATA = b"sardonyx"
 _HASH_BYTES = 16
 _NUMBERING = 2
 """How a logged batch numbers pattern nodes. Releases up to 0.2.0 name none, and have a node for each threshold."""
-_UNTIMED = Timing()
 
 
 def witness_table(rows: pa.Table) -> pa.Table:
@@ -125,7 +124,7 @@ class _Written:
     arrival_us: int | None
     witnesses: pa.Table
     as_written: bool = False
-    timing: Timing = _UNTIMED
+    timing: Timing = UNTIMED
     outage: _Outage | None = None
 
     def run(self, engine: JoinEngine) -> JoinedBatch:
@@ -182,7 +181,7 @@ class DurableJoins:
         self._folder.sweep(re.compile(r"state-[0-9]+\.bin|batch-[0-9]+\.arrow").fullmatch)
 
     def join(
-        self, batch_id: int, generation: Generation, arrival_us: int, rows: pa.Table, timing: Timing = _UNTIMED
+        self, batch_id: int, generation: Generation, arrival_us: int, rows: pa.Table, timing: Timing = UNTIMED
     ) -> JoinedBatch:
         """Join a batch, which is pinned to a generation.
 
@@ -285,7 +284,7 @@ class DurableJoins:
             "settings": written.settings,
             "arrival_us": written.arrival_us,
             "numbering": _NUMBERING,
-            **written.timing._asdict(),
+            **written.timing.logged(),
             "outage": written.outage,
         }
         schema = _WITNESSES.with_metadata({_METADATA: json.dumps(about).encode()})
@@ -311,11 +310,8 @@ class DurableJoins:
         table = pa.ipc.open_stream(data).read_all()
         about = json.loads(table.schema.metadata[_METADATA])
         known = about["content_hash"], about["settings"], about["arrival_us"]
-        progress = [InputProgress(*each) for each in about.get("progress", ())]
-        advances = [Advance(*each) for each in about.get("advances", ())]
-        timing = Timing(progress, about.get("advance_us"), about.get("has_clock", False), advances)
         outage = _Outage(*about["outage"]) if about.get("outage") else None
-        return _Written(*known, table, "numbering" not in about, timing, outage)
+        return _Written(*known, table, "numbering" not in about, Timing.of_logged(about), outage)
 
     def _unusable(self, place: Folder, reason: str) -> JoinStateError:
         return JoinStateError(

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from sardonyx.joins.progress import InputProgress
 
-__all__ = ["Advance", "JoinTimes", "Timing"]
+__all__ = ["UNTIMED", "Advance", "JoinTimes", "Timing"]
 
 JoinTimes = Mapping[int | None, tuple[int | None, int | None]]
 """By the id of a stream set, its largest timestamp and its first deadline in microseconds. Where the stream sets have
@@ -35,3 +35,19 @@ class Timing(NamedTuple):
     """Whether time passes for each stream set by itself, so that documents fire no deadlines of other streams."""
     advances: Sequence[Advance] = ()
     """With a clock, the idle time of the stream sets; it passes after the documents."""
+
+    def logged(self) -> dict[str, Any]:
+        """The fields as JSON has them."""
+        lists = {"progress": list(map(list, self.progress)), "advances": list(map(list, self.advances))}
+        return self._asdict() | lists
+
+    @classmethod
+    def of_logged(cls, logged: Mapping[str, Any]) -> Timing:
+        """From a record with the fields of `logged`, which earlier releases lack."""
+        progress = [InputProgress(*each) for each in logged.get("progress", ())]
+        advances = [Advance(*each) for each in logged.get("advances", ())]
+        return cls(progress, logged.get("advance_us"), logged.get("has_clock", False), advances)
+
+
+UNTIMED = Timing()
+"""No input is behind, and only documents move time."""

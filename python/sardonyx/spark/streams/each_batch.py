@@ -300,8 +300,7 @@ class EachBatch:
 
     def _has_clock(self, spark: SparkSession, batch_id: int) -> bool:
         """Whether the ticks of this query will let time pass for each stream set by itself."""
-        has_ticks = isinstance(self._joins, BatchJoins) and bool(self.checkpoint.logs.offsets(batch_id))
-        return has_ticks and runs_until_stopped(spark)
+        return bool(self.checkpoint.logs.offsets(batch_id)) and runs_until_stopped(spark)
 
     def _process(self, batch: DataFrame, batch_id: int) -> None:
         is_tick = self._idle is not None and self._idle.ticks.is_alone(batch_id)

@@ -3,8 +3,9 @@
 While deadlines are open, a thread of the driver counts the time for which the query runs, and writes a tick when the
 first deadline is due. The time of an advance is logged with its batch, like the documents.
 
-On the driver each stream set has its own idle time, which passes in any batch. The buckets on the executors share one,
-and so do the joins of a query that ends by itself. That one passes only in a batch that has nothing but ticks.
+Each stream set has its own idle time, which passes in any batch. The joins of a query that ends by itself share one,
+and so do joins on the executors if the deadlines of one stream set feed another. That one passes only in a batch that
+has nothing but ticks.
 """
 
 from __future__ import annotations

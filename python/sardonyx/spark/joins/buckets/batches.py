@@ -1,7 +1,7 @@
 """What a stream decides for the joins of each micro-batch, recorded before it runs so that a replay decides the same.
 
-sardonyx-buckets/batch-N.json    generation, plan, settings, number of buckets, arrival time, advance and progress of
-                                 batch N, the repairs of the state that are `due` before it, and those it has `left`
+sardonyx-buckets/batch-N.json    generation, plan, settings, number of buckets, arrival time and `Timing` of batch N,
+                                 the repairs of the state that are `due` before it, and those it has `left`
 sardonyx-buckets/plan-HASH.bin   each join's key, and since when it has run; a plan inherits from the one before
 
 Repairs are `moved`, the joins whose state goes to the serial bucket, and `void`, the marks of duplicates whose units
@@ -13,15 +13,15 @@ from __future__ import annotations
 import hashlib
 import logging
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import Any
 
 from sardonyx import _core
 from sardonyx.errors import JoinStateError, SardonyxError
 from sardonyx.generations import Generation
-from sardonyx.joins.progress import InputProgress
 from sardonyx.joins.restarts import changed_joins, dropped_state_warnings
+from sardonyx.spark.joins.timing import UNTIMED, Timing
 from sardonyx.system.storage import Folder
 
 __all__ = ["RETAINED_BATCHES", "BatchLog"]
@@ -50,14 +50,13 @@ class BatchLog:
         self._serial: set[str] = set()
 
     def record(
-        self, batch_id: int, offsets: bytes | None, generation: Generation, buckets: int, advance_us: int | None = None,
-        progress: Sequence[InputProgress] = (),
-    ) -> dict[str, Any]:  # fmt: skip
+        self, batch_id: int, offsets: bytes | None, generation: Generation, buckets: int, timing: Timing = UNTIMED
+    ) -> dict[str, Any]:
         """The record of a batch; its `plan` is None until the first join. `buckets` counts for a new stream only."""
         # Spark does not fsync its log, so after a power cut a batch id may name other documents.
         identity = {"content_hash": generation.content_hash, "offsets": _digest(offsets or b"")}
         if (found := self._read(batch_id)) is not None and identity.items() <= found.items():
-            return {"due": {}, "advance_us": None, "progress": []} | found
+            return {"due": {}} | found
         before = self._read(batch_id - 1) or {}
         if batch_id > 0 and not before:
             if not self._allow_state_loss:
@@ -69,8 +68,7 @@ class BatchLog:
             if moved:
                 due["moved"] = sorted({*due.get("moved", ()), *moved})
         record = {"plan": plan, "buckets": before.get("buckets", buckets), "settings": self._settings, **identity}
-        record |= {"arrival_us": time.time_ns() // 1000, "advance_us": advance_us, "due": due}
-        record["progress"] = list(map(list, progress))
+        record |= {"arrival_us": time.time_ns() // 1000, "due": due, **timing.logged()}
         self._folder.write_json(f"batch-{batch_id}.json", record)
         self._clean(batch_id)
         return record

@@ -14,12 +14,14 @@ from pyspark.sql.types import LongType, StructField, StructType
 
 from sardonyx.joins.output import JoinWarning
 from sardonyx.spark.joins.buckets.task import REPEATED, REPORT, UNIQUE, unpack
+from sardonyx.spark.joins.timing import JoinTimes
 from sardonyx.spark.schemas import JOINED_IN_FULL
 
 __all__ = [
     "bucket_count",
     "evaluate",
     "hot_key_warning",
+    "join_times",
     "latest_time",
     "must_fire_again",
     "next_deadline",
@@ -29,6 +31,8 @@ __all__ = [
 ]
 
 DEFAULT_BUCKETS = 200
+
+_AT_ONCE_US = -(2**63)
 
 _COPY = """row_number() OVER (
     PARTITION BY document_id, subscription_id, notification_id, error.kind, mark
@@ -76,13 +80,26 @@ def must_fire_again(reports: Sequence[Mapping[str, Any]]) -> bool:
 def next_deadline(reports: Sequence[Mapping[str, Any]]) -> int | None:
     """The time after which a stream needs a batch even without documents, in microseconds."""
     if must_fire_again(reports):
-        return -(2**63)
+        return _AT_ONCE_US
     return min((due for report in reports if (due := report["next_deadline_us"]) is not None), default=None)
 
 
 def latest_time(reports: Sequence[Mapping[str, Any]]) -> int | None:
     """The latest event time that the buckets have seen, in microseconds."""
     return max((report["clock_us"] for report in reports if report["clock_us"] is not None), default=None)
+
+
+def join_times(reports: Sequence[Mapping[str, Any]]) -> JoinTimes:
+    """The largest timestamps, and the times before which no deadline is due, after a batch in which buckets ran."""
+    if reports[0]["stream_sets"] is None:
+        return {None: (latest_time(reports), next_deadline(reports))}
+    times: dict[int | None, tuple[int | None, int | None]] = {}
+    first_us = _AT_ONCE_US if must_fire_again(reports) else None
+    for report in reports:
+        for set_id, clock_us, due_us in report["stream_sets"]:
+            _, known_us = times.get(set_id, (None, first_us))
+            times[set_id] = clock_us, min((each for each in (known_us, due_us) if each is not None), default=None)
+    return times
 
 
 def warnings_of(reports: Sequence[Mapping[str, Any]], field: str = "warnings") -> Counter[JoinWarning]:

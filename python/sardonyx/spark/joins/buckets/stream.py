@@ -20,7 +20,6 @@ from pyspark.sql import Column, DataFrame, SparkSession
 from sardonyx.errors import MissingExtraError, SettingsError
 from sardonyx.generations import Generation
 from sardonyx.joins.output import JoinWarning, WarningLog
-from sardonyx.joins.progress import InputProgress
 from sardonyx.joins.small_times import SmallTimes
 from sardonyx.notification_ids import NotificationIds
 from sardonyx.settings import JoinSettings, Limits
@@ -33,9 +32,9 @@ from sardonyx.spark.joins.buckets.results import (
     bucket_count,
     evaluate,
     hot_key_warning,
+    join_times,
     latest_time,
     must_fire_again,
-    next_deadline,
     repairs_left,
     warnings_of,
 )
@@ -91,7 +90,7 @@ class BucketJoins:
         self.stats: Mapping[str, int | None] = {}
         """The sums over all buckets after the last batch."""
         self.times: JoinTimes | None = None
-        """The largest timestamp, and a time before which no deadline is due; None until the buckets have run."""
+        """The largest timestamps, and times before which no deadline is due; None until the buckets have run."""
         self.uncertain = Counter[JoinWarning]()
         """As `BatchJoins.uncertain`."""
 
@@ -135,23 +134,21 @@ class BucketJoins:
     def run(
         self, batch: DataFrame, batch_id: int, offsets: bytes | None, index: ShippedIndex, timing: Timing
     ) -> tuple[DataFrame, DataFrame | None]:
-        """Evaluate a cached batch; returns its documents, and its joined rows unless there has never been a join.
-
-        Stream sets have no clocks of their own here.
-        """
+        """Evaluate a cached batch; returns its documents, and its joined rows unless there has never been a join."""
         spark, former, task = batch.sparkSession, self._plan, None
         spent, self._repairs = self._repairs, []
         buckets = bucket_count(spark)
-        record = self._log.record(batch_id, offsets, index.generation, buckets, timing.advance_us, timing.progress)
+        record = self._log.record(batch_id, offsets, index.generation, buckets, timing)
         if (name := record["plan"]) is not None:
             if self._plan is None or self._plan[0] != name:
                 self._plan = name, spark.sparkContext.broadcast(self._log.plan(name))
             witnesses = WitnessTask(index.reference(), record["settings"], record["arrival_us"])
             was_dated = self._has_column and self._times.was_dated(batch_id)
+            progress, advance_us, has_clock, advances = Timing.of_logged(record)
             task = BucketTask(
-                witnesses, record["buckets"], self._ids, *self._plan, was_dated, advance_us=record["advance_us"]
-            )
-            task = replace(task, progress=tuple(InputProgress(*each) for each in record["progress"]))
+                witnesses, record["buckets"], self._ids, *self._plan, was_dated, advance_us=advance_us,
+                progress=tuple(progress), has_clock=has_clock, advances=tuple(advances),
+            )  # fmt: skip
             task = self._with_repairs(spark, batch_id, task, record["due"])
         self._slot.fill(task)
         if former is not None and former is not self._plan:
@@ -163,7 +160,7 @@ class BucketJoins:
         if reports:
             kinds = {name: any(report[name] for report in reports) for name in ("has_dated", "has_undated")}
             self._times.note(batch_id, **kinds)
-            self.times = {None: (latest_time(reports), next_deadline(reports))}
+            self.times = join_times(reports)
         if must_fire_again(reports):
             _LOG.warning(
                 "batch %s repeats a document with other content or keys, so its deadlines fire with the next batch",

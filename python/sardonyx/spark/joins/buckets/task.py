@@ -33,6 +33,7 @@ from sardonyx.spark.joins.buckets.segments import BucketState, byte_array, scrat
 from sardonyx.spark.joins.frames import FLAT
 from sardonyx.spark.joins.rows import error_rows, joined_rows
 from sardonyx.spark.joins.timestamps import is_undated, undated_rows
+from sardonyx.spark.joins.timing import Advance
 from sardonyx.spark.portability import SPARK
 from sardonyx.spark.task_overhead import reduce_task_overhead
 from sardonyx.spark.worker import OUTPUT_BYTES, row_bytes, spans
@@ -66,7 +67,7 @@ Packet = tuple[int, int, bytes]
 
 _PLANS: dict[tuple[_core.Index, str | None], _core.JoinPlan] = {}
 _CACHED_PLANS = 2
-_REPORTED = ("units", "hot_keys", "clock_us", "next_deadline_us", "open_deadlines")
+_REPORTED = ("units", "hot_keys", "clock_us", "next_deadline_us", "stream_sets", "open_deadlines")
 _MARKS = pa.field("marks", pa.list_(pa.uint64()))
 
 
@@ -92,6 +93,10 @@ class BucketTask:
     """The void marks that a first pass over a table has found."""
     progress: tuple[InputProgress, ...] = ()
     """The inputs of a stream that are not caught up after this batch."""
+    has_clock: bool = False
+    """As in `Timing`."""
+    advances: tuple[Advance, ...] = ()
+    """As in `Timing`."""
 
     def route(self, batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
         """Stage 1: from the columns of `WitnessTask` to packets."""
@@ -159,7 +164,8 @@ class BucketTask:
         segments = None if state is None else state.segments()
         settings, is_dated = Extractor(self.witnesses.state).compiled, self.was_dated or DATED in signs
         batch = (parcels, number, self.buckets, self.witnesses.arrival_us, is_dated)
-        bucket = plan.bucket(settings, *batch, time, segments, self.progress, self.advance_us, void)
+        timing = (self.progress, self.advance_us, self.has_clock, self.advances)
+        bucket = plan.bucket(settings, *batch, time, segments, *timing, void)
         has_repeated, warnings, uncertain = False, Counter[JoinWarning](), Counter[JoinWarning]()
         while chunk := bucket.next_chunk(2 * PACKET_BYTES):
             if chunk["undated"]:

@@ -1,9 +1,12 @@
 //! Deadlines in a bucket: `NEXT`, absences and totals.
 //!
 //! Segments hold no deadlines, only tuples. When a key is loaded, its tuples are shown to the operators again, which
-//! derive what is open. For the first open deadline of each loaded key, the batch leaves an *alarm*, and a later batch
-//! loads the keys whose alarms its time passes. A key that is not loaded has nothing due, whatever the state derives for
-//! it from tuples that it shares with loaded keys.
+//! derive what is open. For the first open deadline of each loaded key and stream set, the batch leaves an *alarm*, and a
+//! later batch loads the keys whose alarms the time of that stream set passes. A key that is not loaded has nothing due,
+//! whatever the state derives for it from tuples that it shares with loaded keys.
+//!
+//! Alarms of release 0.3.0 and earlier name no stream set, nor do those of tuples from another bucket. They ring with the
+//! stream set that is furthest ahead.
 //!
 //! What is due before the watermark of its stream set has fired. What has fired at or after that watermark is derived
 //! again, so segments also record what was *told*.
@@ -29,6 +32,7 @@ use crate::join::state::found::Failure;
 use crate::join::state::partition::Partition;
 use crate::join::time::timers::Task;
 use crate::join::time::watermarks::Watermarks;
+use std::ops::Range;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed, xxh3_128};
 
 /// Under this a segment lists its doubts.
@@ -41,6 +45,8 @@ pub struct FiredUntil {
     pub done: i64,
     /// The same if that mark is void. Records are kept from this watermark on.
     pub certain: i64,
+    /// The alarms of the stream set before this time have rung.
+    pub rung: i64,
 }
 
 /// How far the deadlines of a bucket have fired after a batch. Streams store it.
@@ -52,7 +58,7 @@ pub struct Fired {
     pub single: Option<FiredUntil>,
     /// The watermark up to which the batch has fired the timers of all stream sets.
     pub others: Option<i64>,
-    /// The alarms before this time have rung.
+    /// The alarms without a stream set before this time have rung.
     pub rung: i64,
     /// The tentative mark of the batch.
     pub mark: u64,
@@ -75,8 +81,10 @@ pub(super) type Key = Option<u64>;
 pub(super) struct Alarms {
     /// By stream set: what is due before this watermark is not judged again.
     pub(super) done: Map<StreamSetId, i64>,
-    /// The alarms before this time have rung.
+    /// The alarms without a stream set before this time have rung.
     pub(super) rung: i64,
+    /// The same for the alarms of each stream set.
+    pub(super) rung_by_set: Map<StreamSetId, i64>,
     /// The keys that are loaded, and whether the next batch needs them if the tentative mark is void.
     loaded: Map<Key, bool>,
     /// Whether time is passing.
@@ -95,6 +103,11 @@ impl Alarms {
         self.done.get(&set).copied().unwrap_or(i64::MIN)
     }
 
+    /// The alarms of a stream set before this time have rung.
+    pub(super) fn rung_of(&self, set: StreamSetId) -> i64 {
+        self.rung_by_set.get(&set).copied().unwrap_or(i64::MIN)
+    }
+
     /// Notes that the tuples of some keys are loaded.
     pub(super) fn load(&mut self, keys: impl IntoIterator<Item = Key>) {
         self.loaded.extend(keys.into_iter().map(|key| (key, true)));
@@ -102,15 +115,42 @@ impl Alarms {
 }
 
 /// The record of an alarm, with its index key.
-pub(super) fn alarm(time: i64, key: Key) -> ([u64; 1], Vec<u8>) {
-    ([record::alarm_key(time)], record::note(Kind::Alarm, time, |writer| write_key(writer, key)))
+pub(super) fn alarm(time: i64, key: Key, set: Option<StreamSetId>) -> ([u64; 1], Vec<u8>) {
+    let content = |writer: &mut Writer| {
+        write_key(writer, key);
+        if let Some(set) = set {
+            writer.large(set);
+        }
+    };
+    ([record::alarm_key(time)], record::note(Kind::Alarm, time, content))
+}
+
+/// The key and the stream set in the record of an alarm.
+pub(super) fn read_alarm(record: &[u8]) -> (Key, Option<StreamSetId>) {
+    let mut reader = Reader::new(record::content(record));
+    let key = reader.option(Reader::large).expect("a record of a verified segment");
+    (key, reader.large().ok())
+}
+
+/// The times of some ranges, as ranges that do not overlap.
+fn union(mut ranges: Vec<Range<i64>>) -> Vec<Range<i64>> {
+    ranges.retain(|range| !range.is_empty());
+    ranges.sort_unstable_by_key(|range| range.start);
+    let mut united: Vec<Range<i64>> = Vec::new();
+    for range in ranges {
+        match united.last_mut() {
+            Some(last) if range.start <= last.end => last.end = last.end.max(range.end),
+            _ => united.push(range),
+        }
+    }
+    united
 }
 
 fn write_key(writer: &mut Writer, key: Key) {
     writer.option(key, Writer::large);
 }
 
-/// The keys in the record of an alarm, or of what a batch has loaded.
+/// The keys in the record of what a batch has loaded.
 fn keys_in(record: &[u8]) -> impl Iterator<Item = Key> {
     let mut reader = Reader::new(record::content(record));
     std::iter::from_fn(move || reader.option(Reader::large).ok())
@@ -173,38 +213,65 @@ impl Shard {
         self.notes(Kind::Loaded, loaded_key(mark)).flat_map(keys_in).collect()
     }
 
-    /// The keys of the alarms before a time that have not rung.
-    pub(super) fn ring(&mut self, end: i64) -> Vec<Key> {
-        let times = self.alarms.rung..end;
-        self.alarms.rung = self.alarms.rung.max(end);
-        self.segments.iter().flat_map(|segment| segment.alarms(times.clone())).flat_map(keys_in).collect()
+    /// The keys of the alarms that have not rung, and are before the end that is given for their stream set.
+    pub(super) fn ring(&mut self, ends: &[(StreamSetId, i64)]) -> Vec<Key> {
+        let furthest = ends.iter().map(|(_, end)| *end).fold(self.alarms.rung, i64::max);
+        let mut times: Map<Option<StreamSetId>, Range<i64>> = Map::default();
+        times.insert(None, self.alarms.rung..furthest);
+        self.alarms.rung = furthest;
+        for (set, end) in ends.iter().copied() {
+            let rung = self.alarms.rung_of(set);
+            times.insert(Some(set), rung..end);
+            self.alarms.rung_by_set.insert(set, rung.max(end));
+        }
+        let mut keys = Vec::new();
+        for range in union(times.values().cloned().collect()) {
+            for note in self.segments.iter().flat_map(|segment| segment.alarms(range.clone())) {
+                let (key, set) = read_alarm(note);
+                if times.get(&set).is_some_and(|own| own.contains(&record::until(note))) {
+                    keys.push(key);
+                }
+            }
+        }
+        keys
     }
 
-    /// The first open deadline of each loaded key.
-    fn first_deadlines(&self, engine: &Engine) -> Map<Key, i64> {
-        let mut first: Map<Key, i64> = Map::default();
-        let mut open = |key: Key, due: i64| _ = first.entry(key).and_modify(|own| *own = due.min(*own)).or_insert(due);
-        for (_, timer) in engine.state.timers.iter() {
+    /// The first open deadline of each loaded key and stream set.
+    fn first_deadlines(&self, engine: &Engine) -> Map<(Key, StreamSetId), i64> {
+        let mut first: Map<(Key, StreamSetId), i64> = Map::default();
+        let mut open = |key: Key, set: StreamSetId, due: i64| {
+            first.entry((key, set)).and_modify(|own| *own = due.min(*own)).or_insert(due);
+        };
+        for (set, timer) in engine.state.timers.iter() {
             if let Task::Next(watch) | Task::Absence(watch) = timer.task() {
                 self.timed_keys(&(
                     &engine.state.tuples[engine.deadlines.watches.left_tuple(watch)],
                     &engine.state.values,
                 ))
-                .for_each(|key| open(key, timer.due));
+                .for_each(|key| open(key, set, timer.due));
             }
         }
-        engine.totals.open_keys().for_each(|(time, key)| open(Some(total_key(key)), time));
-        first.retain(|key, _| self.is_loaded(*key));
+        engine.totals.open_keys().for_each(|(time, set, key)| open(Some(total_key(key)), set, time));
+        first.retain(|(key, _), _| self.is_loaded(*key));
         first
     }
 
-    /// Adds the records by which later batches go on with the deadlines. Gives the time of the first alarm that has yet
-    /// to ring.
-    pub(super) fn flush_alarms(&mut self, engine: &Engine, builder: &mut Builder) -> Option<i64> {
-        let first = self.first_deadlines(engine);
-        for (key, due) in &first {
-            let (index_keys, record) = alarm(*due, *key);
+    /// Adds the records by which later batches go on with the deadlines. Gives, for each stream set that may have a
+    /// deadline, a time before which none is due. An alarm of another stream set can make that time too early.
+    pub(super) fn flush_alarms(&mut self, engine: &Engine, builder: &mut Builder) -> Map<StreamSetId, i64> {
+        let mut next: Map<StreamSetId, i64> = Map::default();
+        for set in self.plan.timed_sets.iter().copied() {
+            let from = self.alarms.rung_of(set).min(self.alarms.rung);
+            if let Some(time) = self.segments.iter().filter_map(|segment| segment.first_alarm(from)).min() {
+                next.insert(set, time);
+            }
+        }
+        for ((key, set), due) in self.first_deadlines(engine) {
+            let (index_keys, record) = alarm(due, key, Some(set));
             builder.add(index_keys, &record);
+            next.entry(set).and_modify(|own| *own = due.min(*own)).or_insert(due);
+            let rung = self.alarms.rung_of(set).min(due);
+            self.alarms.rung_by_set.insert(set, rung);
         }
         if let Some((mark, _)) = self.alarms.tentative.filter(|_| !self.alarms.loaded.is_empty()) {
             let needed = self.alarms.loaded.iter().filter(|(_, is_needed)| **is_needed);
@@ -223,9 +290,6 @@ impl Shard {
         {
             builder.add([DOUBTS], &record);
         }
-        let stored = self.segments.iter().filter_map(|segment| segment.first_alarm(self.alarms.rung));
-        let next = stored.chain(first.values().copied()).min();
-        self.alarms.rung = self.alarms.rung.min(next.unwrap_or(i64::MAX));
         next
     }
 }
@@ -251,7 +315,7 @@ impl Engine {
         let mut shard = take_shard(&mut self.state.partition);
         let open = shard.first_deadlines(self);
         shard.alarms.loaded.values_mut().for_each(|is_needed| *is_needed = false);
-        shard.alarms.load(open.into_keys());
+        shard.alarms.load(open.into_keys().map(|(key, _)| key));
         shard.alarms.done = done;
         self.state.partition = Some(shard);
     }

@@ -20,7 +20,7 @@ use crate::join::plan::stream_sets::StreamSetId;
 use crate::join::state::admission::differ;
 use crate::join::state::found::Reason;
 use crate::join::state::{Arrived, Settings, State};
-use crate::join::time::watermarks::{Progress, Watermarks};
+use crate::join::time::watermarks::{Progress, SetTime, Watermarks};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
@@ -56,6 +56,11 @@ pub struct Batch {
     pub fired: Option<Fired>,
     /// What is due before this time fires after the documents. A table's default includes its largest timestamp.
     pub advance: Option<i64>,
+    /// Whether the stream advances each stream set by itself; see [`Settings::has_clock`].
+    pub has_clock: bool,
+    /// Advances of single stream sets, after the documents: the stream set, its largest timestamp, and the time. A
+    /// document that moves that timestamp cancels the advance.
+    pub advances: Vec<(StreamSetId, i64, i64)>,
     /// The sorted void marks of a stream's batch before, or of a first pass over the same table.
     pub void: Vec<u64>,
 }
@@ -84,6 +89,9 @@ pub struct Chunk {
     pub repeated: Traced,
 }
 
+/// A stream set, its largest timestamp, and a time before which none of its deadlines is due.
+pub type SetTimes = (StreamSetId, Option<i64>, Option<i64>);
+
 /// What is left of a batch. Each document counts in one bucket only.
 #[derive(Debug, Default)]
 pub struct Summary {
@@ -97,6 +105,8 @@ pub struct Summary {
     pub fired: Option<Fired>,
     /// No deadline of a stream is due before this time; `None` if there is none.
     pub next_deadline: Option<i64>,
+    /// Where stream sets have their own clocks: each with its largest timestamp, and its own `next_deadline`.
+    pub stream_sets: Option<Vec<SetTimes>>,
     /// The open deadlines of a table.
     pub open_deadlines: u64,
     /// Documents, late ones and duplicates included.
@@ -116,14 +126,16 @@ pub struct Summary {
 }
 
 /// What a bucket does next.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 enum Step {
     /// Joins the pending documents.
     Documents,
-    /// Loads the keys that are due before a time.
-    Ring(i64),
+    /// Loads the keys that are due, for each of some stream sets, before a time.
+    Ring(Vec<(StreamSetId, i64)>),
     /// Fires what is due.
     Pass(Reach<'static>),
+    /// Fires what is due for one stream set before a time.
+    Advance(StreamSetId, i64),
     /// Gives the watermarks the targets at which the batch ends.
     Aim,
     /// Moves the watermarks of a table to their targets, and lets go what has expired.
@@ -173,13 +185,18 @@ impl Bucket {
     /// If they are not parcels.
     pub fn new(plan: Arc<Plan>, settings: Settings, batch: Batch, parcels: Bytes) -> Read<Bucket> {
         let Batch { number, buckets, arrival, output_bytes, watermarks, progress, segments, .. } = batch;
-        let Batch { refuses_undated, fired, advance, void, .. } = batch;
+        let Batch { refuses_undated, fired, advance, has_clock, mut advances, void, .. } = batch;
         let (mut engine, is_table) = (Engine::new(settings), segments.is_none());
         engine.state.partition =
             Some(Box::new(Shard::new(plan.clone(), &engine.state.settings, number, buckets, segments)));
         (engine.state.serial, engine.state.watermarks) = (FIRST_NEW, watermarks);
         engine.state.watermarks.correct(arrival, engine.state.settings.ahead_us);
         engine.state.watermarks.report(progress);
+        // An open deadline would have to hold the watermark of the stream sets that get its results, and the buckets
+        // cannot agree on that. So such joins need one time for all stream sets.
+        let awaits_deadlines = |set: &SetTime| set.upstream.iter().any(|id| plan.timed_sets.contains(id));
+        let shares_time = is_table || engine.state.watermarks.sets().iter().any(awaits_deadlines);
+        engine.state.settings.has_clock = has_clock && !shares_time;
         let bytes = (*parcels).as_ref();
         let (mut reader, mut pending, mut clocks) = (Reader::new(bytes), Vec::new(), Vec::new());
         while !reader.is_empty() {
@@ -192,6 +209,8 @@ impl Bucket {
             }
         }
         let (after, others) = moved(&engine.state.watermarks, clocks, is_table);
+        let others = others.filter(|_| !engine.state.settings.has_clock);
+        advances.retain(|(set, clock, _)| !shares_time && after.set(*set).and_then(SetTime::clock) == Some(*clock));
         pending.sort_unstable();
         for run in pending.chunk_by_mut(|a, b| a.0 == b.0) {
             run.sort_by_cached_key(|(_, offset)| Entry::read(&mut Reader::new(&bytes[*offset..])).ok());
@@ -220,6 +239,7 @@ impl Bucket {
         };
         if let Some(clock) = bucket.summary.clock.filter(|_| bucket.plan.population().has_deadlines()) {
             bucket.plan_time(fired.as_ref(), others, advance.or(is_table.then_some(clock + 1)));
+            bucket.plan_advances(&advances);
         }
         Ok(bucket)
     }
@@ -243,7 +263,8 @@ impl Bucket {
         }
         let (epoch, rung) = fired.map_or((0, i64::MIN), |fired| (fired.epoch, fired.rung));
         if !self.is_table {
-            let until = |set| FiredUntil { done: self.after.of(set).max(done[&set]), certain: done[&set] };
+            let until =
+                |set| FiredUntil { done: self.after.of(set).max(done[&set]), certain: done[&set], rung: i64::MIN };
             let sets = before.sets().iter().map(|set| (set.id, until(set.id))).collect();
             let mark = xxh3_64(&self.arrival.to_le_bytes());
             self.summary.fired = Some(Fired { sets, single: None, others, rung: i64::MIN, mark, epoch });
@@ -251,6 +272,8 @@ impl Bucket {
         let shard = self.shard();
         (shard.alarms.done, shard.alarms.rung, shard.floors) =
             (from.clone(), rung, Floors::new(epoch, plan.population()));
+        shard.alarms.rung_by_set =
+            fired.iter().flat_map(|fired| &fired.sets).map(|(set, own)| (*set, own.rung)).collect();
         self.engine.load_doubts();
         // The batch before has left deadlines if it had a void mark, or a larger lateness.
         if again.is_some() || from != done {
@@ -260,13 +283,24 @@ impl Bucket {
             let keys = again.map(|again| self.shard().loaded_by(again.mark)).unwrap_or_default();
             self.engine.load_keys(plan.population_of(self.is_serial), keys);
             let others = again.and_then(|again| again.others);
-            let end = done.values().copied().chain(others).fold(i64::MIN, i64::max).saturating_add(1);
-            self.steps = [Step::Ring(end), Step::Pass(Reach::Targets { others }), Step::Resume, Step::Documents].into();
+            let ring = ring_for_targets(&self.after, |set| done[&set], others);
+            self.steps = [ring, Step::Pass(Reach::Targets { others }), Step::Resume, Step::Documents].into();
         }
         self.steps.extend((!self.is_table).then_some(Step::Tentative));
-        self.steps.extend(others.map(|watermark| Step::Ring(watermark.saturating_add(1))));
-        self.steps.extend([Step::Aim, Step::Pass(Reach::Targets { others })]);
-        self.steps.extend(advance.into_iter().flat_map(|time| [Step::Ring(time), Step::Pass(Reach::advance(time))]));
+        let ring = ring_for_targets(&self.after, |set| self.after.of(set), others);
+        self.steps.extend([ring, Step::Aim, Step::Pass(Reach::Targets { others })]);
+        if let Some(time) = advance {
+            let ends = self.after.sets().iter().map(|set| (set.id, time.min(self.after.held_at(set)))).collect();
+            self.steps.extend([Step::Ring(ends), Step::Pass(Reach::advance(time))]);
+        }
+    }
+
+    /// Adds the steps for [`Batch::advances`].
+    fn plan_advances(&mut self, advances: &[(StreamSetId, i64, i64)]) {
+        let held_at = |id: StreamSetId| self.after.set(id).map_or(i64::MIN, |set| self.after.held_at(set));
+        let ends = advances.iter().copied().map(|(set, _, time)| (set, time.min(held_at(set)))).collect();
+        self.steps.push_back(Step::Ring(ends));
+        self.steps.extend(advances.iter().copied().map(|(set, _, time)| Step::Advance(set, time)));
     }
 
     /// How far each stream set of a stream fires in this batch.
@@ -286,11 +320,16 @@ impl Bucket {
             let Some(step) = self.steps.pop_front() else { break };
             match step {
                 Step::Documents => bytes += self.next_document(&mut chunk)?,
-                Step::Ring(end) => {
-                    let keys = self.shard().ring(end);
+                Step::Ring(ends) => {
+                    let keys = self.shard().ring(&ends);
                     self.engine.load_keys(population, keys);
                 }
-                Step::Pass(reach) => bytes += self.pass(reach, &mut chunk),
+                Step::Pass(reach) => bytes += self.pass(reach, Step::Pass(reach), &mut chunk),
+                Step::Advance(set, time) => {
+                    let only = [set];
+                    let reach = Reach::Advance { time, held: &[], only: Some(&only[..]) };
+                    bytes += self.pass(reach, Step::Advance(set, time), &mut chunk);
+                }
                 Step::Aim => self.engine.state.watermarks.aim_at(|set| self.after.of(set)),
                 Step::Expire => self.engine.move_watermarks(population),
                 Step::Resume => {
@@ -337,11 +376,11 @@ impl Bucket {
     }
 
     /// Adds some of what is due to a chunk, and repeats the step if there may be more. Gives the size of what it adds.
-    fn pass(&mut self, reach: Reach<'static>, chunk: &mut Chunk) -> usize {
+    fn pass(&mut self, reach: Reach<'_>, step: Step, chunk: &mut Chunk) -> usize {
         if self.engine.next_timer(reach).is_none() {
             return 0;
         }
-        self.steps.push_front(Step::Pass(reach));
+        self.steps.push_front(step);
         let (plan, number) = (self.plan.clone(), chunk.ids.len() as u32);
         let passing = Passing { reach, number, now: self.arrival, limit: PASSED, wanted: self.wanted };
         self.shard().alarms.is_passing = true;
@@ -458,17 +497,24 @@ impl Bucket {
         let Bucket { mut engine, mut summary, after, is_table, is_serial, .. } = self;
         done.iter().for_each(|(set, watermark)| engine.watching().end_watches(*set, *watermark));
         let mut shard = take_shard(&mut engine.state.partition);
+        let mut next: Map<StreamSetId, i64> = Map::default();
         if is_table {
             summary.open_deadlines = engine.state.timers.count() as u64;
         } else if summary.clock.is_some() {
             let mut builder = Builder::default();
             if let Some(fired) = &mut summary.fired {
-                summary.next_deadline = shard.flush_alarms(&engine, &mut builder);
+                next = shard.flush_alarms(&engine, &mut builder);
                 shard.flush_floors(&engine, done.into_iter(), &mut builder);
                 fired.rung = shard.alarms.rung;
+                fired.sets.iter_mut().for_each(|(set, until)| until.rung = shard.alarms.rung_of(*set));
             }
             shard.flush(&engine.state, &Retention::new(&after, summary.fired.as_ref()), &mut builder);
             summary.segment = builder.finish();
+        }
+        summary.next_deadline = next.values().copied().min();
+        if engine.state.settings.has_clock {
+            let times = after.sets().iter().map(|set| (set.id, set.clock(), next.get(&set.id).copied()));
+            summary.stream_sets = Some(times.collect());
         }
         summary.loaded = shard.loaded.len() as u64;
         if !is_serial {
@@ -495,6 +541,15 @@ fn moved(before: &Watermarks, mut clocks: Vec<(i64, Option<&str>)>, is_table: bo
     after.commit(|_, _| None);
     let others = after.passed_everywhere(latest, moved);
     (after, Some(others))
+}
+
+/// The step that loads what [`Reach::Targets`] can fire, given the `target` of each stream set.
+fn ring_for_targets(watermarks: &Watermarks, target: impl Fn(StreamSetId) -> i64, others: Option<i64>) -> Step {
+    let end = |set: &SetTime| {
+        let shared = others.map_or(i64::MIN, |watermark| watermark.min(watermarks.held_at(set)));
+        target(set.id).max(shared).saturating_add(1)
+    };
+    Step::Ring(watermarks.sets().iter().map(|set| (set.id, end(set))).collect())
 }
 
 /// About what the notifications, results and failures of an outcome take.

@@ -13,6 +13,7 @@ use crate::join::plan::names::Names;
 use crate::join::plan::parts::{EdgeId, QueryId};
 use crate::join::plan::population::Population;
 use crate::join::plan::query::Subscription;
+use crate::join::plan::stream_sets::StreamSetId;
 use crate::join::time::watermarks::Watermarks;
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -152,6 +153,8 @@ pub struct Plan {
     pub(super) version: u64,
     pub(super) names: PartNames,
     pub(super) components: Components,
+    /// The stream sets of the queries that have deadlines.
+    pub(super) timed_sets: Set<StreamSetId>,
     population: Arc<Population>,
     groups: [Group; 2],
     populations: [OnceLock<Population>; 2],
@@ -229,6 +232,8 @@ impl Plan {
             group.add(&population, subscription, since, &keys);
             entries.insert(identity, Entry { since, is_serial, key, meaning });
         }
+        let queries = population.queries().iter().map(|(_, query)| query);
+        let timed_sets = queries.filter(|query| query.key.needs_time()).map(|query| query.stream_set).collect();
         Ok(Plan {
             saved: encode(version, &entries),
             serial,
@@ -236,6 +241,7 @@ impl Plan {
             version,
             names: PartNames::new(population.parts(), &mut names),
             components: Components::new(&population),
+            timed_sets,
             population: population.clone(),
             groups,
             populations: Default::default(),

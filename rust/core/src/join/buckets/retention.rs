@@ -1,7 +1,7 @@
 //! Which records of a bucket are still needed after a batch.
 
 use super::Map;
-use super::alarms::{Fired, loaded_key};
+use super::alarms::{Fired, loaded_key, read_alarm};
 use super::plan::Plan;
 use super::record::{self, Kind};
 use crate::join::plan::flows::last_stream;
@@ -27,6 +27,8 @@ pub struct Retention {
     /// For the documents of the streams that no join reads.
     unread: i64,
     fired: Option<(i64, u64)>,
+    /// For each stream set, the time before which its alarms have rung.
+    rung: Map<StreamSetId, i64>,
 }
 
 impl Retention {
@@ -43,13 +45,15 @@ impl Retention {
             // A stream set that has had no document has no record.
             lowest = lowest.into_iter().chain(set.clock().map(|_| from)).min();
         }
+        let rung_of = |set: StreamSetId| fired.and_then(|fired| fired.of(set)).map_or(i64::MIN, |own| own.rung);
+        let rung = watermarks.sets().iter().map(|set| (set.id, rung_of(set.id))).collect();
         let unread = watermarks.clock().map_or(i64::MIN, |clock| watermarks.behind(clock));
         let (highest, fired) = (watermarks.highest(), fired.map(|fired| (fired.rung, fired.mark)));
         let starts: Map<u64, i64> =
             watermarks.clocks().map(|(stream, clock)| (stream_id(Some(stream)), watermarks.behind(clock))).collect();
         let lowest = lowest.unwrap_or(unread).min(unread);
         let needed_from = starts.values().copied().fold(lowest, i64::min);
-        Retention { needed_from, lowest, highest, by_set, by_stream, starts, unread, fired }
+        Retention { needed_from, lowest, highest, by_set, by_stream, starts, unread, fired, rung }
     }
 
     fn of_stream(&self, stream: Option<&str>) -> Option<i64> {
@@ -75,7 +79,11 @@ impl Retention {
                 source.map_or(self.lowest, |source| self.of_tuples(last_stream(plan.population(), source)))
             }
             Some(Kind::Seen) => record::seen_stream(record).map_or(self.lowest, |stream| self.of_seen(stream)),
-            Some(Kind::Alarm) => self.fired.map_or(self.lowest, |(rung, _)| rung),
+            Some(Kind::Alarm) => match (self.fired, read_alarm(record).1) {
+                (None, _) => self.lowest,
+                (Some((rung, _)), None) => rung,
+                (Some(_), Some(set)) => self.rung.get(&set).copied().unwrap_or(i64::MAX),
+            },
             // Only the next batch reads it.
             Some(Kind::Loaded) if self.fired.is_some_and(|(_, mark)| keys.contains(&loaded_key(mark))) => i64::MIN,
             Some(Kind::Loaded) => i64::MAX,

@@ -83,7 +83,7 @@ pub fn carry(
                 builder.add(keys, record);
                 // The keys of a chain differ here, so all of them get an alarm that cannot be too late.
                 for key in serial.timed_keys(&(&tuple, &state.values)) {
-                    let (index_keys, record) = alarm(tuple.time.max(watermark), key);
+                    let (index_keys, record) = alarm(tuple.time.max(watermark), key, None);
                     builder.add(index_keys, &record);
                 }
                 // A bucket with a tuple of a document must never admit a duplicate of that document.

@@ -93,10 +93,10 @@ impl Ledger {
         ]
     }
 
-    /// The timestamps that wait for time to pass, each with the values of its keys as one whole value.
-    pub fn open_keys(&self) -> impl Iterator<Item = (i64, &str)> {
+    /// The timestamps that wait for time to pass, each with its stream set and its keys as one whole value.
+    pub fn open_keys(&self) -> impl Iterator<Item = (i64, StreamSetId, &str)> {
         let open = self.moments.iter().filter(|(_, moment)| moment.is_open());
-        open.map(|((id, time), _)| (*time, &*self.entries[*id].key))
+        open.map(|((id, time), _)| (*time, self.entries[*id].stream_set, &*self.entries[*id].key))
     }
 
     pub(super) fn grouping(&self, id: SeriesId) -> &Arc<Grouping> {
