@@ -94,7 +94,11 @@ def report_each_witness_of_a_pause(patch):
 
 @pytest.mark.parametrize(
     ("fault", "switch"),
-    [(ignore_progress, "backlogs"), (share_one_watermark, "slow_clock"), (report_each_witness_of_a_pause, "busy_key")],
+    [
+        (ignore_progress, "backlogs"),
+        (share_one_watermark, "slow_clock"),
+        (report_each_witness_of_a_pause, "tied_pauses"),
+    ],
 )
 def test_a_fault_of_time_is_found(fault, switch, monkeypatch):
     def play():
