@@ -373,6 +373,15 @@ def test_with_a_clock_another_stream_neither_fires_nor_delays_a_deadline(tmp_pat
     assert sorted(row[0] for row in found.elements()) == [f"order0-{n}" for n in range(5, 9)]
 
 
+def test_a_quiet_stream_set_needs_no_tick_for_the_deadlines_of_another(tmp_path):
+    (both := Both(tmp_path, UNSHIPPED, of_stream(UNSHIPPED, "T"))).use_clock()
+    own = both.oracle.broker.joins.stream_sets_reading(["S"])[0]
+    both.publish(documents("ship", [0], 0))
+    for second in range(0, 20, 2):
+        both.publish(documents("order", [second], second, stream="T"))
+        assert both.cluster.times[own] == (at(0), None)
+
+
 def test_stream_sets_share_their_time_if_the_deadlines_of_one_feed_another(tmp_path):
     both = Both(
         tmp_path, f"{UNSHIPPED} PUBLISH overdue", "overdue/result->r[.//id->a] FOLLOWED BY{a = b, 1 h} T/ship[id->b]"

@@ -101,13 +101,13 @@ def test_progress_passes_a_ring_and_stops_with_a_site_far_away(cluster, tmp_path
             until(lambda: is_past(published_us, 3), "b, c and d are past the documents")
             assert None in {each.read_up_to_us for each in after(0)}, "the link is not read"
         monkeypatch.setattr(progress_reports, "SILENT_S", 3.0)
-        until(lambda: (None, None, False) in after(1000), "the hold of d has ended")
-        assert f"{sites.prefix}d has made no progress for 0:00:01" in caplog.text
+        ended = f"{sites.prefix}d has made no progress for 0:00:01"
+        until(lambda: (None, None, False) in after(1000) and ended in caplog.text, "the hold of d has ended")
         stopped_us = time.time_ns() // 1000
         until(lambda: is_past(stopped_us, 2), "b and c go on")
         with sites.running("d"):
-            until(lambda: is_past(stopped_us, 3), "d is back")
-        assert f"{sites.prefix}d makes progress again" in caplog.text
+            back = f"{sites.prefix}d makes progress again"
+            until(lambda: is_past(stopped_us, 3) and back in caplog.text, "d is back")
 
 
 def test_a_backlog_holds_at_its_next_records(cluster, tmp_path):

@@ -364,12 +364,12 @@ def test_an_endpoint_that_was_changed(opened: Open, monkeypatch: pytest.MonkeyPa
 def test_what_was_promised_is_delivered(opened: Open, monkeypatch: pytest.MonkeyPatch) -> None:
     """Also when the subscription goes before its notifications are written; the same id in two streams is two names."""
     monkeypatch.setattr("sardonyx.store.notifications.MANY", 1)
+    stop_jobs(monkeypatch, "writing queued notifications", "matching delayed subscriptions")
 
     async def run() -> None:
         async with opened() as service, receiving() as receiver:
             await endpoints.put(service, "e", receiver.url)
             wishes = Delivery(endpoint="e")
-            monkeypatch.setattr(service._maintenance, "write_batches", None)
             for name in ("many-1", "many-2"):
                 await asyncio.to_thread(service.register, Subscription(name, "/a"), wishes)
             await asyncio.to_thread(service.register, Subscription("late", "/a"), wishes, timedelta(microseconds=1))
@@ -377,6 +377,7 @@ def test_what_was_promised_is_delivered(opened: Open, monkeypatch: pytest.Monkey
                 assert len((await service.publish(Document("1", "<a/>", stream))).subscriptions) == 2
             await asyncio.to_thread(service.store.unregister, ["many-1", "many-2", "late"])
             await service.match_waiting()
+            await service.write_batches()
             await soon(lambda: len(receiver.taken) == 6)
             assert len({each["notification_id"] for each in receiver.taken}) == 6
 

@@ -18,7 +18,7 @@
 use super::keys::total_key;
 use super::partition::{shard_of, take_shard};
 use super::record::{self, Kind};
-use super::segment::Builder;
+use super::segment::{Builder, Segment};
 use super::shard::{Shard, TIMED, index_key};
 use super::{Map, Set};
 use crate::index::bytes::{Reader, Writer};
@@ -257,12 +257,20 @@ impl Shard {
     }
 
     /// Adds the records by which later batches go on with the deadlines. Gives, for each stream set that may have a
-    /// deadline, a time before which none is due. An alarm of another stream set can make that time too early.
+    /// deadline, a time before which none is due.
     pub(super) fn flush_alarms(&mut self, engine: &Engine, builder: &mut Builder) -> Map<StreamSetId, i64> {
         let mut next: Map<StreamSetId, i64> = Map::default();
         for set in self.plan.timed_sets.iter().copied() {
-            let from = self.alarms.rung_of(set).min(self.alarms.rung);
-            if let Some(time) = self.segments.iter().filter_map(|segment| segment.first_alarm(from)).min() {
+            let (own, unnamed) = (self.alarms.rung_of(set), self.alarms.rung);
+            let first = |segment: &Segment| match self.plan.timed_sets.len() {
+                1 => segment.first_alarm(own.min(unnamed)),
+                _ => segment
+                    .first_alarm_of(Some(set), own)
+                    .into_iter()
+                    .chain(segment.first_alarm_of(None, unnamed))
+                    .min(),
+            };
+            if let Some(time) = self.segments.iter().filter_map(first).min() {
                 next.insert(set, time);
             }
         }

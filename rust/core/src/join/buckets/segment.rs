@@ -4,12 +4,14 @@
 //! and record offset, for each *slot* (a range of keys) its first pair, the number of pairs, a filter word for each
 //! slot, and the [`FOOTER`].
 
-use super::Set;
+use super::alarms::read_alarm;
 use super::record::{self, Kind, word};
+use super::{Map, Set};
 use crate::index::bytes::{Malformed, Read, Writer};
+use crate::join::plan::stream_sets::StreamSetId;
 use smallvec::SmallVec;
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use xxhash_rust::xxh3::xxh3_128;
 
 const MAGIC: &[u8; 8] = b"SDXSEGM2";
@@ -44,7 +46,12 @@ pub struct Segment {
     /// The last watermark at which any record is needed.
     pub until: i64,
     pub(super) latest_seen: i64,
+    /// Read when first needed, and shared by all copies.
+    alarm_times: Arc<OnceLock<AlarmTimes>>,
 }
+
+/// The sorted times of the alarms, by the stream set that they name.
+type AlarmTimes = Map<Option<StreamSetId>, Vec<i64>>;
 
 impl std::fmt::Debug for Segment {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -68,7 +75,17 @@ impl Segment {
         let pairs_at = end.checked_sub(16 * (pairs + slots) + 8).ok_or(FOREIGN)?;
         let (starts_at, filter_at) = (pairs_at + 16 * pairs, end - 8 * slots);
         let (until, latest_seen) = (until.cast_signed(), latest_seen.cast_signed());
-        Ok(Segment { bytes, slots, pairs_at, starts_at, filter_at, tuples, until, latest_seen })
+        Ok(Segment {
+            bytes,
+            slots,
+            pairs_at,
+            starts_at,
+            filter_at,
+            tuples,
+            until,
+            latest_seen,
+            alarm_times: Arc::default(),
+        })
     }
 
     /// XXH3-128 of all bytes.
@@ -110,6 +127,20 @@ impl Segment {
     pub(super) fn first_alarm(&self, from: i64) -> Option<i64> {
         let some = record::until(self.alarms(from..i64::MAX).next()?);
         self.alarms(from..some).map(record::until).chain([some]).min()
+    }
+
+    /// The same among the alarms that name a stream set, or that name none.
+    pub(super) fn first_alarm_of(&self, set: Option<StreamSetId>, from: i64) -> Option<i64> {
+        let by_set = self.alarm_times.get_or_init(|| {
+            let mut by_set = AlarmTimes::default();
+            for alarm in self.alarms(i64::MIN..i64::MAX) {
+                by_set.entry(read_alarm(alarm).1).or_default().push(record::until(alarm));
+            }
+            by_set.values_mut().for_each(|times| times.sort_unstable());
+            by_set
+        });
+        let times = by_set.get(&set)?;
+        times.get(times.partition_point(|time| *time < from)).copied()
     }
 
     /// The offset of each record, once for each of its keys.

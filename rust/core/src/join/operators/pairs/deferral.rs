@@ -8,21 +8,32 @@ use crate::join::plan::population::Population;
 use crate::join::state::State;
 use crate::join::state::deferred::keys_of;
 use crate::join::state::tuple::Tuple;
-use crate::join::state::values::{TupleId, ValueId};
+use crate::join::state::values::{Posting, TupleId, ValueId};
 use smallvec::SmallVec;
 
 /// Deferring pays off for a tuple that has so many pairs.
 const BUSY: usize = 8;
-/// The most that counting the pairs of a tuple may cost.
+/// The most that counting pairs may cost for one document.
 const SAMPLE_COST: u64 = 4_000_000;
+/// For one document, so many postings are read to see which operands have its values.
+const MOST_POSTINGS: usize = 4_000_000;
 
 impl State {
+    /// The postings of a value, unless they are counted by operand.
+    fn uncounted_postings(&self, value: ValueId) -> &[Posting] {
+        if self.frequent.get(&value).is_some_and(|own| own.groups.is_some()) {
+            &[]
+        } else {
+            self.values.postings(value)
+        }
+    }
+
     /// The operands as which kept tuples have a value, each with a timestamp that none of these tuples exceeds.
     fn operands_with(&self, value: ValueId) -> impl Iterator<Item = (OperandId, i64)> {
         let counted = self.frequent.get(&value).and_then(|own| Some((own.groups.as_ref()?, own.latest)));
         let groups =
             counted.into_iter().flat_map(|(groups, latest)| groups.iter().map(move |own| (own.operand, latest)));
-        let postings = if counted.is_some() { &[] } else { self.values.postings(value) };
+        let postings = self.uncounted_postings(value);
         groups.chain(postings.iter().map(|posting| (posting.operand, self.heads[posting.tuple as usize].time)))
     }
 
@@ -44,15 +55,21 @@ impl Pairing<'_> {
         let may_wait =
             |source| may_defer && population.parts().sources.get(source).is_some_and(|own| own.feeds.may_wait());
         let (mut wanted, mut refused) = (SmallVec::<[SourceId; 2]>::new(), SmallVec::<[SourceId; 2]>::new());
+        let (mut samples, mut postings) = (None, 0);
         for tuple in run.waiting.iter().filter(|tuple| may_wait(tuple.source)) {
+            postings +=
+                keys_of(population, tuple).map(|value| self.state.uncounted_postings(value).len()).sum::<usize>();
             let mut continued = self.state.deferred.continued_by(population, tuple).peekable();
             let continues = continued.peek().is_some();
-            if continued.any(|(_, is_end)| is_end) || self.state.may_be_continued(population, tuple) {
+            if postings > MOST_POSTINGS
+                || continued.any(|(_, is_end)| is_end)
+                || self.state.may_be_continued(population, tuple)
+            {
                 refused.push(tuple.source);
                 continue;
             }
             drop(continued);
-            if continues || (self.is_busy(population, tuple) && self.has_many_pairs(population, tuple)) {
+            if continues || (self.is_busy(population, tuple) && self.has_many_pairs(population, tuple, &mut samples)) {
                 wanted.push(tuple.source);
             }
         }
@@ -70,14 +87,14 @@ impl Pairing<'_> {
 
     /// Whether a tuple of a busy key is taken to have many pairs. A sample with n pairs vouches for the next n such tuples of
     /// its source. So sampling costs little for each tuple, and the deferred tuples are never more than the pairs saved.
-    fn has_many_pairs(&mut self, population: &Population, tuple: &Tuple) -> bool {
+    fn has_many_pairs(&mut self, population: &Population, tuple: &Tuple, budget: &mut Option<Budget>) -> bool {
         if let Some(credit) = self.credits.get_mut(&tuple.source).filter(|credit| **credit > 0) {
             *credit -= 1;
             return true;
         }
         let limits = Limits { cost: SAMPLE_COST, output: 0, state: 0, room: 0 };
-        let mut budget = Budget::new(population, limits, Vec::new());
-        let mut sample = Joining::new(population, &mut budget, Joined::default());
+        let budget = budget.get_or_insert_with(|| Budget::new(population, limits, Vec::new()));
+        let mut sample = Joining::new(population, budget, Joined::default());
         sample.is_sample = true;
         self.pair_for_chains(&mut sample, tuple);
         let pairs = sample.joined.count;
