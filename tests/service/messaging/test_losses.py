@@ -147,6 +147,7 @@ def test_packets_that_come_on_the_next_connection_are_no_loss(tmp_path, monkeypa
         ([[1, 2], [5]], True, 2),
         ([[-2, -6, 9]], True, 0),
         ([[500], [20]], True, 0),
+        ([[*range(1, 106), 107, 108, 106, 109]], False, 0),  # as a busy Artemis sends them
     ],
 )
 def test_only_ids_that_stay_missing_are_lost(connections, is_mosquitto, lost):

@@ -78,9 +78,7 @@ def delete_old(
     stream: str | None = _next_stream(store, None)
     while stream is not None:
         days = keep_days.get(stream, _KEPT_DAYS.get(stream.removeprefix(prefix_in(stream))))
-        while days is not None and (
-            numbers := _old_documents(store, stream, now, days, batches.rows, up_to, is_start)
-        ):
+        while days is not None and (numbers := _old_documents(store, stream, now, days, batches.rows, up_to, is_start)):
             _delete_documents(batches, numbers)
             batches.keep_pace()
         stream = _next_stream(store, stream)

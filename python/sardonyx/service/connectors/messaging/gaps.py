@@ -16,6 +16,8 @@ __all__ = ["Gaps"]
 _IDS = 2**16 - 1
 _RUN = 100
 """So many consecutive ids show that a broker counts. A shorter backlog is not expected to have filled a queue."""
+_OVERTAKING = 32
+"""So many messages may overtake another. Artemis numbers them in order, but under load does not always send them so."""
 
 
 class Gaps:
@@ -54,6 +56,10 @@ class Gaps:
         if packet_id in self.missing and (is_repeat or not self._has_new):
             self.missing.remove(packet_id)
             self._retried.clear()
+            return
+        is_just_skipped = packet_id in self.missing and packet_id not in self._retried
+        if is_just_skipped and not self.is_mosquitto and (self._newest - packet_id) % _IDS <= _OVERTAKING:
+            self.missing.remove(packet_id)
             return
         count = (packet_id - self._newest - 1) % _IDS if self._newest else 0
         is_behind = count > _IDS // 2
