@@ -330,6 +330,7 @@ def test_the_released_join_stream_keeps_its_columns_and_warns_of_a_tie(spark, tm
     with JoinStream(tmp_path / "g", tmp_path / "state").joined(dated, 0) as batch:
         assert "uncertainty" not in batch.results.columns
     assert "timestamps have decided: 1" in caplog.text
+    assert caplog.text.count("JoinStream does not wait for a backlog") == 1
 
 
 def test_a_running_pipeline_keeps_its_columns_and_warns_until_uncertainty_is_asked_for(spark, tmp_path, caplog):

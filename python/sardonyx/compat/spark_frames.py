@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
+import logging
 import warnings
 from collections.abc import Callable, Iterator
 from dataclasses import asdict, dataclass, replace
@@ -226,7 +227,7 @@ class JoinStream:
         self._output_bytes, self._guard = output_bytes, Checkpoint(checkpoint, joins=True, allow_state_loss=True)
         self._directory, self._checkpoint, self._limits = directory, self._guard.folder, given_limits(limits)
         self._joins = joining.BatchJoins(directory, self._checkpoint, given_joins(joins), self._limits)
-        self._warnings = WarningLog()
+        self._warnings, self._has_warned = WarningLog(), False
 
     oldest_batch = property(lambda self: join_state.oldest_batch(self._checkpoint))
     started = property(lambda self: self.oldest_batch is not None)
@@ -236,6 +237,12 @@ class JoinStream:
         """Match and join a batch; a replay gives the same results."""
         self._guard.enter(batch.sparkSession, batch_id)
         generation = pin(self._directory, self._checkpoint, batch_id)
+        if generation.joins and not self._has_warned:
+            self._has_warned = True
+            logging.getLogger("sardonyx").warning(
+                "JoinStream does not wait for a backlog, so catching up can make documents late and report false "
+                "absences. Use match_each_batch with attach, or set lateness to the longest backlog"
+            )
         index, chosen = _shipped(generation, self._limits, transient=True), selected(batch).persist()
         try:
             joined, stats = self._joins.joined(chosen, batch_id, index, _INPUTS), self._joins.stats
