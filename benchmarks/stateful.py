@@ -96,8 +96,8 @@ def edit(operator: Operator, count: int, rounds: int) -> Iterator[Figure]:
     def each(broker: Broker, documents: list[pa.Table]) -> float:
         start = time.process_time()
         for document in documents:
-            query = operator.text(*operator.near_miss(random))
-            broker.register(str(random.randrange(count // 10)), query, language="xscl")
+            broker.unregister(name := str(random.randrange(count // 10)))
+            broker.register(name, operator.text(*operator.near_miss(random)), language="xscl")
             broker.publish_batch(document, threads=1)
         return (time.process_time() - start) / len(documents)
 

@@ -20,6 +20,10 @@ def test_mixes():
     check_mixes(ServiceRunner(), range(3), SMALL)
 
 
+def test_a_crash_moves_no_due_time_of_a_join_that_names_no_stream():
+    check_mixes(ServiceRunner(), [436])
+
+
 @pytest.mark.soak
 @pytest.mark.parametrize("first", range(0, 500, 20))
 def test_many_mixes(first):

@@ -196,3 +196,18 @@ def test_a_state_that_is_too_full_to_mark_ties_says_so_once(caplog):
         if broker.publish(event("request", 0, number=key, key=key)).dead_letters:
             break
     assert caplog.text.count("seven eighths full") == 1
+
+
+@pytest.mark.parametrize(
+    "rest", ["", " NOT FOLLOWED BY{b = c, 1 s} /pay[id->c]", " FOLLOWED BY{b = c, 9 s} /end[id->c]"]
+)
+def test_a_pair_is_uncertain_if_its_nearer_partner_was_late(rest, tmp_path):
+    query = "/request[id->a] NEXT{a = b, 1 h} /reply[id->b]" + rest
+    (broker := joining(query, "0 s")).joins.use_clock()
+    broker.publish_many([event("request", 0, key=7), event("request", 0, number=1, key=8), event("other", 10)])
+    assert [each.kind for each in broker.publish(event("reply", 5)).dead_letters] == ["late_document"]
+    found = list(broker.publish_many([event("reply", 20, key=7), event("reply", 20, number=1, key=8)]))
+    broker.save_state(tmp_path / "state")
+    (broker := joining(query, "0 s")).restore_state(tmp_path / "state")
+    found += [*broker.publish_many([event("end", 25, key=7), event("end", 25, number=1, key=8)]), *broker.advance(END)]
+    assert {each.documents[0]: each.uncertainty for each in found} == {"request0-0": "unread_input", "request0-1": None}

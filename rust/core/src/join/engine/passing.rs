@@ -90,6 +90,7 @@ fn fire_ties(population: &Population, engine: &mut Engine, mut due: Due, passing
         let mut fired = engine.fire(population, due);
         if is_unread {
             fired.found.iter_mut().for_each(|found| found.uncertainty = Some(Uncertainty::UnreadInput));
+            fired.links.iter_mut().for_each(|link| link.is_uncertain = true);
         }
         // What was found refers to these tuples.
         unpinned.append(&mut engine.deadlines.watches.unpinned);

@@ -561,6 +561,10 @@ impl Hearing<'_> {
             }
         };
         if let Some(lateness) = arrived.lateness.as_ref().filter(|_| is_missed) {
+            // Only a runner with a clock ends holds by their timeout.
+            if self.engine.state.settings.has_clock && self.engine.state.partition.is_none() {
+                self.engine.state.doubt_late(population, arrived);
+            }
             self.outcome.refused.push((self.number, Refusal::late(arrived.time, lateness, is_derived)));
         }
         is_heard

@@ -50,6 +50,8 @@ const FRONTIERS: u32 = 6;
 const LATE_DOCUMENTS: u32 = 7;
 /// The tuples whose pairs have not been passed on to chains.
 const DEFERRED: u32 = 8;
+/// The partial matches that an unread input may have prevented.
+const UNCERTAIN: u32 = 9;
 /// What follows the witnesses of a document, except in those of release 0.3.0 and earlier.
 const DIGEST_BYTES: usize = 8;
 
@@ -200,8 +202,12 @@ pub fn save(engine: &Engine, population: &Population) -> Vec<u8> {
         engine.kept().filter(|(.., tuple)| parts.sources.get(tuple.source).is_some()).collect();
     body.length(kept.len());
     let (mut tuples, mut since) = (vec![None; engine.state.tuples.bound()], Writer::default());
+    let mut uncertain = Writer::default();
     for (number, (until, id, tuple)) in (0..).zip(kept) {
         tuples[id as usize] = Some(number);
+        if engine.state.is_uncertain(tuple) {
+            uncertain.small(number);
+        }
         if tuple.since > 0 {
             since.small(number);
             since.large(tuple.since);
@@ -260,6 +266,7 @@ pub fn save(engine: &Engine, population: &Population) -> Vec<u8> {
         (FRONTIERS, engine.deadlines.frontiers.save()),
         (LATE_DOCUMENTS, late),
         (DEFERRED, deferred),
+        (UNCERTAIN, uncertain),
     ];
     for (tag, section) in sections.into_iter().chain(further).filter(|(_, section)| !section.bytes.is_empty()) {
         body.small(tag);
@@ -514,6 +521,12 @@ pub fn restore(engine: &mut Engine, population: &mut Population, bytes: &[u8]) -
                             engine.state.serial,
                         );
                     }
+                }
+            }
+            UNCERTAIN => {
+                while !section.is_empty() {
+                    let serial = number(Numbered::Tuple, section.small()?).map(|id| engine.state.tuples[id].serial);
+                    engine.state.uncertain.extend(serial);
                 }
             }
             PAUSES => engine.deadlines.pauses = Pauses::restore(section)?,

@@ -1,5 +1,5 @@
 //! What the state may have missed because a document met a limit. An absence that such a document could have prevented is
-//! undecided.
+//! undecided. The same structure remembers late documents, which make a pair of `NEXT` uncertain.
 
 use super::found::{Failure, Reason};
 use super::values::key_of;
@@ -30,6 +30,12 @@ pub fn of_value(operand: &Name, key: &[u8]) -> u64 {
     xxh3_64_with_seed(key, xxh3_64_with_seed(operand, 1))
 }
 
+/// The subject of the late documents with one value of an operand, given by its key; or with any value.
+pub fn of_late(operand: &Name, key: Option<&[u8]>) -> u64 {
+    let any = xxh3_64_with_seed(operand, 3);
+    key.map_or(any, |key| xxh3_64_with_seed(key, any))
+}
+
 /// The subject of the documents of a derived stream.
 pub fn of_stream(stream: &str) -> u64 {
     xxh3_64_with_seed(stream.as_bytes(), 2)
@@ -38,7 +44,7 @@ pub fn of_stream(stream: &str) -> u64 {
 /// The state may lack something with a timestamp from `from` to `to`. The same in every population and process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Doubt {
-    /// What it may lack: [`of_definition`], [`of_value`] or [`of_stream`].
+    /// What it may lack: [`of_definition`], [`of_value`], [`of_late`] or [`of_stream`].
     pub subject: u64,
     /// The earliest timestamp.
     pub from: i64,
@@ -168,6 +174,18 @@ impl State {
             [arrived.time, arrived.time.max(self.newest)],
             true,
         );
+    }
+
+    /// Notes the keys with which a late document would have been a partner of `NEXT`.
+    pub(crate) fn doubt_late(&mut self, population: &Population, arrived: &Arrived<'_>) {
+        let has_next = |source| population.timed_readers(source).is_some_and(|readers| readers.has_next());
+        let is_key = |operand| population.parts().operands.get(operand).is_some_and(|own| !own.as_right.is_empty());
+        let mut names = Names::new(population);
+        let values = arrived.tuples.iter().filter(|tuple| has_next(tuple.source)).flat_map(|tuple| &tuple.values);
+        for value in values.filter(|value| is_key(value.operand)) {
+            let key = (self.doubts.all.len() < PRECISE / 2).then(|| key_of(&value.value));
+            self.doubt(population, of_late(&names.operand(value.operand), key.as_deref()), [arrived.time; 2], false);
+        }
     }
 
     /// Notes the pattern nodes that a budget has left out.

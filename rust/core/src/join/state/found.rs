@@ -167,6 +167,12 @@ pub struct Pending {
 }
 
 impl State {
+    /// Whether a tuple is a partial match that an unread or late document may have prevented.
+    #[inline]
+    pub(crate) fn is_uncertain(&self, tuple: &Tuple) -> bool {
+        !self.uncertain.is_empty() && self.uncertain.contains(&tuple.serial)
+    }
+
     /// Nodes of one or two tuples that satisfy a query, as a result for its subscriptions.
     pub(crate) fn found(&self, query: QueryId, sides: [Option<&Tuple>; 2], nodes: Given) -> Found {
         let tuples = || sides.into_iter().flatten();
@@ -187,7 +193,7 @@ impl State {
             nodes,
             crossing: None,
             key,
-            uncertainty: None,
+            uncertainty: tuples().any(|tuple| self.is_uncertain(tuple)).then_some(Uncertainty::UnreadInput),
             only_for: None,
         }
     }

@@ -32,7 +32,7 @@ use doubts::Doubts;
 use expiry::Expiry;
 use foldhash::fast::FixedState;
 use frequent::{FREQUENT_BYTES, Frequent};
-use hashbrown::{HashMap, HashTable};
+use hashbrown::{HashMap, HashSet, HashTable};
 use partition::Partition;
 use slab::Slab;
 use smallvec::SmallVec;
@@ -154,6 +154,8 @@ pub struct State {
     pub(crate) timers: Timers,
     pub(crate) flows: Arc<Flows>,
     pub(crate) deferred: Deferred,
+    /// The serials of the tuples that [are uncertain](State::is_uncertain).
+    pub(crate) uncertain: HashSet<u64, FixedState>,
     pub(crate) doubts: Doubts,
     pub(crate) ties: Ties,
     pub(crate) watermarks: Watermarks,
@@ -203,6 +205,7 @@ impl State {
             timers: Timers::default(),
             flows: Arc::default(),
             deferred: Deferred::default(),
+            uncertain: HashSet::default(),
             doubts: Doubts::default(),
             ties: Ties::default(),
             expiry: Expiry::default(),
@@ -372,6 +375,9 @@ impl State {
     pub(crate) fn discard(&mut self, tuple: Tuple) {
         if !self.deferred.is_empty() {
             self.deferred.remove(&tuple);
+        }
+        if !self.uncertain.is_empty() {
+            self.uncertain.remove(&tuple.serial);
         }
         tuple.cells.iter().for_each(|cell| self.values.release(cell.value));
         self.classes.release(tuple.class);

@@ -10,7 +10,7 @@ use crate::join::plan::budget::Excess;
 use crate::join::plan::flows::reads;
 use crate::join::plan::population::Population;
 use crate::join::plan::shapes::{Awaited, Member, Shape};
-use crate::join::state::doubts::{of_definition, of_stream, of_value};
+use crate::join::state::doubts::{of_definition, of_late, of_stream, of_value};
 use crate::join::state::found::{Failure, Found, Given, Reason, Uncertainty};
 use crate::join::state::values::{TupleId, ValueId, text_of};
 use smallvec::SmallVec;
@@ -33,6 +33,8 @@ pub(super) struct Hit {
     pub(super) key: SmallVec<[ValueId; 2]>,
     /// Whether a near miss would have prevented the absence, or another document ties with the partner of `NEXT`.
     is_tied: bool,
+    /// Whether a late document may have been a nearer partner of `NEXT`.
+    has_late_rival: bool,
 }
 
 /// Members of a shape, each with the version since which it is there.
@@ -189,11 +191,23 @@ impl Watching<'_> {
         let nodes: Given = nodes.collect();
         let key = if right.is_none() { case.shape.left.key(row) } else { &[] };
         let (key, certain) = (SmallVec::from_slice(key), self.certain_members(case, watch, found, elapsed)?);
+        let has_late_rival = right.is_some_and(|right| self.has_late_rival(population, case, watch.left, right));
         verdict.hits.extend(members.iter().map(|&(member, since)| {
             let is_tied = certain.as_ref().is_some_and(|certain| certain.binary_search(&(member, since)).is_err());
-            Hit { member, right, nodes: nodes.clone(), since, key: key.clone(), is_tied }
+            Hit { member, right, nodes: nodes.clone(), since, key: key.clone(), is_tied, has_late_rival }
         }));
         Some(())
+    }
+
+    /// Whether a late document with the key of a case has a timestamp between those of two tuples.
+    fn has_late_rival(&self, population: &Population, case: &Case<'_>, left: TupleId, right: TupleId) -> bool {
+        let Some(row) = case.row.filter(|_| !self.state.doubts.is_empty()) else { return false };
+        let between = self.state.tuples[left].time + 1..=self.state.tuples[right].time - 1;
+        let [_, operands] = case.shape.names(population);
+        operands.iter().zip(case.shape.left.key(row)).all(|(name, value)| {
+            let subjects = [Some(self.state.values.key(*value)), None].map(|key| of_late(name, key));
+            subjects.into_iter().any(|subject| self.state.doubts.find(subject, between.clone()).is_some())
+        })
     }
 
     /// The members that are due, and that no tie has decided, sorted; the inner None if the case has no tie.
@@ -253,7 +267,7 @@ impl Watching<'_> {
         hit: Hit,
         fired: &mut Fired,
     ) {
-        let Hit { member, right, nodes, since, key, is_tied } = hit;
+        let Hit { member, right, nodes, since, key, is_tied, has_late_rival } = hit;
         let since = since.max(self.state.tuples[left].since);
         let query = &population.queries()[member.query];
         let sides = [Some(&self.state.tuples[left]), right.map(|right| &self.state.tuples[right])];
@@ -268,8 +282,9 @@ impl Watching<'_> {
         }
         match (query.found, sides) {
             (Some(source), [Some(left), Some(right)]) if member.is_link => {
-                let mut link = Link::new(population, query, source, left, right, &nodes);
+                let mut link = Link::new((population, self.state), query, source, left, right, &nodes);
                 (link.version, link.since) = (link.version.min(newest), since);
+                link.is_uncertain |= has_late_rival;
                 let pair = self.state.partition.is_some().then(|| self.state.found(member.query, sides, nodes));
                 if self
                     .state
@@ -292,7 +307,13 @@ impl Watching<'_> {
                 if query.key.reports_pauses() && self.state.tuples[left].parts.len() == 1 {
                     fired.silences.push(Silence { place: fired.found.len(), left, awaited, key });
                 }
-                let (version, uncertainty) = (found.version.min(newest), is_tied.then_some(Uncertainty::Tie));
+                let (version, uncertainty) = (
+                    found.version.min(newest),
+                    found
+                        .uncertainty
+                        .or(has_late_rival.then_some(Uncertainty::UnreadInput))
+                        .or(is_tied.then_some(Uncertainty::Tie)),
+                );
                 fired.found.push(Found { version, since, due, key: texts, uncertainty, ..found });
             }
         }

@@ -207,6 +207,9 @@ impl Watching<'_> {
             return;
         }
         let (left, tuple) = (watch.left, &self.state.tuples[watch.left]);
+        if self.state.is_uncertain(tuple) {
+            return; // that is noted under its serial
+        }
         let parts = tuple.parts.iter().map(|part| {
             let (entry, text) = (&self.state.documents[part.document], part.text.as_ref());
             let text = text.map(|text| (&*text.xml, text.is_wrapped));

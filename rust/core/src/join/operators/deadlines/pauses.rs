@@ -136,7 +136,9 @@ impl Pauses {
 
     /// Whether all streams of a stream set are dated. Pauses then postpone when its absences fire, but not their due times.
     pub(super) fn has_only_dated(&self, watermarks: &Watermarks, set: StreamSetId) -> bool {
-        let is_dated = |stream: Option<&str>| stream.is_some_and(|stream| self.is_dated(stream));
+        // A block without a stream reads those that have had a document.
+        let are_all_dated = || watermarks.clocks().all(|(stream, _)| self.is_dated(stream));
+        let is_dated = |stream: Option<&str>| stream.map_or_else(are_all_dated, |stream| self.is_dated(stream));
         !self.dated.is_empty() && watermarks.set(set).is_some_and(|set| watermarks.inputs(set).all(is_dated))
     }
 

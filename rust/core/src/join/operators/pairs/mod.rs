@@ -102,6 +102,8 @@ pub(crate) struct Link {
     pub(crate) parts: SmallVec<[Part; 1]>,
     pub(crate) version: u64,
     pub(crate) since: u64,
+    /// Whether an unread or late document may have prevented a pair of `NEXT` in it.
+    pub(crate) is_uncertain: bool,
     time: i64,
     bindings: Vec<Binding>,
     cells: Vec<Cell>,
@@ -109,7 +111,7 @@ pub(crate) struct Link {
 
 impl Link {
     pub(crate) fn new(
-        population: &Population,
+        (population, state): (&Population, &State),
         query: &Query,
         source: SourceId,
         left: &Tuple,
@@ -123,6 +125,7 @@ impl Link {
             parts,
             version: left.version.min(right.version),
             since: left.since,
+            is_uncertain: state.is_uncertain(left),
             time: left.time.max(right.time),
             bindings,
             cells,
@@ -141,10 +144,11 @@ const BINDINGS_OF_A_UNIT: usize = 8;
 impl Pairing<'_> {
     /// Makes a tuple of a link, if the state has room for it.
     pub(crate) fn add_link(&mut self, run: &mut Joining<'_>, link: Link) {
-        let Link { source, parts, version, since, time, bindings, cells } = link;
+        let Link { source, parts, version, since, is_uncertain, time, bindings, cells } = link;
         let made = Tuple { since, ..self.state.found_unit(source, parts, version, time, bindings, cells) };
         let bytes = made.kept_bytes() + run.population.watch_bytes(source);
         if run.budget.state.charge(Payer::Chain(source), bytes as u64) {
+            self.state.uncertain.extend(is_uncertain.then_some(made.serial));
             run.waiting.push_back(made);
         } else {
             self.state.discard(made);
@@ -471,7 +475,7 @@ impl Pairing<'_> {
             }
             let search = searching(tuples(), population.parts().sources[source].definitions.len());
             if run.budget.cost.charge(payer, TUPLE + BLOCK * blocks + search) {
-                self.add_link(run, Link::new(population, query, source, left, right, &nodes));
+                self.add_link(run, Link::new((population, self.state), query, source, left, right, &nodes));
             }
         }
     }
