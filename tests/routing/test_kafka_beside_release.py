@@ -16,9 +16,9 @@ TITLES = "for $o in /order where $o/@n > {} return <t>{{count($o/item)}}</t>"
 
 
 def reported(worker):
-    """The sites whose progress reaches a site with one neighbour."""
+    """The other sites whose progress reaches a site with one neighbour."""
     (reports,) = worker.control.reports.values()
-    return reports.covered(list(worker.router.sites.neighbours), reports.end)[0].keys()
+    return reports.covered(list(worker.router.sites.neighbours), reports.end)[0].keys() - {worker.router.site}
 
 
 @pytest.mark.soak
