@@ -19,7 +19,7 @@ from paho.mqtt.properties import Properties
 from proton.reactor import SenderOption
 from proton.utils import BlockingConnection
 
-from tests.support.servers.message_brokers import PASSWORD, USER, Classic, MessageBroker, RabbitMQ
+from tests.support.servers.message_brokers import PASSWORD, USER, Artemis, Classic, MessageBroker, RabbitMQ
 
 SCHEMES = {"mqtt": "mqtt", "amqp10": "amqp", "amqp091": "amqp", "stomp": "stomp"}
 _PATIENCE_S = 120
@@ -138,13 +138,15 @@ class Queue:
     def take(self, count: int) -> list[bytes]:
         """Consume so many messages, which must come."""
         if self.protocol == "mqtt":
-            taken: list[bytes] = []
-            with mqtt_client(self.broker, self.name, lambda _client, _data, message: taken.append(message.payload)):
+            taken: list[paho.MQTTMessage] = []
+            with mqtt_client(self.broker, self.name, lambda _client, _data, message: taken.append(message)):
                 deadline = time.monotonic() + _PATIENCE_S
                 while len(taken) < count:
                     assert time.monotonic() < deadline, len(taken)
                     time.sleep(0.01)
-            return taken
+            if isinstance(self.broker, Artemis):  # it numbers messages in order, but may swap them as it sends them
+                taken.sort(key=lambda message: message.mid)
+            return [message.payload for message in taken]
         with amqp10_connection(self.broker) as connection:
             receiver, taken = connection.create_receiver(self._address, credit=count), []
             for _ in range(count):

@@ -9,6 +9,7 @@ from sardonyx import Document, Subscription
 from sardonyx.service.accounts import endpoints
 from sardonyx.service.connectors.messaging import transport
 from sardonyx.service.connectors.messaging.link import Link
+from sardonyx.service.connectors.messaging.mqtt import MqttLink
 from sardonyx.store import Delivery
 from tests.service.conftest import soon
 from tests.service.messaging.conftest import quick_with
@@ -36,6 +37,21 @@ async def refusal(service):
     """The answer of a failed attempt, once there is one."""
     await soon(lambda: any(each.status != 200 for each in service.attempts("e")))
     return next(each.answer for each in service.attempts("e") if each.status != 200)
+
+
+@pytest.mark.soak
+def test_artemis_gets_one_mqtt_message_at_a_time(artemis, opened, monkeypatch):
+    queue, windows, send = Queue(artemis, "mqtt"), set(), MqttLink.send
+    monkeypatch.setattr(MqttLink, "send", lambda link, record: windows.add(link.send_window) or send(link, record))
+
+    async def run():
+        async with opened(channels={"c": queue.create(to_take=True).channel()}) as service:
+            await subscribe(service)
+            await publish(service, "a", "b")
+            await soon(lambda: service.endpoint("e").waiting == 0 and windows)
+
+    asyncio.run(run())
+    assert windows == {1}
 
 
 def test_each_notification_is_a_message_and_each_endpoint_keeps_its_order(queue, opened):

@@ -43,6 +43,8 @@ _UPTIME_SECONDS = 30
 """So stale the uptime may be. Mosquitto updates it every 10 seconds by default."""
 _MOSQUITTO_ALIASES = 10
 """Mosquitto's default limit on topic aliases. Other brokers are not asked for their uptime: some would disconnect."""
+_ARTEMIS_ALIASES = 65_535
+"""The default of Artemis, which may store the messages that are in flight together in another order."""
 _UNANSWERED_TICKS, _MOSQUITTO_TICKS = 20, 5
 """After a backlog, so long a silent broker may owe the answer to a ping. Mosquitto drops answers with the messages."""
 _NO_SUBSCRIBERS, _UNSPECIFIED, _PACKET_TOO_LARGE = 0x10, 0x80, 0x95
@@ -268,6 +270,8 @@ class MqttLink(Link):
         if self._is_source:
             self._check_session(told)
         self.send_window = min(self.send_window, getattr(told, "ReceiveMaximum", self.send_window))
+        if getattr(told, "TopicAliasMaximum", 0) == _ARTEMIS_ALIASES:
+            self.send_window = 1
         self._packet_bytes = getattr(told, "MaximumPacketSize", self._packet_bytes)
         self._answer("login")
 
