@@ -8,7 +8,14 @@ import pyarrow as pa
 import pytest
 
 from sardonyx import Broker, Document, _core
-from sardonyx.errors import CycleError, QuerySyntaxError, QueryTypeError, SubscriptionError, UnsupportedError
+from sardonyx.errors import (
+    CycleError,
+    QueryLimitError,
+    QuerySyntaxError,
+    QueryTypeError,
+    SubscriptionError,
+    UnsupportedError,
+)
 
 NOON = datetime(2026, 5, 1, 12, tzinfo=UTC)
 LEFT, RIGHT = "/a->x[k->a][s->s]", "/b->y[k->b][p->p]"
@@ -69,14 +76,22 @@ def test_the_new_words_are_still_names(word: str) -> None:
             "$p",
             "in the document that did not come",
         ),
-        (f"{LEFT} GROUP{{1 h}} HAVING count() > 1", QuerySyntaxError, "1 h", "one or more key variables"),
+        (f"{LEFT} GROUP{{a}} HAVING count() > 1", QuerySyntaxError, "a} HAVING", "its keys and then a window"),
+        (f"{LEFT} NEXT{{1 h}} {RIGHT}", QuerySyntaxError, "1 h", "only NOT FOLLOWED BY and GROUP work without a key"),
+        (f"{LEFT} NOT PRECEDED BY{{a = b, 1 h}} {RIGHT}", UnsupportedError, "PRECEDED", "-1 h TO 0 s"),
+        (f"{LEFT} QUIET{{a, a, 1 h}}", QueryTypeError, "a, 1 h", "QUIET has the key a twice"),
+        (f"{LEFT} QUIET{{a, 1 h}} JOIN{{a = b, 1}} {RIGHT}", QuerySyntaxError, "JOIN", "PUBLISH or the end"),
+        (f"{LEFT} NOT FOLLOWED BY{{a = b, 1}} {RIGHT} QUIET{{b, 9}}", QueryTypeError, "b, 9", "did not come"),
+        (f"{LEFT} GROUP{{a, 1}} HAVING count() > 1 QUIET{{s, 9}}", QueryTypeError, "s, 9", "is no key of GROUP"),
+        (f"SELECT <r>{{$avg}}</r> FROM {LEFT} GROUP{{1}} HAVING count() > 1", QueryTypeError, "$avg", "the numbers"),
+        (f"{LEFT} GROUP{{1}} HAVING {'count() > 1 or ' * 32}sum(s) > 1", QueryLimitError, "sum(s)", "more than 32"),
         (f"{LEFT} GROUP{{a, $a, 1 h}} HAVING count() > 1", QueryTypeError, "$a", "the key a twice"),
         (f"{LEFT} GROUP{{z, 1 h}} HAVING count() > 1", QueryTypeError, "z", "nothing binds the variable z"),
         (f"{LEFT} GROUP{{a, 1 h}} PUBLISH n", QuerySyntaxError, "PUBLISH", "HAVING with a threshold"),
-        (f"{LEFT} GROUP{{a, 1 h}} HAVING avg(s) > 1", QuerySyntaxError, "avg", r"count\(distinct v\) or sum\(v\)"),
+        (f"{LEFT} GROUP{{a, 1 h}} HAVING median(s) > 1", QuerySyntaxError, "median", r"min\(v\) or max\(v\)"),
         (f"{LEFT} GROUP{{a, 1 h}} HAVING count(s) > 1", QuerySyntaxError, "s) >", r"count\(distinct v\)"),
-        (f"{LEFT} GROUP{{a, 1 h}} HAVING count() < 5", UnsupportedError, "< 5", "by > or >= alone"),
-        (f"{LEFT} GROUP{{a, 1 h}} HAVING count() = 5", UnsupportedError, "= 5", "by > or >= alone"),
+        (f"{LEFT} GROUP{{a, INF}} HAVING count() < 5", UnsupportedError, "count", "give a finite window"),
+        (f"{LEFT} GROUP{{a, 1 h}} HAVING count() = 5", UnsupportedError, "= 5", "< 1 for none"),
         (f"{LEFT} GROUP{{a, 1 h}} HAVING sum(s) > a PUBLISH n", QuerySyntaxError, "a PUBLISH", "a decimal number"),
         (
             f"{LEFT} GROUP{{a, 1}} HAVING count() > 1 JOIN{{a = b, 1}} {RIGHT}",

@@ -43,6 +43,7 @@ fn operand(operand: Operand) -> String {
         Normal::Spaces => format!("spaces({at})"),
         Normal::Lower => format!("lower({at})"),
         Normal::SpacesLower => format!("spaces-lower({at})"),
+        Normal::Constant => format!("constant({at})"),
     }
 }
 
@@ -452,7 +453,7 @@ fn refusals_say_where_and_why() {
         ("//a JOIN", Kind::Syntax, 1, 9, "where { is expected"),
         ("//a FOLLOWED {x = y, 1} //b", Kind::Syntax, 1, 14, "where BY is expected"),
         ("//a S//b", Kind::Syntax, 1, 5, "JOIN, FOLLOWED BY"),
-        ("//a, //b", Kind::Syntax, 1, 4, "NEXT, NOT FOLLOWED BY, GROUP, PUBLISH or the end is expected"),
+        ("//a, //b", Kind::Syntax, 1, 4, "NEXT, NOT FOLLOWED BY, GROUP, QUIET, PUBLISH or the end is expected"),
         ("//a | //b", Kind::Syntax, 1, 5, "JOIN, FOLLOWED BY"),
         ("//a PUBLISH", Kind::Syntax, 1, 12, "the name of a stream"),
         ("//a PUBLISH p:q", Kind::Syntax, 1, 13, "which has no colon"),

@@ -156,7 +156,7 @@ impl Work<'_, '_> {
         let (first, is_given) = (&self.query(0).key, !self.documents.is_empty());
         if let Some(total) = &parsed.total {
             let keys: Vec<&str> = total.keys.iter().map(|key| &*key.name).collect();
-            let text = format!("GROUP by {} within {} HAVING {}", keys.join(", "), self.window(0), total.text);
+            let text = format!("GROUP by {} within {} HAVING {}", keys.join(", "), self.window(0), total.having.text);
             let own = if is_given { totals::lines(text, total, judgements) } else { vec![Line::unjudged(0, text, "")] };
             let is_counted = |at: &usize| {
                 self.roots(*at, first.right) > 0 && (!self.choices(0, *at).is_empty() || self.left.get() == 0)
@@ -186,7 +186,8 @@ impl Work<'_, '_> {
             }
             lines.extend([self.block(place + 1, key.right), self.time(place)]);
             lines.extend(self.same_document(place));
-            lines.extend(key.edges.iter().map(|edge| self.equality(place, *edge)));
+            let has_key = parsed.equalities[0].left.normal != Normal::Constant;
+            lines.extend(key.edges.iter().filter(|_| has_key).map(|edge| self.equality(place, *edge)));
             if has_rows {
                 rows = operator.explain_pairs(&rows, &mut lines);
             } else {
@@ -287,7 +288,9 @@ impl Work<'_, '_> {
         let (block, definition) = self.population.origin(place, is_left, parts.operands[operand].definition);
         let path = parts.definitions[definition].from_root.map_or("?", |path| &self.population.paths().get(path).text);
         let text = match reading {
-            Reading::Text(Normal::Exact) | Reading::Measure(_) | Reading::Whole(_) => path.to_owned(),
+            Reading::Text(Normal::Exact | Normal::Constant) | Reading::Measure(_) | Reading::Whole(_) => {
+                path.to_owned()
+            }
             Reading::Text(Normal::Spaces) => format!("normalize-space({path})"),
             Reading::Text(Normal::Lower) => format!("lower-case({path})"),
             Reading::Text(Normal::SpacesLower) => format!("lower-case(normalize-space({path}))"),

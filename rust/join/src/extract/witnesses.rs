@@ -232,5 +232,6 @@ pub fn normalized(text: &str, normal: Normal) -> Cow<'_, str> {
         Normal::Spaces => Cow::Owned(spaces(text)),
         Normal::Lower => Cow::Owned(text.to_lowercase()),
         Normal::SpacesLower => Cow::Owned(spaces(text).to_lowercase()),
+        Normal::Constant => Cow::Borrowed(""),
     }
 }

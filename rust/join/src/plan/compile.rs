@@ -98,12 +98,13 @@ pub(crate) fn total_readings(
             Normal::Spaces => "normalize-space(.)",
             Normal::Lower => "lower-case(.)",
             Normal::SpacesLower => "lower-case(normalize-space(.))",
+            Normal::Constant => "''",
         };
         Ok((operand.at, Reading::Whole(paths.intern_as_written(expression, context)?)))
     };
     let mut readings = total.keys.iter().map(|key| whole(key.operand)).collect::<Result<Vec<_>, XPathError>>()?;
-    match total.value {
-        Some(value) if total.aggregate == Aggregate::Sum => readings.push(whole(value)?),
+    match total.having.aggregates[0].value {
+        Some(value) if total.having.aggregates[0].function == Aggregate::Sum => readings.push(whole(value)?),
         Some(value) => readings.push((value.at, Reading::Text(value.normal))),
         None => {}
     }
@@ -205,7 +206,9 @@ impl<'q> Blocks<'q> {
 
 fn outputs(query: &JoinQuery) -> Vec<NodeAt> {
     if let Some(total) = &query.total {
-        return distinct(total.keys.iter().map(|key| key.operand).chain(total.value).map(|operand| operand.at));
+        return distinct(
+            total.keys.iter().map(|key| key.operand).chain(total.having.aggregates[0].value).map(|operand| operand.at),
+        );
     }
     let present = query.blocks.len() as u16 - u16::from(query.is_absence());
     let selected = match &query.select {
@@ -349,10 +352,10 @@ pub(crate) fn total(
     compiled.key.window = total.window_us.unwrap_or(i64::MAX);
     compiled.key.total = Some(Arc::new(Total {
         keys: keys.into(),
-        aggregate: total.aggregate,
+        aggregate: total.having.aggregates[0].function,
         value: value.first().copied(),
-        is_strict: total.is_strict,
-        threshold: total.threshold.clone(),
+        is_strict: total.having.comparisons[0].is_strict,
+        threshold: total.having.comparisons[0].threshold.clone(),
     }));
     compiled
 }

@@ -3,7 +3,7 @@
 use super::population::Population;
 use super::query::Subscription;
 use sardonyx_query::describe::outline::{self as words, Node, Piece, Root};
-use sardonyx_query::syntax::xscl::ast::{Block, NodeAt, OperatorKind, Select};
+use sardonyx_query::syntax::xscl::ast::{Block, NodeAt, Normal, OperatorKind, Select};
 
 /// The parts of a join.
 #[derive(Debug)]
@@ -42,6 +42,7 @@ pub fn outline(population: &Population, subscription: &Subscription) -> Outline 
     let (last, total) = (parsed.operators.last(), parsed.total.as_ref());
     let node = |at: NodeAt| words::node(&parsed, at);
     let compared = last.into_iter().flat_map(|operator| &operator.equalities).map(|equality| equality.left);
+    let compared = compared.filter(|operand| operand.normal != Normal::Constant);
     let keys = compared.chain(total.into_iter().flat_map(|total| &total.keys).map(|key| key.operand));
     let condition = last.and_then(|operator| operator.condition.as_ref());
     Outline {
@@ -49,12 +50,12 @@ pub fn outline(population: &Population, subscription: &Subscription) -> Outline 
         keys: keys.map(|operand| node(operand.at)).collect(),
         condition: condition.map(|own| words::condition(&parsed, own)).unwrap_or_default(),
         has_condition: parsed.operators.iter().any(|operator| operator.condition.is_some()),
-        aggregated: total.and_then(|total| total.value).map(|operand| node(operand.at)),
+        aggregated: total.and_then(|total| total.having.aggregates[0].value).map(|operand| node(operand.at)),
         has_constructor: matches!(parsed.select, Select::Construct { .. }),
         blocks: parsed.blocks.iter().map(block).collect(),
         operators: parsed.operators.iter().map(|operator| operator.kind).collect(),
         window_us: (window != i64::MAX).then_some(window),
-        having: total.map(|total| total.text.clone()),
+        having: total.map(|total| total.having.text.clone()),
         reads_derived: subscription.reads.iter().any(|stream| population.is_published(stream)),
     }
 }

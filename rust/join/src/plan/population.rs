@@ -27,7 +27,7 @@ use sardonyx_query::ir::cells::Cell;
 use sardonyx_query::ir::symbols::SymbolTable;
 use sardonyx_query::syntax::xpath::error::XPathError;
 use sardonyx_query::syntax::xpath::parser::{QueryLimits, StaticContext};
-use sardonyx_query::syntax::xscl::ast::{JoinQuery, NodeAt, OperatorKind, Select};
+use sardonyx_query::syntax::xscl::ast::{JoinQuery, NodeAt, Normal, OperatorKind, Select};
 use sardonyx_transform::program::Standalone;
 use smallvec::SmallVec;
 use std::borrow::Cow;
@@ -485,7 +485,8 @@ impl Population {
             self.stream_sets.count_publisher(self.queries[last].stream_set, publish, true);
         }
         let key = &self.queries[last].key;
-        let absent = equalities.iter().filter(|_| key.kind == OperatorKind::Absence);
+        let has_key = parsed.operators.last().is_some_and(|own| own.equalities[0].left.normal != Normal::Constant);
+        let absent = equalities.iter().filter(|_| has_key && key.kind == OperatorKind::Absence);
         let key_places = absent.map(|edge| key.edges.partition_point(|own| own < edge) as u32).collect();
         let subscription = Subscription {
             id: id.clone(),

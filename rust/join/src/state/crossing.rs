@@ -45,7 +45,7 @@ impl Crossing {
     pub(crate) fn selected(&self, names: &TotalNames) -> Vec<String> {
         let value = |selected: &Selected| match selected {
             Selected::Key(number) => self.keys().nth(*number).unwrap_or_default().to_owned(),
-            Selected::Total => self.total.to_string(),
+            Selected::Aggregate(_) => self.total.to_string(),
         };
         names.selected.iter().map(value).collect()
     }

@@ -102,7 +102,7 @@ impl Rows {
         let (binding, value) = match grouping.key.aggregate {
             Aggregate::Count => (0, Value::Root),
             Aggregate::CountDistinct => (last.binding, Value::Text(ValueKey::from_slice(state.values.key(last.value)))),
-            Aggregate::Sum => {
+            Aggregate::Sum | Aggregate::Avg | Aggregate::Min | Aggregate::Max => {
                 let text = whole_texts(state.values.whole(last.value)).next().unwrap_or_default();
                 match text.parse() {
                     Ok(number) => (last.binding, Value::Number(number)),

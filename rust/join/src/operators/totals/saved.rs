@@ -54,7 +54,7 @@ impl Layout {
         let value = match self.aggregate {
             Aggregate::Count => Value::Root,
             Aggregate::CountDistinct => Value::Text(ValueKey::from_slice(reader.block()?)),
-            Aggregate::Sum => Value::Number(Decimal::read(reader)?),
+            Aggregate::Sum | Aggregate::Avg | Aggregate::Min | Aggregate::Max => Value::Number(Decimal::read(reader)?),
         };
         let passed = self.has_bounds.then(|| Passed::read(reader).map(Box::new)).transpose()?;
         Ok(Row { version, value, passed, origin: None })

@@ -47,7 +47,7 @@ impl Column {
         match aggregate {
             Aggregate::Count => Column::Roots,
             Aggregate::CountDistinct => Column::Texts(Box::default()),
-            Aggregate::Sum => Column::Numbers(Sums::default()),
+            Aggregate::Sum | Aggregate::Avg | Aggregate::Min | Aggregate::Max => Column::Numbers(Sums::default()),
         }
     }
 }

@@ -16,6 +16,8 @@ pub struct JoinQuery {
     pub operators: Vec<Operator>,
     /// `GROUP … HAVING`; such a query has one block.
     pub total: Option<Total>,
+    /// Its quiet period.
+    pub quiet: Option<Quiet>,
     /// The stream on which results are published.
     pub publish: Option<Box<str>>,
 }
@@ -30,7 +32,7 @@ impl JoinQuery {
 /// The `SELECT` clause.
 #[derive(Debug)]
 pub enum Select {
-    /// `*`, or no clause: the roots of all blocks but an absent one, or the keys and the aggregate of a total.
+    /// `*`, or no clause: the roots of all blocks but an absent one, or the keys and the aggregates of a total.
     Roots,
     /// An element constructor in which variables stand for nodes.
     Construct {
@@ -78,7 +80,7 @@ pub struct PatternNode {
 pub struct Operator {
     /// Which.
     pub kind: OperatorKind,
-    /// What must be equal; at least one.
+    /// What must be equal; at least one. An absence without a key compares the roots as [`Normal::Constant`].
     pub equalities: Vec<Equality>,
     /// Its `WHERE`.
     pub condition: Option<Condition>,
@@ -148,28 +150,96 @@ impl Reference {
     }
 }
 
-/// `GROUP{keys, window} HAVING aggregate > threshold`
+/// `GROUP{keys, window} HAVING condition`
 #[derive(Debug)]
 pub struct Total {
-    /// The keys; at least one.
+    /// The keys; without any, all witnesses count for one total.
     pub keys: Vec<Key>,
     /// The window, in microseconds; None: unlimited.
     pub window_us: Option<i64>,
-    /// What is computed.
-    pub aggregate: Aggregate,
-    /// Of what; None for [`Aggregate::Count`].
-    pub value: Option<Operand>,
-    /// Whether the comparison is `>` rather than `>=`.
-    pub is_strict: bool,
-    /// The constant, as the shortest decimal of its value.
-    pub threshold: Box<str>,
-    /// What follows `HAVING`, as it is written.
-    pub text: Box<str>,
+    /// The condition.
+    pub having: Having,
     /// What the variables of the constructor stand for, by slot.
     pub selected: Vec<Selected>,
 }
 
-/// A key of a total.
+/// What follows `HAVING`.
+#[derive(Debug)]
+pub struct Having {
+    /// What is computed, each once: first what is compared, then what only `SELECT` uses.
+    pub aggregates: Vec<Aggregated>,
+    /// The comparisons, in the order of the text; at least one.
+    pub comparisons: Vec<Comparison>,
+    /// How they are joined.
+    pub formula: Formula,
+    /// The condition as it is written.
+    pub text: Box<str>,
+}
+
+impl Having {
+    /// The comparison, if all that is asked is whether one count or sum rises past a threshold.
+    pub fn rising_total(&self) -> Option<&Comparison> {
+        let ([aggregated], [comparison]) = (&self.aggregates[..], &self.comparisons[..]) else { return None };
+        (aggregated.function.is_total() && !comparison.is_below).then_some(comparison)
+    }
+}
+
+/// An aggregate with its operand.
+#[derive(Debug)]
+pub struct Aggregated {
+    /// What is computed.
+    pub function: Aggregate,
+    /// Of what; None for [`Aggregate::Count`].
+    pub value: Option<Operand>,
+    /// The aggregate as it is written.
+    pub text: Box<str>,
+}
+
+/// An aggregate against a constant.
+#[derive(Debug)]
+pub struct Comparison {
+    /// The place of the aggregate in [`Having::aggregates`].
+    pub aggregate: usize,
+    /// Whether the operator is `<` or `<=`.
+    pub is_below: bool,
+    /// Whether the operator is `<` or `>`.
+    pub is_strict: bool,
+    /// The constant, as the shortest decimal of its value.
+    pub threshold: Box<str>,
+}
+
+/// Comparisons that are joined by `and` and `or`.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub enum Formula {
+    /// The one at this place in [`Having::comparisons`].
+    Comparison(usize),
+    /// `and`
+    All(Box<[Formula]>),
+    /// `or`
+    Any(Box<[Formula]>),
+}
+
+impl Formula {
+    /// Whether it holds, given which comparisons do.
+    pub fn holds(&self, comparison: &impl Fn(usize) -> bool) -> bool {
+        match self {
+            Formula::Comparison(place) => comparison(*place),
+            Formula::All(operands) => operands.iter().all(|operand| operand.holds(comparison)),
+            Formula::Any(operands) => operands.iter().any(|operand| operand.holds(comparison)),
+        }
+    }
+}
+
+/// `QUIET{keys, period}`
+#[derive(Debug)]
+pub struct Quiet {
+    /// The keys; without any, the subscription has one quiet period.
+    pub keys: Vec<Key>,
+    /// The period, in microseconds; None: unlimited.
+    pub period_us: Option<i64>,
+}
+
+/// A key of a total or of a quiet period.
 #[derive(Debug)]
 pub struct Key {
     /// Its value.
@@ -187,6 +257,42 @@ pub enum Aggregate {
     CountDistinct,
     /// `sum(v)`
     Sum,
+    /// `avg(v)`
+    Avg,
+    /// `min(v)`
+    Min,
+    /// `max(v)`
+    Max,
+}
+
+impl Aggregate {
+    /// The function with a name.
+    pub(super) fn named(name: &str) -> Option<Aggregate> {
+        Some(match name {
+            "count" => Aggregate::Count,
+            "sum" => Aggregate::Sum,
+            "avg" => Aggregate::Avg,
+            "min" => Aggregate::Min,
+            "max" => Aggregate::Max,
+            _ => return None,
+        })
+    }
+
+    /// Whether its operand is read as a number.
+    pub fn reads_numbers(self) -> bool {
+        !matches!(self, Aggregate::Count | Aggregate::CountDistinct)
+    }
+
+    /// Whether it is a count or a sum, and so zero in an empty window. The others have no value there.
+    pub fn is_total(self) -> bool {
+        matches!(self, Aggregate::Count | Aggregate::CountDistinct | Aggregate::Sum)
+    }
+
+    /// Whether a comparison says something about all of a window, as "fewer than 300" and "always above 100" do. Such a
+    /// comparison does not hold until a whole window has been seen.
+    pub fn needs_whole_window(self, is_below: bool) -> bool {
+        self != Aggregate::Avg && is_below != (self == Aggregate::Min)
+    }
 }
 
 /// What a variable in the `SELECT` of a total stands for.
@@ -194,8 +300,8 @@ pub enum Aggregate {
 pub enum Selected {
     /// The key with this number.
     Key(usize),
-    /// `$total`
-    Total,
+    /// The aggregate at this place in [`Having::aggregates`].
+    Aggregate(usize),
 }
 
 /// Operators by what they ask of the timestamps left (t1) and right (t2), with T the window.
@@ -252,4 +358,6 @@ pub enum Normal {
     Lower,
     /// `lower-case(normalize-space())`, which equals `normalize-space(lower-case())`.
     SpacesLower,
+    /// The empty string, whatever the value is: the key of what has no key.
+    Constant,
 }

@@ -189,8 +189,8 @@ fn may_be_variable(text: &str, before: &[Token], kind: Kind, word: &str) -> bool
     let is = |token: &Token, capitals| is_keyword(&text[token.start..token.end], capitals);
     match (kind, before) {
         (Kind::Name, _) => true,
-        (Kind::Word, [.., having, _, _, distinct]) => {
-            is(having, "HAVING") && is(distinct, "DISTINCT") && !matches!(word, "div" | "mod")
+        (Kind::Word, [.., count, _, distinct]) => {
+            is(count, "COUNT") && is(distinct, "DISTINCT") && !matches!(word, "div" | "mod")
         }
         _ => false,
     }

@@ -7,14 +7,20 @@ use super::lexer::{Kind, is_keyword};
 use super::parser::Parser;
 use std::collections::HashMap;
 
+/// The pattern nodes that were made of the paths in operands, by variable and canonical path.
+pub(super) type MadeNodes = HashMap<(NodeAt, String), u16>;
+
 /// An operator whose operands are not resolved yet: the block right of it has to be read first.
 pub(super) struct OpenOperator<'t> {
     kind: OperatorKind,
-    equalities: Vec<(OpenOperand<'t>, OpenOperand<'t>)>,
+    /// Empty in an absence without a key.
+    equalities: Vec<OpenEquality<'t>>,
     condition: Option<OpenCondition<'t>>,
     lower_us: Option<i64>,
     window_us: Option<i64>,
 }
+
+type OpenEquality<'t> = (OpenOperand<'t>, OpenOperand<'t>);
 
 pub(super) struct OpenOperand<'t> {
     variable: &'t str,
@@ -35,6 +41,36 @@ impl<'t> Parser<'t> {
     /// What follows the keywords of an operator.
     pub(super) fn operator(&mut self, kind: OperatorKind) -> Outcome<OpenOperator<'t>> {
         self.expect(Kind::OpenBrace, "{")?;
+        let end = self.item_end(self.at);
+        let has_only_window = self.token(end).kind == Kind::CloseBrace
+            && !self.is_at("WHERE")
+            && (self.at..end).all(|number| self.token(number).kind != Kind::Equal);
+        if has_only_window && kind != OperatorKind::Absence && self.kind() == Kind::Number {
+            let message = format!(
+                "{} needs an equality before its window, as in {{a = b, 1 h}}: only NOT FOLLOWED BY and GROUP work \
+                 without a key",
+                kind.name()
+            );
+            return Err(self.error(XsclErrorKind::Syntax, message, self.offset()));
+        }
+        let (equalities, condition) =
+            if has_only_window && kind == OperatorKind::Absence { (Vec::new(), None) } else { self.predicate()? };
+        let offset = self.offset();
+        let (lower_us, window_us) = match kind {
+            OperatorKind::FollowedBy | OperatorKind::Absence => self.bounded_window()?,
+            OperatorKind::Join | OperatorKind::Next => (None, self.window()?),
+        };
+        if kind == OperatorKind::Absence && window_us.is_none() {
+            let message = "NOT FOLLOWED BY reports when its window ends, which INF never does: give a finite window \
+                           such as 2 d";
+            return Err(self.error(XsclErrorKind::Unsupported, message, offset));
+        }
+        self.expect(Kind::CloseBrace, "}")?;
+        Ok(OpenOperator { kind, equalities, condition, lower_us, window_us })
+    }
+
+    /// The equalities and the `WHERE` of an operator, with the comma behind them.
+    fn predicate(&mut self) -> Outcome<(Vec<OpenEquality<'t>>, Option<OpenCondition<'t>>)> {
         // A variable may have that name.
         if is_keyword(self.text(), "WHERE")
             && !matches!(self.kind_after(), Kind::Equal | Kind::Slash | Kind::SlashSlash)
@@ -60,18 +96,7 @@ impl<'t> Parser<'t> {
         let expected =
             if condition.is_some() { "a comma and a window" } else { "WHERE, AND, or a comma and a window," };
         self.expect(Kind::Comma, expected)?;
-        let offset = self.offset();
-        let (lower_us, window_us) = match kind {
-            OperatorKind::FollowedBy | OperatorKind::Absence => self.bounded_window()?,
-            OperatorKind::Join | OperatorKind::Next => (None, self.window()?),
-        };
-        if kind == OperatorKind::Absence && window_us.is_none() {
-            let message = "NOT FOLLOWED BY reports when its window ends, which INF never does: give a finite window \
-                           such as 2 d";
-            return Err(self.error(XsclErrorKind::Unsupported, message, offset));
-        }
-        self.expect(Kind::CloseBrace, "}")?;
-        Ok(OpenOperator { kind, equalities, condition, lower_us, window_us })
+        Ok((equalities, condition))
     }
 
     /// A variable, perhaps with a path, in any number of functions; these are idempotent and can be exchanged.
@@ -109,15 +134,14 @@ impl<'t> Parser<'t> {
     }
 
     /// Finds the nodes of all operands, making those of paths.
-    pub(super) fn resolve(&mut self, operators: Vec<OpenOperator<'t>>) -> Outcome<Vec<Operator>> {
-        let mut made = HashMap::new();
+    pub(super) fn resolve(&mut self, operators: Vec<OpenOperator<'t>>, made: &mut MadeNodes) -> Outcome<Vec<Operator>> {
         let mut resolved = Vec::new();
         for (number, operator) in operators.into_iter().enumerate() {
             let mut equalities = Vec::new();
             for (first, second) in operator.equalities {
                 let offset = first.offset;
-                let first = self.resolve_operand(first, number + 1, &mut made)?;
-                let second = self.resolve_operand(second, number + 1, &mut made)?;
+                let first = self.resolve_operand(first, number + 1, made)?;
+                let second = self.resolve_operand(second, number + 1, made)?;
                 let is_right = |operand: Operand| usize::from(operand.at.block) == number + 1;
                 let (left, right) = match (is_right(first), is_right(second)) {
                     (false, true) => (first, second),
@@ -132,6 +156,10 @@ impl<'t> Parser<'t> {
                     }
                 };
                 equalities.push(Equality { left, right });
+            }
+            if equalities.is_empty() {
+                let root = |block| Operand { at: NodeAt { block: block as u16, node: 0 }, normal: Normal::Constant };
+                equalities.push(Equality { left: root(number), right: root(number + 1) });
             }
             let condition = operator.condition.map(|open| self.resolve_condition(open, number + 1)).transpose()?;
             let OpenOperator { kind, lower_us, window_us, .. } = operator;
@@ -155,7 +183,7 @@ impl<'t> Parser<'t> {
         &mut self,
         operand: OpenOperand<'t>,
         last: usize,
-        made: &mut HashMap<(NodeAt, String), u16>,
+        made: &mut MadeNodes,
     ) -> Outcome<Operand> {
         let OpenOperand { variable, path, normal, offset } = operand;
         let mut at = self.variable_up_to(variable, last, offset)?;

@@ -3,7 +3,7 @@
 use super::ast::{Block, JoinQuery, NodeAt, OperatorKind, PatternNode, Select};
 use super::error::{Outcome, XsclError, XsclErrorKind, in_piece};
 use super::lexer::{Kind, Token, Tokens, is_keyword, name_end, skip, tokens};
-use super::operators::OpenOperator;
+use super::operators::{MadeNodes, OpenOperator};
 use super::patterns::OpenBlock;
 use crate::ir::cells::{Constant, ConstantRef};
 use crate::ir::display::query_text;
@@ -66,22 +66,29 @@ pub fn parse<'t>(text: &'t str, context: &StaticContext<'t>) -> Result<JoinQuery
         blocks: Vec::new(),
         variables: HashMap::new(),
     };
-    let operators = parser.chain()?;
+    let (operators, mut made) = (parser.chain()?, MadeNodes::new());
     let total = if operators.is_empty() && parser.keyword("GROUP") {
-        Some(parser.total(constructor.as_ref().map_or(&[][..], |constructor| &constructor.variables))?)
+        Some(parser.total(constructor.as_ref().map_or(&[][..], |constructor| &constructor.variables), &mut made)?)
     } else {
         None
     };
     parser.refuse_operator(total.is_some())?;
-    let publish = if parser.keyword("PUBLISH") { Some(parser.stream_name()?) } else { None };
-    if parser.kind() != Kind::End {
-        return Err(parser.unexpected(match (&publish, &total) {
-            (None, None) => "JOIN, FOLLOWED BY, NEXT, NOT FOLLOWED BY, GROUP, PUBLISH or the end",
-            (None, Some(_)) => "PUBLISH or the end",
-            (Some(_), _) => "the end",
+    if parser.kind() != Kind::End && !parser.is_at("QUIET") && !parser.is_at("PUBLISH") {
+        return Err(parser.unexpected(match total {
+            None => "JOIN, FOLLOWED BY, NEXT, NOT FOLLOWED BY, GROUP, QUIET, PUBLISH or the end",
+            Some(_) => "and, or, QUIET, PUBLISH or the end",
         }));
     }
-    let operators = parser.resolve(operators)?;
+    let operators = parser.resolve(operators, &mut made)?;
+    let quiet = parser.keyword("QUIET").then(|| parser.quiet(&operators, total.as_ref(), &mut made)).transpose()?;
+    let publish = if parser.keyword("PUBLISH") { Some(parser.stream_name()?) } else { None };
+    if parser.kind() != Kind::End {
+        return Err(parser.unexpected(if publish.is_some() { "the end" } else { "PUBLISH or the end" }));
+    }
+    if quiet.is_some() || total.as_ref().is_some_and(|own| own.keys.is_empty() || own.having.rising_total().is_none()) {
+        let message = "QUIET is not supported, and a total has keys and compares one count or sum by > or >=";
+        return error(XsclErrorKind::Unsupported, message.to_owned(), 0);
+    }
     let select = match constructor {
         Some(constructor) if total.is_some() => {
             Select::Construct { module: Box::new(constructor.module), variables: Vec::new() }
@@ -89,7 +96,7 @@ pub fn parse<'t>(text: &'t str, context: &StaticContext<'t>) -> Result<JoinQuery
         Some(constructor) => parser.select(constructor, operators.last().map(|operator| operator.kind))?,
         None => Select::Roots,
     };
-    let query = JoinQuery { select, blocks: parser.finish()?, operators, total, publish };
+    let query = JoinQuery { select, blocks: parser.finish()?, operators, total, quiet, publish };
     let (carried, limit) = (carried_nodes(&query), limits.length_bytes);
     if carried > limit {
         let message =
@@ -113,7 +120,8 @@ fn carried_nodes(query: &JoinQuery) -> usize {
         .iter()
         .enumerate()
         .flat_map(|(number, operator)| operator.nodes().map(move |at| hops(at.block.into(), number)));
-    selected + compared.sum::<usize>()
+    let quiet = query.quiet.iter().flat_map(|quiet| &quiet.keys).map(|key| hops(key.operand.at.block.into(), last));
+    selected + compared.chain(quiet).sum::<usize>()
 }
 
 /// What the parser needs to know of a piece of XPath.
@@ -191,7 +199,7 @@ impl<'t> Parser<'t> {
 
     /// Whether a keyword comes next.
     pub(super) fn is_at(&self, capitals: &str) -> bool {
-        matches!(self.kind(), Kind::Name | Kind::Word | Kind::And) && is_keyword(self.text(), capitals)
+        matches!(self.kind(), Kind::Name | Kind::Word | Kind::And | Kind::Or) && is_keyword(self.text(), capitals)
     }
 
     /// Takes a keyword, if it comes next.
@@ -253,6 +261,11 @@ impl<'t> Parser<'t> {
             return Ok(Some(OperatorKind::Next));
         }
         let is_absence = self.keyword("NOT");
+        if self.is_at("PRECEDED") {
+            let message = "there is no PRECEDED BY: for a document without an earlier one within an hour, write it on \
+                           the left of NOT FOLLOWED BY{a = b, -1 h TO 0 s}";
+            return Err(self.error(XsclErrorKind::Unsupported, message, self.offset()));
+        }
         if !self.keyword("FOLLOWED") {
             return if is_absence { Err(self.unexpected("FOLLOWED BY")) } else { Ok(None) };
         }

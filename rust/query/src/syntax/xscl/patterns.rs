@@ -65,7 +65,7 @@ impl<'t> Parser<'t> {
             }
         };
         self.blocks.push(OpenBlock { stream, nodes: Vec::new() });
-        if self.blocks.len() == 1 && (self.kind() == Kind::End || self.is_at("PUBLISH")) {
+        if self.blocks.len() == 1 && (self.kind() == Kind::End || self.is_at("PUBLISH") || self.is_at("QUIET")) {
             // A stream alone stands for each of its documents.
             return self.add_node(0, None, "/*".to_owned(), None, offset).map(|_| ());
         }

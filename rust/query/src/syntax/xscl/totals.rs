@@ -1,114 +1,78 @@
-//! `GROUP{…} HAVING …`: keys, window, aggregate and threshold.
+//! `GROUP{…} HAVING …`: keys, window, and what `SELECT` can use of a total.
 
-use super::ast::{Aggregate, Key, Selected, Total};
+use super::ast::{Aggregate, Aggregated, Key, Selected, Total};
 use super::error::{Outcome, XsclErrorKind};
 use super::lexer::Kind;
-use super::operators::OpenOperand;
+use super::operators::MadeNodes;
 use super::parser::Parser;
-use std::collections::HashMap;
 
-/// The variable by which `SELECT` reads the aggregate.
+/// The variable by which `SELECT` reads the first aggregate of `HAVING`.
 const TOTAL: &str = "total";
 
-const AGGREGATES: &str = "count(), count(distinct v) or sum(v)";
-
-impl<'t> Parser<'t> {
+impl Parser<'_> {
     /// What follows the keyword `GROUP`; `selected` are the variables of the query's constructor, with their places.
-    pub(super) fn total(&mut self, selected: &[(Box<str>, usize)]) -> Outcome<Total> {
-        let mut made = HashMap::new();
-        let mut keys: Vec<Key> = Vec::new();
+    pub(super) fn total(&mut self, selected: &[(Box<str>, usize)], made: &mut MadeNodes) -> Outcome<Total> {
+        let (keys, window_us) = self.keys_and_window("GROUP", made)?;
+        if !self.keyword("HAVING") {
+            return Err(self.unexpected("HAVING with a threshold, as in HAVING count() >= 5,"));
+        }
+        let mut having = self.having(made, window_us.is_none())?;
+        let keys: Vec<Key> = keys.into_iter().map(|(key, _)| key).collect();
+        let selected = selected.iter().map(|(name, at)| self.selected(&keys, &mut having.aggregates, name, *at));
+        let selected = selected.collect::<Outcome<_>>()?;
+        Ok(Total { keys, window_us, having, selected })
+    }
+
+    /// The braces behind a keyword: any number of keys, each with its place in the text, and a window.
+    pub(super) fn keys_and_window(
+        &mut self,
+        keyword: &str,
+        made: &mut MadeNodes,
+    ) -> Outcome<(Vec<(Key, usize)>, Option<i64>)> {
+        let mut keys: Vec<(Key, usize)> = Vec::new();
         self.expect(Kind::OpenBrace, "{")?;
         while self.token(self.item_end(self.at)).kind == Kind::Comma {
             let open = self.operand()?;
             let (name, offset) = (open.name(), open.offset);
-            let operand = self.resolve_operand(open, 0, &mut made)?;
-            if keys.iter().any(|key| key.operand == operand) {
-                let message = format!("GROUP has the key {name} twice: name it once");
+            let operand = self.resolve_operand(open, self.blocks.len() - 1, made)?;
+            if keys.iter().any(|(key, _)| key.operand == operand) {
+                let message = format!("{keyword} has the key {name} twice: name it once");
                 return Err(self.error(XsclErrorKind::Variable, message, offset));
             }
-            keys.push(Key { operand, name: name.into() });
+            keys.push((Key { operand, name: name.into() }, offset));
             self.expect(Kind::Comma, "a comma")?;
         }
-        if keys.is_empty() {
-            let message = "GROUP takes one or more key variables and then a window, as in GROUP{c, 10 min}";
+        if self.variables.contains_key(self.text()) && !self.is_at("INF") && !self.text().starts_with('P') {
+            let message = format!("{keyword} takes its keys and then a window, as in {keyword}{{c, 10 min}}");
             return Err(self.error(XsclErrorKind::Syntax, message, self.offset()));
         }
         let window_us = self.window()?;
         self.expect(Kind::CloseBrace, "}")?;
-        if !self.keyword("HAVING") {
-            return Err(self.unexpected("HAVING with a threshold, as in HAVING count() >= 5,"));
-        }
-        let from = self.at;
-        let (aggregate, value) = self.aggregate()?;
-        let value = value.map(|open| self.resolve_operand(open, 0, &mut made)).transpose()?;
-        let is_strict = self.comparison()?;
-        let threshold = self.threshold()?;
-        let mut text = String::new();
-        self.render(from, self.at, &mut text);
-        let selected = selected.iter().map(|(name, offset)| self.selected(&keys, name, *offset));
-        let selected = selected.collect::<Outcome<_>>()?;
-        Ok(Total { keys, window_us, aggregate, value, is_strict, threshold, text: text.into(), selected })
+        Ok((keys, window_us))
     }
 
-    fn aggregate(&mut self) -> Outcome<(Aggregate, Option<OpenOperand<'t>>)> {
-        let name = self.text();
-        if !matches!(name, "count" | "sum") || self.kind_after() != Kind::Open {
-            return Err(self.unexpected(AGGREGATES));
-        }
-        self.at += 2;
-        let aggregate = if name == "sum" {
-            (Aggregate::Sum, Some(self.operand()?))
-        } else if self.kind() == Kind::Close {
-            (Aggregate::Count, None)
-        } else if self.keyword("DISTINCT") {
-            self.read_word_as_name();
-            (Aggregate::CountDistinct, Some(self.operand()?))
-        } else {
-            let message = "count() counts the roots of the block, and count(distinct v) the different values of v; \
-                           write one of the two";
-            return Err(self.error(XsclErrorKind::Syntax, message, self.offset()));
-        };
-        self.expect(Kind::Close, ")")?;
-        Ok(aggregate)
-    }
-
-    /// Whether the comparison is `>` rather than `>=`.
-    fn comparison(&mut self) -> Outcome<bool> {
-        if matches!(self.text(), "<" | "=" | "!") {
-            let message = "HAVING compares by > or >= alone, because it reports a total that rises past a threshold; \
-                           NOT FOLLOWED BY reports what fails to come";
-            return Err(self.error(XsclErrorKind::Unsupported, message, self.offset()));
-        }
-        if self.text() != ">" {
-            return Err(self.unexpected("> or >="));
-        }
-        let is_strict = self.kind_after() != Kind::Equal || self.token(self.at + 1).start > self.token(self.at).end;
-        self.at += if is_strict { 1 } else { 2 };
-        Ok(is_strict)
-    }
-
-    /// A decimal constant, without the zeros and the sign that do not change its value.
-    fn threshold(&mut self) -> Outcome<Box<str>> {
-        let is_negative = self.text() == "-";
-        self.at += usize::from(is_negative);
-        let number = self.text();
-        self.expect(Kind::Number, "a decimal number such as 1000 or 99.5")?;
-        let (whole, decimals) = number.split_once('.').unwrap_or((number, ""));
-        let (whole, decimals) = (whole.trim_start_matches('0'), decimals.trim_end_matches('0'));
-        let sign = if is_negative && !(whole.is_empty() && decimals.is_empty()) { "-" } else { "" };
-        let point = if decimals.is_empty() { "" } else { "." };
-        Ok([sign, if whole.is_empty() { "0" } else { whole }, point, decimals].concat().into())
-    }
-
-    /// What a variable of the constructor stands for.
-    fn selected(&self, keys: &[Key], name: &str, offset: usize) -> Outcome<Selected> {
-        let message = match (keys.iter().position(|key| &*key.name == name), name == TOTAL) {
-            (Some(key), false) => return Ok(Selected::Key(key)),
-            (None, true) => return Ok(Selected::Total),
-            (Some(_), true) => format!("${TOTAL} is the aggregate of HAVING: give the key another name"),
-            (None, false) => format!(
-                "${name} is no key of GROUP: a total stands for many documents, so SELECT can use only its keys and \
-                 ${TOTAL}"
+    /// What a variable of the constructor stands for. It may add an aggregate that `HAVING` does not compare.
+    fn selected(&self, keys: &[Key], aggregates: &mut Vec<Aggregated>, name: &str, offset: usize) -> Outcome<Selected> {
+        let message = match (keys.iter().position(|key| &*key.name == name), Aggregate::named(name)) {
+            (Some(_), _) if name == TOTAL => format!("${TOTAL} is the aggregate of HAVING: give the key another name"),
+            (Some(key), _) => return Ok(Selected::Key(key)),
+            (None, None) if name == TOTAL => return Ok(Selected::Aggregate(0)),
+            (None, Some(function)) => {
+                let own = aggregates.iter().find(|own| own.function == function);
+                let number = own.or_else(|| aggregates.iter().find(|own| own.function.reads_numbers()));
+                let value = number.and_then(|own| own.value).filter(|_| function.reads_numbers());
+                if value.is_some() == function.reads_numbers() {
+                    return Ok(Selected::Aggregate(
+                        Aggregated { function, value, text: name.into() }.place_in(aggregates),
+                    ));
+                }
+                format!(
+                    "${name} is computed from the numbers that HAVING reads: compare sum(v), avg(v), min(v) or max(v)"
+                )
+            }
+            (None, None) => format!(
+                "${name} is no key of GROUP: a total stands for many documents, so SELECT can use only its keys, \
+                 ${TOTAL}, $count, $sum, $avg, $min and $max"
             ),
         };
         Err(self.error(XsclErrorKind::Variable, message, offset))
