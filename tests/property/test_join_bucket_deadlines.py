@@ -11,6 +11,7 @@ pytest.importorskip("pyspark")
 from sardonyx import Broker, Document, JoinSettings, Limits, Subscription
 from sardonyx.joins.progress import InputProgress
 from sardonyx.model import to_microseconds
+from sardonyx.spark.joins.buckets.results import warnings_of
 from sardonyx.spark.joins.timing import Advance
 from tests.property.profiles import SEED, rounds
 from tests.support.drivers import join_runs
@@ -448,3 +449,15 @@ def test_a_chain_keeps_the_uncertainty_of_its_first_step(tmp_path, batches):
         found = both.publish(batch)
     assert found.total() == 1
     assert sum(bool(report["uncertain"]) for report in both.cluster.reports) == 1
+
+
+@pytest.mark.parametrize("moves", [False, True])
+def test_a_reply_that_comes_after_its_absence_is_warned_of(tmp_path, moves):
+    both = Both(tmp_path, UNSHIPPED)
+    both.publish(documents("order", range(20), 0))
+    assert both.advance(at(60)).total() == 20
+    if moves:
+        both.change([Subscription(query, query, "xscl") for query in (UNSHIPPED, "T/draft PUBLISH S")])
+    for ids, second, count in (([20], 1, 0), ([3, 4], 2, 2), ([5], 11, 0), ([6], 10, 1)):
+        both.publish(documents("ship", ids, second))
+        assert warnings_of(both.cluster.reports) == Counter({("belated_reply", UNSHIPPED): count})

@@ -10,14 +10,16 @@ use super::record;
 use super::retention::Retention;
 use super::route::{CLOCK, COPIED, Entry, HOME, REFUSED, REPEATS, UNDATED};
 use super::segment::{Builder, Bytes, Segment};
-use super::shard::{FIRST_NEW, Shard};
+use super::shard::Shard;
 use crate::engine::Engine;
 use crate::engine::passing::{Passing, Reach, pass};
 use crate::engine::publish::{LateScope, Outcome, Refusal, Wanted, Warning, hear_all};
 use crate::engine::saved::decode_witnesses;
 use crate::plan::stream_sets::StreamSetId;
 use crate::state::admission::differ;
+use crate::state::deferred::UnstoredPairs;
 use crate::state::found::Reason;
+use crate::state::partition::FIRST_NEW;
 use crate::state::{Arrived, Settings, State};
 use crate::time::watermarks::{Progress, SetTime, Watermarks};
 use sardonyx_index::bytes::{Read, Reader};
@@ -190,6 +192,7 @@ impl Bucket {
         engine.state.partition =
             Some(Box::new(Shard::new(plan.clone(), &engine.state.settings, number, buckets, segments)));
         (engine.state.serial, engine.state.watermarks) = (FIRST_NEW, watermarks);
+        engine.state.deferred.unstored = (!is_table).then(UnstoredPairs::default);
         engine.state.watermarks.correct(arrival, engine.state.settings.ahead_us);
         engine.state.watermarks.report(progress);
         // An open deadline would have to hold the watermark of the stream sets that get its results, and the buckets
@@ -504,6 +507,7 @@ impl Bucket {
             let mut builder = Builder::default();
             if let Some(fired) = &mut summary.fired {
                 next = shard.flush_alarms(&engine, &mut builder);
+                shard.flush_absences(&mut builder);
                 shard.flush_floors(&engine, done.into_iter(), &mut builder);
                 fired.rung = shard.alarms.rung;
                 fired.sets.iter_mut().for_each(|(set, until)| until.rung = shard.alarms.rung_of(*set));

@@ -31,6 +31,8 @@ pub(super) struct Group {
     pub(super) singles: Set<SourceId>,
     /// Sources of queries for which different tuples can give the same result.
     pub(super) repeating: Set<SourceId>,
+    /// Sources of chains whose steps have different keys. A last step would not find their deferred tuples by its key.
+    pub(super) changing_keys: Set<SourceId>,
     /// The left and right side of the key of each last step.
     pub(super) owners: Map<QueryId, [usize; 2]>,
     /// For each source of queries with deadlines, their longest window.

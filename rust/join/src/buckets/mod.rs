@@ -7,8 +7,10 @@
 //! Streams keep plans and segments in their checkpoints. So their encodings, the key hashes, [`bucket_of`] and the
 //! choice of keys for chains are a stored format.
 
+mod absences;
 mod alarms;
 mod bucket;
+mod chains;
 mod floors;
 mod group;
 mod hot;

@@ -9,7 +9,8 @@ use crate::plan::parts::{EdgeId, QueryId, SourceId};
 use crate::plan::population::Population;
 use crate::plan::stream_sets::StreamSetId;
 use crate::state::found::{Found, notification_id};
-use crate::state::partition::Partition;
+use crate::state::partition::{Fetch, Partition};
+use crate::state::reported::ReportedAbsence;
 use crate::state::tuple::Tuple;
 use crate::state::values::{TupleId, ValueId, Values};
 use crate::state::{State, StateFull};
@@ -63,14 +64,21 @@ impl Partition for Shard {
         population: &Population,
         state: &mut State,
         tuple: &Tuple,
+        fetch: Fetch,
         room: usize,
     ) -> Result<Vec<TupleId>, StateFull> {
+        match fetch {
+            Fetch::Continuations => return self.load_continuations(population, state, tuple, room),
+            Fetch::Deferred => return self.load_deferred(population, state, tuple, room),
+            Fetch::ForJoining | Fetch::Partners => {}
+        }
+        let is_counted = fetch == Fetch::ForJoining && tuple.parts.len() == 1;
         let plan = self.plan.clone();
         let (mut wanted, mut timed, mut is_wide) = (SmallVec::new(), SmallVec::<[Key; 2]>::new(), false);
         let (keyed, mut counted) = ((tuple, &state.values), None);
         for (key, role, side) in self.own_keys(&plan, &keyed) {
             is_wide |= key.is_none();
-            if let Some(key) = key.filter(|key| tuple.parts.len() == 1 && counted.replace(*key) != Some(*key)) {
+            if let Some(key) = key.filter(|key| is_counted && counted.replace(*key) != Some(*key)) {
                 self.hot.count(key, || describe(population, side, keyed, key));
             }
             let partners = if role == TIMED { TIMED } else { 1 - role };
@@ -84,7 +92,20 @@ impl Partition for Shard {
             return Ok(Vec::new());
         }
         self.load_floors(&timed);
+        self.load_absences(&timed);
         self.load(population, state, wanted, is_wide, room).inspect(|_| self.alarms.load(timed))
+    }
+
+    fn may_defer(&self, tuple: &Tuple, values: &Values) -> bool {
+        self.is_table || self.has_chain_keys(&(tuple, values))
+    }
+
+    fn store_absence(&mut self, population: &Population, absence: &ReportedAbsence, found: &Found) {
+        self.add_absence(population, absence, found);
+    }
+
+    fn take_absences(&mut self) -> Vec<ReportedAbsence> {
+        std::mem::take(&mut self.absences.loaded)
     }
 
     fn may_decide(&self, key: &[ValueId], values: &Values, left: &Tuple) -> bool {

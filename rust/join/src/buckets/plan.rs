@@ -14,6 +14,7 @@ use crate::plan::paths::Parameters;
 use crate::plan::population::Population;
 use crate::plan::query::Subscription;
 use crate::plan::stream_sets::StreamSetId;
+use crate::state::reported::AbsenceCodec;
 use crate::time::watermarks::Watermarks;
 use sardonyx_index::bytes::{Malformed, Read, Reader, Writer};
 use std::collections::BTreeMap;
@@ -160,6 +161,7 @@ pub struct Plan {
     groups: [Group; 2],
     populations: [OnceLock<Population>; 2],
     written: OnceLock<Option<Written>>,
+    absence_codec: OnceLock<AbsenceCodec>,
 }
 
 impl Plan {
@@ -227,7 +229,13 @@ impl Plan {
                 vec![edges]
             } else {
                 let all = subscription.steps.iter().map(|step| population.queries()[*step].key.edges.to_vec());
-                chain.filter(|_| !is_serial).unwrap_or_else(|| all.collect())
+                let all: Vec<Vec<EdgeId>> = all.collect();
+                let is_whole = |keys: &Vec<Vec<EdgeId>>| keys.iter().map(Vec::len).eq(all.iter().map(Vec::len));
+                if is_serial && all.len() > 1 && !chain.as_ref().is_some_and(is_whole) {
+                    let steps = subscription.steps.iter().map(|step| &population.queries()[*step].key);
+                    group.changing_keys.extend(steps.flat_map(|step| step.sides().map(|(_, source)| source)));
+                }
+                chain.filter(|_| !is_serial).unwrap_or(all)
             };
             let since = since.unwrap_or(version);
             group.add(&population, subscription, since, &keys);
@@ -247,6 +255,7 @@ impl Plan {
             groups,
             populations: Default::default(),
             written,
+            absence_codec: OnceLock::new(),
         })
     }
 
@@ -267,6 +276,10 @@ impl Plan {
     /// The population as written; None if it has no thresholds.
     pub(super) fn written(&self) -> Option<&Written> {
         self.written.get_or_init(|| Written::new(&self.population)).as_ref()
+    }
+
+    pub(super) fn absence_codec(&self) -> &AbsenceCodec {
+        self.absence_codec.get_or_init(|| AbsenceCodec::new(&self.population))
     }
 
     pub(super) fn group(&self, is_serial: bool) -> &Group {

@@ -36,9 +36,12 @@ pub(super) enum Kind {
     Loaded = 4,
     /// The earlier tuples of a key are settled.
     Floor = 5,
+    /// An absence has fired ahead of the watermark.
+    Absence = 6,
 }
 
-const KINDS: [Kind; 6] = [Kind::Seen, Kind::Timer, Kind::Emitted, Kind::PossibleLoss, Kind::Loaded, Kind::Floor];
+const KINDS: [Kind; 7] =
+    [Kind::Seen, Kind::Timer, Kind::Emitted, Kind::PossibleLoss, Kind::Loaded, Kind::Floor, Kind::Absence];
 /// In place of an operand's name: the value is [`Tuple::since`].
 const SINCE: u64 = 0;
 /// In place of an operand's name: the value has the stream sets for which the document of one part was late.
@@ -230,9 +233,13 @@ pub(super) fn seen_digest(record: &[u8], seen: &[u8]) -> Option<u64> {
     record.strip_prefix(seen).map(|rest| if rest.is_empty() { UNKNOWN_CONTENT } else { word(rest, 0) })
 }
 
-/// The stream set at the end of a [`Kind::Emitted`] or a [`Kind::Floor`]. Release 0.3.0 and earlier wrote none.
+/// The stream set in a [`Kind::Emitted`], a [`Kind::Floor`] or a [`Kind::Absence`]. Release 0.3.0 and earlier wrote none.
 pub(super) fn stream_set(note: &[u8]) -> Option<StreamSetId> {
-    let place = if kind(note) == Some(Kind::Emitted) { 2 } else { 1 };
+    let place = match kind(note) {
+        Some(Kind::Emitted) => 2,
+        Some(Kind::Absence) => 0,
+        _ => 1,
+    };
     (content(note).len() > 8 * place).then(|| word(content(note), place))
 }
 
@@ -277,11 +284,11 @@ pub(super) fn write_tuple(writer: &mut Writer, names: &PartNames, state: &State,
     }
 }
 
-/// A hash that all copies of a tuple share, whichever bucket wrote them. It leaves out the values, whose order differs,
-/// and the roots of a chain's partial match, for which buckets can choose different ones.
+/// A hash that all copies of a tuple share, whichever bucket wrote them. It leaves out how long the record is needed,
+/// the values, whose order differs, and the roots of a chain's partial match, for which buckets can choose different ones.
 pub(super) fn tuple_hash(record: &[u8]) -> Read<u128> {
     let (mut reader, mut hash) = (Reader::new(record), Xxh3Default::new());
-    hash.update(reader.take(24)?);
+    hash.update(&reader.take(24)?[8..]);
     for _ in 0..reader.read_u32()? {
         let start = record.len() - reader.remaining();
         read_identity(&mut reader)?;

@@ -87,7 +87,7 @@ impl Retention {
             // Only the next batch reads it.
             Some(Kind::Loaded) if self.fired.is_some_and(|(_, mark)| keys.contains(&loaded_key(mark))) => i64::MIN,
             Some(Kind::Loaded) => i64::MAX,
-            Some(Kind::Emitted | Kind::Floor) => {
+            Some(Kind::Emitted | Kind::Floor | Kind::Absence) => {
                 let set = record::stream_set(record);
                 set.map_or(self.lowest, |set| self.by_set.get(&set).copied().unwrap_or(i64::MAX))
             }

@@ -1,6 +1,8 @@
 //! What makes a [`State`] one bucket among several: it loads partners from segments, and stores what is new.
 
+use super::absences::Absences;
 use super::alarms::{Alarms, Key, alarm};
+use super::chains::{ALL_DEFERRED, Chains, held_until};
 use super::floors::Floors;
 use super::hot::HotKeys;
 use super::keys::{Keys, Side};
@@ -14,7 +16,7 @@ use crate::engine::upgrade::{Merger, upgraded};
 use crate::plan::flows::last_stream;
 use crate::plan::parts::SourceId;
 use crate::plan::population::Population;
-use crate::state::partition::Partition;
+use crate::state::partition::{FIRST_NEW, Partition};
 use crate::state::tuple::Tuple;
 use crate::state::values::{TupleId, Values};
 use crate::state::{Settings, State, StateFull};
@@ -23,8 +25,6 @@ use smallvec::SmallVec;
 use std::sync::Arc;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-/// New tuples have serials above this, and loaded ones below: [`State::undo`] leaves those alone.
-pub(super) const FIRST_NEW: u64 = 1 << 62;
 /// The keys of tuples with more values are cached.
 pub(super) const FEW_CELLS: usize = 32;
 /// About what a loaded tuple takes beyond its record.
@@ -62,7 +62,9 @@ pub fn carry(
     for (record, keys) in segment.records(void) {
         let watermark = retention.of(plan, record, &keys);
         if let Some(kind) = record::kind(record) {
-            if has_deadlines && matches!(kind, Kind::Emitted | Kind::PossibleLoss) && record::until(record) >= watermark
+            if has_deadlines
+                && matches!(kind, Kind::Emitted | Kind::PossibleLoss | Kind::Absence)
+                && record::until(record) >= watermark
             {
                 builder.add(keys, record);
             }
@@ -79,8 +81,9 @@ pub fn carry(
                     tuple
                 }
             };
-            let keys = serial.index_keys(&(&tuple, &state.values));
+            let (is_deferred, mut keys) = (keys.contains(&ALL_DEFERRED), serial.index_keys(&(&tuple, &state.values)));
             if !keys.is_empty() {
+                keys.extend(is_deferred.then(|| serial.deferred_keys(&(&tuple, &state.values))).into_iter().flatten());
                 builder.add(keys, record);
                 // The keys of a chain differ here, so all of them get an alarm that cannot be too late.
                 for key in serial.timed_keys(&(&tuple, &state.values)) {
@@ -112,12 +115,15 @@ pub(super) struct Shard {
     pub(super) segments: Vec<Segment>,
     pub(super) alarms: Alarms,
     pub(super) floors: Floors,
+    pub(super) chains: Chains,
+    pub(super) absences: Absences,
     /// Index keys whose records are loaded.
     fetched: Set<u64>,
     /// The loaded records, by segment and offset.
     pub(super) loaded: Set<(usize, usize)>,
-    /// In the serial bucket, their [`record::tuple_hash`]es: [`carry`] can bring it several copies of a tuple.
-    loaded_hashes: Set<u128>,
+    /// Their [`record::tuple_hash`]es, where a tuple can have copies: from [`carry`], or as a partner in
+    /// [chains](super::chains). The records of earlier releases have no tuple of their own.
+    pub(super) loaded_hashes: Map<u128, Option<TupleId>>,
     /// What was loaded of the records of earlier releases.
     pub(super) merger: Merger,
     /// Whether there are wide tuples to load, by role.
@@ -153,12 +159,14 @@ impl Shard {
             buckets,
             grace: settings.grace_us,
             is_table,
+            chains: Chains::new(&segments),
+            absences: Absences::new(&segments),
             segments,
             alarms: Alarms::default(),
             floors: Floors::default(),
             fetched,
             loaded,
-            loaded_hashes: Set::default(),
+            loaded_hashes: Map::default(),
             merger: Merger::default(),
             has_wide,
             all_bytes,
@@ -259,11 +267,15 @@ impl Shard {
                 && record::is_live(&plan, is_serial, watermark(record(*place)), record(*place))
                 && !self.loaded.contains(&*place)
         });
-        let mut hashes = Set::default();
-        if is_serial {
+        // One for each place that is left, if tuples can have copies.
+        let mut hashes = Vec::new();
+        if is_serial || self.chains.has_copies {
+            let mut known = Set::default();
             found.retain(|place| {
                 let hash = record::tuple_hash(record(*place)).expect("a record of a verified segment");
-                !self.loaded_hashes.contains(&hash) && hashes.insert(hash)
+                let is_new = !self.loaded_hashes.contains_key(&hash) && known.insert(hash);
+                hashes.extend(is_new.then_some(hash));
+                is_new
             });
         }
         let bytes = found.iter().map(|place| record(*place).len() + LOADED_BYTES).sum();
@@ -278,7 +290,7 @@ impl Shard {
                 self.refused.insert(*key, needed.map(|place| record(place).len() + LOADED_BYTES).sum());
             }
         })?;
-        for place in found {
+        for (number, place) in found.into_iter().enumerate() {
             let written = record::written(&plan, record(place)).expect("a record of a verified segment");
             let read = match written {
                 None => record::read_tuple(record(place), &plan.names, population, state),
@@ -297,9 +309,10 @@ impl Shard {
                 }
                 Some(written) => self.merger.keep(&written.upgrade, population, state, tuple, i64::MAX),
             }
+            let id = loaded.last().copied().filter(|_| written.is_none());
+            self.loaded_hashes.extend(hashes.get(number).map(|hash| (*hash, id)));
         }
         self.fetched.extend(wanted);
-        self.loaded_hashes.extend(hashes);
         Ok(loaded)
     }
 
@@ -316,11 +329,19 @@ impl Shard {
 
     /// Adds what is new in the state and still needed.
     pub(super) fn flush(&self, state: &State, retention: &Retention, builder: &mut Builder) {
-        let mut scratch = Writer::default();
-        for (_, tuple) in state.tuples.iter().filter(|(_, tuple)| tuple.serial > FIRST_NEW) {
-            let until = self.plan.population().needed_until(tuple, &state.values).max(self.timed_until(tuple));
+        let (mut scratch, held_keys) = (Writer::default(), self.held_keys(state));
+        self.hold_partners(state, &held_keys, builder);
+        let unstored = state.deferred.unstored.as_ref();
+        let is_stored = |serial| serial > FIRST_NEW && unstored.is_none_or(|pairs| !pairs.contains(serial));
+        for (_, tuple) in state.tuples.iter().filter(|(_, tuple)| is_stored(tuple.serial)) {
+            let mut until = self.plan.population().needed_until(tuple, &state.values).max(self.timed_until(tuple));
+            let mut keys = self.index_keys(&(tuple, &state.values));
+            let is_deferred = !keys.is_empty() && unstored.is_some_and(|pairs| pairs.are_of(tuple.serial));
+            if is_deferred || keys.iter().any(|key| held_keys.binary_search(key).is_ok()) {
+                until = until.max(held_until(self.plan.population(), tuple.source, tuple.time));
+            }
+            keys.extend(is_deferred.then(|| self.deferred_keys(&(tuple, &state.values))).into_iter().flatten());
             let until = until.unwrap_or(i64::MIN);
-            let keys = self.index_keys(&(tuple, &state.values));
             if until >= retention.of_tuples(last_stream(self.plan.population(), tuple.source)) && !keys.is_empty() {
                 scratch.bytes.clear();
                 record::write_tuple(&mut scratch, &self.plan.names, state, tuple, until);

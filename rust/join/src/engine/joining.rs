@@ -5,6 +5,8 @@ use crate::operators::pairs::{BLOCK, Joined, Joining, Link, TUPLE};
 use crate::operators::totals::Rows;
 use crate::plan::budget::{Budget, Limits, Payer};
 use crate::plan::population::Population;
+use crate::state::deferred::continues;
+use crate::state::partition::Fetch;
 use crate::state::tuple::Tuple;
 use crate::state::values::{TupleId, ValueId};
 use crate::state::{Arrived, StateFull};
@@ -55,20 +57,55 @@ impl Engine {
             }
         }
         let needed = needed + rows.most_bytes();
-        let may_defer = may_defer && self.state.partition.is_none() && !self.is_half_full();
-        let continued = self.pairing().choose_deferred(&mut run, may_defer);
-        if needed > limit || !continued.is_empty() {
+        let ready = if needed > limit {
+            Err(NotJoined::Full(StateFull { needed, limit }))
+        } else {
+            self.choose_deferred(&mut run, may_defer)
+        };
+        if let Err(reason) = ready {
             run.waiting.into_iter().for_each(|tuple| self.state.discard(tuple));
             self.state.leave(document);
-            return Err(if needed > limit {
-                NotJoined::Full(StateFull { needed, limit })
-            } else {
-                NotJoined::Unpaired(continued)
-            });
+            return Err(reason);
         }
         let joined = self.join_waiting(run).map_err(NotJoined::Full);
         self.state.leave(document);
         joined.inspect(|_| self.state.note(arrived)).map(|joined| (joined, rows))
+    }
+
+    /// Chooses which tuples of a document are deferred, if any `may_defer`. Fails if the document must wait for the pairs
+    /// of earlier deferred tuples.
+    #[inline]
+    fn choose_deferred(&mut self, run: &mut Joining<'_>, may_defer: bool) -> Result<(), NotJoined> {
+        let may_defer = may_defer && !self.is_half_full();
+        let continued = if self.state.deferred.unstored.is_some() {
+            self.choose_deferred_in_stream(run, may_defer).map_err(NotJoined::Full)?
+        } else {
+            self.pairing().choose_deferred(run, may_defer)
+        };
+        if continued.is_empty() { Ok(()) } else { Err(NotJoined::Unpaired(continued)) }
+    }
+
+    /// The choice in a bucket of a stream, which first loads the tuples that the choice depends on.
+    fn choose_deferred_in_stream(&mut self, run: &mut Joining<'_>, may_defer: bool) -> Result<Vec<ValueId>, StateFull> {
+        let population = run.population;
+        for tuple in &run.waiting {
+            if continues(population, tuple).is_some() {
+                self.fetch(population, tuple, Fetch::Deferred)?;
+            }
+            if may_defer && population.parts().sources.get(tuple.source).is_some_and(|own| own.feeds.may_wait()) {
+                self.fetch(population, tuple, Fetch::Partners)?;
+            }
+        }
+        let continued = self.pairing().choose_deferred(run, may_defer);
+        let before = self.state.tuples.count();
+        // A tuple that is paired at once needs no room for its continuations.
+        let mut deferred = run.waiting.iter().filter(|tuple| run.defers(tuple));
+        let has_room = deferred.all(|tuple| self.fetch(population, tuple, Fetch::Continuations).is_ok());
+        drop(deferred);
+        if has_room && self.state.tuples.count() == before {
+            return Ok(continued);
+        }
+        Ok(self.pairing().choose_deferred(run, has_room))
     }
 
     #[inline]
@@ -109,16 +146,27 @@ impl Engine {
         budget: &mut Budget,
         counts_only: bool,
     ) -> Result<Joined, StateFull> {
+        let forms_anew = self.state.deferred.unstored.is_some();
+        for id in tuples.iter().filter(|_| forms_anew) {
+            self.fetch(population, &self.state.tuples[*id].clone(), Fetch::Partners)?;
+        }
+        let first = self.state.serial + 1;
         let mut run = self.begin_joining(population, budget, counts_only);
+        run.forms_anew = forms_anew;
         tuples.iter().for_each(|id| self.pairing().catch_up(&mut run, *id));
-        self.join_waiting(run)
+        let joined = self.join_waiting(run);
+        self.state.deferred.unstored.iter_mut().for_each(|unstored| unstored.extend(first..=self.state.serial));
+        joined
     }
 
-    /// In a bucket, loads the stored tuples that a new one may join, or none if there is no room for all.
-    fn fetch(&mut self, population: &Population, tuple: &Tuple) -> Result<(), StateFull> {
+    /// In a bucket, loads stored tuples for a tuple, or none if there is no room for all.
+    fn fetch(&mut self, population: &Population, tuple: &Tuple, fetch: Fetch) -> Result<(), StateFull> {
         let Some(mut partition) = self.state.partition.take() else { return Ok(()) };
         let room = self.state.settings.state_bytes.saturating_sub(self.operator_bytes());
-        let loaded = partition.fetch(population, &mut self.state, tuple, room);
+        let loaded = partition.fetch(population, &mut self.state, tuple, fetch, room);
+        for absence in partition.take_absences() {
+            self.deadlines.reported.insert(population, &self.state, absence);
+        }
         self.state.partition = Some(partition);
         loaded.map(|loaded| self.recall(population, loaded))
     }
@@ -127,7 +175,11 @@ impl Engine {
     pub(crate) fn join_waiting(&mut self, mut run: Joining<'_>) -> Result<Joined, StateFull> {
         let population = run.population;
         while let Some(tuple) = run.waiting.pop_front() {
-            if let Err(full) = self.fetch(population, &tuple) {
+            let mut fetched = self.fetch(population, &tuple, Fetch::ForJoining);
+            if run.forms_anew {
+                fetched = fetched.and_then(|()| self.fetch(population, &tuple, Fetch::Deferred));
+            }
+            if let Err(full) = fetched {
                 run.done.into_iter().chain([tuple]).chain(run.waiting).for_each(|tuple| self.state.discard(tuple));
                 return Err(full);
             }

@@ -7,6 +7,7 @@ use crate::operators::fired::Fired;
 use crate::plan::population::Population;
 use crate::plan::stream_sets::StreamSetId;
 use crate::state::found::{Pending, Uncertainty};
+use crate::state::reported::ReportedAbsence;
 use crate::time::timers::{Task, Timer, Until};
 use crate::time::watermarks::SetTime;
 
@@ -190,10 +191,14 @@ impl Engine {
     /// Runs the task of a timer that has been removed.
     fn fire(&mut self, population: &Population, Due { timer, until, is_final, .. }: Due) -> Fired {
         match timer.task() {
-            Task::Absence(watch) if !is_final && self.state.partition.is_none() => {
+            Task::Absence(watch) if !is_final => {
                 let fired = self.watching().wake(population, watch, until.time());
                 for (found, key) in fired.found.iter().zip(&fired.absent_keys) {
-                    self.deadlines.reported.insert(population, &self.state, found, key);
+                    let Some(absence) = ReportedAbsence::new(found, key) else { continue };
+                    match &mut self.state.partition {
+                        Some(partition) => partition.store_absence(population, &absence, found),
+                        None => self.deadlines.reported.insert(population, &self.state, absence),
+                    }
                 }
                 fired
             }

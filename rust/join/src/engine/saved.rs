@@ -55,6 +55,7 @@ const DEFERRED: u32 = 8;
 /// The partial matches that an unread input may have prevented.
 const UNCERTAIN: u32 = 9;
 const REPORTED_SILENCES: u32 = 10;
+const REPORTED_ABSENCES: u32 = 11;
 /// What follows the witnesses of a document, except in those of release 0.3.0 and earlier.
 const DIGEST_BYTES: usize = 8;
 
@@ -271,6 +272,7 @@ pub fn save(engine: &Engine, population: &Population) -> Vec<u8> {
         (DEFERRED, deferred),
         (UNCERTAIN, uncertain),
         (REPORTED_SILENCES, engine.deadlines.watches.silences.save()),
+        (REPORTED_ABSENCES, engine.deadlines.reported.save(population)),
     ];
     for (tag, section) in sections.into_iter().chain(further).filter(|(_, section)| !section.bytes.is_empty()) {
         body.write_u32(tag);
@@ -542,6 +544,7 @@ pub fn restore(engine: &mut Engine, population: &mut Population, bytes: &[u8]) -
             REPORTED_SILENCES => {
                 engine.deadlines.watches.silences = ReportedSilences::restore(section, &engine.state.watermarks)?;
             }
+            REPORTED_ABSENCES => engine.deadlines.reported.restore(population, &engine.state, section)?,
             PAUSES => engine.deadlines.pauses = Pauses::restore(section)?,
             FRONTIERS => engine.deadlines.frontiers = Frontiers::restore(section)?,
             TOTALS => {

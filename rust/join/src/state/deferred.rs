@@ -4,9 +4,13 @@
 //! So such a tuple is *deferred*: it is kept in place of its pairs, and so are the earlier tuples that share a value with it.
 //! When a tuple of a later step comes with one of its values, the deferred tuple is paired with the tuples that came before
 //! it. Each pair is still formed only once, by the later of its two tuples.
+//!
+//! A bucket of a stream stores no pair of a deferred tuple, and forms these pairs anew in each batch that needs them. It does
+//! not know which stored tuple came first, so some of these pairs repeat stored pairs. Their results are given only once.
 
 use super::State;
-use super::tuple::Tuple;
+use super::partition::FIRST_NEW;
+use super::tuple::{Cell, Tuple};
 use super::values::{TupleId, ValueId};
 use crate::plan::parts::Reading;
 use crate::plan::population::Population;
@@ -14,6 +18,7 @@ use foldhash::fast::FixedState;
 use hashbrown::hash_map::Entry;
 use hashbrown::{HashMap, HashSet};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::RangeInclusive;
 
 /// What a deferred tuple takes, and each of its values at most.
 const TUPLE_BYTES: usize = 48;
@@ -39,9 +44,53 @@ pub(crate) struct Deferred {
     /// By serial: the tuple, once it is kept, and the last watermark at which a chain may use one of its pairs.
     tuples: BTreeMap<u64, (Option<TupleId>, i64)>,
     by_value: HashMap<ValueId, Holders, FixedState>,
+    /// Set in a bucket of a stream.
+    pub(crate) unstored: Option<UnstoredPairs>,
+}
+
+/// The pairs that a bucket of a stream leaves out of its segments.
+#[derive(Debug, Default)]
+pub(crate) struct UnstoredPairs {
+    /// The serials of the tuples that have been deferred, in this batch or an earlier batch.
+    tuples: HashSet<u64, FixedState>,
+    /// The serials of the partial matches that were formed for these tuples; ascending.
+    formed: Vec<RangeInclusive<u64>>,
+}
+
+impl UnstoredPairs {
+    /// Whether the pairs of the tuple with a serial are left out.
+    pub(crate) fn are_of(&self, serial: u64) -> bool {
+        self.tuples.contains(&serial)
+    }
+
+    /// Whether the partial match with a serial is left out.
+    pub(crate) fn contains(&self, serial: u64) -> bool {
+        let place = self.formed.partition_point(|range| *range.end() < serial);
+        self.formed.get(place).is_some_and(|range| range.contains(&serial))
+    }
+
+    /// Notes partial matches that are newer than all others.
+    pub(crate) fn extend(&mut self, serials: RangeInclusive<u64>) {
+        self.formed.extend((!serials.is_empty()).then_some(serials));
+    }
 }
 
 impl Deferred {
+    /// Whether the state may hold two copies of a partial match.
+    #[inline]
+    pub(crate) fn may_repeat(&self) -> bool {
+        self.unstored.as_ref().is_some_and(|own| !own.formed.is_empty())
+    }
+
+    /// Whether catching up forms the pair of a tuple with a kept tuple. The tuple is deferred, or was formed for such a tuple.
+    pub(crate) fn forms(&self, tuple: &Tuple, kept: &Tuple) -> bool {
+        match &self.unstored {
+            // A stored tuple that was not deferred has met all partial matches already, when it came or when they did.
+            Some(unstored) if kept.serial < FIRST_NEW && !unstored.are_of(kept.serial) => tuple.parts.len() == 1,
+            _ => kept.serial <= tuple.serial,
+        }
+    }
+
     #[inline]
     pub(crate) fn is_empty(&self) -> bool {
         self.tuples.is_empty()
@@ -59,8 +108,7 @@ impl Deferred {
         self.tuples.len() * TUPLE_BYTES + self.by_value.len() * VALUE_BYTES
     }
 
-    /// Defers a tuple that is newer than all deferred tuples. It has a number if it is kept already. `serial` is
-    /// that of the state's newest tuple.
+    /// Defers a tuple. It has a number if it is kept already. `serial` is that of the state's newest tuple.
     pub(crate) fn insert(
         &mut self,
         population: &Population,
@@ -70,6 +118,9 @@ impl Deferred {
         serial: u64,
     ) {
         self.tuples.insert(tuple.serial, (id, until));
+        if let Some(unstored) = &mut self.unstored {
+            unstored.tuples.insert(tuple.serial);
+        }
         for value in keys_of(population, tuple) {
             let holders = self.by_value.entry(value).or_insert_with(|| Holders {
                 serials: VecDeque::new(),
@@ -77,8 +128,10 @@ impl Deferred {
                 last_partner: 0,
             });
             (holders.until, holders.last_partner) = (holders.until.max(until), serial);
-            if holders.serials.back() != Some(&tuple.serial) {
+            if holders.serials.back().is_none_or(|last| *last < tuple.serial) {
                 holders.serials.push_back(tuple.serial);
+            } else if let Err(place) = holders.serials.binary_search(&tuple.serial) {
+                holders.serials.insert(place, tuple.serial);
             }
         }
     }
@@ -112,11 +165,13 @@ impl Deferred {
     }
 
     /// The values by which a tuple may continue the pairs of deferred tuples, each with whether that ends a chain.
+    ///
+    /// A bucket of a stream has loaded only the deferred tuples of some keys, and so cannot follow values from step to step.
+    /// There all values count, among them the key that all steps share.
     pub(crate) fn continued_by(&self, population: &Population, tuple: &Tuple) -> impl Iterator<Item = (ValueId, bool)> {
-        tuple.cells.iter().filter(|cell| self.by_value.contains_key(&cell.value)).filter_map(|cell| {
-            let continuations = &population.parts().operands.get(cell.operand)?.continuations;
-            (!continuations.look_backs.is_empty()).then_some((cell.value, continuations.ends > 0))
-        })
+        let for_all = self.unstored.as_ref().and_then(|_| continues(population, tuple));
+        let cells = tuple.cells.iter().filter(|cell| self.by_value.contains_key(&cell.value));
+        cells.filter_map(move |cell| Some((cell.value, for_all.or_else(|| continues_by(population, cell))?)))
     }
 
     /// If deferred tuples need a tuple at a watermark, itself included: the watermark after which to ask again.
@@ -132,6 +187,17 @@ impl Deferred {
         let age = now.saturating_sub(tuple.time).max(LEAST_AGE_US);
         is_held.then(|| now.saturating_add(age.saturating_mul(AGES)).min(end))
     }
+}
+
+/// If a later step of a chain compares a cell with partial matches: whether such a step ends its chain.
+fn continues_by(population: &Population, cell: &Cell) -> Option<bool> {
+    let continuations = &population.parts().operands.get(cell.operand)?.continuations;
+    (!continuations.look_backs.is_empty()).then_some(continuations.ends > 0)
+}
+
+/// The same for any cell of a tuple.
+pub(crate) fn continues(population: &Population, tuple: &Tuple) -> Option<bool> {
+    tuple.cells.iter().filter_map(|cell| continues_by(population, cell)).max()
 }
 
 /// The values of a tuple that equalities compare, at its own step or at a later one.

@@ -11,6 +11,7 @@ pub mod frequent;
 pub mod key_index;
 pub mod measures;
 pub mod partition;
+pub mod reported;
 pub mod slab;
 pub mod ties;
 pub mod tuple;

@@ -1,12 +1,29 @@
 //! What operators ask of a state that is one hash bucket among several.
 
 use super::found::Found;
+use super::reported::ReportedAbsence;
 use super::tuple::Tuple;
 use super::values::{TupleId, ValueId, Values};
 use super::{State, StateFull};
 use crate::plan::parts::{EdgeId, QueryId, SourceId};
 use crate::plan::population::Population;
 use crate::plan::stream_sets::StreamSetId;
+
+/// In a bucket, new tuples have serials above this, and loaded tuples below: [`State::undo`] leaves those alone.
+pub(crate) const FIRST_NEW: u64 = 1 << 62;
+
+/// Which stored tuples are loaded for a tuple.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Fetch {
+    /// Those that it may join, as it is being joined. It counts towards hot keys.
+    ForJoining,
+    /// The same tuples, ahead of that or again.
+    Partners,
+    /// Those that may continue its pairs in a chain.
+    Continuations,
+    /// The [deferred](super::deferred) tuples with its keys.
+    Deferred,
+}
 
 /// The keys that a state is responsible for, and the tuples that earlier batches have stored for these keys.
 pub(crate) trait Partition: std::any::Any + std::fmt::Debug + Send + Sync {
@@ -25,15 +42,24 @@ pub(crate) trait Partition: std::any::Any + std::fmt::Debug + Send + Sync {
     /// Whether this bucket reports what a query finds in two tuples.
     fn owns(&mut self, query: QueryId, tuples: [&Tuple; 2], values: &Values) -> bool;
 
-    /// Loads the stored tuples that a new one may join, or none if the state has no room for all. The
-    /// state may take `room` bytes.
+    /// Loads stored tuples, or none if the state has no room for all. The state may take `room` bytes.
     fn fetch(
         &mut self,
         population: &Population,
         state: &mut State,
         tuple: &Tuple,
+        fetch: Fetch,
         room: usize,
     ) -> Result<Vec<TupleId>, StateFull>;
+
+    /// Whether later batches would find a new tuple if it were deferred.
+    fn may_defer(&self, tuple: &Tuple, values: &Values) -> bool;
+
+    /// Stores an absence that has fired ahead of the watermark, unless an earlier batch has done so.
+    fn store_absence(&mut self, population: &Population, absence: &ReportedAbsence, found: &Found);
+
+    /// The stored absences of the keys that were fetched since the last call.
+    fn take_absences(&mut self) -> Vec<ReportedAbsence>;
 
     /// Whether this bucket may have to decide a left witness of `NEXT` or of an absence, given by its key and tuple.
     fn may_decide(&self, key: &[ValueId], values: &Values, left: &Tuple) -> bool;

@@ -1,19 +1,19 @@
 //! *Belated* replies: those that come after an advance has reported their absence, and yet are not behind the watermark.
 //!
-//! A notification is never retracted, so its subscription is warned. What is remembered for that is not saved.
+//! A notification is never retracted, so its subscription is warned.
 
 use crate::plan::bounds::Measures;
-use crate::plan::parts::{OperandId, QueryId};
+use crate::plan::parts::OperandId;
 use crate::plan::population::Population;
 use crate::plan::query::Query;
 use crate::plan::stream_sets::StreamSetId;
 use crate::state::State;
-use crate::state::found::Found;
+use crate::state::reported::{AbsenceCodec, ReportedAbsence};
 use crate::state::tuple::Tuple;
 use crate::state::values::ValueId;
+use sardonyx_index::bytes::{Read, Reader, Writer};
 use smallvec::SmallVec;
 use std::collections::{BTreeMap, VecDeque};
-use std::ops::RangeInclusive;
 use std::sync::Arc;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
@@ -25,22 +25,10 @@ const MOST_MISSES: usize = 64;
 /// The rarest hash in the key of an absence, its due time, and a running number.
 type Name = (u64, i64, u64);
 
-/// An absence that was reported.
-#[derive(Debug)]
-struct Absence {
-    query: QueryId,
-    /// The versions of the subscriptions that were notified.
-    versions: RangeInclusive<u64>,
-    /// The earliest timestamp of a reply.
-    earliest: i64,
-    /// A hash of each value of its key.
-    key: SmallVec<[u64; 2]>,
-}
-
 /// The absences that advances have reported, until the watermark passes them.
 #[derive(Debug, Default)]
 pub(crate) struct ReportedAbsences {
-    by_key: BTreeMap<Name, Absence>,
+    by_key: BTreeMap<Name, ReportedAbsence>,
     /// The same, oldest first, each with its stream set.
     order: VecDeque<(Name, StreamSetId)>,
     count: u64,
@@ -57,29 +45,50 @@ fn hash_of(operand: OperandId, value: u64) -> u64 {
     xxh3_64_with_seed(&value.to_le_bytes(), operand.into())
 }
 
+/// The hashes that a reply to an absence has.
+fn key_hashes(population: &Population, query: &Query, absence: &ReportedAbsence) -> impl Iterator<Item = u64> {
+    let operands = query.key.edges.iter().map(|edge| population.parts().edges[*edge].right);
+    operands.zip(&absence.key).map(|(operand, value)| hash_of(operand, *value))
+}
+
 impl ReportedAbsences {
     #[inline]
     pub(crate) fn is_empty(&self) -> bool {
         self.order.is_empty()
     }
 
-    /// Remembers an absence, given the [`value_hash`] of each value of its key.
-    pub(crate) fn insert(&mut self, population: &Population, state: &State, found: &Found, values: &[u64]) {
-        let query = &population.queries()[found.query];
-        let operands = query.key.edges.iter().map(|edge| population.parts().edges[*edge].right);
-        let key: SmallVec<[u64; 2]> = operands.zip(values).map(|(operand, value)| hash_of(operand, *value)).collect();
-        let rarest = key.iter().min_by_key(|hash| self.listed(**hash, i64::MIN).take(MOST_MISSES).count());
-        let start = found.documents.iter().map(|document| document.time).max();
-        let Some(((rarest, start), due)) = rarest.zip(start).zip(found.due) else { return };
-        let (name, earliest) = ((*rarest, due, self.count), start.saturating_add(query.key.lower));
-        self.by_key.insert(name, Absence { query: found.query, versions: found.since..=found.version, earliest, key });
+    /// Remembers an absence.
+    pub(crate) fn insert(&mut self, population: &Population, state: &State, absence: ReportedAbsence) {
+        let query = &population.queries()[absence.query];
+        let listed = |hash: &u64| self.listed(*hash, i64::MIN).take(MOST_MISSES).count();
+        let Some(rarest) = key_hashes(population, query, &absence).min_by_key(listed) else { return };
+        let name = (rarest, absence.due, self.count);
+        self.by_key.insert(name, absence);
         self.order.push_back((name, query.stream_set));
         self.count += 1;
         self.expire(state);
     }
 
+    pub(crate) fn save(&self, population: &Population) -> Writer {
+        let mut writer = Writer::default();
+        if !self.is_empty() {
+            let codec = AbsenceCodec::new(population);
+            let absences = self.order.iter().filter_map(|(name, _)| self.by_key.get(name));
+            absences.for_each(|absence| codec.write(&mut writer, absence));
+        }
+        writer
+    }
+
+    pub(crate) fn restore(&mut self, population: &Population, state: &State, reader: &mut Reader<'_>) -> Read<()> {
+        let codec = AbsenceCodec::new(population);
+        while !reader.is_empty() {
+            codec.read(reader)?.into_iter().for_each(|absence| self.insert(population, state, absence));
+        }
+        Ok(())
+    }
+
     /// The absences that are listed under a hash, and are due from a time on.
-    fn listed(&self, hash: u64, from: i64) -> impl Iterator<Item = (&Name, &Absence)> {
+    fn listed(&self, hash: u64, from: i64) -> impl Iterator<Item = (&Name, &ReportedAbsence)> {
         self.by_key.range((hash, from, 0)..=(hash, i64::MAX, u64::MAX))
     }
 
@@ -102,13 +111,12 @@ impl ReportedAbsences {
         let mut hashes: SmallVec<[u64; 4]> = hashes.collect();
         hashes.sort_unstable();
         hashes.dedup();
-        let is_answered = |absence: &Absence| {
-            let passes = |query: &Query| {
-                Measures::of(reply, None, population.parts(), &state.values).reach(query.key.bounds_of(false))
-            };
-            absence.earliest <= reply.time
-                && absence.key.iter().all(|own| hashes.binary_search(own).is_ok())
-                && population.queries().get(absence.query).is_some_and(passes)
+        let is_answered = |absence: &ReportedAbsence| {
+            population.queries().get(absence.query).is_some_and(|query| {
+                absence.start.saturating_add(query.key.lower) <= reply.time
+                    && key_hashes(population, query, absence).all(|own| hashes.binary_search(&own).is_ok())
+                    && Measures::of(reply, None, population.parts(), &state.values).reach(query.key.bounds_of(false))
+            })
         };
         let mut answered = Vec::new();
         for hash in &hashes {
@@ -119,7 +127,7 @@ impl ReportedAbsences {
             });
             misses.take(MOST_MISSES).for_each(drop);
         }
-        for Absence { query, versions, .. } in answered.iter().filter_map(|name| self.by_key.remove(name)) {
+        for ReportedAbsence { query, versions, .. } in answered.iter().filter_map(|name| self.by_key.remove(name)) {
             let numbers = population.queries().get(query).into_iter().flat_map(|query| &query.subscriptions);
             let all = numbers.map(|number| &population.subscriptions()[*number]);
             self.belated.extend(all.filter(|own| versions.contains(&own.since)).map(|own| own.id.clone()));

@@ -73,6 +73,11 @@ impl Pairing<'_> {
                 wanted.push(tuple.source);
             }
         }
+        if let Some(partition) = self.state.partition.as_ref().filter(|_| !wanted.is_empty()) {
+            let unfit = run.waiting.iter().filter(|tuple| !partition.may_defer(tuple, &self.state.values));
+            refused.extend(unfit.map(|tuple| tuple.source));
+        }
+        run.deferred.clear();
         if let Some(source) = run.waiting.iter().map(|tuple| tuple.source).find(|source| may_wait(*source)) {
             self.pay_for_decisions(run, &Payer::reader(population, source));
             refused.sort_unstable();

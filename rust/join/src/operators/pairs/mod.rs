@@ -74,6 +74,9 @@ pub(crate) struct Joining<'p> {
     pub(crate) done: SmallVec<[Tuple; 2]>,
     /// The sources whose tuples of the document are deferred, sorted.
     deferred: SmallVec<[SourceId; 2]>,
+    /// Whether a bucket forms the pairs of deferred tuples. These go only to chains: each result was reported when its
+    /// last document came.
+    pub(crate) forms_anew: bool,
     /// Whether pairs are only counted, to see if deferring pays off.
     is_sample: bool,
     /// Queries of one block that take part, by source.
@@ -85,7 +88,18 @@ pub(crate) struct Joining<'p> {
 impl<'p> Joining<'p> {
     pub(crate) fn new(population: &'p Population, budget: &'p mut Budget, joined: Joined) -> Joining<'p> {
         let (waiting, done, deferred, singles, given) = Default::default();
-        Joining { population, budget, joined, waiting, done, deferred, is_sample: false, singles, given }
+        Joining {
+            population,
+            budget,
+            joined,
+            waiting,
+            done,
+            deferred,
+            forms_anew: false,
+            is_sample: false,
+            singles,
+            given,
+        }
     }
 
     /// Whether a new tuple is deferred.
@@ -165,6 +179,8 @@ impl Pairing<'_> {
             if run.defers(tuple) {
                 self.state.defer(run.population, tuple);
                 self.decisions.scope = Scope::Subscriptions;
+            } else if run.forms_anew {
+                self.decisions.scope = Scope::Chains;
             }
             self.pairs(run, tuple, false);
             if run.population.looks_back() || tuple.time <= self.state.newest {
@@ -223,8 +239,9 @@ impl Pairing<'_> {
                 return;
             }
             let head = self.state.heads[other as usize];
-            let is_later = || self.decisions.scope == Scope::Chains && self.state.tuples[other].serial > tuple.serial;
-            if is_later() || self.is_same_document(head.name, other, tuple) {
+            let is_formed_elsewhere =
+                self.decisions.scope == Scope::Chains && !self.state.deferred.forms(tuple, &self.state.tuples[other]);
+            if is_formed_elsewhere || self.is_same_document(head.name, other, tuple) {
                 continue;
             }
             let key = (head.edges, head.class);
@@ -457,7 +474,7 @@ impl Pairing<'_> {
         }
         let mut found = query.found.filter(|_| self.decisions.scope != Scope::Subscriptions);
         reports &= self.decisions.scope != Scope::Chains;
-        if query.repeats {
+        if query.repeats || (blocks > 2 && self.state.deferred.may_repeat()) {
             let documents = tuples().flat_map(|tuple| tuple.parts.iter().map(|part| part.document)).collect();
             match run.given.entry((id, documents, nodes.clone())) {
                 Entry::Vacant(entry) => _ = entry.insert(reports),

@@ -1,0 +1,29 @@
+"""Chains whose first steps have many pairs, and their documents."""
+
+from tests.support.oracles.join_queries import Message
+
+SECOND_US = 1_000_000
+
+
+def chain(random):
+    """Three or four steps, of which only the last is rare."""
+    count, threshold = random.choice((3, 3, 3, 4)), random.choice(("", "", "[v > #]"))
+    names = [f"S/{random.choice('mmn')}" for _ in range(count - 1)] + [random.choice(("S/z", "S/z", "S/z", "D//x"))]
+    blocks = [f"{name}[id->k{n}][@c->c{n}][v->v{n}]" for n, name in enumerate(names)]
+    text = blocks[0] + threshold
+    for step in range(1, count):
+        kinds = ["FOLLOWED BY"] * 6 + ["JOIN"] * 2 + ["NEXT"] + ["NOT FOLLOWED BY"] * (step == count - 1)
+        kind, earlier = random.choice(kinds), random.randrange(step)
+        key = random.choice([f"k{earlier} = k{step}"] * 5 + [f"c{earlier} = c{step}"])
+        where = random.choice(("", "", f" WHERE v{step} > v{earlier} + #"))
+        lower = random.choice(("", "", "", "0 s TO ", "-3 s TO ")) if kind == "FOLLOWED BY" and step == 1 else ""
+        window = random.choice((2, 5, 12) if count == 4 or kind == "JOIN" else (3, 8, 25))
+        text += f" {kind}{{{key}{where}, {lower}{window} s}} {blocks[step]}"
+    return text
+
+
+def message(random, number, lateness):
+    name = random.choice("zx") if random.random() < 0.06 else random.choice("mmn")
+    ids = "".join(f"<id>{each}</id>" for each in random.choice(("7",) * 8 + ("8", "78")))
+    xml = f"<{name} c='{random.choice('123')}'>{ids}<v>{random.randrange(10)}</v></{name}>"
+    return Message(f"d{number}", "S", (number * 3 // 4 - random.randint(0, lateness + 1)) * SECOND_US, xml)
