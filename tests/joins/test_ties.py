@@ -29,6 +29,10 @@ def event(name, second, more="", number=0, key=7):
     return Document(f"{name}{second}-{number}", xml, timestamp=START + timedelta(seconds=second))
 
 
+def warned(broker, kind):
+    return {each.subject for each in broker.joins.for_owners if each.kind == kind}
+
+
 def played(query, *documents, **settings):
     broker = joining(query, **settings)
     return [*broker.publish_many(documents), *broker.advance(END)]
@@ -246,13 +250,13 @@ def test_the_ties_of_other_joins_hide_no_tie(block, operator, other, count):
     documents = [event("a", 0, "<v>1</v>", number) for number in range(count)]
     documents[count // 2] = event(block[1], 0, "<v>99</v>", count)
     broker.publish_many([*documents, event("b", 0)])
-    assert set(broker.joins.tied) == {"j", "other"}
+    assert warned(broker, "tie") == {"j", "other"}
 
 
 def test_a_few_ties_that_satisfy_no_condition_are_not_warned_of():
     broker = joining("/a[id->a][v->p] NEXT{a = b WHERE p = q, 1 h} /b[id->b][v->q]")
     broker.publish_many([*(event("a", 0, "<v>1</v>", number) for number in range(20)), event("b", 0, "<v>2</v>")])
-    assert not broker.joins.tied
+    assert not warned(broker, "tie")
 
 
 def test_a_pause_that_an_outage_has_postponed_is_reported_once():
@@ -280,7 +284,7 @@ def test_a_reply_that_comes_after_its_absence_is_warned_of(reply, is_belated, ca
     assert len(broker.advance(START + timedelta(minutes=2))) == 1
     broker.register("new", UNANSWERED.format("1 min"), language="xscl")
     assert not broker.publish(reply).dead_letters
-    assert broker.joins.belated == ({"j"} if is_belated else set())
+    assert warned(broker, "belated_reply") == ({"j"} if is_belated else set())
     assert sum("absences that may be false" in each for each in caplog.messages) == is_belated
 
 
@@ -292,6 +296,23 @@ def test_a_belated_reply_must_have_the_whole_key_and_pass_the_threshold(key):
     broker.publish_many([event("request", 0, "<r>north</r>", n, key=f"{n}{key}") for n in range(200)])
     assert len(broker.advance(START + timedelta(minutes=2))) == 400
     broker.publish(event("reply", 1, "<r>north</r><v>99</v>", key=f"other{key}"))
-    assert not broker.joins.belated
+    assert not warned(broker, "belated_reply")
     broker.publish(event("reply", 2, "<r>north</r><v>1</v>", key=f"150{key}"))
-    assert broker.joins.belated == {"loose"}
+    assert warned(broker, "belated_reply") == {"loose"}
+
+
+def test_a_belated_reply_is_warned_of_after_a_restart(tmp_path):
+    query = "/request[r->x][id->a] NOT FOLLOWED BY{x = y AND a = b, 1 min} /reply[r->y][id->b]"
+    broker = joining(query, lateness="0 s")
+    broker.publish(event("request", 0, "<r>north</r>"))
+    assert len(broker.advance(START + timedelta(minutes=2))) == 1
+    broker.save_state(tmp_path / "state")
+    # The other join gives the equalities other numbers, in another order.
+    restarted = Broker(broker.settings)
+    restarted.register("other", "/request[id->a] NOT FOLLOWED BY{a = b, 1 min} /reply[id->b]", language="xscl")
+    restarted.register("j", query, language="xscl")
+    restarted.restore_state(tmp_path / "state")
+    restarted.publish(event("reply", 1, "<r>7</r>", key="north"))
+    assert not warned(restarted, "belated_reply")
+    restarted.publish(event("reply", 2, "<r>north</r>"))
+    assert warned(restarted, "belated_reply") == {"j"}

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 import pyarrow as pa
 
 from sardonyx import _core
-from sardonyx.joins.output import JoinOutput, WarningLog
+from sardonyx.joins.output import JoinOutput, JoinWarning, WarningLog
 from sardonyx.joins.progress import InputProgress
 from sardonyx.joins.reception import Arrived
 from sardonyx.joins.small_times import SmallTimes
@@ -81,10 +81,8 @@ class JoinEngine:
         self.index, self.settings = index, dict(settings)
         self.has_joined = False
         """Whether it gets the documents of a `Broker`: it does from the first on that is published to a join."""
-        self.tied: set[str] = set()
-        """The subscriptions with a warning of the kind "tie". A runner that shows these takes them out."""
-        self.belated: set[str] = set()
-        """The same for the kind "belated_reply"."""
+        self.for_owners: set[JoinWarning] = set()
+        """The warnings about subscriptions. A runner that shows these to their owners takes them out."""
         self._state = _core.JoinState(cost_limit=cost_limit, **settings)
         self._small_times, self._warnings = SmallTimes(), WarningLog()
 
@@ -214,8 +212,7 @@ class JoinEngine:
         self._small_times.see(self._state.clock_us)
         if output.warnings:
             self._warnings.add(Counter(output.warnings))
-            self.tied.update(each.subject for each in output.warnings if each.kind == "tie")
-            self.belated.update(each.subject for each in output.warnings if each.kind == "belated_reply")
+            self.for_owners.update(each for each in output.warnings if each.kind in ("tie", "belated_reply"))
         return output
 
 

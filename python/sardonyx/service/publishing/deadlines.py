@@ -12,7 +12,7 @@ from sardonyx.inputs.encoding import as_bytes
 from sardonyx.joins.engine import JoinEngine, Pause
 from sardonyx.joins.extraction import Extractor, stated_times
 from sardonyx.joins.outline import JoinOutline, outline_of
-from sardonyx.joins.output import Joined
+from sardonyx.joins.output import Joined, JoinWarning
 from sardonyx.joins.progress import InputProgress
 from sardonyx.joins.reception import is_too_far_ahead
 from sardonyx.joins.undated import is_undated
@@ -79,17 +79,11 @@ class Deadlines:
         broker = self._memory(owner).broker(owner)
         return None if broker is None else broker.joins
 
-    def take_tied(self) -> Iterator[str]:
-        """The joins for which equal timestamps have prevented a pair since the last call. For any one thread."""
+    def take_warnings(self) -> Iterator[JoinWarning]:
+        """The warnings about subscriptions since the last call. For any one thread."""
         for _, engine in self.engines():
-            while engine.tied:
-                yield engine.tied.pop()
-
-    def take_belated(self) -> Iterator[str]:
-        """As `take_tied`, for the joins that have reported an absence before its reply came."""
-        for _, engine in self.engines():
-            while engine.belated:
-                yield engine.belated.pop()
+            while engine.for_owners:
+                yield engine.for_owners.pop()
 
     @property
     def has_joins(self) -> bool:

@@ -13,6 +13,7 @@ from datetime import datetime
 from functools import partial
 
 from sardonyx.joins.extraction import stated_times
+from sardonyx.joins.output import JoinWarning
 from sardonyx.joins.undated import ArrivalClock, is_undated
 from sardonyx.model import Document, from_microseconds, to_microseconds
 from sardonyx.service.clock import Clock
@@ -71,8 +72,7 @@ class Publishing:
         )  # fmt: skip
         self.deadlines, self.timekeeper = self._publisher.deadlines, self._publisher.timekeeper
         self._passing_time, self._has_due = asyncio.Lock(), False
-        self._tied: set[str] = set()
-        self._belated: set[str] = set()
+        self._warnings: set[JoinWarning] = set()
         self._stalled: Sequence[Outage] = ()
         self._following, self._followed = threading.Lock(), population.index.version
         self._arrivals = ArrivalClock(settings.broker.joins.ahead)
@@ -129,14 +129,13 @@ class Publishing:
 
     async def report_warnings(self) -> None:
         """Tell the owners of joins that miss pairs because of equal timestamps, or have had a belated reply."""
-        self._tied.update(self.deadlines.take_tied())
-        self._belated.update(self.deadlines.take_belated())
-        for names, report in ((self._tied, self.notices.about_tie), (self._belated, self.notices.about_belated_reply)):
-            for name in list(names):
-                # With the time of the operator's joins, the notice makes no document late for those of all streams.
-                clock_us = self.population.broker.joins.clock_us
-                await report(name, None if clock_us is None else from_microseconds(clock_us))
-                names.discard(name)
+        self._warnings.update(self.deadlines.take_warnings())
+        for warning in sorted(self._warnings):
+            report = self.notices.about_tie if warning.kind == "tie" else self.notices.about_belated_reply
+            # With the time of the operator's joins, the notice makes no document late for those of all streams.
+            clock_us = self.population.broker.joins.clock_us
+            await report(warning.subject, None if clock_us is None else from_microseconds(clock_us))
+            self._warnings.discard(warning)
 
     def save_joins(self) -> None:
         """Write the state of all joins."""
