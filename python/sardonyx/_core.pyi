@@ -7,7 +7,7 @@ A single payload may be of a subclass of `bytes` or `str` whose attribute `tree`
 (`sardonyx.inputs.parsed`). Batches take `trees` beside their Arrow arrays. Trees never change an answer or an error.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Literal, Self, TypeAlias, TypedDict, final, type_check_only
 
 from _typeshed import SupportsRead
@@ -95,6 +95,21 @@ class Group(TypedDict):
 
 def visible_text(text: str) -> str:
     """What a reader sees of a text that may be HTML: one line for each block, with single spaces."""
+
+def displayed_text(text: str, *, line_breaks: bool = False, links: bool = False) -> str:
+    """The same words for people: `<br>` also ends a line, and the prefixes of elements do not count.
+
+    With `line_breaks`, those of the source stay. With `links`, each link to the web is followed by its address.
+    """
+
+def has_markup(text: str, *, is_expected: bool) -> bool:
+    """Whether a text is probably HTML. Where that `is_expected`, a character reference or any end tag is enough."""
+
+def start_tags(page: str, names: Sequence[str]) -> list[tuple[str, dict[str, str]]]:
+    """The name and the `tag_attributes` of each of these elements in HTML, outside comments and scripts."""
+
+def tag_attributes(tag: str) -> dict[str, str]:
+    """The attributes in a tag by their names in lower case. Only references that end in `;` are replaced."""
 
 def searches(table: Any) -> list[str]:
     """The search of each `sx:search` call in these subscriptions; those that would be refused have none."""
@@ -781,6 +796,75 @@ def check(
     limits: Mapping[str, int | str] | None = None,
 ) -> str:
     """Parse a filter; returns its canonical text, raises `SubscriptionError`."""
+
+@type_check_only
+class QuerySummary(TypedDict):
+    """What a query mentions outside its comments and the text of its constructors. Lists may have repetitions."""
+
+    strings: list[tuple[str, str]]
+    """Each string literal as it is written, and its value."""
+    functions: list[str]
+    later_functions: list[str]
+    """The functions that XPath 1.0 lacks."""
+    elements: list[str]
+    """The local names in its tests for elements."""
+    prefixes: list[str]
+    """The prefixes in its name tests."""
+    uris: list[str]
+    """Those in `Q{uri}name` and in the namespace declarations of constructors."""
+    alternatives: list[str]
+    """The operands of the outermost `|`; without one, the whole query."""
+    child_steps: int
+    """How many steps it has, if it is a path of child steps from the root without predicates; else 0."""
+    is_literal: bool
+    """Whether it is a single literal or `true()`."""
+    is_constant: bool
+    """Whether it only compares and combines literals and truth values."""
+    reaches_any_namespace: bool
+    """Whether it may reach elements whose namespace it does not name."""
+    has_join_operator: bool
+
+def query_summary(query: str, language: str | None = None) -> QuerySummary:
+    """Read any text as a query of a language, by default as a filter. Nothing is refused."""
+
+@type_check_only
+class ClauseOutline(TypedDict):
+    """The form of a clause in the explanation of a filter."""
+
+    text: str
+    """Without the brackets of a predicate."""
+    is_predicate: bool
+    is_conjunctive: bool
+    """Whether it has neither `or` nor `not()`."""
+    nodes: str
+    """If the clause is a path: a query for its nodes."""
+    comparison: tuple[str, str] | None
+    """If it tests a path against a constant: a query for all nodes that it tests, and one for those that pass."""
+
+def clause_outline(clause: str, context: str = "") -> ClauseOutline:
+    """The form of a clause that is evaluated at the nodes of the query `context`, or else at the document node."""
+
+def with_condition(query: str, element: str, condition: str) -> str:
+    """The draft of a filter that also asks for an element with a condition. The rest of its text stays."""
+
+def for_libxml2(
+    query: str, namespaces: Namespaces | None = None, ignore_namespaces: bool = False
+) -> tuple[str, bool] | None:
+    """A filter without prefixes, and whether libxml2's rounding may change its answer; raises `SubscriptionError`.
+
+    None if libxml2 cannot evaluate it.
+    """
+
+def translate_lookups(
+    query: str, ignore_namespaces: bool, mark: str, label: Callable[[str], str]
+) -> tuple[list[tuple[str, str, bool]], str, str, str] | None:
+    """The fields of a `subscriptions.lookups.Translation`; None without a look-up. Raises `SubscriptionError`."""
+
+def restore_lookups(text: str, mark: str, names: dict[str, str]) -> str:
+    """A text about a translated filter, with the calls that were written. `names` has the look-up of each label."""
+
+def is_added_for_lookups(clause: str, mark: str) -> bool:
+    """Whether a clause is a predicate that the translation of look-ups added, or a part of one."""
 
 @type_check_only
 class Decomposition(TypedDict):

@@ -18,9 +18,10 @@ if TYPE_CHECKING:
     from rich.console import RenderableType
     from rich.text import Text
 
-__all__ = ["Deadline", "Explanation", "Part", "printable"]
+__all__ = ["Deadline", "Explanation", "Part", "is_about_stream", "printable"]
 
 _SHOWN_CHARACTERS = 2000
+_NO_STREAM, _IN_STREAM = "the document has no stream", "the document is in the stream "
 _PLAIN_WIDTH = 1000
 """Characters of a line of plain text; a tree is cut there."""
 _LAST_US = to_microseconds(datetime.max.replace(tzinfo=UTC))
@@ -222,8 +223,13 @@ def _stream(subscription: Subscription, stream: str | None) -> tuple[Part, ...]:
     wanted = subscription.stream
     if wanted is None:
         return ()
-    reason = "the document has no stream" if stream is None else f"the document is in the stream {stream}"
+    reason = _NO_STREAM if stream is None else f"{_IN_STREAM}{stream}"
     return (Part(f"stream {wanted}", 0, stream == wanted, reason),)
+
+
+def is_about_stream(part: Part) -> bool:
+    """Whether a part is the condition on the stream. Its text does not tell, since an element may be named `stream`."""
+    return part.reason.startswith((_NO_STREAM, _IN_STREAM))
 
 
 def _lines(text: str) -> str:

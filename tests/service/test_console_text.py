@@ -6,7 +6,8 @@ from hypothesis import strategies as st
 
 from sardonyx import Broker, Subscription
 from sardonyx.profiles import Profile
-from sardonyx.service.console.conditions import conditions_of, marks, with_condition
+from sardonyx.service.console.clauses import essential
+from sardonyx.service.console.conditions import Condition, conditions_of, marks, with_condition
 from sardonyx.service.console.source_text import Mark, as_text, lines
 
 CAP = Profile.load("cap")
@@ -93,3 +94,57 @@ def test_every_condition_that_is_offered_holds(name: str) -> None:
         broker.register("all", query, namespaces=profile.namespaces)
         several_of_a_kind = len({condition.element for condition in offered}) < len(offered)
         assert broker.match(text) == ["all"] or several_of_a_kind
+
+
+@pytest.mark.parametrize(
+    ("query", "expected"),
+    [
+        ("/a[संख्या = 'x = \"1\"]']", {'<संख्या>x = "1"]</संख्या>': "held"}),
+        ("/a[b[c > -2]]", {"<c>1</c>": "held"}),
+        ("/a[b[c = 1]/d = 3]", {"<d>2</d>": "failed", "<c>1</c>": "held"}),
+        ("/a[starts-with(or, 'a, b')]", {"<or>a or b</or>": "failed"}),
+        ("/a[b/c + 1 = 3]", {}),
+    ],
+)
+def test_marks_do_not_depend_on_what_names_and_literals_look_like(query: str, expected: dict[str, str]) -> None:
+    text = '<a><संख्या>x = "1"]</संख्या><b><c>1</c><d>2</d></b><or>a or b</or></a>'
+    found = shown(text, marks(Broker().explain(Subscription("draft", query), text).parts, text, None)[0])
+    assert dict(found) == expected
+
+
+@pytest.mark.parametrize(
+    ("query", "expected"),
+    [
+        ("/a[or = 1 and b = 'not(x) or y']", ["/a", "or = 1", 'b = "not(x) or y"']),
+        ("/a[or = 2 or b]", ["/a[or = 2 or b]", "/a", "or = 2 or b", "or = 2", "b"]),
+        ("stream = 'x' or /a", ['stream = "x" or /a', 'stream = "x"', "/a"]),
+    ],
+)
+def test_only_an_operator_keeps_a_clause_beside_its_parts(query: str, expected: list[str]) -> None:
+    parts = Broker().explain(Subscription("draft", query), "<a><or>1</or></a>").parts
+    assert [part.text for part in essential(parts)] == expected
+
+
+@pytest.mark.parametrize(
+    ("query", "expected"),
+    [
+        ("//é[b='1']", "//é[b='1' or b = '2']"),
+        ('//é[b = "2"]', '//é[b = "2"]'),
+        ("//é[c and (b = '1' or d)]", "//é[c and (b = '1' or b = '2' or d)]"),
+        ("//é[b = '1' and c]", "//é[(b = '1' or b = '2') and c]"),
+        ("//é[c = \"b = '1'\"]", "//é[c = \"b = '1'\" and b = '2']"),
+        ("//é[c = '] or [']", "//é[c = '] or [' and b = '2']"),
+        ("//é[(: it's b = '1' or ] :) c]", "//é[(: it's b = '1' or ] :) c and b = '2']"),
+        ("//é[not(b = '1')]", "//é[not(b = '1') and b = '2']"),
+        ("//é[c[b = '1']]", "//é[c[b = '1'] and b = '2']"),
+        ("//é[c/b = '1' or d]", "//é[(c/b = '1' or d) and b = '2']"),
+        ("//é[2]", "//é[2][b = '2']"),
+        ("//or", "//or and //é[b = '2']"),
+        ("/", "(/) and //é[b = '2']"),
+        ("/a[. = \"//é[b = '1']\"]", "/a[. = \"//é[b = '1']\"] and //é[b = '2']"),
+        ("some $x in //a satisfies $x/c", "(some $x in //a satisfies $x/c) and //é[b = '2']"),
+    ],
+)
+def test_a_condition_joins_the_query_and_leaves_the_rest_as_written(query: str, expected: str) -> None:
+    assert with_condition(query, Condition("é", "b = '2'", 0, 0)) == expected
+    Broker().register(Subscription("valid", expected, "xpath3"))

@@ -76,6 +76,23 @@ def test_what_is_meant_gets_no_warning() -> None:
     assert (report.registered, report.warnings) == (3, ())
 
 
+@pytest.mark.parametrize(
+    ("query", "language", "warns"),
+    [
+        ("/a (: it’s 'a’b' :)", "xpath3", False),
+        ("/a[. = 'translate(’']", "xpath", True),
+        ("<p title='“a”'>it's “{/a}”, isn't it</p>", "xquery", False),
+        ("<p>it's {/a[. = 'l’eau']}</p>", "xquery", True),
+        ("/a[b->x'] FOLLOWED BY{x' = y’, 1 h} /c[d = 'e'][f->y’]", "xscl", False),
+        ("/a[b->x] FOLLOWED BY{x = x', 1 h} /c[d->x'][e = 'l’eau']", "xscl", True),
+        ("/a[b->x'][c = 'l’eau'] JOIN{x' = y, 1 h} /c[d->y]", "xscl", True),
+    ],
+)
+def test_only_string_literals_count(query: str, language: str, warns: bool) -> None:
+    report = Broker().register_many([("s", query, language)])
+    assert (report.registered, any("typographic" in each for each in report.warnings)) == (1, warns)
+
+
 def test_many_warnings_are_counted() -> None:
     warnings = Broker().register_many((str(n), "/a[. = 'l’eau']") for n in range(500)).warnings
     assert len(warnings) == 21

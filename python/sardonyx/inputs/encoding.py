@@ -1,13 +1,16 @@
-"""The encoding that an XML declaration names, and documents that are text as bytes."""
+"""The one reader of XML declarations, and documents that are text as bytes."""
 
 from __future__ import annotations
 
 import re
 from typing import NamedTuple
 
-__all__ = ["DeclaredEncoding", "as_bytes", "declared_encoding"]
+__all__ = ["DeclaredEncoding", "as_bytes", "declared_encoding", "without_declaration", "without_encodings"]
 
-_ENCODING = re.compile(r"""\ufeff?<\?xml\s[^<>]*?(\s*encoding\s*=\s*["']([^"'<>\0]*)["'])""", re.IGNORECASE)
+_START = r"<\?xml\s"
+_ENCODING = re.compile(rf"""\ufeff?{_START}[^<>]*?(\s*encoding\s*=\s*["']([^"'<>\0]*)["'])""", re.IGNORECASE)
+_WHOLE = rf"{_START}[^<>]*\?>"
+_LEADING, _IN_BYTES = re.compile(rf"\A\ufeff?\s*{_WHOLE}"), re.compile(_WHOLE.encode())
 _DECLARATION = 200
 """Characters in which an XML declaration ends."""
 
@@ -29,6 +32,32 @@ def declared_encoding(document: bytes | str, start: int = 0) -> DeclaredEncoding
     head = document[start : start + _DECLARATION]
     found = _ENCODING.match(head if isinstance(head, str) else head.decode("latin-1"))
     return None if found is None else DeclaredEncoding(found[2], start + found.start(1), start + found.end(1))
+
+
+def without_declaration(text: str) -> str:
+    """A document as a fragment, which can stand inside an element.
+
+    >>> without_declaration("<?xml version='1.0'?><a/>")
+    '<a/>'
+    """
+    return _LEADING.sub("", text, count=1)
+
+
+def without_encodings(source: bytes, *, everywhere: bool = False) -> bytes:
+    """Bytes of the same length whose declaration names no encoding; with `everywhere`, that of each document in them.
+
+    >>> without_encodings(b"<?xml version='1.0' encoding='a'?><a/>")
+    b"<?xml version='1.0'             ?><a/>"
+    """
+    if everywhere:
+        return _IN_BYTES.sub(_blank, source)
+    found = _IN_BYTES.match(source)
+    return source if found is None else _blank(found) + source[found.end() :]
+
+
+def _blank(declaration: re.Match[bytes]) -> bytes:
+    text, declared = declaration[0], declared_encoding(declaration[0])
+    return text if declared is None else text[: declared.start].ljust(declared.end) + text[declared.end :]
 
 
 def as_bytes(payload: bytes | str | None) -> bytes:

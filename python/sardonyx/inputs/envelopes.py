@@ -9,7 +9,7 @@ from fnmatch import fnmatchcase
 
 from pydantic import Field
 
-from sardonyx._core import is_json
+from sardonyx._core import is_json, query_summary
 from sardonyx.inputs.parsed import PARSED, parsed
 from sardonyx.inputs.splitting import split
 from sardonyx.model import Subscription
@@ -19,7 +19,7 @@ __all__ = ["Envelope", "root_name", "unwrap"]
 
 _PROLOG_BYTES = 16_384
 _MARKUP = re.compile(r"<!--.*?(?:-->|\Z)|<\?.*?(?:\?>|\Z)|<([^\s!/<>]+)", re.DOTALL)
-_PLAIN_START = re.compile(rb"(?:<\?xml[^<>?]*\?>)?\s*<(?:[\w.-]++:)?([\w.-]++)[ \t\r\n/>]")
+_PLAIN_START = re.compile(rb"(?:<\?[^<>?]*\?>)?\s*<(?:[\w.-]++:)?([\w.-]++)[ \t\r\n/>]")
 """How most documents begin; it is found without decoding them."""
 _PLAIN_TEXT_START = re.compile(_PLAIN_START.pattern.decode(), re.ASCII)
 
@@ -37,12 +37,12 @@ class Envelope(Settings, frozen=True):
         """Whether a query names this envelope's root or uses its namespace."""
         if self.is_header:
             return False  # with two roots, no query can be evaluated on it
-        query = subscription.query
-        if re.search(rf"(?<!<)[/:]{re.escape(self.root)}(?![\w.-])", query):
+        summary = query_summary(subscription.query, subscription.language)
+        if self.root in summary["elements"]:
             return True
-        used = re.findall(r"""[^\s"'{}]+""", query)
+        used = [*summary["uris"], *(value for _, value in summary["strings"])]
         for prefix, uris in (subscription.namespaces or {}).items():
-            if not prefix or f"{prefix}:" in query:
+            if not prefix or prefix in summary["prefixes"]:
                 used += [uris] if isinstance(uris, str) else uris
         return any(uri and fnmatchcase(uri, self.namespace) for uri in used)
 

@@ -12,7 +12,7 @@ from urllib.parse import urljoin
 
 from sardonyx import _core
 from sardonyx.errors import DocumentError, LimitError, NotWellFormedError, from_core
-from sardonyx.inputs.encoding import declared_encoding
+from sardonyx.inputs.encoding import without_encodings
 from sardonyx.inputs.parsed import PARSED
 from sardonyx.inputs.payloads import single
 from sardonyx.inputs.trimmed import record_payloads, untrimmed
@@ -21,7 +21,6 @@ from sardonyx.settings import Limits
 
 __all__ = ["Fragment", "decode", "split"]
 
-_DECLARATION = re.compile(rb"<\?xml\s[^<>]*\?>")
 _BETWEEN_DOCUMENTS = re.compile(rb"(?:\s|\xef\xbb\xbf)*")
 _GROWTH = 4
 """All fragments, with what each inherits, may have so many times `Limits.document_bytes`."""
@@ -100,19 +99,19 @@ def _documents(
     """Offset, text and tree of each of the concatenated documents. `source` is the `payload` in UTF-8."""
     for_core = limits.for_core()
     try:
-        text = _without_encoding(source)
+        text = without_encodings(source)
         yield 0, text, _core.Document.parse(text, for_core, payload if isinstance(payload, PARSED) else None)
         return
     except NotWellFormedError as error:
         try:
-            records = _records(_DECLARATION.sub(_blank, source), "*", limits)
+            records = _records(without_encodings(source, everywhere=True), "*", limits)
             ends = [record["end"] for record in islice(records, max_parts and max_parts + 1)]
         except DocumentError:
             raise error from None
     _check_parts(len(ends), max_parts)
     start = 0
     for end in [*ends[:-1], len(source)]:
-        text = _without_encoding(source[start:end])
+        text = without_encodings(source[start:end])
         try:
             yield start, text, _core.Document.parse(text, for_core)
         except DocumentError as error:
@@ -121,17 +120,6 @@ def _documents(
             raise
         gap = _BETWEEN_DOCUMENTS.match(source, end)
         start = gap.end() if gap else end
-
-
-def _without_encoding(text: bytes) -> bytes:
-    found = _DECLARATION.match(text)
-    return text if found is None else _blank(found) + text[found.end() :]
-
-
-def _blank(declaration: re.Match[bytes]) -> bytes:
-    """A declaration of the same length that names no encoding."""
-    text, declared = declaration[0], declared_encoding(declaration[0])
-    return text if declared is None else text[: declared.start].ljust(declared.end) + text[declared.end :]
 
 
 def _records(text: bytes, selection: str | Sequence[int], limits: Limits) -> Iterator[dict[str, Any]]:

@@ -4,12 +4,10 @@ from __future__ import annotations
 
 import re
 
-from sardonyx.inputs.feeds.html_text import HTML_ELEMENTS, plain_text
+from sardonyx._core import displayed_text, has_markup
 
 __all__ = ["laid_out", "with_bullets"]
 
-_HTML = re.compile(rf"<(?:br\s*/?|p|/(?:{'|'.join(sorted(HTML_ELEMENTS))}))>", re.IGNORECASE)
-_ANCHOR = re.compile(r"""<a\s[^<>]{0,200}?href=["'](https?://[^\s"'<>]++)["'][^<>]*+>([^<>]*+)</a>""", re.IGNORECASE)
 _BULLET = re.compile(r" (?=\* [A-Z][A-Z /]{1,40}\.\.\.)")
 
 
@@ -19,10 +17,8 @@ def laid_out(text: str) -> str:
     >>> laid_out("Fire<br />Cox Street"), laid_out("  Wind <b 30\\n\\n\\n  * Stay in.")
     ('Fire\\nCox Street', 'Wind <b 30\\n\\n* Stay in.')
     """
-    if _HTML.search(text):
-        linked = _ANCHOR.sub(lambda link: link[1] if link[2] == link[1] else f"{link[2]} ({link[1]})", text)
-        # Line breaks count here too, except inside a tag.
-        text = plain_text(re.sub(r"(<[A-Za-z][^<>]*+>)|\n", lambda found: found[1] or "<br>", linked))
+    if has_markup(text, is_expected=False):
+        text = displayed_text(text, line_breaks=True, links=True)
     lines = "\n".join(" ".join(line.split()) for line in text.splitlines())
     return with_bullets(re.sub(r"\n{3,}", "\n\n", lines).strip())
 

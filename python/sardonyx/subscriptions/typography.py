@@ -12,6 +12,7 @@ from collections.abc import Iterator
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from sardonyx._core import query_summary
 from sardonyx.errors import SardonyxError
 
 __all__ = ["add_hint", "explain_miss", "suspects", "warning"]
@@ -35,7 +36,6 @@ _MISLEADING = re.compile("[‘’‚“”„＇＂\u00a0\u2007\u202f\u00ad\u200
 """Those worth a warning in a valid query; the others are usually meant."""
 _UNUSUAL = r"[^\x00-\x9f\xa1-\xac\xae-\x{2ff}\x{400}-\x{482}\x{4e00}-\x{9fff}]"
 """RE2 prefilter: text without such a character is in NFC and has nothing misleading."""
-_LITERAL = re.compile(r"""'[^']*'|"[^"]*\"""")
 _COMPARED_BYTES = 1 << 20
 _COMPARED_LITERALS = 100
 
@@ -84,11 +84,18 @@ def warning(query: str, language: str | None = None) -> str | None:
         at = next(at for at, pair in enumerate(zip(query, composed, strict=False)) if pair[0] != pair[1])
         at += unicodedata.is_normalized("NFC", query[at])  # then the mark after it is the cause
         causes.append(f"unnormalised Unicode ({_named(query[at])}): convert it to NFC")
-    # Outside its literals a transformation has text that it only writes; translate() is how queries allow for these.
-    compared = query if language not in ("xquery", "xscl") else "".join(_LITERAL.findall(query))
-    if "translate(" not in query and (found := _MISLEADING.search(compared)):
-        causes.append(f"{_described(found[0])}: {_remedy(found[0])}")
+    if found := _misleading(query, language):
+        causes.append(f"{_described(found)}: {_remedy(found)}")
     return f"the query has {'; and '.join(causes)}, unless documents have the same code points" if causes else None
+
+
+def _misleading(query: str, language: str | None) -> str | None:
+    """The first look-alike character in a string literal, unless the query allows for them with `translate()`."""
+    if not _MISLEADING.search(query):
+        return None
+    summary = query_summary(query, language)
+    found = _MISLEADING.search("".join(value for _, value in summary["strings"]))
+    return found[0] if found and {"translate", "fn:translate"}.isdisjoint(summary["functions"]) else None
 
 
 def suspects(table: pa.Table) -> Iterator[tuple[int, str]]:
@@ -99,7 +106,7 @@ def suspects(table: pa.Table) -> Iterator[tuple[int, str]]:
     languages = table["language"] if "language" in table.column_names else None
     rows = pc.indices_nonzero(pc.match_substring_regex(queries, _UNUSUAL))
     for row, query in zip(rows.to_pylist(), queries.take(rows).to_pylist(), strict=True):
-        if warning(query) and (found := warning(query, None if languages is None else languages[row].as_py())):
+        if found := warning(query, None if languages is None else languages[row].as_py()):
             yield row, found
 
 
@@ -117,6 +124,6 @@ def explain_miss(query: str, language: str, payload: bytes | str = "") -> tuple[
         f"the document has {literal} only "
         + ("in unnormalised Unicode" if value in composed else "with other quotes, spaces or dashes")
         + ", and queries compare code points"
-        for literal in dict.fromkeys(_LITERAL.findall(query)[:_COMPARED_LITERALS])
-        if (value := literal[1:-1]) not in text and value.translate(_FOLD) in folded
+        for literal, value in dict.fromkeys(query_summary(query, language)["strings"][:_COMPARED_LITERALS])
+        if value not in text and value.translate(_FOLD) in folded
     )

@@ -1,16 +1,20 @@
 //! `Index`: a population of subscriptions and its matchers.
 
+mod batch;
 pub(crate) mod conversion_errors;
+mod explanations;
 mod matching;
 pub(crate) mod parts;
+mod statistics;
 
 pub(crate) use self::matching::{Also, ROW_SIZE};
 
+use self::batch::Batch;
 use self::matching::Named;
-use crate::arrivals::{self, Arrivals};
-use crate::arrow::{Batches, Chunks, Row, rows, strings, to_pyarrow};
-use crate::document::{borrow, namespaces, node_list};
-use crate::errors::{Failed, Fields, work};
+use crate::arrivals::Arrivals;
+use crate::arrow::{Batches, Chunks, strings, to_pyarrow};
+use crate::document::node_list;
+use crate::errors::{Failed, work};
 use crate::fields::FieldReader;
 use crate::joins_explained::{self, Given, explained, explanation_dict};
 use crate::matchers::{Matcher, Matchers};
@@ -18,56 +22,25 @@ use crate::memory;
 use crate::parsers::Parsers;
 use crate::registration::{self, Columns, One};
 use crate::settings::{AllLimits, GivenSchema, Payload, cost_limit_or_default, schema, with_schema, xpush_settings};
-use crate::trees::{self, Tree, Trees};
-use arrow_array::{Array, ArrayRef, StringArray};
+use crate::trees::{Tree, Trees};
+use arrow_array::{Array, StringArray};
 use arrow_pyarrow::ToPyArrow;
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use pyo3::types::{IntoPyDict, PyDict, PyList, PyMapping, PyTuple};
 use sardonyx_core::fields::{FirstNode, FirstNodes};
 use sardonyx_core::subscriptions::{self, Loading, Origin, Subscriptions};
-use sardonyx_index::Segment;
-use sardonyx_index::groups::largest_groups;
 use sardonyx_index::matcher::SizeLimit;
-use sardonyx_index::memory::Memory;
-use sardonyx_index::population::SnapshotSegment;
 use sardonyx_query::ir::alternatives;
-use sardonyx_query::ir::display::query_text;
-use sardonyx_query::ir::symbols::Symbols;
-use sardonyx_query::syntax::xpath::parser::{Parser, QueryLimits, StaticContext};
-use sardonyx_transform::explain;
-use sardonyx_transform::results::{self, Form, Transformer as _};
+use sardonyx_query::syntax::xpath::parser::QueryLimits;
+use sardonyx_transform::results::{self, Transformer as _};
 use sardonyx_transform::segment::{Compiling, Strategy};
-use std::borrow::Cow;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::AtomicU64;
 
 /// Values with the ids of their subscriptions.
 type ById<T> = Vec<(String, T)>;
-
-/// Parses a filter.
-#[pyfunction]
-#[pyo3(signature = (query, namespaces=None, ignore_namespaces=false, limits=None))]
-pub(crate) fn check(
-    py: Python<'_>,
-    query: &str,
-    namespaces: Option<&Bound<'_, PyMapping>>,
-    ignore_namespaces: bool,
-    limits: Option<&Bound<'_, PyMapping>>,
-) -> PyResult<String> {
-    let pairs = self::namespaces(namespaces)?;
-    let limits = AllLimits::read(limits)?.query;
-    work(py, || {
-        let pairs = borrow(&pairs);
-        let mut symbols = Symbols::default();
-        let mut parser = Parser::default();
-        let parsed =
-            parser.parse(query, &StaticContext { namespaces: &pairs, ignore_namespaces, limits }, &mut symbols)?;
-        let constants: Vec<_> = parsed.constants().iter().map(|constant| constant.as_ref()).collect();
-        Ok(query_text(parsed.query(), &constants, &symbols, Some(&pairs)))
-    })
-}
 
 /// A population of subscriptions; immutable generations behind a mutable handle.
 #[pyclass(frozen, module = "sardonyx._core")]
@@ -99,40 +72,6 @@ impl View {
     #[getter]
     fn transformations(&self) -> usize {
         self.0.transformations.len()
-    }
-}
-
-/// Documents as Python gives them.
-struct Batch {
-    payloads: Vec<ArrayRef>,
-    streams: Option<Vec<ArrayRef>>,
-    arrivals: Option<Arrivals>,
-    trees: Option<Trees>,
-}
-
-impl Batch {
-    fn new(payloads: Chunks, streams: Option<Chunks>, arrivals: Option<Arrivals>, trees: Option<Trees>) -> Batch {
-        Batch { payloads: payloads.0, streams: streams.map(|streams| streams.0), arrivals, trees }
-    }
-
-    /// Does something with the documents.
-    fn read<T>(&self, take: impl FnOnce(&[Row<'_>]) -> Result<T, Failed>) -> Result<T, Failed> {
-        let count: usize = self.payloads.iter().map(|chunk| chunk.len()).sum();
-        if u32::try_from(count).is_err() {
-            let message = format!("{count} documents in one batch; at most 4294967295 fit");
-            return Err(PyValueError::new_err(message).into());
-        }
-        let texts = self.streams.iter().flatten().map(|chunk| strings(chunk, "streams"));
-        let texts = texts.collect::<PyResult<Vec<_>>>()?;
-        let names: Vec<Option<&str>> = texts.iter().flat_map(|chunk| chunk.iter()).collect();
-        if self.streams.is_some() && names.len() != count {
-            let message = format!("{count} payloads and {} streams", names.len());
-            return Err(PyValueError::new_err(message).into());
-        }
-        let mut rows = rows(&self.payloads, &names)?;
-        arrivals::assign(self.arrivals.as_ref(), &mut rows)?;
-        trees::assign(self.trees.as_ref(), &mut rows)?;
-        take(&rows)
     }
 }
 
@@ -582,13 +521,7 @@ impl Index {
         stream: Option<&str>,
         arrival_us: Option<i64>,
     ) -> PyResult<Bound<'py, PyDict>> {
-        let explained = work(py, || {
-            let snapshot = self.subscriptions.view().filters;
-            let document = self.parsers.parse(&payload, arrival_us)?;
-            let source = payload.source()?;
-            crate::explain::explain(&snapshot, &self.matchers.inverted, subscription_id, &document, &source, stream)
-        })?;
-        explained.to_dict(py)
+        explanations::filter(self, py, subscription_id, &payload, stream, arrival_us)
     }
 
     #[pyo3(signature = (subscription_id, documents))]
@@ -617,48 +550,7 @@ impl Index {
         stream: Option<&str>,
         arrival_us: Option<i64>,
     ) -> PyResult<Bound<'py, PyDict>> {
-        let (query, strategy, lines, triggers, outcome) = work(py, || {
-            let snapshot = self.subscriptions.view().transformations;
-            let Some((number, id)) = snapshot.find(subscription_id) else {
-                return Err(Failed::Core(Fields::new("unknown_subscription", "no such transformation is registered")));
-            };
-            let document = payload.map(|payload| self.parsers.parse(&payload, arrival_us)).transpose()?;
-            let planned = document.as_ref().map_or(Cow::Borrowed(&*snapshot), |document| snapshot.plans_for(document));
-            let part = &planned.segments[number];
-            let subscriber = part.segment.subscriber(id);
-            let outcome = document.map(|document| {
-                match results::transform_for(part, id, &document, stream, self.transform_limits()) {
-                    Ok(result) => (result, None),
-                    Err(error) => (None, Some(error.to_string())),
-                }
-            });
-            let strategy = part.segment.strategy().name();
-            let plan = subscriber.plan();
-            let lines = explain::explain(part, plan);
-            Ok((subscriber.query.clone(), strategy, lines, explain::triggers(&part.segment, plan), outcome))
-        })?;
-        let dict = PyDict::new(py);
-        dict.set_item("query", &*query)?;
-        dict.set_item("strategy", strategy)?;
-        dict.set_item("triggers", triggers)?;
-        let plan = lines
-            .iter()
-            .map(|line| {
-                let entry = PyDict::new(py);
-                entry.set_item("operator", line.operator)?;
-                entry.set_item("detail", &line.detail)?;
-                entry.set_item("depth", line.depth)?;
-                entry.set_item("shared_with", line.shared_with)?;
-                entry.set_item("why", &line.why)?;
-                Ok(entry)
-            })
-            .collect::<PyResult<Vec<_>>>()?;
-        dict.set_item("plan", plan)?;
-        let (result, error) = outcome.unwrap_or_default();
-        dict.set_item("matched", result.is_some())?;
-        dict.set_item("result", result)?;
-        dict.set_item("error", error)?;
-        Ok(dict)
+        explanations::transformation(self, py, subscription_id, payload, stream, arrival_us)
     }
 
     #[pyo3(signature = (payload, stream=None, arrival_us=None))]
@@ -697,31 +589,7 @@ impl Index {
         form: &str,
         passes: usize,
     ) -> PyResult<Bound<'py, PyDict>> {
-        let form = match form {
-            "groups" => Form::Groups,
-            "text" => Form::Text,
-            other => {
-                return Err(PyValueError::new_err(format!("form is {other:?}; it must be \"groups\" or \"text\"")));
-            }
-        };
-        let profile = work(py, || {
-            let parsed: Vec<&sardonyx_document::Document> =
-                documents.iter().map(|document| document.get().parsed()).collect();
-            Ok(self.subscriptions.view().transformations.profile(&parsed, form, passes, self.cost_limit()))
-        })?;
-        let dict = PyDict::new(py);
-        dict.set_item("seconds", profile.seconds)?;
-        dict.set_item("path_seconds", profile.path_seconds)?;
-        for (name, count) in [
-            ("candidates", profile.candidates),
-            ("results", profile.results),
-            ("groups", profile.groups),
-            ("text_bytes", profile.text_bytes),
-            ("failures", profile.failures),
-        ] {
-            dict.set_item(name, count)?;
-        }
-        Ok(dict)
+        statistics::profile(self, py, &documents, form, passes)
     }
 
     fn save(&self, py: Python<'_>, path: PathBuf) -> PyResult<String> {
@@ -730,91 +598,11 @@ impl Index {
     }
 
     fn stats<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyDict>> {
-        let view = self.subscriptions.view();
-        let snapshot = &view.filters;
-        let caches = self.matchers.inverted.statistics();
-        let machines = self.matchers.xpush.statistics();
-        let sum =
-            |count: &dyn Fn(&SnapshotSegment<Segment>) -> usize| -> usize { snapshot.segments.iter().map(count).sum() };
-        let dict = PyDict::new(py);
-        dict.set_item("generation", view.generation())?;
-        dict.set_item("subscriptions", view.len())?;
-        dict.set_item("joins", view.joins.len())?;
-        dict.set_item("transformations", view.transformations.len())?;
-        let operators = view.transformations.operator_counts();
-        dict.set_item("plans", operators.plans)?;
-        dict.set_item("plan_streams", operators.streams)?;
-        dict.set_item("plan_conditions", operators.conditions)?;
-        dict.set_item("plan_paths", operators.paths)?;
-        let schema = self.subscriptions.schema();
-        dict.set_item("dtd_elements", schema.map_or(0, |schema| schema.elements.len()))?;
-        dict.set_item("rows", sum(&|part| part.segment.view().row_count() as usize))?;
-        dict.set_item("signatures", sum(&|part| part.segment.view().signature_count() as usize))?;
-        dict.set_item("paths", sum(&|part| part.segment.trie().len()))?;
-        dict.set_item("postings", sum(&|part| part.segment.predicates().posting_count()))?;
-        dict.set_item("always_candidates", view.always_candidates())?;
-        dict.set_item("segments", snapshot.segments.len())?;
-        let memory = Memory::of(snapshot);
-        dict.set_item("tombstones", sum(&|part| part.removed.count() as usize))?;
-        dict.set_item("index_bytes", memory.images())?;
-        dict.set_item("mapped_bytes", memory.mapped)?;
-        dict.set_item("heap_bytes", memory.heap)?;
-        dict.set_item("tombstone_bytes", memory.tombstones)?;
-        dict.set_item("cache_bytes", caches.cache_bytes + memory.tables)?;
-        dict.set_item("path_states", caches.path_states)?;
-        dict.set_item("path_cache_clears", caches.path_cache_clears)?;
-        dict.set_item("candidate_rows", caches.rows.candidates)?;
-        dict.set_item("guarded_runs", caches.rows.guarded)?;
-        dict.set_item("decided_rows", caches.rows.decided)?;
-        dict.set_item("columnar_rows", caches.rows.columnar)?;
-        dict.set_item("verified_rows", caches.rows.verified)?;
-        for (name, size) in [
-            ("states", machines.states),
-            ("state_members", machines.state_members),
-            ("top_down_states", machines.top_down_states),
-            ("value_states", machines.value_states),
-            ("transitions", machines.transitions),
-            ("store_bytes", machines.store_bytes),
-            ("automaton_states", machines.automaton_states),
-            ("automaton_bytes", machines.automaton_bytes),
-            ("inexact_rows", machines.inexact_rows),
-            ("unfiltered_rows", machines.unfiltered_rows),
-        ] {
-            dict.set_item(format!("xpush_{name}"), size)?;
-        }
-        for (name, count) in [
-            ("lookups", machines.lookups),
-            ("hits", machines.hits),
-            ("clears", machines.clears),
-            ("verified_rows", machines.verified_rows),
-            ("early_rows", machines.early_rows),
-            ("unordered_documents", machines.unordered_documents),
-        ] {
-            dict.set_item(format!("xpush_{name}"), count)?;
-        }
-        dict.set_item("documents", self.documents.load(Ordering::Relaxed))?;
-        dict.set_item("part_layout_bytes", memory.layout)?;
-        for (name, bytes) in memory.sections {
-            dict.set_item(format!("part_{name}_bytes"), bytes)?;
-        }
-        Ok(dict)
+        statistics::counters(self, py)
     }
 
     fn groups<'py>(&self, py: Python<'py>, limit: usize) -> PyResult<Bound<'py, PyList>> {
-        let groups = work(py, || Ok(largest_groups(&self.subscriptions.view().filters, limit)))?;
-        let rows = groups
-            .into_iter()
-            .map(|group| {
-                let dict = PyDict::new(py);
-                dict.set_item("rows", group.rows)?;
-                dict.set_item("subscriptions", group.subscriptions)?;
-                dict.set_item("constants", group.constants)?;
-                dict.set_item("query", group.query)?;
-                dict.set_item("access", group.access)?;
-                Ok(dict)
-            })
-            .collect::<PyResult<Vec<_>>>()?;
-        PyList::new(py, rows)
+        statistics::groups(self, py, limit)
     }
 }
 

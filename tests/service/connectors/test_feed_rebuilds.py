@@ -3,6 +3,7 @@
 import asyncio
 from datetime import UTC, datetime
 
+from sardonyx import _core
 from tests.service.backlogs import LONG_AGO, OLD, following, told
 from tests.support.feeds import atom, item, rss, serving
 
@@ -39,6 +40,23 @@ def test_a_rebuild_or_a_move_sends_only_the_new_article(tmp_path, caplog):
     assert asyncio.run(poll_each(tmp_path / "moved", *moved))[0] == ["new"]
     assert caplog.text.count("3 old entries of") == 2
     assert "were missed" not in caplog.text
+
+
+def test_the_marks_of_a_release_that_read_html_otherwise_are_renewed(tmp_path, monkeypatch):
+    async def upgraded():
+        async with serving() as site:
+            for number, response in enumerate(
+                (atom(*entries()), atom(*entries((4, 1, 2, 3))), atom(*entries((4, 1, 2, 3), updated=LATER)))
+            ):
+                site.put("/feed", response)
+                monkeypatch.setattr(_core, "displayed_text", current if number else str.upper)
+                async with following(tmp_path, feed=f"{site.url}/feed") as (service, reader):
+                    await reader.look()
+                    names = await told(service)
+        return names
+
+    current = _core.displayed_text
+    assert asyncio.run(upgraded()) == ["4"]
 
 
 def test_a_change_that_may_be_news_notifies(tmp_path):

@@ -7,7 +7,7 @@ import sqlalchemy as sa
 
 from sardonyx import Broker, Document, Subscription
 from sardonyx.settings import BrokerSettings
-from sardonyx.subscriptions.lookups import translate
+from sardonyx.subscriptions.lookups import has_lookup, translate
 from tests.store.lookups.conftest import OVER, on_postgresql, on_sqlite, order, published
 from tests.support.databases import sql, unchanged
 from tests.support.oracles.lookups import NAMESPACES, Oracle, random_filter, random_order
@@ -53,6 +53,38 @@ def test_explain_shows_the_value(opened):
     assert 'values seen of sx:lookup("credit", customer): "500"' in str(said)
     assert (said.parts[-1].text, said.parts[-1].reason) == ("look-up credit", "'c1' gives '500'")
     assert store.explain("over", order("o", "c3")).parts[-1].reason == "'c3' gives no value"
+
+
+@on_sqlite
+@pytest.mark.parametrize(
+    "call",
+    [
+        'sx:lookup("credit", ग्राहक/संख्या)',
+        'sx:lookup("credit", ग्राहक/@संख्या)',
+        'sx:lookup("credit", //@संख्या)',
+        'sx:lookup("credit", ग्राहक/@p:id)',
+    ],
+)
+def test_explain_shows_a_call_as_it_was_written(opened, call):
+    payload = "<o xmlns:p='urn:p'><ग्राहक संख्या='c1' p:id='c1'><संख्या>c1</संख्या></ग्राहक></o>"
+    said = opened().explain(Subscription("s", f"/o[{call} = 1]", namespaces=NAMESPACES), payload)
+    assert said.parts[0].text == f"/o[{call} = 1]"
+    assert f'values seen of {call}: "500"' in said.parts[0].reason
+
+
+@pytest.mark.parametrize(
+    ("query", "calls"),
+    [
+        ("/a[b = \"sx:lookup('l', k)]\"]", False),
+        ("/a (: sx:lookup('l', k) :)", False),
+        ("/a[my-sx:lookup(b)]", False),
+        (f"{'(' * 150}'sx:lookup'{')' * 150}", False),
+        ("/a[(: it's :) sx:lookup (: here :) ('l', k) = ']']", True),
+        ("/a[b = 'it''s' and sx:lookup('l', k)]", True),
+    ],
+)
+def test_only_a_call_is_a_look_up(query, calls):
+    assert has_lookup(query, "xpath3") == (translate(query, "xpath3") is not None) == calls
 
 
 def test_the_data_at_publish_time_counts(shop, opened):
@@ -174,11 +206,11 @@ def test_types_of_keys_and_values_on_postgresql(shop, opened):
         assert published(store, Document(type_, "<n>07</n>")) == ([f"{type_}:p"] * told, {})
 
 
-def test_queries_of_one_shape_are_translated_as_each_by_itself():
+def test_a_comment_does_not_change_the_translation():
     random = Random(5)
     odd = ["/a1[b-2 = 3-4 or .5 > 1e3][sx:lookup('l', k) = 'it''s' and\n\"'\"]", 'sx:lookup ("7", a[2]/@b8)']
     for query in [*odd, *(random_filter(random) for _ in range(300))]:
-        uses, *texts = translate(f"{query}(::)")  # a comment rules the cache out
+        uses, *texts = translate(f"{query}(::)")
         assert translate(query) == (uses, *(each.removesuffix("(::)") for each in texts))
 
 
@@ -189,9 +221,12 @@ def test_the_necessary_condition_keeps_what_can_be_indexed():
         f"/a[{call}][1][c]": "/a[true()][c]",
         f"/a[(b and not({call})) or c]": "/a[(b and true()) or c]",
         f"not(/a[{call}]) and //b": "true() and //b",
+        f"/a[{call}][b = '][1] or ']": "/a[true()][b = '][1] or ']",
     }.items():
         assert translate(query).necessary == necessary
         Broker().register("s", necessary)
+    # The `=` of an arrow compares nothing: this predicate is a position.
+    assert translate(f"/a[{call}][b => count()]", "xpath3").necessary == "/a[true()]"
 
 
 @on_postgresql

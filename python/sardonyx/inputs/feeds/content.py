@@ -8,10 +8,9 @@ from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass
 
-from sardonyx._core import is_json
+from sardonyx._core import displayed_text, has_markup, is_json
 from sardonyx.inputs.feeds.entries import ParsedFeed
 from sardonyx.inputs.feeds.formats import ENTRIES, evaluate, format_of
-from sardonyx.inputs.feeds.html_text import plain_text
 from sardonyx.inputs.feeds.links import first_link
 
 __all__ = ["EntryContent", "entry_content"]
@@ -30,7 +29,6 @@ _LINKS = (
     "atom:link/@href",
     "gdacs:cap",
 )
-_LOOKS_LIKE_HTML = re.compile(r"</\w+>|<(?:br|p|img)\b|&#?\w+;", re.IGNORECASE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,16 +75,16 @@ def _text(feed: ParsedFeed, xpath: str, step: str) -> str:
         return ""
     if evaluate(feed.document, "boolean(*)", xpath):
         markup = "".join(_as_text(feed.source[start:end]) for start, end in feed.spans(xpath))
-        return text if "<![CDATA[" in markup else plain_text(markup)
+        return text if "<![CDATA[" in markup else displayed_text(markup)
     if not step.startswith("atom:"):
-        return plain_text(text) if _LOOKS_LIKE_HTML.search(text) else text
+        return displayed_text(text) if has_markup(text, is_expected=True) else text
     media_type = evaluate(feed.document, "string(@type)", xpath).lower()
     if "/" in media_type and not re.search("text/|xml", media_type):
         return ""
     if evaluate(feed.document, "@mode = 'base64'", xpath):
         with suppress(ValueError):
             text = base64.b64decode(text).decode()
-    return plain_text(text) if "html" in media_type else text
+    return displayed_text(text) if "html" in media_type else text
 
 
 def _as_text(source: bytes | str) -> str:

@@ -13,9 +13,9 @@ from itertools import groupby
 from typing import NamedTuple
 from xml.sax.saxutils import quoteattr
 
+from sardonyx._core import tag_attributes
 from sardonyx.errors import NotWellFormedError
 from sardonyx.inputs.feeds.decoding import decode_leniently
-from sardonyx.inputs.feeds.html_text import attributes_of
 from sardonyx.inputs.feeds.repair import FORBIDDEN_CHARACTERS
 
 __all__ = ["Outline", "read_opml", "write_opml"]
@@ -57,7 +57,7 @@ def read_opml(payload: bytes, content_type: str | None = None) -> Iterator[Outli
     line = 1 + head.count("\n")
     commented = _commented(outlines)
     for number, outline in enumerate(outlines):
-        given = {} if number in commented else attributes_of(outline)
+        given = {} if number in commented else tag_attributes(outline)
         url = given.get("xmlurl") or given.get("url") or ""
         if url or given.get("type", "").lower() in ("rss", "atom") or given.get("htmlurl"):
             title = html.unescape(given.get("title") or given.get("text") or "")  # some writers escape it twice
@@ -70,7 +70,7 @@ def _commented(outlines: Sequence[str]) -> set[int]:
     spans: list[range] = []
     unclosed: list[tuple[int, bool]] = []
     for number, outline in enumerate(outlines):
-        if is_comment := attributes_of(outline).get("iscomment", "").lower() == "true":
+        if is_comment := tag_attributes(outline).get("iscomment", "").lower() == "true":
             spans.append(range(number, number + 1))
         if "/>" not in _QUOTED.sub("", outline).partition("<")[0]:
             unclosed.append((number, is_comment))

@@ -16,7 +16,7 @@ from typing import NamedTuple
 from sardonyx import _core
 from sardonyx.errors import DocumentError
 from sardonyx.inputs.feeds.formats import EXTENSIONS
-from sardonyx.inputs.feeds.html_text import HTML_ELEMENTS
+from sardonyx.inputs.feeds.pages import HTML_ELEMENTS
 
 __all__ = ["FORBIDDEN_CHARACTERS", "repair_markup"]
 

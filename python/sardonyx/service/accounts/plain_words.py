@@ -13,11 +13,6 @@ __all__ = ["is_always_true", "misunderstanding", "words_of"]
 _LONGEST = 200
 _COST = 100_000
 _WORDS = re.compile(r"[\w\s\"'“”’&-]*\w[\w\s\"'“”’&-]*")
-_STRING = re.compile(r"""(?:"[^"]*")+|(?:'[^']*')+""")
-_SINGLE_CONSTANT = re.compile(rf"{_STRING.pattern}|true\s*\(\s*\)|[0-9.]+")
-_CONSTANT_PIECE = re.compile(
-    rf"{_STRING.pattern}|\b(?:true|false|not|boolean)\s*\(|\s(?:or|and)\s|[0-9]+\.?|[-+=!<>()\s]"
-)
 
 
 def _short_filter(subscription: Subscription) -> str:
@@ -42,7 +37,7 @@ def is_always_true(subscription: Subscription) -> bool:
     [True, True, True, False, False, False]
     """
     query = _short_filter(subscription)
-    if _CONSTANT_PIECE.sub("", query):
+    if not _core.query_summary(query)["is_constant"]:
         return False
     try:
         return bool(_core.Document.parse("<a/>").evaluate(f"boolean({query})", None, False, _COST))
@@ -56,7 +51,7 @@ def misunderstanding(subscription: Subscription, has_matches: bool) -> str | Non
     None for a single string, number or `true()`, of which the core warns.
     """
     query, words = _short_filter(subscription), words_of(subscription)
-    if _SINGLE_CONSTANT.fullmatch(query):
+    if _core.query_summary(query)["is_literal"]:
         return None
     if is_always_true(subscription):
         fault = f"`{query}` is true for every document"

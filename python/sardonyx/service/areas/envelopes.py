@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Sequence
 
 from sardonyx import _core
@@ -15,9 +14,6 @@ from sardonyx.settings import Limits
 
 __all__ = ["envelope_area"]
 
-_CHILD_STEPS = re.compile(r"(?:/[\w.:*-]+){2,}")
-"""A path from the root, which also works from a document's element inside an envelope."""
-
 
 def envelope_area(
     profile: Profile, payload: bytes | str, contents: Sequence[DocumentArea], limits: Limits
@@ -26,7 +22,8 @@ def envelope_area(
 
     The parts of the envelope are the parts of its documents, and each document that has no parts.
     """
-    steps = next(filter(_CHILD_STEPS.fullmatch, profile.document.part), None)
+    # A path of child steps also works from a document's element inside an envelope.
+    steps = next((path for path in profile.document.part if _core.query_summary(path)["child_steps"] > 1), None)
     parts: list[Part] = []
     count = 0
     for area in contents:

@@ -2,16 +2,13 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Sequence
 from dataclasses import replace
 
-from sardonyx.explanation import Part
+from sardonyx import _core
+from sardonyx.explanation import Part, is_about_stream
 
 __all__ = ["essential"]
-
-_LITERAL = re.compile(r"\"[^\"]*\"|'[^']*'")
-_MORE_THAN_AND = re.compile(r"\bor\b|\bnot\(")
 
 
 def essential(parts: Sequence[Part]) -> list[Part]:
@@ -27,11 +24,11 @@ def essential(parts: Sequence[Part]) -> list[Part]:
     for number, part in enumerate(parts):
         while above and above[-1][0] >= part.depth:
             above.pop()
-        is_shown = not _is_redundant(part, _inside(parts, number))
+        outline = _core.clause_outline(part.text)
+        is_shown = not _is_redundant(part, outline, _inside(parts, number))
         if is_shown:
             depth = sum(shown for _, shown in above)
-            text = part.text[1:-1] if part.text.startswith("[") else part.text
-            found.append(replace(part, text=text, depth=depth))
+            found.append(replace(part, text=outline["text"], depth=depth))
         above.append((part.depth, is_shown))
     return found
 
@@ -45,12 +42,12 @@ def _inside(parts: Sequence[Part], number: int) -> list[Part]:
     return inner
 
 
-def _is_redundant(part: Part, inner: Sequence[Part]) -> bool:
+def _is_redundant(part: Part, outline: _core.ClauseOutline, inner: Sequence[Part]) -> bool:
     if part.held is None:
         return False
-    if part.text.startswith("stream "):
+    if is_about_stream(part):
         return part.held
-    is_whole = part.text.startswith("[") or part.depth == 0
-    if not inner or not is_whole or _MORE_THAN_AND.search(_LITERAL.sub("", part.text)):
+    is_whole = outline["is_predicate"] or part.depth == 0
+    if not inner or not is_whole or not outline["is_conjunctive"]:
         return False
     return part.held == all(each.held for each in inner)

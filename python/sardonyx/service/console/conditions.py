@@ -10,19 +10,16 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
-from sardonyx._core import is_json
+from sardonyx import _core
 from sardonyx.broker import Broker
 from sardonyx.errors import SardonyxError
-from sardonyx.explanation import Part
+from sardonyx.explanation import Part, is_about_stream
 from sardonyx.model import MatchedNode, Namespaces
 from sardonyx.service.console.source_text import Mark
 from sardonyx.settings import BrokerSettings
 
 __all__ = ["Condition", "conditions_of", "marks", "with_condition"]
 
-_LITERAL = r"""(?P<literal>"[^"]*"|'[^']*'|-?[\d.]+)"""
-_COMPARISON = re.compile(rf"(?P<path>[^\"'()<>=!|]+?) (?P<sign>=|!=|<=|>=|<|>) {_LITERAL}")
-_CALL = re.compile(rf"(?P<name>contains|starts-with|ends-with)\((?P<path>[^\"'()|,]+), {_LITERAL}\)")
 _QUOTE = re.compile("[\"']|$")
 _LONGEST_VALUE = 80
 _SUGGESTED = 500
@@ -57,7 +54,7 @@ def marks(
     ([('<b>1</b>', 'held'), ('<c>2</c>', 'failed')], {'b = 1': (1,), 'c = 1': (1,)})
     """
     found: dict[tuple[int, int], str] = {}
-    whole = next((part for part in parts if not part.text.startswith("stream ")), None)
+    whole = next((part for part in parts if not is_about_stream(part)), None)
     if whole is not None and whole.held:
         found.update((span, "selected") for span in _spans(whole.nodes) if span != (0, len(text)))
     comparisons = list(_compared(parts))
@@ -82,25 +79,14 @@ def _compared(parts: Iterable[Part]) -> Iterator[tuple[str, str, str]]:
     for part in parts:
         for above in [depth for depth in inside if depth >= part.depth]:
             del inside[above]
-        if part.text.startswith("["):
+        outline = _core.clause_outline(part.text, inside[max(inside)] if inside else "")
+        if outline["is_predicate"]:
             inside[part.depth] = paths.get(part.depth - 1, "")
-            text = part.text[1:-1]
+            outline = _core.clause_outline(part.text, inside[part.depth])
         else:
-            paths[part.depth] = text = part.text
-        context = inside[max(inside)] if inside else ""
-        comparison, call = _COMPARISON.fullmatch(text), _CALL.fullmatch(text)
-        said = comparison or call
-        if said is None or re.search(r" (and|or|div|mod) | [-+*] ", said["path"]):
-            continue
-        path = said["path"]
-        if path == ".":
-            path = context
-        elif not path.startswith("/"):
-            path = f"{context}/{path}"
-        literal = said["literal"]
-        test = f". {said['sign']} {literal}" if comparison else f"{said['name']}(., {literal})"
-        if path:
-            yield text, path, f"{path}[{test}]"
+            paths[part.depth] = outline["nodes"]
+        if outline["comparison"] is not None:
+            yield outline["text"], *outline["comparison"]
 
 
 def _nodes(
@@ -136,7 +122,7 @@ def conditions_of(text: str, namespaces: Namespaces | None) -> list[Condition]:
     names: dict[str, str] = {}
     for prefix in [*(prefix for prefix in namespaces or {} if prefix), ""]:
         for node in nodes.get(f"prefix {prefix}", ()):
-            name = re.sub(r"\[\d+\]$", "", node.path.rpartition("/")[2]).rpartition(":")[2]
+            name = node.path.rpartition("/")[2].partition("[")[0].rpartition(":")[2]
             names.setdefault(node.path, f"{prefix}:{name}" if prefix else name)
     found = [
         *_of_elements(nodes.get("leaf", ()), names, text),
@@ -146,7 +132,7 @@ def conditions_of(text: str, namespaces: Namespaces | None) -> list[Condition]:
 
 
 def _of_elements(leaves: Iterable[MatchedNode], names: dict[str, str], text: str) -> Iterator[Condition]:
-    has_tags = not is_json(text)
+    has_tags = not _core.is_json(text)
     for node in leaves:
         above = names.get(node.path.rpartition("/")[0])
         name, value = names.get(node.path), _literal(node.value)
@@ -199,54 +185,4 @@ def with_condition(query: str, condition: Condition) -> str:
     >>> with_condition(first, Condition("cap:alert", "cap:status = 'Actual'", 0, 0))
     "//cap:info[cap:severity = 'Severe'] and //cap:alert[cap:status = 'Actual']"
     """
-    query = query.strip()
-    step = f"//{condition.element}"
-    if query in ("", step):
-        return f"{step}[{condition.text}]"
-    opening = query.find(f"{step}[")
-    closing = None if opening < 0 else _closing(query, opening + len(step))
-    if closing is not None:
-        start = opening + len(step) + 1
-        inner = _with_alternative(query[start:closing], condition.text)
-        if inner is not None:
-            return f"{query[:start]}{inner}{query[closing:]}"
-    if query.startswith(f"{step}[") and _closing(query, len(step)) == len(query) - 1:
-        inner = query[len(step) + 1 : -1]
-        return f"{step}[{_as_term(inner)} and {condition.text}]"
-    return f"{_as_term(query)} and {step}[{condition.text}]"
-
-
-def _with_alternative(inner: str, text: str) -> str | None:
-    """What stands in a predicate, with another value for what it compares; None if it does not compare that.
-
-    >>> _with_alternative("b = '1' and c = '2'", "b = '3'"), _with_alternative("b = '1' or b = '3'", "b = '3'")
-    ("(b = '1' or b = '3') and c = '2'", "b = '1' or b = '3'")
-    """
-    said = re.fullmatch(rf"(?P<compared>.*) = {_LITERAL}", text)
-    if said is None:
-        return None
-    compared = re.escape(said["compared"]).replace(r"\ =\ ", r"\s*=\s*")
-    found = list(re.finditer(rf"(?<![\w:@/.-]){compared}\s*=\s*{_LITERAL}", inner))
-    if not found:
-        return None
-    if any(re.sub(r"\s*=\s*", " = ", each[0]) == text for each in found):
-        return inner
-    before, last, after = inner[: found[-1].start()], found[-1][0], inner[found[-1].end() :]
-    is_alternative = before.endswith((" or ", "(")) or not before
-    if is_alternative and (after.startswith((" or ", ")")) or not after):
-        return f"{before}{last} or {text}{after}"
-    return f"{before}({last} or {text}){after}"
-
-
-def _as_term(text: str) -> str:
-    return f"({text})" if re.search(r"\bor\b", re.sub(r"\"[^\"]*\"|'[^']*'", "", text)) else text
-
-
-def _closing(query: str, opening: int) -> int | None:
-    """Where the bracket closes that opens at a place."""
-    depth = 0
-    for found in re.compile(r"\"[^\"]*\"|'[^']*'|[\[\]]").finditer(query, opening):
-        depth += {"[": 1, "]": -1}.get(found[0], 0)
-        if depth == 0:
-            return found.start()
-    return None
+    return _core.with_condition(query, condition.element, condition.text)

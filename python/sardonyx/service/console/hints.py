@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
+from sardonyx._core import query_summary
 from sardonyx.model import Subscription
 from sardonyx.service.accounts import backtesting
 from sardonyx.service.accounts.account import Account
@@ -75,6 +76,6 @@ def why_none(account: Account, draft: Subscription, area: str | None, backtest: 
             return f"{counted(others, 'document')} would match if namespaces were ignored. Is a prefix missing?"
     if backtest.unreadable or words_of(draft):
         return None  # the page names the values, or offers a search
-    if "sx:search" in draft.query:
+    if "sx:search" in query_summary(draft.query, draft.language)["functions"]:
         return "Is the spelling right? A search finds whole words only."
     return "Is the spelling right? Names and values are case-sensitive and must match exactly."

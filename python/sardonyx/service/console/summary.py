@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import re
 from collections import OrderedDict
 from collections.abc import Iterable
-from html import unescape
 from threading import Lock
 
+from sardonyx import _core
 from sardonyx.errors import DocumentError
 from sardonyx.profiles import Profile
 from sardonyx.service.accounts.account import Account
@@ -60,9 +59,9 @@ class Titles:
     def _title(self, document: StoredDocument, payload: bytes | None) -> str | None:
         if payload is None:
             return None
-        if document.stream == prefix_in(document.stream) + NOTICES:
-            return unescape(re.sub("<[^>]*>", "", payload.decode("utf-8", "replace"))) or None
         try:
+            if document.stream == prefix_in(document.stream) + NOTICES:
+                return str(_core.Document.parse(payload).evaluate("string(/)")) or None
             profile = profile_of(self._service, document.stream, payload)
             return None if profile is None else profile.facts(payload).title
         except DocumentError:

@@ -54,7 +54,7 @@ def passage_in_fields(profile: Profile, payload: bytes, searches: Sequence[str])
     """The passage in the first of a profile's searched fields that has a match; empty if there is none."""
     if (search := profile.search) is None:
         return ""
-    fields = " | ".join(f"({search.within})/{path}" for path in search.text.split(" | "))
+    fields = " | ".join(f"({search.within})/{path}" for path in _core.query_summary(search.text)["alternatives"])
     try:
         nodes: Any = _core.Document.parse(payload, {"json_documents": True}).evaluate(fields, profile.prefixes())
     except SardonyxError:  # the message does without

@@ -7,6 +7,8 @@ import re
 from collections.abc import Callable, Collection
 from xml.etree.ElementTree import Element, ParseError, fromstring
 
+from sardonyx.inputs.encoding import without_declaration
+
 __all__ = ["cut", "excerpt", "inert", "one_line", "plain", "readable", "readable_json", "shortened"]
 
 _LEAST_CHARACTERS = 10
@@ -116,7 +118,7 @@ def readable(xml: str) -> str:
     item: Tea & milk
     note: very hot
     """
-    content = re.sub(r"\A\s*<\?xml[^>]*>", "", xml)
+    content = without_declaration(xml)
     try:
         root = fromstring(f"<_>{content}</_>")  # noqa: S314  inside an element there can be no DTD
     except ParseError:

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Sequence
 from contextlib import suppress
 
+from sardonyx._core import query_summary
 from sardonyx.errors import UnknownSubscriptionError
 from sardonyx.model import Document
 from sardonyx.profiles.naming import Content
@@ -14,17 +14,6 @@ from sardonyx.service.publishing.stage import Publishing
 from sardonyx.store.reading.queries import Queries
 
 __all__ = ["EnvelopeMatcher"]
-
-_WITHOUT_NAMESPACE = re.compile(
-    r"""name\( | \*:                                        # a name in any namespace
-    | (?:^|\bin\s) \s* /\* (?: / | \s*\[\s*(?:\./)?\* )     # a child of any root
-    | (?:^|[.(\[\s]) // (?:[*@]|text\(|node\()              # any descendant
-    | \.\./+\* | (?:ancestor|parent|preceding|following)[\w-]*::\*  # any element above or beside
-    | ^ (?:[^:'"]|'[^']*'|"[^"]*")* $                       # no prefix outside string literals
-    """,
-    re.VERBOSE,
-)
-"""Ways for a query to reach into an envelope without naming it."""
 
 
 class EnvelopeMatcher:
@@ -49,7 +38,8 @@ class EnvelopeMatcher:
         for name in sorted(only_outer | results.keys()):
             with suppress(UnknownSubscriptionError):
                 subscription = broker[name]
-                may_read = subscription.ignore_namespaces or _WITHOUT_NAMESPACE.search(subscription.query)
+                summary = query_summary(subscription.query, subscription.language)
+                may_read = subscription.ignore_namespaces or summary["reaches_any_namespace"]
                 if (may_read and name in only_outer) or any(each.is_read_by(subscription) for each in envelopes):
                     found[name] = results.get(name)
         return found

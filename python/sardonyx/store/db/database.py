@@ -13,6 +13,7 @@ from typing import Self
 
 import sqlalchemy as sa
 
+from sardonyx._core import query_summary
 from sardonyx.model import DeadLetter
 from sardonyx.notification_ids import IdRule, NotificationIds
 from sardonyx.store import tables
@@ -21,7 +22,6 @@ from sardonyx.store.db.catalog import Catalog, executor
 from sardonyx.store.db.kept_writer import KeptWriter
 from sardonyx.store.db.namespace import literal
 from sardonyx.store.db.schema import is_own_file, locate, migrate
-from sardonyx.subscriptions.functions import beyond_xpath_1
 
 _FEW_PAGES = 500
 """So many pages of SQLite's log are moved while others wait."""
@@ -271,7 +271,7 @@ def undecidable_in_database(database: Database, subscription_id: str | None = No
 
 
 def _why_undecidable(language: str, query: str) -> str:
-    if language == "xpath" and (names := beyond_xpath_1(query)):
+    if language == "xpath" and (names := sorted(set(query_summary(query)["later_functions"]))):
         return f"it calls {', '.join(names)}, {'functions' if names[1:] else 'a function'} that XPath 1.0 lacks"
     return _BEYOND[language]
 

@@ -6,36 +6,26 @@ import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 
+from sardonyx import _core
 from sardonyx.explanation import Explanation, Part
 from sardonyx.model import MatchedNode
 from sardonyx.store.reference_data.enrichment import Enrichment, shown
 from sardonyx.store.reference_data.queries import Values
-from sardonyx.subscriptions.lookups import FUNCTION, MARK, label
+from sardonyx.subscriptions.lookups import MARK, label
 
 __all__ = ["as_written"]
 
 _SHOWN = 10
-_LABEL = rf"{MARK}[0-9a-f]+\."
-_HIDING = re.compile(rf'\[not\(contains\(name\(\.?\), "{MARK}"\)\)\]')
-_STEP = re.compile(
-    r"(?:(?<![^\s(\[])(?P<path>/*(?:[\w:.-]+/+)+))?"
-    rf'@(?P<prefix>[^\s@*]*)\*\[starts-with\((?:local-)?name\(\.?\), "(?:(?P<name>[^"]+)\.)?(?P<label>{_LABEL})"\)\]'
-)
-_ADDED_NODE = re.compile(rf"(?:/@|\.){_LABEL}\d+$")
-_ADDED_PREDICATE = re.compile(rf'\[?(?:not\()?(?:starts-with|contains)\([-a-z]+\(\.?\), "[^"]*{MARK}[^"]*"\)+\]?')
+_ADDED_NODE = re.compile(rf"(?:/@|\.){MARK}[0-9a-f]+\.\d+$")
+"""How the location of an added attribute ends."""
 
 
 def as_written(said: Explanation, query: str, enrichment: Enrichment, values: Mapping[str, Values]) -> Explanation:
     """The core's explanation of the translated filter, with the calls restored and a last part for each look-up."""
     names = {label(name): name for name in values}
 
-    def call(step: re.Match[str]) -> str:
-        path = step["path"] or ""
-        key = f"{path}@{step['prefix']}{step['name']}" if step["name"] else path.removesuffix("/") or "."
-        return f'{FUNCTION}("{names[step["label"]]}", {key})'
-
     def restored(text: str) -> str:
-        return _STEP.sub(call, _HIDING.sub("", text))
+        return _core.restore_lookups(text, MARK, names)
 
     def original(node: MatchedNode) -> MatchedNode:
         if MARK in node.path:
@@ -57,8 +47,8 @@ def as_written(said: Explanation, query: str, enrichment: Enrichment, values: Ma
 def _written(parts: Sequence[Part]) -> Iterator[Part]:
     """Without the predicates that the translation added, and the wildcard steps that they belong to."""
     for part, following in zip(parts, (*parts[1:], None), strict=True):
-        is_step = following is not None and following.depth > part.depth and part.text.endswith("*")
-        if not _ADDED_PREDICATE.fullmatch(following.text if following and is_step else part.text):
+        own = (part, following) if following is not None and following.depth > part.depth else (part,)
+        if not any(_core.is_added_for_lookups(each.text, MARK) for each in own):
             yield part
 
 

@@ -76,11 +76,11 @@ pub fn texts(
     Some((texts.collect(), uris.into_iter().map(str::to_owned).collect()))
 }
 
-const UNARY: u8 = 7;
+pub(crate) const UNARY: u8 = 7;
 const UNION: u8 = 8;
 const PRIMARY: u8 = 9;
 
-fn precedence(expr: Expr) -> u8 {
+pub(crate) fn precedence(expr: Expr) -> u8 {
     match expr {
         Expr::Or(..) => 1,
         Expr::And(..) => 2,
@@ -125,7 +125,7 @@ pub fn compare_sign(op: CompareOp) -> &'static str {
     }
 }
 
-fn arithmetic_sign(op: ArithmeticOp) -> &'static str {
+pub(crate) fn arithmetic_sign(op: ArithmeticOp) -> &'static str {
     match op {
         ArithmeticOp::Add => " + ",
         ArithmeticOp::Subtract => " - ",

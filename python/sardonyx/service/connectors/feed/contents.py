@@ -12,7 +12,7 @@ from sardonyx.inputs.charsets import apply_charset
 from sardonyx.inputs.containers import HEAD_BYTES, container_format
 from sardonyx.inputs.documents import FileReader
 from sardonyx.inputs.feeds import Entry, read_feed
-from sardonyx.inputs.feeds.html_text import advertised_feeds, is_html
+from sardonyx.inputs.feeds.pages import advertised_feeds, is_html
 from sardonyx.inputs.json_records import JSON_IS_OFF
 from sardonyx.model import Document
 from sardonyx.profiles import Profile

@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 from urllib.parse import urljoin
 
 from sardonyx import _core
+from sardonyx._core import displayed_text
 from sardonyx.errors import DocumentError
 from sardonyx.inputs.charsets import apply_charset
 from sardonyx.inputs.containers import HEAD_BYTES, container_format
@@ -20,8 +21,8 @@ from sardonyx.inputs.feeds import Entry, entry_content, read_feed
 from sardonyx.inputs.feeds.decoding import decode_leniently
 from sardonyx.inputs.feeds.entries import ParsedFeed
 from sardonyx.inputs.feeds.formats import evaluate
-from sardonyx.inputs.feeds.html_text import advertised_feeds, is_html, plain_text
 from sardonyx.inputs.feeds.links import feed_address, first_link, public_url, split_credentials
+from sardonyx.inputs.feeds.pages import advertised_feeds, is_html
 from sardonyx.profiles import Profile
 from sardonyx.service.connectors.feed.contents import is_served_as_page
 from sardonyx.service.sources.fetching import ACCEPT_XML, Fetcher, FetchError, Response, origin
@@ -128,7 +129,7 @@ class Previewer:
             own, rest = Profile.load(feed.format), feed.entries()
             first = list(islice(rest, _ENTRIES))
             mask = Masker(secrets)
-            title = plain_text(evaluate(ParsedFeed(mask(feed.payload), self._limits).document, _TITLE))
+            title = displayed_text(evaluate(ParsedFeed(mask(feed.payload), self._limits).document, _TITLE))
             excerpts = tuple(_excerpt(mask(each.payload), own) for each in first)
             count = len(first) + sum(1 for _ in rest)
         except DocumentError as error:

@@ -11,7 +11,6 @@ from sardonyx import _core
 from sardonyx.errors import SardonyxError
 from sardonyx.inputs.feeds import Entry
 from sardonyx.inputs.feeds.formats import ENTRIES, evaluate
-from sardonyx.inputs.feeds.html_text import plain_text
 from sardonyx.profiles.profile import read_time
 from sardonyx.service.publishing.identity import fingerprint
 
@@ -40,7 +39,8 @@ def article_mark(entry: Entry) -> str:
     with suppress(SardonyxError):  # an entry beyond the limits must not stop the others
         document = _core.Document.parse(entry.payload)
         if published := read_time(evaluate(document, _PUBLISHED, _ENTRY)):
-            values = [_ADDRESS.sub("", plain_text(node["value"])) for node in evaluate(document, _VALUES, _ENTRY)]
+            texts = (_core.displayed_text(node["value"]) for node in evaluate(document, _VALUES, _ENTRY))
+            values = [_ADDRESS.sub("", text) for text in texts]
             return f"{ENTRY} {int(published.timestamp())} {fingerprint(repr(values))}"
     return ENTRY
 

@@ -3,6 +3,12 @@
 //! Documents do not say reliably which of their texts are HTML. So tags and character references are read as a browser
 //! reads them, but what only looks like a tag stays text: `Vec<String>`, `<ann@example.org>`, `a<b`.
 
+mod display;
+mod tags;
+
+pub use display::{Display, displayed_text};
+pub use tags::{attributes, has_markup, start_tags};
+
 use super::visible::BREAK;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -65,8 +71,33 @@ impl Layout {
     }
 }
 
+/// A start tag or an end tag.
+#[derive(Clone, Copy)]
+struct Tag<'t> {
+    name: &'t str,
+    layout: Option<Layout>,
+    /// All of it, from `<` to `>`.
+    source: &'t str,
+}
+
+impl Tag<'_> {
+    fn is_end(&self) -> bool {
+        self.source.starts_with("</")
+    }
+
+    /// What stands for it in the visible text.
+    fn text(&self) -> &'static str {
+        self.layout.map_or(" ", Layout::text)
+    }
+}
+
 /// Appends what a reader sees of a text, in linear time.
 pub(super) fn push_text(text: &str, seen: &mut String) {
+    read(text, seen, |tag, seen| seen.push_str(tag.text()));
+}
+
+/// Appends the characters of a text, and calls `on_tag` for each tag that is not hidden, where it stands among them.
+fn read<'t>(text: &'t str, seen: &mut String, mut on_tag: impl FnMut(Tag<'t>, &mut String)) {
     let last = memchr::memrchr(b'>', text.as_bytes());
     let mut reader = Reader { seen, text, has_end_tags: None, unclosed: Vec::new(), is_cut_short: None };
     let mut at = 0;
@@ -76,7 +107,7 @@ pub(super) fn push_text(text: &str, seen: &mut String) {
         let rest = &text[at..];
         let read = match rest.starts_with('&') {
             true => reference(rest, reader.seen),
-            false if last.is_some_and(|last| last > at) => reader.markup(rest),
+            false if last.is_some_and(|last| last > at) => reader.markup(rest, &mut on_tag),
             false => reader.beginning_of_tag(rest),
         };
         at += read.unwrap_or_else(|| {
@@ -140,7 +171,7 @@ impl<'t> Reader<'t, '_> {
     }
 
     /// Reads the markup that a text begins with; gives its bytes. A `>` follows.
-    fn markup(&mut self, text: &'t str) -> Option<usize> {
+    fn markup(&mut self, text: &'t str, on_tag: &mut impl FnMut(Tag<'t>, &mut String)) -> Option<usize> {
         if let Some(inner) = text.strip_prefix("<![CDATA[") {
             return Some(text.len() - inner.len());
         }
@@ -168,7 +199,7 @@ impl<'t> Reader<'t, '_> {
             // Without an end or attributes it is more likely a word in angle brackets.
             read = closing.or(has_attributes.then_some(end))?.max(end);
         }
-        self.seen.push_str(known.map_or(" ", Layout::text));
+        on_tag(Tag { name, layout: known, source: &text[..end] }, self.seen);
         Some(read)
     }
 

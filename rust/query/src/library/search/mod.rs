@@ -3,7 +3,7 @@
 //! Nodes become their visible text (`visible`, `html`), and that becomes words with a space around each (`tokens`). A
 //! term of a search (`syntax`) is a substring of these words, so the index looks it up as it does any other.
 
-mod html;
+pub mod html;
 mod syntax;
 #[cfg(test)]
 mod tests;

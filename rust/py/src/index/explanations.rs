@@ -1,7 +1,9 @@
 //! Why a document does or does not satisfy a subscription.
 
+use super::Index;
 use crate::document::{MatchedNode, node_list};
-use crate::errors::{Failed, Fields};
+use crate::errors::{Failed, Fields, work};
+use crate::settings::Payload;
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyList};
 use sardonyx_document::{Document, Locator, Source};
@@ -13,13 +15,87 @@ use sardonyx_query::eval::Evaluator;
 use sardonyx_query::ir::alternatives::shown;
 use sardonyx_query::ir::display::query_text;
 use sardonyx_query::ir::symbols::DocumentSymbols;
+use sardonyx_transform::explain;
+use sardonyx_transform::results::{self, Transformer as _};
+use std::borrow::Cow;
 
 /// Nodes shown per clause.
 const NODES_SHOWN: usize = 5;
 
-/// An explanation, ready for Python.
+/// The clauses of a filter, and what a document makes of each.
+pub(super) fn filter<'py>(
+    index: &Index,
+    py: Python<'py>,
+    subscription_id: &str,
+    payload: &Payload,
+    stream: Option<&str>,
+    arrival_us: Option<i64>,
+) -> PyResult<Bound<'py, PyDict>> {
+    let explained = work(py, || {
+        let snapshot = index.subscriptions.view().filters;
+        let document = index.parsers.parse(payload, arrival_us)?;
+        let source = payload.source()?;
+        explain_filter(&snapshot, &index.matchers.inverted, subscription_id, &document, &source, stream)
+    })?;
+    explained.to_dict(py)
+}
+
+/// The plan of a transformation, and its result for a document if one is given.
+pub(super) fn transformation<'py>(
+    index: &Index,
+    py: Python<'py>,
+    subscription_id: &str,
+    payload: Option<Payload>,
+    stream: Option<&str>,
+    arrival_us: Option<i64>,
+) -> PyResult<Bound<'py, PyDict>> {
+    let (query, strategy, lines, triggers, outcome) = work(py, || {
+        let snapshot = index.subscriptions.view().transformations;
+        let Some((number, id)) = snapshot.find(subscription_id) else {
+            return Err(Failed::Core(Fields::new("unknown_subscription", "no such transformation is registered")));
+        };
+        let document = payload.map(|payload| index.parsers.parse(&payload, arrival_us)).transpose()?;
+        let planned = document.as_ref().map_or(Cow::Borrowed(&*snapshot), |document| snapshot.plans_for(document));
+        let part = &planned.segments[number];
+        let subscriber = part.segment.subscriber(id);
+        let outcome = document.map(|document| {
+            match results::transform_for(part, id, &document, stream, index.transform_limits()) {
+                Ok(result) => (result, None),
+                Err(error) => (None, Some(error.to_string())),
+            }
+        });
+        let strategy = part.segment.strategy().name();
+        let plan = subscriber.plan();
+        let lines = explain::explain(part, plan);
+        Ok((subscriber.query.clone(), strategy, lines, explain::triggers(&part.segment, plan), outcome))
+    })?;
+    let dict = PyDict::new(py);
+    dict.set_item("query", &*query)?;
+    dict.set_item("strategy", strategy)?;
+    dict.set_item("triggers", triggers)?;
+    let plan = lines
+        .iter()
+        .map(|line| {
+            let entry = PyDict::new(py);
+            entry.set_item("operator", line.operator)?;
+            entry.set_item("detail", &line.detail)?;
+            entry.set_item("depth", line.depth)?;
+            entry.set_item("shared_with", line.shared_with)?;
+            entry.set_item("why", &line.why)?;
+            Ok(entry)
+        })
+        .collect::<PyResult<Vec<_>>>()?;
+    dict.set_item("plan", plan)?;
+    let (result, error) = outcome.unwrap_or_default();
+    dict.set_item("matched", result.is_some())?;
+    dict.set_item("result", result)?;
+    dict.set_item("error", error)?;
+    Ok(dict)
+}
+
+/// The explanation of a filter, ready for Python.
 #[derive(Debug)]
-pub(crate) struct Explained {
+struct Explained {
     matched: bool,
     query: String,
     access: Vec<String>,
@@ -29,7 +105,7 @@ pub(crate) struct Explained {
 }
 
 /// Explains one subscription on one document; `source` is what it was made from.
-pub(crate) fn explain(
+fn explain_filter(
     snapshot: &Snapshot,
     inverted: &Inverted,
     subscription_id: &str,
@@ -86,7 +162,7 @@ fn with_prefixes(text: String, prefixes: &[(&str, &str)]) -> String {
 
 impl Explained {
     /// As a dictionary.
-    pub(crate) fn to_dict<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyDict>> {
+    fn to_dict<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyDict>> {
         let dict = PyDict::new(py);
         dict.set_item("matched", self.matched)?;
         dict.set_item("query", &self.query)?;
