@@ -212,7 +212,9 @@ class JoinEngine:
         self._small_times.see(self._state.clock_us)
         if output.warnings:
             self._warnings.add(Counter(output.warnings))
-            self.for_owners.update(each for each in output.warnings if each.kind in ("tie", "belated_reply"))
+            self.for_owners.update(
+                each for each in output.warnings if each.kind in ("tie", "belated_reply", "date_as_number")
+            )
         return output
 
 

@@ -17,11 +17,24 @@ from sardonyx import _core
 from sardonyx.joins.reception import Arrived
 from sardonyx.model import DeadLetter, Document, Notification, from_microseconds
 
-__all__ = ["JOIN_ERRORS", "JoinOutput", "JoinWarning", "Joined", "WarningLog", "sharing", "summarised"]
+__all__ = [
+    "DATE_AS_NUMBER",
+    "JOIN_ERRORS",
+    "JoinOutput",
+    "JoinWarning",
+    "Joined",
+    "WarningLog",
+    "sharing",
+    "summarised",
+]
 
 JOIN_ERRORS = ("late_document", "future_timestamp", "state_limit", "timestamp")
 """What is wrong with documents for joins alone; what else is wrong with them is reported where they are matched."""
 
+DATE_AS_NUMBER = (
+    "Its WHERE has compared a date or a time as a number, which is always false. Cast both sides, as in "
+    "xs:date(day) <= xs:date(due), or with xs:dateTime, xs:time or sx:parse-dateTime"
+)
 _WARNINGS = {
     "belated_reply": (
         "absences that may be false, because a document with their key and a timestamp in their window came only after "
@@ -31,6 +44,7 @@ _WARNINGS = {
         "documents that joins ignored, because an earlier document with other content has the same stream, id and "
         "timestamp: %s, such as %r. Give each event its own id"
     ),
+    "date_as_number": f"joins that may give wrong answers: %s, such as %r. {DATE_AS_NUMBER}",
     "lagging": (
         "documents of joins with deadlines that are older than the documents of other streams: %s, such as %r. Those "
         "streams fire their deadlines, perhaps before their partners come. Raise JoinSettings.lateness, or join the "
@@ -61,7 +75,9 @@ _log = logging.getLogger("sardonyx")
 class JoinWarning(NamedTuple):
     """Something that the user should know, although the answers follow the rules."""
 
-    kind: Literal["belated_reply", "conflict", "lagging", "nearly_full", "tie", "uncertain", "uncertain_tie"]
+    kind: Literal[
+        "belated_reply", "conflict", "date_as_number", "lagging", "nearly_full", "tie", "uncertain", "uncertain_tie"
+    ]
     subject: str
     """The id of the document, subscription or notification that it is about."""
 
@@ -77,12 +93,12 @@ class WarningLog:
 
     def __init__(self) -> None:
         self._has_lagged = False
-        self._tied: set[JoinWarning] = set()
+        self._logged: set[JoinWarning] = set()
 
     def add(self, warnings: Counter[JoinWarning]) -> None:
         """Log one line for each kind of warning. A stream that lags goes on lagging, so that is logged once."""
-        new = Counter({each: count for each, count in warnings.items() if each not in self._tied})
-        self._tied.update(each for each in new if each.kind == "tie")
+        new = Counter({each: count for each, count in warnings.items() if each not in self._logged})
+        self._logged.update(each for each in new if each.kind in ("tie", "date_as_number"))
         for (kind, subject), count in summarised(new).items():
             if kind != "lagging" or not self._has_lagged:
                 _log.warning(_WARNINGS[kind], f"{count:,}", subject)

@@ -85,7 +85,7 @@ class Maintenance:
             await self._publishing.pass_time(partial(asyncio.get_running_loop().call_soon_threadsafe, self._log.look))
 
     async def report_join_warnings(self) -> None:
-        """Tell the owners of joins that miss pairs because of equal timestamps, or have had a belated reply."""
+        """Tell the owners of joins of the warnings about these joins."""
         if not self._stages.is_displaced:
             await self._publishing.report_warnings()
 

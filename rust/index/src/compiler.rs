@@ -18,6 +18,8 @@ pub enum Dialect {
     XPath,
     /// The subset of XPath 3.1.
     XPath3,
+    /// That of the blocks of joins, see [`Parser::for_joins`].
+    Block,
 }
 
 /// A filter in the memory of its compiler.
@@ -69,6 +71,12 @@ impl Compiler {
     ) -> Result<Compiled<'_>, XPathError> {
         let source = match dialect {
             Dialect::XPath => self.parser.parse(text, context, symbols)?.root,
+            Dialect::Block => {
+                let mut parser = Parser::for_joins();
+                let root = parser.parse(text, context, symbols)?.root;
+                std::mem::swap(self.parser.builder(), parser.builder());
+                root
+            }
             Dialect::XPath3 => {
                 self.parser.builder().clear();
                 xquery::filter::parse(text, context, symbols, self.parser.builder())?

@@ -9,6 +9,7 @@ from dataclasses import replace
 from datetime import datetime
 from xml.sax.saxutils import escape, quoteattr
 
+from sardonyx.joins.output import DATE_AS_NUMBER, JoinWarning
 from sardonyx.model import Document, notification_id
 from sardonyx.service.clock import Clock
 from sardonyx.service.tenants.registry import Owner, Tenants
@@ -58,16 +59,24 @@ class Notices:
             owner, {"kind": "subscription-silent", "subscription": name}, since, text, [silence.subscription_id]
         )
 
-    async def about_tie(self, subscription_id: str, timestamp: datetime | None) -> None:
-        """Report a tie, once for each registration of a join. The notice is no notification of that join."""
-        owner = self._tenants.owner_of(subscription_id)
-        name = owner.scope.shown(subscription_id)
+    async def about_join(self, warning: JoinWarning, timestamp: datetime | None) -> None:
+        """Report a warning about a join to its owner. The notice is no notification of that join."""
+        if warning.kind == "belated_reply":
+            await self._about_belated_reply(warning.subject, timestamp)
+            return
+        owner = self._tenants.owner_of(warning.subject)
+        name = owner.scope.shown(warning.subject)
+        if warning.kind == "tie":
+            about, text = _about_tie(name), f"The subscription {name} may miss documents. {TIE}"
+        else:
+            about = {"kind": "subscription-date-as-number", "subscription": name}
+            text = f"The subscription {name} may give wrong answers. {DATE_AS_NUMBER}."
         if (known := await asyncio.to_thread(Queries(self._store, scope=owner.scope).subscription, name)) is not None:
-            text = f"The subscription {name} may miss documents. {TIE}"
-            await self._say(owner, _about_tie(name), known.changed_at, text, [], timestamp)
+            # The time of the registration names the notice, so each registration gets only one.
+            await self._say(owner, about, known.changed_at, text, [], timestamp)
 
-    async def about_belated_reply(self, subscription_id: str, timestamp: datetime | None) -> None:
-        """Report that a reply came after its absence, once a day for a join. It is no notification of that join."""
+    async def _about_belated_reply(self, subscription_id: str, timestamp: datetime | None) -> None:
+        """Report that a reply came after its absence, once a day for a join."""
         owner = self._tenants.owner_of(subscription_id)
         name, day = (
             owner.scope.shown(subscription_id),
@@ -156,7 +165,7 @@ class Notices:
 
 
 def has_tie(queries: Queries, known: StoredSubscription) -> bool:
-    """Whether an account has the notice of `Notices.about_tie` for one of its subscriptions. It blocks."""
+    """Whether an account has the notice of a tie for one of its subscriptions. It blocks."""
     name = _document_id(queries.scope, _about_tie(known.subscription.subscription_id), known.changed_at)
     return queries.document_number(NOTICES, name) is not None
 

@@ -128,13 +128,12 @@ class Publishing:
         self.timekeeper.heartbeat()
 
     async def report_warnings(self) -> None:
-        """Tell the owners of joins that miss pairs because of equal timestamps, or have had a belated reply."""
+        """Tell the owners of joins of the warnings about these joins."""
         self._warnings.update(self.deadlines.take_warnings())
         for warning in sorted(self._warnings):
-            report = self.notices.about_tie if warning.kind == "tie" else self.notices.about_belated_reply
             # With the time of the operator's joins, the notice makes no document late for those of all streams.
             clock_us = self.population.broker.joins.clock_us
-            await report(warning.subject, None if clock_us is None else from_microseconds(clock_us))
+            await self.notices.about_join(warning, None if clock_us is None else from_microseconds(clock_us))
             self._warnings.discard(warning)
 
     def save_joins(self) -> None:

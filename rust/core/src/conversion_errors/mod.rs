@@ -96,8 +96,9 @@ impl ConversionChecker {
         let all = self.filters.iter().map(|screens| (screens, false)).chain(self.blocks.iter().map(|it| (it, true)));
         for (screens, are_blocks) in all.filter(|(screens, _)| !screens.is_empty()) {
             is_cut_short |= !screens.search(document, stream, &mut left, &mut |id, mut unread| {
-                // The conditions of joins cannot be written in `xpath3`.
-                unread.fault.advice.take_if(|advice| are_blocks && advice.contains("`xpath3`"));
+                if are_blocks {
+                    unread.fault.advice = unread.fault.advice.map(advice_for_joins);
+                }
                 let id = id.split_once(':').filter(|_| are_blocks).map_or(id, |(_, own)| own);
                 groups
                     .entry((name_of(document, unread.node), unread.fault.problem.clone()))
@@ -108,6 +109,11 @@ impl ConversionChecker {
         let unreadable = groups.into_iter().map(|((name, problem), group)| group.finish(document, name, problem));
         Findings { unreadable: unreadable.collect(), is_cut_short }
     }
+}
+
+/// A join has the functions of `xpath3`, and needs no other language for them.
+fn advice_for_joins(advice: String) -> String {
+    advice.replace(" in the language `xpath3`", "").replace("the language `xpath3`", "`xs:double(…)`")
 }
 
 /// Each block of each join as a filter, and so is each conversion in a `WHERE`.
@@ -136,7 +142,7 @@ fn blocks(joins: &sardonyx_join::Population, only: Option<&str>) -> Result<Optio
     }
     let registrations = (0..).zip(&filters).map(|(row, (id, query, stream, number))| {
         let context = StaticContext { namespaces: &bindings[*number], ignore_namespaces: false, limits };
-        bulk::Registration { row, id, stream: stream.as_deref(), query, dialect: Dialect::XPath, context }
+        bulk::Registration { row, id, stream: stream.as_deref(), query, dialect: Dialect::Block, context }
     });
     let segment = Arc::new(bulk::build(registrations)?.0.freeze());
     Ok(Some(Screens::new(SnapshotSegment { segment, removed: Removed::default() }, None)))

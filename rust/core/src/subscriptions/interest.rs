@@ -3,7 +3,7 @@
 //! A routing filter may give false positives, but no false negatives.
 
 use super::register::{Language, Refusal, SubscriptionSpec, panic_message};
-use sardonyx_index::{Compiled, Compiler};
+use sardonyx_index::{Compiled, Compiler, Dialect};
 use sardonyx_query::ir::cells::{Constant, ExprId, Query, QueryBuilder};
 use sardonyx_query::ir::symbols::Symbols;
 use sardonyx_query::ir::{alternatives, display};
@@ -133,9 +133,20 @@ fn join(given: &SubscriptionSpec<'_>, limits: QueryLimits) -> Result<Interest, R
     let query =
         xscl::parser::parse(given.query, &xquery::parser::StaticContext { namespaces: &given.bindings(), limits })?;
     let blocks: Vec<String> = query.blocks.iter().map(sardonyx_join::filter_of).collect();
-    // What is longer than a query may be stands for any document.
-    Ok(filter(&SubscriptionSpec { query: &any_of(&blocks), language: Language::XPath, ..*given }, limits)
-        .unwrap_or_default())
+    let text = any_of(&blocks);
+    if let Ok(interest) = filter(&SubscriptionSpec { query: &text, language: Language::XPath, ..*given }, limits) {
+        return Ok(interest);
+    }
+    // It has operands in `xpath3`. What is longer than a query may be stands for any document.
+    let (mut compiler, mut symbols) = (Compiler::default(), Symbols::default());
+    let context =
+        parser::StaticContext { namespaces: given.namespaces, ignore_namespaces: given.ignore_namespaces, limits };
+    let Ok(compiled) = compiler.compile(&text, Dialect::Block, &context, &mut symbols) else {
+        return Ok(Interest::default());
+    };
+    let weakened =
+        |target| written(&[weaken(compiled.query(), compiled.constants(), &symbols, target)?], &symbols, limits);
+    Ok(Interest::of(weakened(Target::Core), weakened(Target::Extended)))
 }
 
 /// The filter whose root is the last cell.

@@ -41,11 +41,12 @@ pub fn searches(given: &SubscriptionSpec<'_>) -> Vec<String> {
 }
 
 fn in_filter(text: &str, context: &parser::StaticContext<'_>, found: &mut Vec<String>) {
-    let mut parser = Parser::default();
+    let mut parser = Parser::for_joins();
     let Ok(parsed) = parser.parse(text, context, &mut Symbols::default()) else { return };
     let query = parsed.query();
     for id in 0..=query.root {
-        if let Some(Expr::Call(Function::Search, arguments)) = query.as_expr(id)
+        if let Some(Expr::Call(Function::Search, arguments) | Expr::Apply(Function::Search, arguments)) =
+            query.as_expr(id)
             && let Some(Expr::StringConstant(slot)) = query.list(arguments).nth(1).map(|id| query.expr(id))
             && let Constant::String(search) = &parsed.constants()[slot as usize]
         {

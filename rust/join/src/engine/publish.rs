@@ -107,6 +107,8 @@ pub enum Warning {
     Tie(Arc<str>),
     /// A possible reply has come after an advance had reported its absence to the subscription with this id.
     BelatedReply(Arc<str>),
+    /// The `WHERE` of the subscription with this id has read a date or a time as a number.
+    DateAsNumber(Arc<str>),
     /// From the document with this id on, the state is too full to keep the replies that mark absences as ties.
     NearlyFull(Arc<str>),
 }
@@ -437,6 +439,9 @@ fn attempt_all(
             }
             engine.commit(population);
             outcome.warnings.extend(engine.state.ties.take(population).into_iter().map(Warning::Tie));
+            if !engine.state.dates.new.is_empty() {
+                outcome.warnings.extend(engine.state.dates.new.drain(..).map(Warning::DateAsNumber));
+            }
             if !engine.deadlines.reported.belated.is_empty() {
                 outcome.warnings.extend(engine.deadlines.reported.belated.drain(..).map(Warning::BelatedReply));
             }

@@ -47,7 +47,7 @@ impl Work<'_, '_> {
         let namespaces: Vec<(&str, &str)> =
             self.subscription.namespaces.iter().map(|(prefix, uri)| (&**prefix, &**uri)).collect();
         let context = StaticContext { namespaces: &namespaces, ignore_namespaces: false, limits: QueryLimits::STORED };
-        let (mut parser, mut symbols) = (Parser::default(), Symbols::default());
+        let (mut parser, mut symbols) = (Parser::for_joins(), Symbols::default());
         let parsed = parser.parse(path, &context, &mut symbols).ok()?;
         let constants: Vec<_> = parsed.constants().iter().map(Constant::as_ref).collect();
         let names = DocumentSymbols::new(document, &symbols);

@@ -4,7 +4,7 @@ use super::choices::{Choice, Read, Row};
 use super::{Line, Work, is_in_time, listed, quoted};
 use crate::plan::conditions::Expression;
 use crate::plan::query::LATER;
-use crate::plan::whole::whole_texts;
+use crate::plan::whole::{UNKNOWN, whole_texts};
 use crate::time::{duration, written};
 use sardonyx_query::library::xpath1_number;
 use sardonyx_query::lint::converter::number_advice;
@@ -229,6 +229,8 @@ impl<'o> Operator<'o, '_, '_> {
             let name = need.text.strip_prefix("string(").and_then(|rest| rest.strip_suffix(')')).unwrap_or(&need.text);
             let is_converted = numeric.iter().any(|reference| &*reference.text == name);
             let text = |text: &str| match text.parse() {
+                _ if need.is_typed && text == UNKNOWN => "an error, since a value cannot be read".to_owned(),
+                _ if need.is_typed => quoted(&text[1..]),
                 Ok(number) if need.is_number => xpath1_number::to_string(number),
                 _ if is_converted && xpath1_number::to_number(text).is_nan() => {
                     let advice = number_advice(text).map(|advice| format!(": {}", advice.replace('…', name)));

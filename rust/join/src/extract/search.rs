@@ -7,13 +7,14 @@ use crate::plan::paths::{CompiledPath, PathId};
 use crate::plan::population::{Population, Worker};
 use crate::plan::scratch::{Found, Lists, Scratch, Wanted};
 use crate::plan::walks::Walk;
-use crate::plan::whole::whole_value;
+use crate::plan::whole::{UNKNOWN, typed_text, whole_value};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use sardonyx_document::{Document, NodeId};
 use sardonyx_query::eval::{Evaluator, NodeRef, Value};
 use sardonyx_query::ir::cells::ConstantRef;
 use sardonyx_query::ir::symbols::DocumentSymbols;
+use sardonyx_query::library::Item;
 use smallvec::SmallVec;
 use std::borrow::Cow;
 use std::hint::black_box;
@@ -238,6 +239,18 @@ impl<'s> Search<'s> {
         }
         let evaluator = self.evaluator.get_or_insert_with(|| Evaluator::new(document, symbols, 0));
         evaluator.allow(self.left);
+        if expression.is_typed() {
+            let (query, constants) = (expression.query(), expression.constants(&[]));
+            let items = evaluator.items_at(query, query.root, &constants, &Item::Node(node));
+            let cost = evaluator.cost();
+            let text =
+                |item: &Item<'_>| if let Item::Atomic(value) = item { typed_text(value) } else { UNKNOWN.into() };
+            let texts: Vec<String> = match items {
+                Ok(items) => items.map_or_else(|| vec![UNKNOWN.into()], |items| items.iter().map(text).collect()),
+                Err(_) => return self.charge(u64::MAX).and(None),
+            };
+            return self.paid_whole(cost, &texts);
+        }
         let value = evaluator.value(expression.query(), &expression.constants(&[]), NodeRef::tree(node));
         let cost = evaluator.cost();
         let texts: Vec<Cow<'_, str>> = match value {
@@ -247,8 +260,14 @@ impl<'s> Search<'s> {
             Ok(other) => vec![other.to_text().unwrap_or_default().into()],
             Err(_) => return self.charge(u64::MAX).and(None),
         };
-        self.charge(cost + texts.iter().map(|text| 1 + (text.len() / COPIED_BYTES) as u64).sum::<u64>())?;
-        Some(whole_value(texts.iter().map(|text| &**text)))
+        self.paid_whole(cost, &texts)
+    }
+
+    /// The whole value of some texts, whose evaluation had a cost.
+    fn paid_whole(&mut self, cost: u64, texts: &[impl AsRef<str>]) -> Option<String> {
+        let texts = texts.iter().map(AsRef::as_ref);
+        self.charge(cost + texts.clone().map(|text| 1 + (text.len() / COPIED_BYTES) as u64).sum::<u64>())?;
+        Some(whole_value(texts))
     }
 
     /// Fills `selected` with the nodes that the path of a definition selects from a node.

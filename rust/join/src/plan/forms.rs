@@ -106,6 +106,9 @@ fn unselective(path: &CompiledPath) -> Vec<u32> {
     let mut slots = Vec::new();
     for id in 0..query.cells.len() as u32 {
         match query.as_expr(id) {
+            Some(Expr::General(op, ..) | Expr::Value(op, ..)) if op != CompareOp::Equal => {
+                slots.extend(slots_below(id))
+            }
             Some(Expr::Compare(op, a, b)) if op != CompareOp::Equal => {
                 slots.extend([a, b].into_iter().filter_map(|side| query.cells[side as usize].slot()));
                 slots.extend(slots_below(id).filter(|slot| matches!(constants[*slot as usize], Constant::Number(_))));

@@ -112,6 +112,7 @@ impl<'p> Names<'p> {
         let inputs: Vec<Name> = inputs.collect();
         let searched = condition.searched.iter().map(|constant| match constant {
             Searched::Number(bits) => digest([&bits.to_le_bytes()[..]]),
+            Searched::Millionths(count) => digest([&count.to_le_bytes()[..]]),
             Searched::String(text) => digest([text.as_bytes()]),
         });
         let searched: Vec<Name> = searched.collect();

@@ -6,11 +6,11 @@ use super::threshold_tree::MOST_BOUNDS;
 use super::thresholds::{Threshold, thresholds_of};
 use super::walks::Walk;
 use sardonyx_query::ir::cells::{
-    Cell, Constant, ConstantRef, Expr, ExprId, NONE, PathStart, Query, QueryBuilder, Step,
+    Cell, Constant, ConstantRef, Expr, ExprId, Function, NONE, PathStart, Query, QueryBuilder, Step,
 };
 use sardonyx_query::ir::display::query_text;
 use sardonyx_query::syntax::xpath::error::XPathError;
-use sardonyx_query::syntax::xpath::parser::{Parser, StaticContext};
+use sardonyx_query::syntax::xpath::parser::{ParsedQuery, Parser, StaticContext};
 use smallvec::SmallVec;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -43,6 +43,8 @@ pub struct CompiledPath {
     pub(crate) thresholds: Box<[Threshold]>,
     /// What follows the query in its text.
     suffix: &'static str,
+    /// Which operands are in `xpath3`; it follows the suffix wherever a text identifies the path.
+    languages: Box<str>,
     pub(crate) walk: Walk,
     /// Its canonical text with the prefixes of [`Paths::prefixes`]: equal paths have equal ones.
     pub text: Arc<str>,
@@ -62,6 +64,11 @@ impl CompiledPath {
     /// Whether it has other constants than its thresholds.
     pub(crate) fn has_own_constants(&self) -> bool {
         self.constants.len() > self.thresholds.len()
+    }
+
+    /// Whether its values keep their types, see [`typed_text`](super::whole::typed_text).
+    pub(crate) fn is_typed(&self) -> bool {
+        matches!(self.query().expr(self.root), Expr::Apply(Function::Data, _))
     }
 
     /// Whether it is the root path of totals with different thresholds.
@@ -164,8 +171,10 @@ impl Paths {
             return Ok(known.clone());
         }
         self.idle = IdleScratch::default();
-        let mut parser = Parser::default();
-        let parsed = parser.parse(text, context, &mut self.symbols)?;
+        let mut parser = Parser::for_joins();
+        let root = parser.parse(text, context, &mut self.symbols)?.root;
+        let languages: String = parser.xpath3_operands().iter().map(|own| format!(" (xpath3: {own})")).collect();
+        let parsed = ParsedQuery { builder: parser.builder(), root };
         let mut thresholds =
             if suffix.is_empty() { Vec::new() } else { thresholds_of(parsed.query(), parsed.root, parsed.constants()) };
         if suffix == ANY_THRESHOLD_OF_TOTAL && thresholds.len() > MOST_BOUNDS {
@@ -179,18 +188,20 @@ impl Paths {
         let prefixes: Vec<(&str, &str)> = self.prefixes.iter().map(|(prefix, uri)| (&**prefix, &**uri)).collect();
         let text = query_text(parsed.query(), &borrowed, &self.symbols, Some(&prefixes));
         let canonical: Arc<str> = (text + suffix).into();
-        let id = self.by_text.get(&canonical).copied().unwrap_or_else(|| {
+        let identity = if languages.is_empty() { canonical.clone() } else { format!("{canonical}{languages}").into() };
+        let id = self.by_text.get(&identity).copied().unwrap_or_else(|| {
             let id = self.compiled.insert(CompiledPath {
                 cells: parsed.cells().into(),
                 root: parsed.root,
                 constants: constants.into(),
                 thresholds: thresholds.into(),
                 suffix,
+                languages: languages.into(),
                 walk: Walk::of(parsed.query()),
-                text: canonical.clone(),
+                text: canonical,
             });
             self.has_own_constants |= self.compiled[id].has_own_constants();
-            self.by_text.insert_mut(canonical, id);
+            self.by_text.insert_mut(identity, id);
             id
         });
         self.as_written.insert_mut(key, (id, bounds.clone()));
@@ -225,7 +236,7 @@ impl Paths {
     /// A path's text with namespaces in place of prefixes: the same in every population.
     pub fn full_text(&self, id: PathId) -> String {
         let path = self.get(id);
-        query_text(path.query(), &path.constants(&[]), &self.symbols, None) + path.suffix
+        query_text(path.query(), &path.constants(&[]), &self.symbols, None) + path.suffix + &path.languages
     }
 
     /// One path of several, each of which starts from the nodes of the one before, and the first from the document.

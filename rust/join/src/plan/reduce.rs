@@ -52,7 +52,7 @@ pub fn is_reflexive(query: &JoinQuery, operator: usize, context: &StaticContext<
     if name(left) != name(right) {
         return false;
     }
-    let (mut parser, mut symbols) = (Parser::default(), Symbols::default());
+    let (mut parser, mut symbols) = (Parser::for_joins(), Symbols::default());
     let mut canonical = |path: &str| {
         let parsed = parser.parse(path, context, &mut symbols).ok()?;
         let constants: Vec<_> = parsed.constants().iter().map(Constant::as_ref).collect();

@@ -1,5 +1,7 @@
 //! *Whole* values: the texts that conditions and totals read again, so that they are never kept as a hash.
 
+use sardonyx_query::library::{Atomic, AtomicType, Failure, Item, Outcome, Sequence, cast};
+
 /// Stands before each text of a *whole* value, which is never hashed because it is read again. No document has it.
 pub(crate) const WHOLE: char = '\0';
 
@@ -17,4 +19,26 @@ pub(crate) fn whole_value<'t>(texts: impl IntoIterator<Item = &'t str>) -> Strin
 /// The texts of a whole value.
 pub(crate) fn whole_texts(value: &str) -> impl Iterator<Item = &str> {
     value.split(WHOLE).skip(1)
+}
+
+/// The only text of a typed value whose evaluation has ended in a dynamic error.
+pub(crate) const UNKNOWN: &str = "?";
+
+/// The text of an atomic value in a *typed* whole value: a letter for its type, then its canonical form.
+pub(crate) fn typed_text(value: &Atomic<'_>) -> String {
+    let letter = char::from(b'A' + value.atomic_type() as u8);
+    match cast(value, AtomicType::String) {
+        Ok(Atomic::String(text)) => format!("{letter}{}", text.as_str()),
+        _ => UNKNOWN.to_owned(),
+    }
+}
+
+/// The items of a whole value. If it is not typed, they are the untyped values of nodes.
+pub(crate) fn whole_items(value: &str, is_typed: bool) -> Outcome<Sequence<'_>> {
+    let item = |text| match (is_typed, str::as_bytes(text).first()) {
+        (false, _) => Ok(Atomic::Untyped(text.into())),
+        (true, Some(letter @ b'A'..)) => cast(&Atomic::Untyped(text[1..].into()), AtomicType::from_u8(letter - b'A')),
+        (true, _) => Err(Failure::dynamic("FORG0001", "a value of a document could not be read")),
+    };
+    whole_texts(value).map(|text| item(text).map(Item::Atomic)).collect()
 }

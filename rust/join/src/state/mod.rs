@@ -3,6 +3,7 @@
 pub mod admission;
 pub mod classes;
 pub mod crossing;
+pub mod dates;
 pub mod deferred;
 pub mod doubts;
 pub mod expiry;
@@ -28,6 +29,7 @@ use crate::time::timers::Timers;
 use crate::time::watermarks::{StreamSlot, Watermarks};
 use admission::{Identity, Lateness, Seen};
 use classes::Classes;
+use dates::{MisreadDates, is_date};
 use deferred::Deferred;
 use doubts::Doubts;
 use expiry::Expiry;
@@ -159,6 +161,7 @@ pub struct State {
     pub(crate) uncertain: HashSet<u64, FixedState>,
     pub(crate) doubts: Doubts,
     pub(crate) ties: Ties,
+    pub(crate) dates: MisreadDates,
     pub(crate) watermarks: Watermarks,
     pub(crate) expiry: Expiry,
     pub(crate) seen: Seen,
@@ -209,6 +212,7 @@ impl State {
             uncertain: HashSet::default(),
             doubts: Doubts::default(),
             ties: Ties::default(),
+            dates: MisreadDates::default(),
             expiry: Expiry::default(),
             seen: Seen::default(),
             late_documents: HashMap::default(),
@@ -322,6 +326,9 @@ impl State {
         };
         let mut cells = Vec::with_capacity(witness.values.len());
         for Witness { operand, binding, value } in witness.values.iter().filter(&mut is_paid) {
+            if is_date(value) {
+                self.dates.note(population, *operand);
+            }
             let value = self.values.acquire(value);
             cells.push(Cell { operand: *operand, binding: *binding, value, place: NOT_POSTED });
         }

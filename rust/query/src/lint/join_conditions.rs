@@ -16,7 +16,7 @@ pub fn numeric_references(condition: &Condition) -> Vec<&Reference> {
 
 /// The parts of [`Condition::expression`] that are converted from text to a number.
 pub fn numeric_operands(condition: &Condition) -> BTreeSet<String> {
-    let (mut parser, mut symbols) = (Parser::default(), Symbols::default());
+    let (mut parser, mut symbols) = (Parser::for_joins(), Symbols::default());
     let context = StaticContext { limits: QueryLimits::STORED, ..StaticContext::default() };
     let parsed = parser.parse(&condition.expression, &context, &mut symbols).expect("a condition that was checked");
     let constants: Vec<_> = parsed.constants().iter().map(Constant::as_ref).collect();

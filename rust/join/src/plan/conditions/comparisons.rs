@@ -43,6 +43,7 @@ impl Searched {
                 let rank = rank_of_number(f64::from_bits(*bits));
                 bounds.extend([rank, !rank]);
             }
+            Searched::Millionths(count) => bounds.extend([*count, !*count]),
             Searched::String(text) => bounds.extend(coordinates_of(text)),
         }
     }

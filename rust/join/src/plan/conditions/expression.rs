@@ -1,22 +1,31 @@
 //! A condition as an XPath expression over constants, in which each reference has become the value that is read of it.
 //!
 //! XPath converts a node-set by where it stands, so that place decides what tuples keep: the first string-value, a
-//! count, or all string-values where a comparison asks whether any node passes.
+//! count, or all string-values where a comparison asks whether any node passes. An operand in `xpath3` gets the
+//! values of its references as variables (`xpath3`).
 
-use crate::plan::whole::whole_texts;
+mod xpath3;
+
+use super::typed::TypedTest;
+use crate::plan::whole::{whole_items, whole_texts};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use sardonyx_query::eval::{Evaluator, NodeRef, Value};
 use sardonyx_query::ir::cells::{
-    Cell, Constant, ConstantRef, Expr, ExprId, Function, NodeTest, Query, QueryBuilder, Type,
+    Cell, CompareOp, Constant, ConstantRef, Expr, ExprId, Function, Query, QueryBuilder, Type,
 };
 use sardonyx_query::ir::display::query_text;
 use sardonyx_query::ir::symbols::{SymbolTable, Symbols, parts};
 use sardonyx_query::library::xpath1_number::to_number;
+use sardonyx_query::library::{Item, Outcome, Sequence};
 use sardonyx_query::syntax::xpath::parser::{Parser, QueryLimits, StaticContext};
 use sardonyx_query::syntax::xscl::ast;
 use sardonyx_query::syntax::xscl::ast::{NodeAt, Reference};
+use sardonyx_query::syntax::xscl::typed::reference_at;
 use smallvec::SmallVec;
+
+/// So many bytes of a variable's values are read for what a unit of the budget costs.
+const BOUND_BYTES: usize = 2;
 
 /// What a condition needs of a node: the value of an XPath expression there.
 #[derive(Debug)]
@@ -26,6 +35,8 @@ pub(crate) struct Need {
     /// How the condition's text calls it.
     pub(crate) text: String,
     pub(crate) is_number: bool,
+    /// Whether its whole value is [typed](crate::plan::whole::typed_text).
+    pub(crate) is_typed: bool,
 }
 
 /// A slot of the constants that takes the value of an input.
@@ -33,6 +44,14 @@ pub(crate) struct Need {
 struct Filled {
     slot: u32,
     input: usize,
+}
+
+/// A variable that takes the items of an input.
+#[derive(Clone, Copy, Debug)]
+struct Bound {
+    slot: u32,
+    input: usize,
+    is_typed: bool,
 }
 
 /// A comparison that holds if it does for any nodes of its node-sets.
@@ -56,12 +75,17 @@ pub(crate) struct Expression {
     scalars: Box<[Filled]>,
     /// Inner comparisons come first.
     existentials: Box<[Existential]>,
+    variables: Box<[Bound]>,
+    /// The conjuncts in `xpath3` that have a searched constant.
+    pub(super) typed_tests: Box<[TypedTest]>,
+    /// These constants, until the condition takes them.
+    pub(super) millionths: Vec<i64>,
 }
 
 impl Expression {
     /// The expression of a parsed condition, and what its inputs are.
     pub(crate) fn new(condition: &ast::Condition) -> (Expression, Vec<Need>) {
-        let (mut parser, mut symbols) = (Parser::default(), Symbols::default());
+        let (mut parser, mut symbols) = (Parser::for_joins(), Symbols::default());
         let context = StaticContext { limits: QueryLimits::STORED, ..StaticContext::default() };
         let parsed = parser.parse(&condition.expression, &context, &mut symbols).expect("a condition that was checked");
         let mut lowering = Lowering {
@@ -73,8 +97,13 @@ impl Expression {
             inputs: HashMap::default(),
             scalars: Vec::new(),
             existentials: Vec::new(),
+            variables: Vec::new(),
+            next_variable: 0,
+            own_variables: 2 * parsed.cells().len() as u32,
+            typed_tests: Vec::new(),
+            millionths: Vec::new(),
         };
-        let root = lowering.truth(parsed.root);
+        let root = lowering.conjuncts(parsed.root);
         let expression = Expression {
             cells: lowering.builder.cells.into(),
             root,
@@ -82,6 +111,9 @@ impl Expression {
             literals: parsed.constants().len(),
             scalars: lowering.scalars.into(),
             existentials: lowering.existentials.into(),
+            variables: lowering.variables.into(),
+            typed_tests: lowering.typed_tests.into(),
+            millionths: lowering.millionths,
         };
         (expression, lowering.needs)
     }
@@ -110,6 +142,21 @@ impl Expression {
         let sets = self.existentials.iter().flat_map(|existential| &existential.sets).map(|filled| (filled, false));
         let mut all = self.scalars.iter().map(|filled| (filled, true)).chain(sets);
         all.find(|(filled, _)| filled.slot == slot).map(|(filled, is_scalar)| (filled.input, is_scalar))
+    }
+
+    /// The input whose untyped values a variable takes.
+    pub(super) fn untyped_input(&self, slot: u32) -> Option<usize> {
+        self.variables.iter().find(|own| own.slot == slot && !own.is_typed).map(|own| own.input)
+    }
+
+    /// The inputs whose texts XPath 1.0 reads as numbers.
+    pub(super) fn numeric_inputs(&self) -> impl Iterator<Item = usize> {
+        let operands = (0..self.cells.len() as u32).filter_map(|id| match self.query().as_expr(id)? {
+            Expr::Compare(CompareOp::Equal | CompareOp::NotEqual, ..) => None,
+            Expr::Compare(_, a, b) | Expr::Arithmetic(_, a, b) => Some([a, b]),
+            _ => None,
+        });
+        operands.flatten().filter_map(|id| Some(self.input_at(self.cells[id as usize].slot()?)?.0))
     }
 
     /// The comparison of node-sets whose result fills a slot.
@@ -146,7 +193,8 @@ impl Expression {
         names.iter().for_each(|(slot, name)| constants[*slot as usize] = ConstantRef::String(name));
         let roots = self.existentials.iter().map(|existential| existential.comparison).chain([self.root]);
         let texts = roots.map(|root| query_text(Query { root, ..self.query() }, &constants, &Symbols::default(), None));
-        texts.collect::<Vec<_>>().join("; ")
+        let variables = self.variables.iter().map(|own| format!("${} is input {}", own.slot, own.input));
+        texts.chain(variables).chain(self.typed_tests.iter().map(TypedTest::text)).collect::<Vec<_>>().join("; ")
     }
 
     /// Begins to evaluate it where its inputs have these whole values. All evaluations take what they cost from what is
@@ -161,6 +209,11 @@ impl Expression {
                 ConstantRef::Number(_) => ConstantRef::Number(text.parse().unwrap_or(f64::NAN)),
                 ConstantRef::String(_) => ConstantRef::String(text),
             };
+        }
+        for Bound { slot, input, is_typed } in self.variables.iter().copied() {
+            let rest = run.left.checked_sub(1 + (values[input].len() / BOUND_BYTES) as u64);
+            *run.left = rest.unwrap_or(0);
+            rest.map(|_| run.bind(slot, whole_items(values[input], is_typed)))?;
         }
         for Existential { comparison, sets, result } in &self.existentials {
             let holds = run.any(*comparison, sets, values)?;
@@ -182,9 +235,25 @@ impl<'r> Run<'r> {
     fn value(&mut self, expr: ExprId) -> Option<Value> {
         self.evaluator.allow(*self.left);
         let value = self.evaluator.evaluate_expr(self.query, expr, &self.constants, NodeRef::ROOT, 1, 1);
-        let rest = self.left.checked_sub(self.evaluator.cost()).filter(|_| value.is_ok());
+        self.paid(value.ok())
+    }
+
+    /// The value of the last evaluation, once its cost is paid.
+    fn paid<T>(&mut self, value: Option<T>) -> Option<T> {
+        let rest = self.left.checked_sub(self.evaluator.cost()).filter(|_| value.is_some());
         *self.left = rest.unwrap_or(0);
-        rest.and(value.ok())
+        rest.and(value)
+    }
+
+    /// The items of a subexpression; the inner None if it ends in a dynamic error.
+    pub(super) fn items(&mut self, expr: ExprId) -> Option<Option<Sequence<'r>>> {
+        self.evaluator.allow(*self.left);
+        let items = self.evaluator.items_at(self.query, expr, &self.constants, &Item::Node(0));
+        self.paid(items.ok())
+    }
+
+    pub(super) fn bind(&mut self, slot: u32, value: Outcome<Sequence<'r>>) {
+        self.evaluator.bind(slot, value);
     }
 
     pub(super) fn truth(&mut self, expr: ExprId) -> Option<bool> {
@@ -233,13 +302,19 @@ struct Lowering<'l> {
     inputs: HashMap<(NodeAt, String), usize, FixedState>,
     scalars: Vec<Filled>,
     existentials: Vec<Existential>,
+    variables: Vec<Bound>,
+    /// The slot of the next variable that is bound from outside.
+    next_variable: u32,
+    /// The first slot for the variables that the condition binds itself. Inner variables need the greater slots.
+    own_variables: u32,
+    typed_tests: Vec<TypedTest>,
+    millionths: Vec<i64>,
 }
 
 impl<'l> Lowering<'l> {
     /// The reference that a subexpression is, if it is one.
     fn reference(&self, id: ExprId) -> Option<&'l Reference> {
-        let Expr::Path(_, first) = self.query.expr(id) else { return None };
-        let NodeTest::Name(symbol) = self.query.step(first).test else { return None };
+        let symbol = reference_at(self.query, id)?;
         let number: usize = parts(self.symbols.resolve(symbol)).1.strip_prefix(Reference::PREFIX)?.parse().ok()?;
         self.references.get(number)
     }
@@ -255,13 +330,27 @@ impl<'l> Lowering<'l> {
 
     /// A constant that takes the value of an expression around a reference.
     fn called(&mut self, reference: &Reference, called: impl Fn(&str) -> String, is_number: bool) -> (ExprId, Filled) {
-        let need = Need { at: reference.at, path: called(&reference.path), text: called(&reference.text), is_number };
-        let input = *self.inputs.entry((need.at, need.path.clone())).or_insert_with(|| {
-            self.needs.push(need);
-            self.needs.len() - 1
-        });
+        let (path, text) = (called(&reference.path), called(&reference.text));
+        let input = self.need(Need { at: reference.at, path, text, is_number, is_typed: false });
         let slot = self.builder.constants.len() as u32;
         (if is_number { self.builder.number(0.0) } else { self.builder.string("") }, Filled { slot, input })
+    }
+
+    /// The place of a need among the inputs.
+    fn need(&mut self, need: Need) -> usize {
+        *self.inputs.entry((need.at, need.path.clone())).or_insert_with(|| {
+            self.needs.push(need);
+            self.needs.len() - 1
+        })
+    }
+
+    /// The whole condition, whose conjuncts may have searched constants.
+    fn conjuncts(&mut self, id: ExprId) -> ExprId {
+        if let Expr::And(a, b) = self.query.expr(id) {
+            let both = Expr::And(self.conjuncts(a), self.conjuncts(b));
+            return self.builder.expr(both);
+        }
+        self.typed_test(id).unwrap_or_else(|| self.truth(id))
     }
 
     fn scalar(&mut self, reference: &Reference, function: Option<Function>) -> ExprId {
@@ -286,6 +375,9 @@ impl<'l> Lowering<'l> {
 
     /// A subexpression where a truth value is expected.
     fn truth(&mut self, id: ExprId) -> ExprId {
+        if xpath3::is_xpath3(self.query.expr(id)) {
+            return self.typed_truth(id);
+        }
         let Some(reference) = self.reference(id) else { return self.value(id) };
         let count = self.scalar(reference, Some(Function::Count));
         self.call(Function::Boolean, &[count])
@@ -293,6 +385,9 @@ impl<'l> Lowering<'l> {
 
     /// A subexpression where a node-set stands for its first node.
     fn value(&mut self, id: ExprId) -> ExprId {
+        if xpath3::is_xpath3(self.query.expr(id)) {
+            return self.typed(id);
+        }
         if let Some(reference) = self.reference(id) {
             return self.scalar(reference, (!reference.is_variable()).then_some(Function::String));
         }

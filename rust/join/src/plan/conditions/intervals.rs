@@ -1,10 +1,12 @@
 //! Interval arithmetic: whether a condition can hold for any of many tuples, given only the extremes of their values.
 
 use super::Form;
+use super::typed::{MILLION, Unit};
 use crate::plan::thresholds::number_of_rank;
 use crate::plan::whole::whole_texts;
 use sardonyx_query::ir::cells::{ArithmeticOp, CompareOp, Constant, Expr, ExprId, Function, Type};
 use sardonyx_query::library::xpath1_number::to_number;
+use sardonyx_query::library::{self, AtomicType};
 use smallvec::SmallVec;
 
 /// What some values may be as numbers.
@@ -31,7 +33,7 @@ impl Interval {
 
     /// The interval of the whole value with a number. Counts and sums are written as Rust writes numbers.
     pub(crate) fn of_whole(value: &str, number: u32) -> Interval {
-        let numbers = whole_texts(value).flat_map(|text| [to_number(text)].into_iter().chain(text.parse().ok()));
+        let numbers = whole_texts(value).flat_map(|text| [to_number(text)].into_iter().chain(text.trim().parse().ok()));
         let all = numbers.map(Interval::of).reduce(Interval::with).unwrap_or(Interval::of(f64::NAN));
         Interval { only: Some(number), ..all }
     }
@@ -44,6 +46,12 @@ impl Interval {
             has_nan: self.has_nan || other.has_nan,
             only: self.only.filter(|_| self.only == other.only),
         }
+    }
+
+    /// The interval that also has the exact decimals of which these numbers are the rounded values.
+    fn widened(self) -> Interval {
+        let slack = |end: f64| if end.is_finite() { (1.0 + end.abs()) * 1e-12 } else { 0.0 };
+        Interval { least: self.least - slack(self.least), greatest: self.greatest + slack(self.greatest), ..self }
     }
 
     fn has_numbers(self) -> bool {
@@ -103,6 +111,8 @@ struct Estimate<'e> {
     inputs: &'e [Interval],
     /// By slot.
     searched: SmallVec<[(u32, Interval); 2]>,
+    /// The searched numbers of typed tests, by the slot of their variable.
+    typed: SmallVec<[(u32, Interval); 2]>,
 }
 
 impl Form {
@@ -115,7 +125,13 @@ impl Form {
                 |least, most: i64| Interval::of(number_of_rank(least)).with(Interval::of(number_of_rank(!most)));
             (test.slot, if let [least, most] = own { numbers(*least, *most) } else { Interval::ANY })
         });
-        let estimate = Estimate { form: self, inputs, searched: searched.collect() };
+        let searched = searched.collect();
+        let typed = self.expression.typed_tests.iter().zip(bounds.as_chunks().0);
+        let typed = typed.filter(|(test, _)| test.unit == Unit::Number).map(|(test, [least, most])| {
+            let [least, most] = [*least, !*most].map(|count| Interval::of(count as f64 / MILLION as f64));
+            (test.slots[2], least.with(most))
+        });
+        let estimate = Estimate { form: self, inputs, searched, typed: typed.collect() };
         !inputs.contains(&Interval::EMPTY) && estimate.may_be(self.expression.query().root, true)
     }
 }
@@ -143,6 +159,45 @@ impl Estimate<'_> {
         }
     }
 
+    /// What a subexpression in `xpath3` may be, if it gives only numbers. `is_number`: an untyped value is read as one.
+    fn typed_number(&self, id: ExprId, is_number: bool) -> Option<Interval> {
+        let (expression, query) = (&self.form.expression, self.form.expression.query());
+        let zero = Interval::of(0.0);
+        let interval = match query.expr(id) {
+            Expr::Literal(..) => match expression.literal(id)? {
+                (_, Constant::String(text)) => Interval::of(text.parse().ok()?),
+                (_, Constant::Number(_)) => return None,
+            },
+            Expr::Variable(slot) => match self.typed.iter().find(|(own, _)| *own == slot) {
+                Some((_, searched)) => *searched,
+                None => self.inputs[expression.untyped_input(slot).filter(|_| is_number)?],
+            },
+            Expr::Cast(AtomicType::Decimal | AtomicType::Double, _, a) => self.typed_number(a, true)?,
+            // A number would be cut, but a text must be a whole number.
+            Expr::Cast(AtomicType::Integer, _, a) if matches!(query.expr(a), Expr::Variable(_)) => {
+                self.typed_number(a, true)?
+            }
+            Expr::Calculate(op, a, b) => {
+                let op = match op {
+                    library::ArithmeticOp::Add => ArithmeticOp::Add,
+                    library::ArithmeticOp::Subtract => ArithmeticOp::Subtract,
+                    library::ArithmeticOp::Multiply => ArithmeticOp::Multiply,
+                    library::ArithmeticOp::Divide => ArithmeticOp::Divide,
+                    _ => return None,
+                };
+                self.typed_number(a, true)?.combined(op, self.typed_number(b, true)?)
+            }
+            Expr::Minus(a) => zero.combined(ArithmeticOp::Subtract, self.typed_number(a, true)?),
+            Expr::Apply(Function::Abs, list) => {
+                let own = self.typed_number(query.list(list).next()?, true)?;
+                let both = own.with(zero.combined(ArithmeticOp::Subtract, own));
+                Interval { least: own.least.max(-own.greatest).max(0.0), ..both }
+            }
+            _ => return None,
+        };
+        Some(interval.widened())
+    }
+
     /// False only if a subexpression never has a truth value.
     fn may_be(&self, id: ExprId, truth: bool) -> bool {
         let (expression, query) = (&self.form.expression, self.form.expression.query());
@@ -154,6 +209,13 @@ impl Estimate<'_> {
             (Expr::Call(Function::Boolean, list), _) => argument(list, truth),
             (Expr::NumberConstant(slot), true) => {
                 expression.existential_at(slot).is_none_or(|own| self.may_be(own, true))
+            }
+            (Expr::General(op, a, b) | Expr::Value(op, a, b), _) => {
+                let sides = |a, b| self.typed_number(a, false).and_then(|own| Some((own, self.typed_number(b, true)?)));
+                sides(a, b).or_else(|| sides(b, a).map(|(b, a)| (a, b))).is_none_or(|(a, b)| {
+                    let has_nan = (a.has_nan || b.has_nan) && truth == (op == CompareOp::NotEqual);
+                    has_nan || a.may_be(if truth { op } else { opposite(op) }, b)
+                })
             }
             (Expr::Compare(op, a, b), _) => {
                 let kinds = [a, b].map(|side| query.facts(side).kind());

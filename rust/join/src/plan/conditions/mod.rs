@@ -7,6 +7,7 @@
 mod comparisons;
 mod expression;
 mod intervals;
+mod typed;
 
 pub(crate) use expression::{Expression, Need};
 pub(crate) use intervals::Interval;
@@ -78,12 +79,22 @@ impl Form {
                 return Some(None);
             }
         }
+        for test in &self.expression.typed_tests {
+            if !test.add_measures(&mut run, &mut measures)? {
+                return Some(None);
+            }
+        }
         Some(Some(measures))
+    }
+
+    /// The operands whose texts XPath 1.0 reads as numbers.
+    pub(crate) fn numeric_operands(&self) -> impl Iterator<Item = OperandId> {
+        self.expression.numeric_inputs().map(|input| self.inputs[input].operand)
     }
 
     /// Whether it has constants that are not searched.
     pub(crate) fn has_own_constants(&self) -> bool {
-        self.expression.literals() > self.tests.len()
+        self.expression.literals() > self.tests.len() + self.expression.typed_tests.len()
     }
 
     /// What it has in common with the forms that differ from it in constants.
@@ -131,6 +142,8 @@ pub(crate) enum Searched {
     /// The bits of a number.
     Number(u64),
     String(Box<str>),
+    /// The constant of a [typed test](typed).
+    Millionths(i64),
 }
 
 /// The condition of a query.
@@ -138,7 +151,7 @@ pub(crate) enum Searched {
 pub struct Condition {
     /// What it has in common with conditions that differ in their searched constants.
     pub form: Arc<Form>,
-    /// These constants, one for each test of the form.
+    /// These constants, one for each test of the form, then one for each of its typed tests.
     pub(crate) searched: Box<[Searched]>,
 }
 
@@ -148,7 +161,7 @@ impl Condition {
         let (mut tests, mut others, mut searched) = (Vec::new(), Vec::new(), Vec::new());
         for conjunct in expression.conjuncts() {
             let Some(test) = Test::of(&expression, conjunct) else {
-                others.push(conjunct);
+                others.extend(expression.typed_tests.iter().all(|own| own.conjunct != conjunct).then_some(conjunct));
                 continue;
             };
             searched.push(match expression.take_literal(test.slot) {
@@ -157,6 +170,7 @@ impl Condition {
             });
             tests.push(test);
         }
+        searched.extend(expression.millionths.drain(..).map(Searched::Millionths));
         let form =
             Form { text: expression.text().into(), inputs, expression, tests: tests.into(), others: others.into() };
         Condition { form: Arc::new(form), searched: searched.into() }

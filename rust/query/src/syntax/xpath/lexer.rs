@@ -135,6 +135,11 @@ const LATER_OPERATORS: &[&str] = &[
 ];
 
 impl<'t> Lexer<'t> {
+    /// A lexer that goes on behind an operand which ends at a byte.
+    pub(crate) fn behind_operand(text: &'t str, at: usize) -> Self {
+        Lexer { text, at, after_operand: true }
+    }
+
     pub(crate) fn new(text: &'t str) -> Self {
         Lexer { text, at: 0, after_operand: false }
     }

@@ -7,6 +7,7 @@
 //! from the end of the cells and built again.
 
 mod calls;
+mod mixed;
 mod paths;
 pub(crate) mod steps;
 
@@ -86,6 +87,9 @@ pub struct Parser {
     steps: Vec<OpenStep>,
     predicates: Vec<ExprId>,
     operands: Vec<ExprId>,
+    /// See [`Parser::for_joins`].
+    admits_xpath3: bool,
+    xpath3_operands: Vec<String>,
 }
 
 impl Parser {
@@ -108,6 +112,7 @@ impl Parser {
         self.steps.clear();
         self.predicates.clear();
         self.operands.clear();
+        self.xpath3_operands.clear();
         if text.len() > context.limits.length_bytes {
             let message = format!(
                 "the expression has {} bytes; the limit is {} (query_bytes)",
@@ -266,7 +271,7 @@ impl<'r> Parsing<'r> {
         self.depth += 1;
         self.check_height(self.depth)?;
         self.check_cells()?;
-        let part = self.binary(OR);
+        let part = if self.parser.admits_xpath3 { self.mixed() } else { self.binary(OR) };
         self.depth -= 1;
         part
     }

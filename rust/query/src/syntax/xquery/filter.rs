@@ -33,7 +33,7 @@ pub fn module(text: &str, context: &StaticContext<'_>) -> Result<Module, XQueryE
     parser.module()
 }
 
-fn refusal(XQueryError { kind, message, offset, line, column }: XQueryError) -> XPathError {
+pub(super) fn refusal(XQueryError { kind, message, offset, line, column }: XQueryError) -> XPathError {
     let kind = match kind {
         XQueryErrorKind::Syntax => XPathErrorKind::Syntax,
         XQueryErrorKind::UnboundPrefix => XPathErrorKind::UnboundPrefix,

@@ -11,6 +11,7 @@ pub mod filter;
 pub(crate) mod joined;
 mod literals;
 pub mod lower;
+pub(crate) mod operand;
 mod operators;
 pub mod parser;
 mod paths;

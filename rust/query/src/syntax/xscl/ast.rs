@@ -116,6 +116,7 @@ pub struct Condition {
     /// The condition as it is written.
     pub text: Box<str>,
     /// The condition in XPath 1.0, with the name [`Reference::PREFIX`] and its number in place of each reference.
+    /// A reference that only `xpath3` can read stands in `unordered()`, so that the operand around it is in `xpath3` too.
     pub expression: Box<str>,
     /// What it reads of documents, each once.
     pub references: Vec<Reference>,

@@ -1,4 +1,4 @@
-//! The `WHERE` of an operator: an XPath 1.0 expression in which names are variables.
+//! The `WHERE` of an operator: an XPath 1.0 expression in which names are variables. It may have operands in `xpath3`.
 //!
 //! A variable with the steps and predicates behind it is a *reference*. It reads one document, so it is evaluated when
 //! that document arrives. The rest of the expression only combines the values of references.
@@ -8,7 +8,7 @@ use super::error::{Outcome, XsclError, XsclErrorKind};
 use super::lexer::{Kind, name_end};
 use super::parser::Parser;
 use crate::syntax::xquery::joined::primes;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 /// A condition whose variables are not resolved yet.
 pub(super) struct OpenCondition<'t> {
@@ -31,25 +31,33 @@ impl<'t> Parser<'t> {
         if from == to {
             return Err(self.unexpected("a condition such as p < s"));
         }
-        self.check_condition(from, to)?;
+        let own_names = self.own_names(from, to);
+        let has_xpath3 = self.check_condition(from, to, &own_names)?;
         let mut condition = OpenCondition { text: String::new(), expression: String::new(), references: Vec::new() };
         self.render(from, to, &mut condition.text);
         let mut numbers = HashMap::new();
         while self.at < to {
             let mut variables = Vec::new();
             let opens_arguments = self.kind() == Kind::Open && self.token(self.at - 1).kind == Kind::Name;
-            let end = if opens_arguments { None } else { self.node_set_end(self.at, &mut variables) };
-            if let Some(end) = end {
+            let is_own = own_names.contains(&self.at);
+            let end = if opens_arguments || is_own { None } else { self.node_set_end(self.at, &mut variables) };
+            if let Some(end) = end.filter(|_| variables.iter().all(|name| !own_names.contains(name))) {
                 let reference = self.reference(end, &variables)?;
+                let is_plain = !has_xpath3 || self.is_plain_path(&reference.path);
                 let number = *numbers.entry((reference.variable, reference.path.clone())).or_insert_with(|| {
                     condition.references.push(reference);
                     condition.references.len() - 1
                 });
-                condition.expression.push_str(&format!(" {}{number} ", Reference::PREFIX));
+                let name = format!("{}{number}", Reference::PREFIX);
+                condition.expression.push_str(&if is_plain {
+                    format!(" {name} ")
+                } else {
+                    format!(" unordered({name}) ")
+                });
                 self.at = end;
                 continue;
             }
-            if self.reads_context() {
+            if !is_own && self.reads_context() {
                 return Err(self.context_error());
             }
             if self.token(self.at - 1).end < self.offset() {
@@ -58,7 +66,30 @@ impl<'t> Parser<'t> {
             condition.expression.push_str(self.connective(self.at).unwrap_or(self.text()));
             self.at += 1;
         }
+        if has_xpath3 {
+            self.check_typed(&condition.expression, self.token(from).start)?;
+        }
         Ok(condition)
+    }
+
+    /// The tokens of a condition that look like variables of blocks, but are keywords, types or variables of `xpath3`.
+    fn own_names(&self, from: usize, to: usize) -> HashSet<usize> {
+        let (mut own, mut bound) = (HashSet::new(), HashSet::new());
+        for at in from..to {
+            let (kind, next) = (self.token(at).kind, self.token(at + 1).kind);
+            match (kind, self.text_of(at)) {
+                (Kind::Name, "some" | "every" | "for" | "let") if next == Kind::Dollar => own.extend([at]),
+                (Kind::Word, "cast" | "castable" | "instance" | "treat") => own.extend(at + 1..(at + 5).min(to)),
+                (Kind::Dollar, _) if next == Kind::Name => {
+                    if matches!(self.text_of(at + 2), "in" | ":") {
+                        bound.insert(self.text_of(at + 1));
+                    }
+                    own.extend([at, at + 1].into_iter().filter(|_| bound.contains(self.text_of(at + 1))));
+                }
+                _ => {}
+            }
+        }
+        own
     }
 
     /// Finds the nodes of a condition's variables; `last` is the block right of its operator.
@@ -88,8 +119,9 @@ impl<'t> Parser<'t> {
         }
     }
 
-    /// Checks the syntax and types of a condition, by reading its variables as the names of elements.
-    fn check_condition(&mut self, from: usize, to: usize) -> Outcome<()> {
+    /// Checks the syntax and types of a condition, by reading its variables as the names of elements. Gives whether it has
+    /// operands in `xpath3`.
+    fn check_condition(&mut self, from: usize, to: usize, own_names: &HashSet<usize>) -> Outcome<bool> {
         let start = self.token(from).start;
         let mut text = self.clean_text(from, to).to_owned();
         let mut brackets = 0;
@@ -109,6 +141,7 @@ impl<'t> Parser<'t> {
                                    [line/price->v], and compare that variable";
                     return Err(self.error(XsclErrorKind::Variable, message, token.start));
                 }
+                _ if own_names.contains(&number) => None,
                 Kind::Dollar => Some(" "),
                 Kind::Name if brackets == 0 => {
                     // XPath's names have no primes.
@@ -148,7 +181,7 @@ impl<'t> Parser<'t> {
                     _ => break,
                 };
             }
-            if self.text_of(at) != "|" {
+            if self.text_of(at) != "|" || self.text_of(at + 1) == "|" {
                 return Some(at);
             }
             at += 1;
@@ -159,6 +192,8 @@ impl<'t> Parser<'t> {
     fn step_end(&self, at: usize) -> usize {
         let test = match (self.token(at).kind, self.token(at + 1).kind) {
             (Kind::Dollar, _) => return at,
+            (Kind::Open, _) => return self.token(at).partner + 1,
+            (Kind::Star, _) if self.text_of(at + 1) == ":" => at + 2,
             (Kind::At, _) => at + 1,
             (_, Kind::ColonColon) => at + 2,
             _ => at,

@@ -14,4 +14,5 @@ pub mod parser;
 mod patterns;
 mod quiet;
 mod totals;
+pub mod typed;
 mod window;

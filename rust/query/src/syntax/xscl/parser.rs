@@ -5,6 +5,7 @@ use super::error::{Outcome, XsclError, XsclErrorKind, in_piece};
 use super::lexer::{Kind, Token, Tokens, is_keyword, name_end, skip, tokens};
 use super::operators::{MadeNodes, OpenOperator};
 use super::patterns::OpenBlock;
+use super::typed;
 use crate::ir::cells::{Constant, ConstantRef};
 use crate::ir::display::query_text;
 use crate::ir::semantics::{Type, static_type, uses_position};
@@ -59,7 +60,7 @@ pub fn parse<'t>(text: &'t str, context: &StaticContext<'t>) -> Result<JoinQuery
         tokens: tokens(text, at, limits.cells)?,
         at: 0,
         context: xpath::StaticContext { namespaces: context.namespaces, ignore_namespaces: false, limits },
-        xpath: xpath::Parser::default(),
+        xpath: xpath::Parser::for_joins(),
         symbols: Symbols::default(),
         depth: 0,
         path_bytes: 0,
@@ -380,7 +381,7 @@ impl<'t> Parser<'t> {
         let parsed = self.xpath.parse(&self.tokens.clean[start..end], &self.context, &mut self.symbols);
         let parsed = parsed.map_err(|error| in_piece(error, self.source, start))?;
         Ok(Piece {
-            is_number: static_type(parsed.query(), parsed.root) == Type::Number,
+            is_number: matches!(static_type(parsed.query(), parsed.root), Type::Number | Type::Any),
             uses_position: uses_position(parsed.query(), parsed.root),
         })
     }
@@ -391,9 +392,27 @@ impl<'t> Parser<'t> {
     }
 
     /// Checks an XPath expression that stands for the text of the same length at byte `start` of the query.
-    pub(super) fn check_xpath(&mut self, text: &str, start: usize) -> Outcome<()> {
+    /// Gives whether it has operands in `xpath3`.
+    pub(super) fn check_xpath(&mut self, text: &str, start: usize) -> Outcome<bool> {
         let parsed = self.xpath.parse(text, &self.context, &mut self.symbols);
-        parsed.map(|_| ()).map_err(|error| in_piece(error, self.source, start))
+        parsed.map_err(|error| in_piece(error, self.source, start))?;
+        Ok(!self.xpath.xpath3_operands().is_empty())
+    }
+
+    /// Whether the path of a reference is a path of XPath 1.0, although its predicates may have operands in `xpath3`.
+    pub(super) fn is_plain_path(&mut self, path: &str) -> bool {
+        // As an argument, any other value than a condition makes the whole call an operand in `xpath3`.
+        let parsed = self.xpath.parse(&format!("count({path})"), &self.context, &mut self.symbols);
+        parsed.is_ok_and(|parsed| parsed.query().facts(parsed.root).kind() == Type::Number)
+    }
+
+    /// Checks a [`Condition::expression`](super::ast::Condition::expression) that has operands in `xpath3`.
+    pub(super) fn check_typed(&mut self, expression: &str, offset: usize) -> Outcome<()> {
+        let refusal = match self.xpath.parse(expression, &self.context, &mut self.symbols) {
+            Ok(parsed) => typed::refusal(parsed.query()).map(|message| (XsclErrorKind::Unsupported, message)),
+            Err(error) => return Err(self.whole_error(error, expression, offset)),
+        };
+        refusal.map_or(Ok(()), |(kind, message)| Err(self.error(kind, message, offset)))
     }
 
     /// A fault of a path that was put together, which is at `offset`.

@@ -43,7 +43,7 @@ pub(super) fn is_later_node_type(name: &str) -> bool {
 
 /// Whether a predicate looks at the context position or size.
 pub(super) fn counts_positions(predicate: Finished) -> bool {
-    predicate.positional || predicate.kind == Type::Number
+    predicate.positional || matches!(predicate.kind, Type::Number | Type::Any)
 }
 
 impl<'r> Parsing<'r> {

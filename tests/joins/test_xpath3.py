@@ -1,0 +1,186 @@
+"""Operands in `xpath3` in blocks and in `WHERE`."""
+
+from datetime import UTC, datetime, timedelta
+
+import pytest
+
+from sardonyx import Broker, Document
+from sardonyx.errors import SardonyxError
+
+START = datetime(2026, 5, 1, tzinfo=UTC)
+END = START + timedelta(days=60)
+PAIR = "/order->o[id->a][v->p] FOLLOWED BY{{a = b WHERE {}, 1 h}} /ship->s[id->b][v->q]"
+OVERDUE = "/order[id->a][v->due] NOT FOLLOWED BY{{a = b WHERE {}, 30 d}} /ship[id->b][v->day]"
+
+
+def event(name, second, value, more="", key=7):
+    xml = f"<{name}><id>{key}</id><v>{value}</v>{more}</{name}>"
+    return Document(f"{name}{second}", xml, timestamp=START + timedelta(seconds=second))
+
+
+def joining(query):
+    broker = Broker()
+    broker.register("j", query, language="xscl")
+    return broker
+
+
+def notified(query, *documents):
+    broker = joining(query)
+    report = broker.publish_many(documents)
+    assert not report.dead_letters
+    return len(report.notifications) + len(broker.advance(END))
+
+
+@pytest.mark.parametrize(
+    ("condition", "p", "q", "holds"),
+    [
+        ("xs:date(q) <= xs:date(p)", "2026-05-10", "2026-05-09", True),
+        ("xs:date(q) <= xs:date(p)", "2026-05-10", "2026-05-11", False),
+        ("xs:date($q) le xs:date($p)", "2026-05-10", "2026-05-10", True),
+        ("xs:dateTime(q) < xs:dateTime(p)", "2026-05-10T10:00:00Z", "2026-05-10T11:00:00+02:00", True),
+        ("sx:parse-dateTime(q) > sx:parse-dateTime(p)", "Mon, 04 May 2026 13:30:00 GMT", "2026-05-05", True),
+        ("xs:date(q) > xs:date(p) + xs:dayTimeDuration('P3D')", "2026-05-10", "2026-05-13", False),
+        ("xs:date(q) > xs:date(p) + xs:dayTimeDuration('P3D')", "2026-05-10", "2026-05-14", True),
+        ("xs:decimal(p) + 0.2 = xs:decimal(q)", "0.1", "0.3", True),
+        ("p + 0.2 = q", "0.1", "0.3", False),
+        ("abs(p - q) > 5", "1", "7", True),
+        ("round(abs(p - q)) = 6", "1", "7.2", True),
+        ("(xs:decimal(p) + 1) * 2 > 3", "0.6", "", True),
+        ("p castable as xs:date AND not(q castable as xs:date)", "2026-05-10", "soon", True),
+        ("p cast as xs:integer eq 3", "3", "", True),
+        ("if (p = 'eur') then xs:decimal(q) > 10 else false()", "eur", "11", True),
+        ("p || q = 'ab'", "a", "b", True),
+        ("q = ('x', 'y')", "", "y", True),
+        ("xs:integer(p)", "0", "", False),
+        ("xs:integer(p) or q", "0", "", True),
+        ("(let $d := xs:decimal(q) - xs:decimal(p) return $d * $d > 3)", "1", "3", True),
+        # The operands beside one in xpath3 keep their meaning: as strings, 10 would be less than 9.
+        ("abs(p) > 0 and p < q", "9", "10", True),
+        ("not(abs(p) < 0 or q < p)", "9", "10", True),
+        ("(xs:integer(p) and p < q)", "9", "10", True),
+        # An error makes a condition unknown.
+        ("xs:date(q) > xs:date(p)", "soon", "2026-05-10", False),
+        ("not(xs:date(q) > xs:date(p))", "soon", "2026-05-10", False),
+        ("xs:date(q) > xs:date(p) or p = 'soon'", "soon", "2026-05-10", True),
+    ],
+)
+def test_a_condition(condition, p, q, holds):
+    assert notified(PAIR.format(condition), event("order", 0, p), event("ship", 1, q)) == holds
+
+
+@pytest.mark.parametrize(
+    ("condition", "holds"),
+    [
+        ("sum(o/l/xs:decimal(.)) = 0.3", True),
+        ("sum(o/l) = 0.3", False),
+        ("sum(o/l/(xs:decimal(.) * xs:decimal(@n))) = xs:decimal(q)", True),
+        ("o/l/xs:decimal(.) = xs:decimal(q) - 0.6", True),
+        ("max(o/l) > min(s/l)", True),
+        ("count(o/l) idiv 2 = 1", True),
+        ("(every $x in o/l satisfies xs:decimal($x) < xs:decimal(q))", True),
+        ("(some $x in o/l satisfies $x = s/l)", True),
+        ("count(o/l[xs:decimal(.) > 0.1]) = 1", True),
+        ("upper-case(local-name(o/*:l[1])) eq 'L'", True),
+        ("if (s/empty) then true() else false()", True),
+        ("empty(o/none) and sx:search(s/note, 'fox') eq true()", True),
+        ("s/note/xs:date(.) = xs:date('2026-01-01') or not(s/note/xs:date(.) = xs:date('2026-01-01'))", False),
+    ],
+)
+def test_a_condition_with_paths(condition, holds):
+    order = event("order", 0, 1, "<l n='2'>0.1</l><l n='3'>0.2</l>")
+    ship = event("ship", 1, "0.8", "<l>0.1</l><empty/><note>red <b>fox</b></note>")
+    assert notified(PAIR.format(condition), order, ship) == holds
+
+
+@pytest.mark.parametrize(
+    ("condition", "holds"),
+    [
+        ("[xs:date(v) > xs:date('2026-05-01')]", True),
+        ("[xs:date(v) > xs:date('2026-06-01')]", False),
+        ("[v castable as xs:date and m < n]", True),
+        ("[id->c and xs:date(v) lt xs:date('2026-06-01')]", True),
+        ("[id->c and xs:integer(m)]", True),
+        ("[m > 5][abs(n) = 10]", True),
+        ("[(m, n)[2] = 10]", True),
+        ("[m[xs:integer(.) - 8]]", True),
+        ("[some $x in (m, n) satisfies $x = 10]", True),
+        ("[not(xs:date(m) > xs:date(v))]", False),
+    ],
+)
+@pytest.mark.parametrize(
+    "query",
+    ["/order[id->a]{} FOLLOWED BY{{a = b, 1 h}} /ship[id->b]", "/order[id->a]{} GROUP{{a, 1 h}} HAVING count() > 0"],
+)
+def test_a_condition_in_a_block(query, condition, holds):
+    order = event("order", 0, "2026-05-10", "<m>9</m><n>10</n>")
+    assert notified(query.format(condition), order, event("ship", 1, "")) == holds
+
+
+def test_operands_that_differ_only_in_their_language_are_not_shared():
+    broker = Broker()
+    for name, condition in (("1.0", "concat(m, '') = '1'"), ("3.1", "m || '' = '1'")):
+        broker.register(name, f"/order[{condition}]", language="xscl")
+    assert [each.subscription_id for each in broker.publish(event("order", 0, "", "<m>1</m><m>2</m>"))] == ["1.0"]
+
+
+@pytest.mark.parametrize(
+    ("condition", "message"),
+    [
+        ("p is q", "needs nodes"),
+        ("deep-equal(o, s)", r"deep-equal\(\) needs nodes"),
+        ("(some $l in o/l satisfies name($l) = 'l')", r"name\(\) needs nodes"),
+        ("if (p > 1) then p else q", r"write exists\("),
+        ("xs:date(p) < current-date()", "use a window"),
+        ("xs:dat(p) = q", "xs:dat"),
+        ("xs:date(p) < xs:date('tomorrow')", "tomorrow"),
+        ("abs(p) >", "ends"),
+        ("abs(r) > 1", "variable r"),
+    ],
+)
+def test_a_refused_condition_names_its_cause(condition, message):
+    with pytest.raises(SardonyxError, match=message):
+        joining(PAIR.format(condition))
+
+
+def test_a_block_has_no_current_time():
+    with pytest.raises(SardonyxError, match="use a window"):
+        joining("/order[id->a][count(v[xs:date(.) < current-date()]) > 0] GROUP{a, 1 h} HAVING count() > 0")
+
+
+@pytest.mark.parametrize(("day", "is_overdue"), [("2026-05-09", False), ("2026-05-11", True)])
+def test_only_an_unpunctual_order_is_overdue(day, is_overdue, caplog):
+    query = OVERDUE.format("xs:date(day) <= xs:date(due)")
+    assert notified(query, event("order", 0, "2026-05-10"), event("ship", 1, day)) == is_overdue
+    assert not caplog.messages
+
+
+@pytest.mark.parametrize(
+    "query",
+    [
+        OVERDUE.format("day <= due"),
+        "/order[id->a][v->p][v->q] FOLLOWED BY{a = b, 1 h} /x[id->b] FOLLOWED BY{a = c WHERE p - q > 1, 1 h} /y[id->c]",
+    ],
+)
+def test_a_date_that_is_compared_as_a_number_is_warned_of_once(query, caplog):
+    broker = joining(query)
+    broker.register("text", OVERDUE.format("day != due"), language="xscl")
+    broker.publish_many([event("order", 0, "5"), event("ship", 1, "-2026")])
+    assert not broker.joins.for_owners
+    for second in (2, 4):
+        broker.publish_many([event("order", second, "2026-05-10"), event("ship", second + 1, "2026-05-09")])
+        broker.register(f"other{second}", "/other", language="xscl")
+    assert broker.joins.for_owners == {("date_as_number", "j")}
+    assert sum("xs:date(day) <= xs:date(due)" in each for each in caplog.messages) == 1
+
+
+def test_explain_shows_the_values_of_a_condition():
+    broker = joining(PAIR.format("sum(o/l/xs:decimal(.)) > xs:decimal(q)"))
+    for lines, shown in (("<l>0.1</l><l>0.2</l>", "0.3"), ("<l>1,5</l>", "cannot be read")):
+        assert shown in str(broker.explain("j", event("order", 0, 1, lines), event("ship", 1, "7")))
+
+
+@pytest.mark.parametrize("condition", ["xs:decimal(q) > xs:decimal(p) * 1.5", "abs(q - p) > 50"])
+def test_a_busy_key_is_not_quadratic(condition):
+    broker = joining(PAIR.format(condition).replace("/ship", "/order"))
+    assert not broker.publish_many(event("order", second, 100 + second % 7) for second in range(1000)).notifications
+    assert broker.stats()["join_pairs"] < 10 * 1000
