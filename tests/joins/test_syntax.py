@@ -51,7 +51,7 @@ def test_the_new_words_are_still_names(word: str) -> None:
         (where("p <"), QuerySyntaxError, ", 1 h", "the expression ends"),
         (where("p < z"), QueryTypeError, "z", "nothing binds the variable z; bind it in a block"),
         (where("s-p > 5"), QueryTypeError, "s-p", "to subtract, put spaces around the -"),
-        (where("abs(p) > 5"), QueryTypeError, "abs", r"abs\(\) is not an XPath 1.0 function"),
+        (where("ab(p) > 5"), QueryTypeError, "ab(", r"ab\(\) is not an XPath 1.0 function"),
         (where("p < c") + " JOIN{b = c, 1} /c[k->c]", QueryTypeError, "c, 1 h", "bound only in a later block"),
         (where("p < @n"), UnsupportedError, "@n", "WHERE has no context node"),
         (where("p < //n"), UnsupportedError, "//n", "WHERE has no context node"),

@@ -46,7 +46,7 @@ def notified(query, *documents):
         ("abs(p - q) > 5", "1", "7", True),
         ("round(abs(p - q)) = 6", "1", "7.2", True),
         ("(xs:decimal(p) + 1) * 2 > 3", "0.6", "", True),
-        ("p castable as xs:date AND not(q castable as xs:date)", "2026-05-10", "soon", True),
+        ("p castable as xs:date? AND not(q castable as xs:date)", "2026-05-10", "soon", True),
         ("p cast as xs:integer eq 3", "3", "", True),
         ("if (p = 'eur') then xs:decimal(q) > 10 else false()", "eur", "11", True),
         ("p || q = 'ab'", "a", "b", True),

@@ -139,7 +139,7 @@ pub(crate) fn tokens(text: &str, start: usize, most: usize) -> Outcome<Tokens<'_
             let message = format!("the query has more than query_parts = {most} parts");
             return Err(XsclError::new(XsclErrorKind::Limit, message, text, at));
         }
-        let after_operand = list.last().is_some_and(|token| ends_operand(token.kind)) || ends_in_exponent(text, &list);
+        let after_operand = list.last().is_some_and(|token| ends_operand(token.kind)) || ends_in_xpath3(text, &list);
         let (kind, mut end) = scan(text, at, after_operand)?;
         if may_be_variable(text, &list, kind, &text[at..end]) {
             end += primes(&text[end..]).len();
@@ -196,12 +196,13 @@ fn may_be_variable(text: &str, before: &[Token], kind: Kind, word: &str) -> bool
     }
 }
 
-/// Whether the last token is the exponent of a number in `xpath3`, as in `1e3`. It is a word, as the unit of a window is.
-fn ends_in_exponent(text: &str, tokens: &[Token]) -> bool {
+/// Whether the last token ends an operand of `xpath3`: the `?` of a type, or an exponent as in `1e3`, which is a word.
+fn ends_in_xpath3(text: &str, tokens: &[Token]) -> bool {
     let [.., number, word] = tokens else { return false };
     let exponent =
         || text[word.start..word.end].strip_prefix(['e', 'E']).is_some_and(|rest| rest.parse::<i32>().is_ok());
-    (number.kind, word.kind, number.end) == (Kind::Number, Kind::Word, word.start) && exponent()
+    &text[word.start..word.end] == "?"
+        || (number.kind, word.kind, number.end) == (Kind::Number, Kind::Word, word.start) && exponent()
 }
 
 fn ends_operand(kind: Kind) -> bool {

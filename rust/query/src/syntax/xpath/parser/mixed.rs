@@ -54,7 +54,10 @@ impl Parsing<'_> {
         self.parser.operands.truncate(stacks.2);
         (self.depth, self.divisors) = (depth, divisors);
         // The language that has read more of the text is the one that was meant.
-        let likelier = |own: XPathError| if own.offset > refusal.offset { own } else { refusal.clone() };
+        let likelier = |own: XPathError| {
+            let is_known = refusal.kind == XPathErrorKind::UnknownFunction && own.kind != refusal.kind;
+            if own.offset + usize::from(is_known) > refusal.offset { own } else { refusal.clone() }
+        };
         let operand = parse_operand(self.text, (start, depth), self.context, self.symbols, &mut self.parser.builder);
         let operand = operand.map_err(likelier)?;
         self.lexer = Lexer::behind_operand(self.text, operand.end);
