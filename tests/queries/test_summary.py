@@ -47,6 +47,19 @@ def test_string_literals(query, language, strings):
     assert [value for _, value in _core.query_summary(query, language)["strings"]] == strings
 
 
+@pytest.mark.parametrize(
+    ("query", "is_join"),
+    [
+        ("/a->x' JOIN{x' = y, 1 h} /b->y", True),
+        ("/a NOT FOLLOWED (: soon :) BY {1 h} /b", True),
+        ("/a QUIET{1 h}", True),
+        ("/a[. = ' JOIN{'] (: NEXT{ :) and", False),
+    ],
+)
+def test_the_operators_of_joins(query, is_join):
+    assert _core.query_summary(query, "xscl")["has_join_operator"] == is_join
+
+
 def test_names_and_functions():
     query = "/p:संख्या[@q:a][child::or or *:b/text()][not (Q{urn:c}d)]/e[sx:search(., 'f:g(')] (: h:i(j) :)"
     found = _core.query_summary(query, "xpath3")
