@@ -26,8 +26,7 @@ NOW = 1_798_200_000_000_000
 PASSED, FAILED = "passed", "failed"
 
 OTHER_TYPES = (
-    "anyURI|QName|NOTATION|base64Binary|hexBinary|gYearMonth|gYear|gMonthDay|gMonth|gDay|long|int|short|byte|"
-    "unsigned(Long|Int|Short|Byte)|(positive|negative|nonPositive|nonNegative)Integer|normalizedString|token|language|"
+    "anyURI|QName|NOTATION|base64Binary|hexBinary|gYearMonth|gYear|gMonthDay|gMonth|gDay|normalizedString|token|language|"
     "Name|NCName|NMTOKEN|ID|IDREF|ENTITY|anyType|anySimpleType|untyped"
 )
 OTHER_FUNCTIONS = r"QName|namespace-uri-from-QName|node-name|doc-available|parse-xml|for-each-pair|Q\{[^}]*math\s*\}pi"
@@ -35,15 +34,16 @@ OTHER_FUNCTIONS = r"QName|namespace-uri-from-QName|node-name|doc-available|parse
 # What the references of the languages list as left out, and how a refusal as `unsupported` begins that names it.
 UNSUPPORTED = {
     "other types": rf"the (type|function) xs:({OTHER_TYPES})\b|schema types|\w+\(\) with a name as a type",
+    "tests for derived integer types": "derived integer types",
     "other functions": rf"the function (fn:)?({OTHER_FUNCTIONS})\(",
     "maps, arrays, function items": "map |arrays|function items|inline functions|lookups",
     "collations": "collations",
     "namespace nodes": "namespace nodes|the namespace axis",
-    "own functions and variables": "user-defined functions|variables of the prolog",
+    "own functions and external variables": "user-defined functions|external variables",
     "other declarations": "a default function namespace|copy-namespaces|options|declare decimal-format",
     "other constructors": r"(document|namespace|processing-instruction|comment) \{",
     "paths into constructed nodes": "paths into constructed nodes",
-    "other expressions": "typeswitch|types of variables|extension expressions|allowing empty|where behind where",
+    "other expressions": "typeswitch|types of variables|extension expressions|allowing empty|the count clause",
 }
 LEFT_OUT = {feature: f"unsupported: ({start})" for feature, start in UNSUPPORTED.items()} | {
     "back-references": "query_syntax: .*: back-references are not supported"
@@ -61,7 +61,7 @@ CODES = {
 }
 
 # The cases of each language, and how many have to pass: none may slip out of the subset.
-FIGURES = {"XP31": (11_861, 8_079), "XQ31": (13_891, 8_527)}
+FIGURES = {"XP31": (11_861, 9_385), "XQ31": (13_891, 9_947)}
 
 # The cases within the subsets that fail.
 KNOWN = {

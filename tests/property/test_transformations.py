@@ -42,7 +42,8 @@ FORMS = (
     "node()", "text()", "comment()", "processing-instruction()", "processing-instruction(go)", "element()", "*:",
     "p:*", "$doc", 'doc("', "element e {", "attribute c {", "text {", "<!--", "<?go", "xmlns:z=", "(: ",
     " ! ", " || ", " => ", " cast as ", " castable as ", " instance of ", " treat as ", "Q{", "xs:boolean(",
-    "xs:decimal(", "xs:double(", "xs:integer(", "xs:string(",
+    "xs:decimal(", "xs:double(", "xs:integer(", "xs:string(", "xs:int(", "group by", "switch (", "element { ",
+    "attribute { ", "declare variable",
 )  # fmt: skip
 
 
@@ -99,7 +100,7 @@ def test_documents_are_valid() -> None:
 def test_material_is_complete() -> None:
     """The generators write every standard function of the language and every other form, so none goes untested."""
     kinds = [group for group in groups(0, 2) if group.name != "nitf"]
-    written = "\n".join(group.wide(at * 1_000 + number).text for at, group in enumerate(kinds) for number in range(200))
+    written = "\n".join(group.wide(at * 1_000 + number).text for at, group in enumerate(kinds) for number in range(400))
     functions = FUNCTIONS.findall(LIBRARY.read_text(encoding="utf-8"))
     assert len(functions) > 90
     calls = [f"{name}(" for name in functions]

@@ -6,10 +6,10 @@
 use super::error::TransformError;
 use super::recording::{is_placeholder, replay};
 use foldhash::fast::FixedState;
-use hashbrown::HashSet;
+use hashbrown::HashTable;
 use sardonyx_document::{Document, NodeId, NodeKind, Serializer, XML_URI};
-use sardonyx_query::library::{Atomic, AttributeName, DynamicError, Event, Fragment, Item, Text};
-use sardonyx_query::syntax::xquery::ast::ExactName;
+use sardonyx_query::library::{Atomic, AttributeName, DynamicError, ElementName, Event, Fragment, Item, Text};
+use std::hash::BuildHasher;
 use std::rc::Rc;
 
 /// Attributes that are compared one by one.
@@ -19,10 +19,29 @@ const FEW: usize = 16;
 #[derive(Debug)]
 struct Open<'a> {
     attributes: Vec<AttributeName<'a>>,
-    /// Local parts and URIs of the attributes, once there are many.
-    names: HashSet<(&'a str, &'a str), FixedState>,
+    /// The places of the attributes by their local parts and URIs, once there are many.
+    places: HashTable<usize>,
     /// Whether anything but attributes was added.
     has_content: bool,
+}
+
+impl Open<'_> {
+    fn has_attribute(&mut self, local: &str, uri: &str, document: &Document) -> bool {
+        let name_at = |place: &usize| {
+            let (_, local, uri) = self.attributes[*place].parts(document);
+            (local, uri)
+        };
+        // Most elements have a handful of attributes; the others do not make it quadratic.
+        if self.attributes.len() < FEW {
+            return (0..self.attributes.len()).any(|place| name_at(&place) == (local, uri));
+        }
+        let state = FixedState::default();
+        let hash_at = |place: &usize| state.hash_one(name_at(place));
+        for place in self.places.len()..self.attributes.len() {
+            self.places.insert_unique(hash_at(&place), place, hash_at);
+        }
+        self.places.find(state.hash_one((local, uri)), |place| name_at(place) == (local, uri)).is_some()
+    }
 }
 
 /// Collects content by the rules of XQuery 1.0 §3.7.1.3.
@@ -72,10 +91,10 @@ impl<'a> Builder<'a> {
     }
 
     /// Opens an element.
-    pub fn start(&mut self, name: &'a ExactName, namespaces: &'a [(Box<str>, Box<str>)]) {
+    pub fn start(&mut self, name: ElementName<'a>, namespaces: &'a [(Box<str>, Box<str>)]) {
         self.boundary();
         self.content(Event::Start(name, namespaces));
-        self.open.push(Open { attributes: Vec::new(), names: HashSet::default(), has_content: false });
+        self.open.push(Open { attributes: Vec::new(), places: HashTable::new(), has_content: false });
     }
 
     /// Closes the innermost element.
@@ -92,11 +111,13 @@ impl<'a> Builder<'a> {
     pub fn attribute(&mut self, name: AttributeName<'a>, value: Text<'a>) -> Result<(), DynamicError> {
         self.boundary();
         let document = self.document;
-        let (_, local, uri) = parts(document, name);
+        let (_, local, uri) = name.parts(document);
         // A constructed xml:id is a name without white space around it.
         let is_padded = |text: &str| text.starts_with(' ') || text.ends_with(' ') || text.contains("  ");
         let value = match name {
-            AttributeName::Constructed(_) if local == "id" && uri == XML_URI && is_padded(value.as_str()) => {
+            AttributeName::Constructed(_) | AttributeName::Computed(_)
+                if local == "id" && uri == XML_URI && is_padded(value.as_str()) =>
+            {
                 value.as_str().split_ascii_whitespace().collect::<Vec<_>>().join(" ").into()
             }
             _ => value,
@@ -106,24 +127,10 @@ impl<'a> Builder<'a> {
                 let message = format!("the attribute {local} comes after other content of its element");
                 return Err(DynamicError::new("XQTY0024", message));
             }
-            // Most elements have a handful of attributes; the others do not make it quadratic.
-            let is_known = if open.attributes.len() < FEW {
-                open.attributes.iter().any(|other| {
-                    let (_, other_local, other_uri) = parts(document, *other);
-                    (other_local, other_uri) == (local, uri)
-                })
-            } else {
-                let behind = &open.attributes[open.names.len()..];
-                open.names.extend(behind.iter().map(|other| {
-                    let (_, other_local, other_uri) = parts(document, *other);
-                    (other_local, other_uri)
-                }));
-                open.names.contains(&(local, uri))
-            };
-            if is_known {
+            if open.has_attribute(local, uri, document) {
                 return Err(DynamicError::new("XQDY0025", format!("two attributes are named {local}")));
             }
-            open.attributes.push(name);
+            open.attributes.push(name.clone());
         }
         self.items += 1;
         self.events.push(Event::Attribute(name, value));
@@ -197,7 +204,7 @@ impl<'a> Builder<'a> {
                 self.boundary();
                 self.items += 1;
                 match fragment.events() {
-                    [Event::Attribute(name, value)] => self.attribute(*name, value.clone())?,
+                    [Event::Attribute(name, value)] => self.attribute(name.clone(), value.clone())?,
                     events => {
                         if let Some(open) = self.open.last_mut() {
                             open.has_content |= !events.is_empty();
@@ -208,17 +215,6 @@ impl<'a> Builder<'a> {
             }
         }
         Ok(())
-    }
-}
-
-/// Prefix, local part and URI of an attribute.
-pub(super) fn parts<'a>(document: &'a Document, name: AttributeName<'a>) -> (&'a str, &'a str, &'a str) {
-    match name {
-        AttributeName::Constructed(ExactName(name)) => (&name.prefix, &name.local, &name.uri),
-        AttributeName::Source(node) => {
-            let name = document.name(node);
-            (&name.prefix, &name.local, &name.uri)
-        }
     }
 }
 
@@ -238,7 +234,7 @@ pub fn write<'a>(
     while let Some(event) = events.next() {
         check_output(serializer, output_limit)?;
         match event {
-            Event::Start(ExactName(name), _) if is_placeholder(name) => {
+            Event::Start(name, _) if is_placeholder(&name.0) => {
                 let replayed = match (events.next(), events.next()) {
                     (Some(Event::Attribute(_, value)), Some(Event::End)) => {
                         replay(value.as_str(), output_limit, serializer)
@@ -248,7 +244,8 @@ pub fn write<'a>(
                 let message = "the content that another site has constructed cannot be read";
                 replayed.ok_or_else(|| TransformError::dynamic("FODC0006", message.to_owned()))?;
             }
-            Event::Start(ExactName(name), namespaces) => {
+            Event::Start(name, namespaces) => {
+                let name = &name.0;
                 let declared = namespaces.iter().map(|(prefix, uri)| (&**prefix, &**uri));
                 serializer.start_with(&name.prefix, &name.local, &name.uri, declared);
                 depth += 1;
@@ -258,7 +255,7 @@ pub fn write<'a>(
                 depth -= 1;
             }
             Event::Attribute(name, value) => {
-                let (prefix, local, uri) = parts(document, *name);
+                let (prefix, local, uri) = name.parts(document);
                 if depth == 0 {
                     let message = format!("the attribute {local} belongs to no element of the result");
                     return Err(TransformError::dynamic("SENR0001", message));

@@ -107,6 +107,14 @@ fn of_selection(query: &Expr) -> u64 {
                 condition.hash(&mut hasher);
                 [yes, no].into_iter().for_each(|branch| write(branch, false, hasher));
             }
+            Expr::Switch(switch) => {
+                switch.operand.hash(&mut hasher);
+                for (values, result) in &switch.cases {
+                    values.hash(&mut hasher);
+                    write(result, false, hasher);
+                }
+                write(&switch.default, false, hasher);
+            }
             Expr::Sequence(members) | Expr::Call(_, members) => {
                 members.iter().for_each(|member| write(member, is_outermost, hasher));
             }

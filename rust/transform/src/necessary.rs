@@ -7,6 +7,7 @@
 //! operand of `and` that is false decides, so that filter also asks for the conditions that can not fail.
 
 mod conditions;
+mod desugar;
 mod lowered;
 mod numbers;
 mod steps;
@@ -58,6 +59,7 @@ impl NecessaryFilter {
 
 /// The filters of a query; `None` if it has to be tried on every document.
 pub(super) fn necessary_filters(query: &Expr, reader: Reader, symbols: &mut Symbols) -> Option<Vec<NecessaryFilter>> {
+    let query = &*desugar::desugared(query);
     // Each fork, and each condition that is taken as it is, may add a filter; with too many, less is asked for.
     [(true, MAX_LOWERINGS), (false, MAX_LOWERINGS), (false, 0)].into_iter().find_map(|(may_fork, lowerings)| {
         translated(query, Translator { lowerings, may_fork, ..Translator::new(reader, symbols) })
@@ -112,7 +114,8 @@ pub fn item_filter(
                     conjuncts(condition, &mut operands);
                     asked.extend(operands.iter().filter_map(|one| translator.doubtless(one, Scope::Variable(slot))));
                 }
-                Clause::OrderBy(_) => {}
+                // Their keys are computed whatever later conditions say.
+                Clause::OrderBy(_) | Clause::GroupBy(_) => break,
             }
         }
     }

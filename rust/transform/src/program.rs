@@ -6,8 +6,9 @@
 use super::evaluate::{asks, conditions_of};
 use sardonyx_query::ir::cells::{self, Cell, Constant, ExprId, PathStart, Query, QueryBuilder};
 use sardonyx_query::ir::symbols::Symbols;
-use sardonyx_query::syntax::xquery::ast::{self, ExactName, Expr, Module, OrderKey, Path, Slot, Step};
+use sardonyx_query::syntax::xquery::ast::{self, ExactName, Expr, Module, NodeName, OrderKey, Path, Slot, Step};
 use sardonyx_query::syntax::xquery::lower::{Hosted, Lowering, is_long};
+use std::collections::BTreeSet;
 use std::hash::{Hash, Hasher};
 
 /// An expression that is ready to be evaluated. Its name tests are numbers of the table that it was made with.
@@ -47,11 +48,12 @@ pub(super) enum Operation {
     Sequence(Box<[Operation]>),
     /// The condition and the two branches.
     If(ExprId, Box<[Operation; 2]>),
+    Switch(Box<Switch>),
     Flwor(Box<Flwor>),
     /// A long path in parts: each but the first goes on from a variable that holds the value of the part before it.
     Path(Slot, Box<[ExprId]>),
     Element(Box<Element>),
-    Attribute(Box<ExactName>, ExprId),
+    Attribute(Box<NodeName<ExprId>>, ExprId),
     Text(ExprId),
     Comment(Box<str>),
     /// Target and data.
@@ -59,9 +61,36 @@ pub(super) enum Operation {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Switch {
+    pub(super) operand: ExprId,
+    /// The values of the cases of each result.
+    pub(super) cases: Box<[(Box<[ExprId]>, Operation)]>,
+    pub(super) default: Operation,
+}
+
+/// A FLWOR expression. Its clauses are divided at those that have to see all tuples before they give the first.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Flwor {
+    pub(super) stages: Box<[Stage]>,
+    /// The clauses behind the last stage.
     pub(super) clauses: Box<[Clause]>,
     pub(super) result: Operation,
+}
+
+/// Clauses up to and with an `order by` or a `group by`.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Stage {
+    pub(super) clauses: Box<[Clause]>,
+    pub(super) keys: Keys,
+    /// The variables that are read later and have to be kept for each tuple: their slots before and behind the stage.
+    pub(super) kept: Box<[(Slot, Slot)]>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Keys {
+    Order(Box<[OrderKey<ExprId>]>),
+    /// Each with its slot behind the stage.
+    Group(Box<[(Slot, ExprId)]>),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -76,12 +105,11 @@ pub(super) enum Clause {
     },
     Let(Slot, ExprId),
     Where(ExprId),
-    OrderBy(Box<[OrderKey<ExprId>]>),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Element {
-    pub(super) name: ExactName,
+    pub(super) name: NodeName<ExprId>,
     pub(super) namespaces: Box<[(Box<str>, Box<str>)]>,
     pub(super) attributes: Box<[(ExactName, Parts<ExprId>)]>,
     pub(super) content: Parts<Operation>,
@@ -99,13 +127,18 @@ pub(super) type Parts<T> = Box<[Part<T>]>;
 impl Program {
     /// The program of an expression whose context item is a node, and whose variables have slots below `slots`.
     pub fn new(expr: &Expr, slots: Slot, symbols: &mut Symbols) -> Program {
+        Program::compiled(expr, slots, false, symbols)
+    }
+
+    /// The same; `in_loop` says whether it is evaluated for each binding of some variable.
+    pub(super) fn compiled(expr: &Expr, slots: Slot, in_loop: bool, symbols: &mut Symbols) -> Program {
         let mut builder = QueryBuilder::default();
-        let mut compiler = Compiler { lowering: Lowering::new(&mut builder, symbols), spare: slots };
+        let mut compiler = Compiler { lowering: Lowering::new(&mut builder, symbols), spare: slots, in_loop };
         let body = compiler.operation(expr);
         let mut hosted = Vec::new();
         while let Some(&Hosted { expr, is_at_node }) = compiler.lowering.hosted.get(hosted.len()) {
             compiler.lowering.is_at_node = is_at_node;
-            hosted.push(compiler.operation(expr));
+            hosted.push(compiler.hosted(expr));
         }
         let is_repeated = slots > 0 || !hosted.is_empty();
         let constants = Constants(builder.constants.into());
@@ -153,23 +186,31 @@ struct Compiler<'l, 'e> {
     lowering: Lowering<'l, 'e>,
     /// A slot that no variable has.
     spare: Slot,
+    /// Whether what is compiled may be evaluated many times, as in a loop.
+    in_loop: bool,
 }
 
 impl<'e> Compiler<'_, 'e> {
+    /// What cells call back for.
+    fn hosted(&mut self, expr: &'e Expr) -> Operation {
+        self.in_loop = true;
+        if let Expr::Flwor(flwor) = expr { Operation::Flwor(Box::new(self.flwor(flwor))) } else { self.operation(expr) }
+    }
+
     fn operation(&mut self, expr: &'e Expr) -> Operation {
         match expr {
             Expr::Sequence(members) => Operation::Sequence(members.iter().map(|one| self.operation(one)).collect()),
             Expr::If(condition, yes, no) => {
                 Operation::If(self.lowering.expr(condition), Box::new([self.operation(yes), self.operation(no)]))
             }
-            Expr::Flwor(flwor) => {
-                let clauses = flwor.clauses.iter().map(|clause| self.clause(clause)).collect();
-                Operation::Flwor(Box::new(Flwor { clauses, result: self.operation(&flwor.result) }))
-            }
+            Expr::Switch(switch) => Operation::Switch(Box::new(self.switch(switch))),
+            // As cells it is computed once.
+            Expr::Flwor(_) if self.in_loop && expr.is_closed() => Operation::Cells(self.lowering.expr(expr), true),
+            Expr::Flwor(flwor) => Operation::Flwor(Box::new(self.flwor(flwor))),
             Expr::Path(path) => self.path(path, 0),
             Expr::Element(element) => Operation::Element(Box::new(self.element(element))),
             Expr::ComputedAttribute(name, value) => {
-                Operation::Attribute(Box::new(name.clone()), self.lowering.expr(value))
+                Operation::Attribute(Box::new(self.name(name)), self.lowering.expr(value))
             }
             Expr::ComputedText(value) => Operation::Text(self.lowering.expr(value)),
             Expr::Comment(text) => Operation::Comment(text.clone()),
@@ -194,34 +235,88 @@ impl<'e> Compiler<'_, 'e> {
         Operation::Path(self.spare, parts.into())
     }
 
-    fn clause(&mut self, clause: &'e ast::Clause) -> Clause {
-        match clause {
-            ast::Clause::For { slot, position, sequence } => {
-                let (sequence, conditions) = match sequence {
-                    Expr::Path(path) if position.is_none() => {
-                        let conditions = conditions_of(sequence);
-                        (self.path(path, conditions.len()), conditions)
-                    }
-                    _ => (self.operation(sequence), &[][..]),
-                };
-                let conditions = conditions.iter().map(|condition| self.lowering.focused(true, condition)).collect();
-                Clause::For { slot: *slot, position: *position, sequence, conditions }
-            }
-            ast::Clause::Let { slot, value } => Clause::Let(*slot, self.lowering.expr(value)),
-            ast::Clause::Where(condition) => Clause::Where(self.lowering.expr(condition)),
-            ast::Clause::OrderBy(keys) => {
-                Clause::OrderBy(keys.iter().map(|key| key.with(self.lowering.expr(&key.key))).collect())
-            }
+    fn name(&mut self, name: &'e NodeName) -> NodeName<ExprId> {
+        name.try_map(|value| Some(self.lowering.expr(value))).expect("every expression has cells")
+    }
+
+    fn switch(&mut self, switch: &'e ast::Switch) -> Switch {
+        let operand = self.lowering.expr(&switch.operand);
+        let cases = switch.cases.iter().map(|(values, result)| {
+            (values.iter().map(|value| self.lowering.expr(value)).collect(), self.operation(result))
+        });
+        let cases = cases.collect();
+        Switch { operand, cases, default: self.operation(&switch.default) }
+    }
+
+    fn flwor(&mut self, flwor: &'e ast::Flwor) -> Flwor {
+        let around = self.in_loop;
+        let (mut stages, mut clauses) = (Vec::new(), Vec::new());
+        // The variables that may differ between tuples: those from the first `for` on.
+        let mut varying: Vec<Slot> = Vec::new();
+        for (at, clause) in flwor.clauses.iter().enumerate() {
+            let (keys, mut kept): (Keys, Vec<(Slot, Slot)>) = match clause {
+                ast::Clause::For { slot, position, sequence } => {
+                    clauses.push(self.for_clause(*slot, *position, sequence));
+                    varying.extend(clause.slots());
+                    self.in_loop = true;
+                    continue;
+                }
+                ast::Clause::Let { slot, value } => {
+                    clauses.push(Clause::Let(*slot, self.lowering.expr(value)));
+                    varying.extend((!varying.is_empty()).then_some(*slot));
+                    continue;
+                }
+                ast::Clause::Where(condition) => {
+                    clauses.push(Clause::Where(self.lowering.expr(condition)));
+                    continue;
+                }
+                // One tuple is in order.
+                ast::Clause::OrderBy(_) if varying.is_empty() => continue,
+                ast::Clause::OrderBy(keys) => {
+                    let keys = keys.iter().map(|key| key.with(self.lowering.expr(&key.key))).collect();
+                    (Keys::Order(keys), varying.iter().map(|slot| (*slot, *slot)).collect())
+                }
+                ast::Clause::GroupBy(grouping) => {
+                    varying = clause.slots();
+                    let keys = grouping.keys.iter().map(|(slot, key)| (*slot, self.lowering.expr(key))).collect();
+                    let others = grouping.others.iter().filter_map(|(slot, before)| match before {
+                        Expr::Variable(before) => Some((*before, *slot)),
+                        _ => None,
+                    });
+                    (Keys::Group(keys), others.collect())
+                }
+            };
+            let mut read = BTreeSet::new();
+            let later = flwor.clauses[at + 1..].iter().flat_map(ast::Clause::operands);
+            later.chain([&flwor.result]).for_each(|expr| expr.add_variables(&mut read));
+            kept.retain(|(_, slot)| read.contains(slot));
+            stages.push(Stage { clauses: std::mem::take(&mut clauses).into(), keys, kept: kept.into() });
         }
+        let result = self.operation(&flwor.result);
+        self.in_loop = around;
+        Flwor { stages: stages.into(), clauses: clauses.into(), result }
+    }
+
+    fn for_clause(&mut self, slot: Slot, position: Option<Slot>, sequence: &'e Expr) -> Clause {
+        let (sequence, conditions) = match sequence {
+            Expr::Path(path) if position.is_none() => {
+                let conditions = conditions_of(sequence);
+                (self.path(path, conditions.len()), conditions)
+            }
+            _ => (self.operation(sequence), &[][..]),
+        };
+        let conditions = conditions.iter().map(|condition| self.lowering.focused(true, condition)).collect();
+        Clause::For { slot, position, sequence, conditions }
     }
 
     fn element(&mut self, element: &'e ast::ElementConstructor) -> Element {
         let attributes = element.attributes.iter();
         let attributes = attributes.map(|(name, value)| (name.clone(), parts(value, |expr| self.lowering.expr(expr))));
+        let attributes = attributes.collect();
         Element {
-            name: element.name.clone(),
+            name: self.name(&element.name),
             namespaces: element.namespaces.as_slice().into(),
-            attributes: attributes.collect(),
+            attributes,
             content: parts(&element.content, |expr| self.operation(expr)),
         }
     }

@@ -11,10 +11,9 @@
 //! | `2@` and a string | an attribute with tag 2 |
 //! | `!` and a string, `?` and two strings | a comment, a processing instruction |
 
-use super::construct::parts;
 use sardonyx_document::{Document, NodeId, NodeKind, Serializer, own_declarations};
 use sardonyx_query::library::Event;
-use sardonyx_query::syntax::xquery::ast::{ElementConstructor, ExactName, Expr, Name, Part};
+use sardonyx_query::syntax::xquery::ast::{ElementConstructor, ExactName, Expr, Name, NodeName, Part};
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::LazyLock;
@@ -30,7 +29,7 @@ static PLACEHOLDER: LazyLock<Name> = LazyLock::new(|| Name {
 /// The constructor of an element in whose place the recording in an attribute of the document is written.
 pub(crate) fn placeholder(attribute: Expr) -> Expr {
     Expr::Element(Box::new(ElementConstructor {
-        name: ExactName(PLACEHOLDER.clone()),
+        name: NodeName::Constant(ExactName(PLACEHOLDER.clone())),
         namespaces: vec![(PLACEHOLDER.prefix.clone(), PLACEHOLDER.uri.clone())],
         attributes: Vec::new(),
         content: vec![Part::Expr(attribute)],
@@ -46,13 +45,14 @@ pub(crate) fn record<'a>(document: &'a Document, events: &'a [Event<'a>], most_b
     let mut out = Recorder::default();
     for event in events {
         match event {
-            Event::Start(ExactName(name), namespaces) => {
+            Event::Start(name, namespaces) => {
+                let name = &name.0;
                 let declared = namespaces.iter().map(|(prefix, uri)| (&**prefix, &**uri));
                 out.tag('(', [&name.prefix, &name.local, &name.uri], declared);
             }
             Event::End => out.text.push(')'),
             Event::Attribute(name, value) => {
-                out.tag('@', parts(document, *name).into(), []);
+                out.tag('@', name.parts(document).into(), []);
                 out.strings("", &[value.as_str()]);
             }
             Event::Text(text) => out.strings("", &[text.as_str()]),

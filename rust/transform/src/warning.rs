@@ -54,6 +54,9 @@ fn may_be_false(result: &Expr) -> bool {
         Expr::Typed(_, _, wanted) => wanted.item == ItemType::Atomic(AtomicType::Boolean),
         Expr::Call(function, _) => function.returns() == Returns::Boolean && *function != Function::True,
         Expr::If(_, yes, no) => may_be_false(yes) || may_be_false(no),
+        Expr::Switch(switch) => {
+            switch.cases.iter().any(|(_, result)| may_be_false(result)) || may_be_false(&switch.default)
+        }
         Expr::Flwor(flwor) => may_be_false(&flwor.result),
         Expr::Map(_, each) => may_be_false(each),
         Expr::Path(path) => matches!(path.steps.last(), Some(Step::Expr(each)) if may_be_false(each)),

@@ -28,6 +28,9 @@ _PROVIDED = {
     "unicode-normalization-form": {"NFC", "NFD", "NFKC", "NFKD"},
 }
 OTHER_LANGUAGE = "later or other language"
+# The declarations of variables with which a query begins, if their values have no semicolons but in strings.
+_SPACE = r"(?:\s|\(:.*?:\))*"
+_VARIABLES = re.compile(rf"""\A(?:{_SPACE}declare{_SPACE}variable(?:[^;"']|"[^"]*"|'[^']*')*;)*""", re.DOTALL)
 
 Evaluate = Callable[[str, bytes, dict[str, str]], Outcome]
 
@@ -164,7 +167,9 @@ def _holds(case: Case, kind: str, assertion: Any, text: str, evaluate: Evaluate)
 
     def asked(question: str) -> str | None:
         version, prolog, body = saxon.parts(case.query)
-        query = f"{version}{prolog}let $result := (\n{body}\n) return ({question})"
+        variables = "".join(_VARIABLES.findall(body)[:1])
+        body = body.removeprefix(variables)
+        query = f"{version}{prolog}{variables}let $result := (\n{body}\n) return ({question})"
         return evaluate(query, case.payload, case.namespaces).text
 
     if kind in {"assert-true", "assert-false"}:

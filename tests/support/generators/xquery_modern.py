@@ -44,6 +44,10 @@ ITEMS = (
     "(minutes-from-duration({P}), seconds-from-duration({P}), parse-ietf-date('Thu, 29 Feb 2024 07:29:35 GMT') - {D})",
     "dateTime(adjust-date-to-timezone(xs:date({D}), ()), adjust-time-to-timezone(xs:time({D}), ()))",
     "adjust-dateTime-to-timezone({D}, xs:dayTimeDuration('PT2H'))",
+    "(format-number(number({E}), '#,##0.00'), format-number({I} div 8, '0.#%;(0.#%)'))",
+    "(format-dateTime({D}, '[FNn,*-3], [D1o] [MNn] [Y] [h]:[m] [P] [Z]'), format-time(xs:time({D}), '[H01][m][s]'))",
+    "format-date(xs:date({D}), '[D01].[M01].[Y0001], week [W]')",
+    "(xs:int({I}), {I} castable as xs:unsignedByte, {S} castable as xs:positiveInteger)",
 )
 """Each gives any items but attributes."""
 
@@ -67,6 +71,11 @@ TESTS = (
     "xs:decimal({L}) >= {C}",
     "{L} ! xs:integer(.) = 1 + 1",
     "{L} * 2 = {C}",
+    "xs:int({L}) > {C}",
+    "{L} ! xs:positiveInteger(.) = {C}",
+    "format-number({L}, '00') = {S}",
+    "format-date(xs:date('20' || {L} || '-01-01'), '[Y01]') = {S}",
+    "(switch ({L}) case {S} case {C} return true() case {S} return {L} = {C} default return false())",
     "xs:date('20' || {L} || '-01-01') > xs:date('2009-06-01')",
     "xs:dateTime('20' || {L} || '-01-01T00:00:00') < current-dateTime() - xs:dayTimeDuration('P1D')",
     "{L} = xs:decimal({S})",

@@ -51,9 +51,18 @@ class Overlapping:
         self.conditions = conditions
         self.scope: list[str] = []
         self.variables = 0
+        self.declared = False
 
     def query(self) -> str:
-        """A query: mostly a FLWR in some tags."""
+        """A query, sometimes with a declared variable."""
+        if not self.pick.chance(10):
+            return self.body()
+        value = self.pick.of((self.constant(), self.value("//i"), f"count({self.flwr(0)})"))
+        self.declared = True
+        return f"declare variable $d := {value}; {self.body()}"
+
+    def body(self) -> str:
+        """Mostly a FLWR in some tags."""
         pick = self.pick
         choice = pick.below(20)
         if choice < 5:
@@ -63,7 +72,8 @@ class Overlapping:
         if choice < 14:
             return f"<w n='{{{self.value('/r/i')}}}'>{{{self.flwr(1)}}}</w>"
         if choice < 15:
-            return f"element w {{{self.flwr(1)}}}"
+            name = pick.of(("w", "{'w' || count(//p)}", "{name(/r/i[1]/*[1])}", "{/r/i/@k}"))
+            return f"element {name} {{{self.flwr(1)}}}"
         if choice < 16:
             return f"{self.flwr(0)}, {pick.of(('<t/>', self.flwr(0), self.value('//i'), '<t>{//q}</t>'))}"
         if choice < 17:
@@ -89,6 +99,8 @@ class Overlapping:
 
     def constant(self) -> str:
         """One of few constants, in one of its spellings."""
+        if self.declared and self.pick.chance(50):
+            return "$d"
         return self.pick.of(NUMBERS if self.pick.chance(60) else STRINGS)
 
     def leaf(self, start: str) -> str:
@@ -143,6 +155,18 @@ class Overlapping:
         self.variables += 1
         return f"$v{self.variables}"
 
+    def further_clause(self, last: str) -> str:
+        """A clause behind that of the variable `last`, which others may follow."""
+        pick = self.pick
+        if pick.chance(50):
+            return f"where {self.condition(last, 1)}"
+        key = pick.of(("{}", "{}[1]", "string({}[1])", "xs:int({}[1])")).format(self.leaf(last))
+        if pick.chance(30):
+            return f"order by {key}"
+        name = self.new_variable()
+        having = pick.of(("", f" where {name} = {self.constant()}", f" where not({name})", f" where count({last}) > 1"))
+        return f"group by {name} := {key}{having}"
+
     def flwr(self, depth: int) -> str:
         """A FLWR expression with up to three `for`, some `let` and conditions on all of its variables."""
         pick = self.pick
@@ -164,6 +188,8 @@ class Overlapping:
                 sequence += pick.of(("/p", "/i", "/.", "[1]"))
             clauses.append(f"for {name}{' at $at' if pick.chance(3) else ''} in {sequence}")
             self.scope.append(name)
+            if pick.chance(25):
+                clauses.append(self.further_clause(name))
         if pick.chance(80):
             starts = self.scope or ["//i"]
             conditions = [self.condition(pick.of(starts[-3:]), 1) for _ in range(pick.of((1, 1, 2, 3)))]
@@ -174,7 +200,12 @@ class Overlapping:
         result = pick.of(
             ("<hit/>", "<hit/>", last, f"<h>{{{self.leaf(last)}}}</h>", f"<h k='{{{self.value(last)}}}'/>")
         )
-        if depth > 0 and pick.chance(30):
+        if pick.chance(10):
+            cases = f"case {self.constant()} return {result} case {self.constant()} return {last}[p = 10]"
+            result = f"switch ({self.leaf(last)}) {cases} default return {pick.of(('()', '()', '<other/>'))}"
+        elif pick.chance(5):
+            result = f"element {{name({last})}} {{attribute {{'a' || {self.leaf(last)}}} {{1}}}}"
+        elif depth > 0 and pick.chance(30):
             result = f"<in>{{{self.flwr(depth - 1)}}}</in>"
         del self.scope[outer:]
         return f"{' '.join(clauses)} return {result}"

@@ -4,6 +4,8 @@ Expressions are drawn by the type that they have to have, so that a query mostly
 `daring`: it leaves out what keeps dynamic errors away, and says so (`may_fail`).
 """
 
+from dataclasses import replace
+
 from tests.support.generators import xquery_modern
 from tests.support.generators.pick import Pick
 from tests.support.generators.xquery import OPERATORS, Brokering, Path, Query, literal
@@ -40,6 +42,7 @@ class Wide(Brokering):
         """A query."""
         pick = self.pick
         self.may_fail = self.daring
+        prolog = self.prolog() if pick.chance(12) else ""
         choice = pick.below(20)
         if choice < 4:
             body = self.items(3)
@@ -51,7 +54,12 @@ class Wide(Brokering):
             body = self.element(3)
         if pick.chance(10):
             body = pick.of(("(: text :) {}", "({})", "{}, ()", "\n{}\n", "{} (: (: nested :) :)")).format(body)
-        return Query(body, self.may_fail)
+        return Query(prolog + body, self.may_fail)
+
+    def prolog(self) -> str:
+        """Declarations of variables for nodes or numbers."""
+        clauses = [self.let(self.new_variable(), self.pick.below(3)) for _ in range(1 + self.pick.below(2))]
+        return "".join(f"declare variable {clause.removeprefix('let ')}; " for clause in clauses)
 
     # Nodes
 
@@ -342,7 +350,9 @@ class Wide(Brokering):
     def items(self, depth: int) -> str:
         """Any items, no attributes."""
         pick = self.pick
-        choice = pick.below(39) if depth > 0 else pick.below(8)
+        choice = pick.below(43) if depth > 0 else pick.below(8)
+        if choice >= 39:
+            return self.switch(depth - 1) if choice < 41 else self.named(depth - 1)
         if choice >= 34:
             return self.modern(xquery_modern.ITEMS, depth - 1)
         if choice < 4:
@@ -368,6 +378,29 @@ class Wide(Brokering):
         if choice < 33:
             return f"({self.strings(depth - 1)})[{pick.of(('1', 'last()', 'position() < 3', literal('') + ' != .'))}]"
         return f"element {pick.of(('e', 'b-1'))} {{ {self.items(depth - 1)} }}"
+
+    def switch(self, depth: int) -> str:
+        """A `switch` over a value of the document, with cases that it may have."""
+        pick = self.pick
+        path, values = self.leaf(self.start())
+        operand = pick.of(("({})[1]", "string(({})[1])", "count({})")).format(path.text or ".")
+        cases = ""
+        for _ in range(1 + pick.below(3)):
+            for _ in range(1 + pick.chance(30)):
+                cases += f" case {literal(pick.of(values)) if pick.chance(70) else pick.of(('1', '()', '2.0'))}"
+            cases += f" return {self.items(depth)}"
+        return f"(switch ({operand}){cases} default return {self.items(depth) if pick.chance(50) else '()'})"
+
+    def named(self, depth: int) -> str:
+        """An element with a computed name, and perhaps such an attribute."""
+
+        def name() -> str:
+            source = self.single(0).text
+            forms = ("'n' || local-name({})", "'n' || string-length({})", "'Q{{urn:n}}n' || count({})")
+            return self.pick.of(("local-name({})", "{}") if self.daring else forms).format(source)
+
+        attribute = f"attribute {{ 'a' || count({self.nodes(0).text}) }} {{ {self.atoms(0)} }}, "
+        return f"element {{ {name()} }} {{ {attribute if self.pick.chance(40) else ''}{self.items(depth)} }}"
 
     def modern(self, forms: tuple[str, ...], depth: int) -> str:
         """One of some forms of XPath 3.1."""
@@ -447,7 +480,7 @@ class Wide(Brokering):
         return self.element(depth - 1)
 
     def full_flwor(self, depth: int) -> str:
-        """FLWOR with every clause: `at`, `let` of anything, several keys."""
+        """FLWOR with every clause, in any order: `at`, `let` of anything, several keys."""
         pick = self.pick
         outer, numbers = len(self.scope), len(self.numbers)
         saved, self.context = self.context, None
@@ -470,6 +503,8 @@ class Wide(Brokering):
             self.scope.append(Path(name, sequence.kind, single=True))
             if at:
                 self.numbers.append(index)
+        for _ in range(pick.of((0, 0, 0, 1, 2, 3))):
+            clauses.append(self.further_clause(depth, outer, numbers))
         if pick.chance(45):
             clauses.append(f"where {self.boolean(max(depth, 1))}")
         if pick.chance(40):
@@ -479,6 +514,28 @@ class Wide(Brokering):
         del self.scope[outer:], self.numbers[numbers:]
         self.context = saved
         return f"({' '.join(clauses)} return {result})"
+
+    def further_clause(self, depth: int, outer: int, numbers: int) -> str:
+        """Any clause; the variables of its FLWOR are those from `outer` and `numbers` on."""
+        pick, name = self.pick, self.new_variable()
+        choice = pick.below(7)
+        if choice < 2:
+            return f"where {self.condition(self.start(), 1)}"
+        if choice < 3:
+            return self.let(name, min(depth, 1))
+        if choice < 4:
+            return f"stable order by {self.any_key(depth)}"
+        if choice < 5:
+            sequence = self.nodes(0)
+            self.scope.append(Path(name, sequence.kind, single=True))
+            return f"for {name} in {sequence.text}"
+        path, values = self.leaf(self.start())
+        key = pick.of(("({})[1]", "string(({})[1])")).format(path.text or ".")
+        self.scope[outer:] = [replace(bound, single=False) for bound in self.scope[outer:]]
+        del self.numbers[numbers:]
+        having = f" where {name} {pick.of(('=', '!='))} {literal(pick.of(values))}" if pick.chance(40) else ""
+        # The order of groups is free.
+        return f"group by {name} := {key}{having} order by {name}"
 
     def let(self, name: str, depth: int) -> str:
         """A variable for nodes or a number."""

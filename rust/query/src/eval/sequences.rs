@@ -116,9 +116,9 @@ impl<'d> Evaluation<'_, 'd> {
                 if library::is_instance(&items, kind, self.document) { Ok(items) } else { Err(wrong()) }
             }
             Expr::Apply(function, arguments) => self.apply(function, arguments, context),
-            Expr::Host(number) => {
+            Expr::Host(call) => {
                 let focus = Focus { item: self.context_item(context), position: context.position, size: context.size };
-                self.host.expect("a program with such cells has a host").evaluate(number, self.evaluator, &focus)
+                self.host.expect("a program with such cells has a host").evaluate(call.number, self.evaluator, &focus)
             }
             other => unreachable!("{other:?} has one of the four types"),
         }

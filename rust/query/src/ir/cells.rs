@@ -268,6 +268,15 @@ pub struct Step {
     pub next: StepId,
 }
 
+/// An expression that is left to the [`Host`](crate::eval::Host).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct HostCall {
+    /// Its number there.
+    pub number: u32,
+    /// Whether it reads no focus and no variable from outside, so that its value may be remembered.
+    pub is_closed: bool,
+}
+
 /// An expression cell, decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Expr {
@@ -339,8 +348,8 @@ pub enum Expr {
     Apply(Function, ListId),
     /// Whether evaluating an expression strictly raises a dynamic error; for the filters of transformations.
     Fails(ExprId),
-    /// What the [`Host`](crate::eval::Host) evaluates, by its number there: constructors and tuple streams.
-    Host(u32),
+    /// What the [`Host`](crate::eval::Host) evaluates: constructors and tuple streams.
+    Host(HostCall),
     /// Of normal forms: a hint for the index that is true wherever the expression is, and the expression.
     Hinted(ExprId, ExprId),
     /// Of normal forms: the [order key](library::key) of at most one item in a general (true) or value comparison.
@@ -492,7 +501,7 @@ impl<'a> Query<'a> {
             TAG_TREAT => Expr::Treat(SequenceType::from_u8(cell.detail), cell.x),
             TAG_APPLY => Expr::Apply(Function::from_u8(cell.detail), cell.x),
             TAG_FAILS => Expr::Fails(cell.x),
-            TAG_HOST => Expr::Host(cell.x),
+            TAG_HOST => Expr::Host(HostCall { number: cell.x, is_closed: cell.detail == 1 }),
             TAG_HINTED => Expr::Hinted(cell.x, cell.y),
             TAG_KEY => Expr::Key(KeyKind::from_u8(cell.detail), cell.y == 1, cell.x),
             tag => panic!("cell {id} has tag {tag}, not an expression"),

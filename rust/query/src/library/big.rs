@@ -181,6 +181,11 @@ impl BigNumber {
         BigNumber { coefficient, scale: precision.max(0) as u32 }
     }
 
+    /// The nearest integer of 128 bits, for a number without a fraction.
+    pub(super) fn saturated(&self) -> i128 {
+        self.coefficient.to_i128().unwrap_or(if self.is_negative() { i128::MIN } else { i128::MAX })
+    }
+
     /// The nearest double.
     pub(super) fn to_double(&self) -> f64 {
         self.to_string().parse().unwrap_or(f64::NAN)

@@ -21,6 +21,7 @@ pub fn cast<'a>(value: &Atomic<'a>, wanted: AtomicType) -> Outcome<Atomic<'a>> {
         (_, AtomicType::Untyped) => Ok(Atomic::Untyped(value.to_text())),
         (Atomic::Untyped(text) | Atomic::String(text), _) => parse(text, wanted),
         _ if value.atomic_type() == wanted => Ok(value.clone()),
+        _ if wanted.bounds().is_some() => bounded(cast(value, AtomicType::Integer)?, wanted),
         (Atomic::Boolean(value), _) if wanted.is_numeric() => cast(&Atomic::Integer(i64::from(*value)), wanted),
         (_, AtomicType::Boolean) if value.is_numeric() => value.truth().map(Atomic::Boolean),
         (_, AtomicType::Double) if value.is_numeric() => value.to_double().map(Atomic::Double),
@@ -62,7 +63,23 @@ fn parse<'a>(text: &str, wanted: AtomicType) -> Outcome<Atomic<'a>> {
         AtomicType::Duration => Duration::parse(text, wanted).map(Atomic::Duration),
         AtomicType::DayTimeDuration => Duration::parse(text, wanted).map(Atomic::DayTimeDuration),
         AtomicType::YearMonthDuration => Duration::parse(text, wanted).map(Atomic::YearMonthDuration),
+        _ => match parse_integer(text) {
+            Ok(integer) => bounded(integer, wanted),
+            Err(failure) => Err(if failure.as_overflow().is_some() { failure } else { invalid() }),
+        },
     }
+}
+
+/// An integer that has to be within the bounds of a derived type.
+fn bounded(integer: Atomic<'_>, wanted: AtomicType) -> Outcome<Atomic<'_>> {
+    let value = match &integer {
+        Atomic::Integer(value) => i128::from(*value),
+        big => BigNumber::of(big).saturated(),
+    };
+    if wanted.bounds().is_none_or(|(least, most)| (least..=most).contains(&value)) {
+        return Ok(integer);
+    }
+    Err(not_castable(&integer.to_text(), wanted.qualified_name()))
 }
 
 /// The boolean that a text stands for.

@@ -5,7 +5,9 @@ use super::cast::{cast, to_float};
 use super::failure::{Failure, Outcome};
 use super::numbered;
 use super::value::Atomic;
+use foldhash::fast::FixedState;
 use std::cmp::Ordering;
+use std::hash::BuildHasher;
 
 numbered! {
     /// Comparison operators (XPath 1.0 §3.4).
@@ -133,4 +135,26 @@ pub fn is_equal(a: &Atomic<'_>, b: &Atomic<'_>) -> bool {
 /// Whether two values are one for `distinct-values` and `deep-equal`: equal, or both NaN.
 pub fn is_same(a: &Atomic<'_>, b: &Atomic<'_>) -> bool {
     is_equal(a, b) || (a.is_nan() && b.is_nan())
+}
+
+/// A hash that the [same](is_same) values share. With floats about, numbers may be the same that differ as doubles.
+pub(super) fn hash(value: &Atomic<'_>, has_floats: bool) -> u64 {
+    let state = FixedState::default();
+    match value {
+        Atomic::Untyped(text) | Atomic::String(text) => state.hash_one(text.as_str()),
+        Atomic::Date(moment) | Atomic::Time(moment) | Atomic::DateTime(moment) => state.hash_one(moment.instant()),
+        Atomic::Duration(value) | Atomic::DayTimeDuration(value) | Atomic::YearMonthDuration(value) => {
+            state.hash_one(value)
+        }
+        _ if value.is_nan() => 0,
+        // Adding zero turns negative zero into zero.
+        _ if has_floats => state.hash_one((to_float(value) + 0.0).to_bits()),
+        _ => state.hash_one((value.to_number() + 0.0).to_bits()),
+    }
+}
+
+/// A hash that lists of the [same](is_same) values share; `has_floats` says whether any of the lists has an `xs:float`.
+pub fn hash_of_all(values: &[Option<Atomic<'_>>], has_floats: bool) -> u64 {
+    let hashes = values.iter().map(|value| value.as_ref().map(|value| hash(value, has_floats)));
+    hashes.fold(0, |all, next| FixedState::default().hash_one((all, next)))
 }

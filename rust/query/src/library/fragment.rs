@@ -3,12 +3,14 @@
 use super::name::ExactName;
 use super::value::Text;
 use sardonyx_document::{Document, NodeId, NodeKind};
+use std::ops::Deref;
+use std::rc::Rc;
 
 /// One piece of constructed content.
 #[derive(Clone, Debug)]
 pub enum Event<'a> {
     /// An element begins: its name and the namespaces it declares.
-    Start(&'a ExactName, &'a [(Box<str>, Box<str>)]),
+    Start(ElementName<'a>, &'a [(Box<str>, Box<str>)]),
     /// An attribute of the element that has just begun.
     Attribute(AttributeName<'a>, Text<'a>),
     /// The innermost element ends.
@@ -23,13 +25,52 @@ pub enum Event<'a> {
     ProcessingInstruction(&'a str, &'a str),
 }
 
+/// Where the name of an element comes from.
+#[derive(Clone, Debug)]
+pub enum ElementName<'a> {
+    /// The query.
+    Constant(&'a ExactName),
+    /// The value of an expression.
+    Computed(Rc<ExactName>),
+}
+
+impl Deref for ElementName<'_> {
+    type Target = ExactName;
+
+    #[inline]
+    fn deref(&self) -> &ExactName {
+        match self {
+            ElementName::Constant(name) => name,
+            ElementName::Computed(name) => name,
+        }
+    }
+}
+
 /// Where the name of an attribute comes from.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub enum AttributeName<'a> {
     /// A constructor.
     Constructed(&'a ExactName),
+    /// The value of an expression.
+    Computed(Rc<ExactName>),
     /// A copied attribute of the document.
     Source(NodeId),
+}
+
+impl AttributeName<'_> {
+    /// Prefix, local part and URI.
+    #[inline]
+    pub fn parts<'n>(&'n self, document: &'n Document) -> (&'n str, &'n str, &'n str) {
+        let ExactName(name) = match self {
+            AttributeName::Constructed(name) => *name,
+            AttributeName::Computed(name) => &**name,
+            AttributeName::Source(node) => {
+                let name = document.name(*node);
+                return (&name.prefix, &name.local, &name.uri);
+            }
+        };
+        (&name.prefix, &name.local, &name.uri)
+    }
 }
 
 /// A constructed node on its own.

@@ -163,6 +163,10 @@ functions! {
     ParseDateTime = "sx:parse-dateTime", 1..=1, NotNumeric;
     Search = "sx:search", 2..=2, Boolean;
     SearchedWords = "sx:searched-words", 1..=1, String, INTERNAL;
+    FormatNumber = "format-number", 2..=2, String;
+    FormatDate = "format-date", 2..=2, NotNumeric;
+    FormatTime = "format-time", 2..=2, NotNumeric;
+    FormatDateTime = "format-dateTime", 2..=2, NotNumeric;
 }
 
 impl Function {

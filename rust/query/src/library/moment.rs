@@ -128,6 +128,16 @@ impl Moment {
         if month < 10 { (year, month + 3, day) } else { (year + 1, month - 9, day) }
     }
 
+    /// Its day of the week, from 1 for Monday.
+    pub(super) fn weekday(self) -> i64 {
+        (self.seconds.div_euclid(DAY_SECONDS) + 3).rem_euclid(7) + 1
+    }
+
+    /// Its day of the year, from 1.
+    pub(super) fn day_of_year(self) -> i64 {
+        self.seconds.div_euclid(DAY_SECONDS) - day_number(self.calendar().0, 1, 1) + 1
+    }
+
     /// So many nanoseconds later.
     pub(super) fn plus(self, nanoseconds: i128) -> Outcome<Moment> {
         let local = self.local() + nanoseconds;

@@ -7,6 +7,9 @@ use std::fmt;
 macro_rules! atomic_types {
     ($($item:ident = $name:literal,)*) => {
         /// The atomic types. Their numbers are stored in indexes.
+        ///
+        /// No value has one of the types that are derived from `xs:integer`: a cast to one checks the range, and gives
+        /// an `xs:integer`. Only `instance of` and `treat as` could tell the difference, and they refuse these types.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
         #[repr(u8)]
         pub enum AtomicType { $(#[doc = concat!("`xs:", $name, "`")] $item),* }
@@ -37,6 +40,18 @@ atomic_types! {
     Duration = "duration",
     DayTimeDuration = "dayTimeDuration",
     YearMonthDuration = "yearMonthDuration",
+    Long = "long",
+    Int = "int",
+    Short = "short",
+    Byte = "byte",
+    UnsignedLong = "unsignedLong",
+    UnsignedInt = "unsignedInt",
+    UnsignedShort = "unsignedShort",
+    UnsignedByte = "unsignedByte",
+    NonNegativeInteger = "nonNegativeInteger",
+    PositiveInteger = "positiveInteger",
+    NonPositiveInteger = "nonPositiveInteger",
+    NegativeInteger = "negativeInteger",
 }
 
 impl AtomicType {
@@ -63,6 +78,28 @@ impl AtomicType {
     #[inline]
     pub fn is_numeric(self) -> bool {
         matches!(self, AtomicType::Decimal | AtomicType::Integer | AtomicType::Double | AtomicType::Float)
+            || self.bounds().is_some()
+    }
+
+    /// The least and the greatest value of a type that is derived from `xs:integer`; the extremes of `i128` stand for
+    /// no bound.
+    #[inline]
+    pub fn bounds(self) -> Option<(i128, i128)> {
+        Some(match self {
+            AtomicType::Long => (i64::MIN.into(), i64::MAX.into()),
+            AtomicType::Int => (i32::MIN.into(), i32::MAX.into()),
+            AtomicType::Short => (i16::MIN.into(), i16::MAX.into()),
+            AtomicType::Byte => (i8::MIN.into(), i8::MAX.into()),
+            AtomicType::UnsignedLong => (0, u64::MAX.into()),
+            AtomicType::UnsignedInt => (0, u32::MAX.into()),
+            AtomicType::UnsignedShort => (0, u16::MAX.into()),
+            AtomicType::UnsignedByte => (0, u8::MAX.into()),
+            AtomicType::NonNegativeInteger => (0, i128::MAX),
+            AtomicType::PositiveInteger => (1, i128::MAX),
+            AtomicType::NonPositiveInteger => (i128::MIN, 0),
+            AtomicType::NegativeInteger => (i128::MIN, -1),
+            _ => return None,
+        })
     }
 
     /// Whether it is `other` or derived from it.

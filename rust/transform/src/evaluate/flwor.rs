@@ -1,8 +1,9 @@
-//! The tuple streams of FLWOR expressions (XQuery 1.0 §3.8).
+//! The tuple streams of FLWOR expressions (XQuery 3.1 §3.12).
 
+use super::grouping::group;
 use super::operations::Run;
 use super::several;
-use crate::program::Clause;
+use crate::program::{Clause, Flwor, Keys, Stage};
 use sardonyx_query::eval::Focus;
 use sardonyx_query::ir::cells::ExprId;
 use sardonyx_query::library::{Atomic, Failure, Item, KEEPING, Meter, Outcome, Sequence, compare, single};
@@ -22,13 +23,45 @@ pub struct Tuple<'a, T> {
 }
 
 /// Values of the variables of a tuple.
-type Values<'a> = Vec<(Slot, Outcome<Sequence<'a>>)>;
+pub(super) type Values<'a> = Vec<(Slot, Outcome<Sequence<'a>>)>;
+
+/// What errors call a key of `order by`.
+pub(super) const ORDER_KEY: &str = "a key of order by";
 
 impl<'a> Run<'_, 'a> {
+    /// Runs `each` for every tuple of a FLWOR expression.
+    pub(super) fn flwor(&mut self, flwor: &'a Flwor, focus: &Focus<'a>, each: &mut Each<'_, 'a>) -> Outcome<()> {
+        if flwor.stages.is_empty() {
+            return self.tuples(&flwor.clauses, 0, focus, None, each);
+        }
+        let mut tuples = vec![Values::new()];
+        for stage in &flwor.stages {
+            tuples = self.stage(stage, tuples, focus)?;
+        }
+        self.resume(tuples, &flwor.clauses, focus, each)
+    }
+
+    /// Goes on from each of some tuples with further clauses.
+    fn resume(
+        &mut self,
+        tuples: Vec<Values<'a>>,
+        clauses: &'a [Clause],
+        focus: &Focus<'a>,
+        each: &mut Each<'_, 'a>,
+    ) -> Outcome<()> {
+        for values in tuples {
+            for (slot, value) in values {
+                self.evaluator.bind(slot, value);
+            }
+            self.tuples(clauses, 0, focus, None, each)?;
+        }
+        Ok(())
+    }
+
     /// Runs `each` for every tuple that the clauses from `from` on let through.
     ///
-    /// `doubt`: why a condition on an outer variable could not be decided. It matters if the others let the tuple pass.
-    pub(super) fn tuples(
+    /// `doubt`: why an earlier condition could not be decided. It matters if the others let the tuple pass.
+    fn tuples(
         &mut self,
         clauses: &'a [Clause],
         from: usize,
@@ -50,13 +83,9 @@ impl<'a> Run<'_, 'a> {
                 Ok(false) => Ok(()),
                 Ok(true) => self.tuples(clauses, from + 1, focus, doubt, each),
                 Err(error @ Failure::CostLimit) => Err(error),
-                Err(error) => Err(doubt.cloned().unwrap_or(error)),
+                Err(error) => self.tuples(clauses, from + 1, focus, doubt.or(Some(&error)), each),
             },
             Clause::For { slot, position, sequence, conditions } => {
-                // An `order by` further on has to see all tuples of all clauses before it.
-                if let Some(order) = (from..clauses.len()).find(|at| matches!(clauses[*at], Clause::OrderBy(_))) {
-                    return self.ordered(clauses, from, order, focus, each);
-                }
                 for (at, item) in self.value(sequence, focus)?.into_iter().enumerate() {
                     self.charge(1)?;
                     let own = match self.passes(conditions, &item) {
@@ -73,8 +102,6 @@ impl<'a> Run<'_, 'a> {
                 }
                 Ok(())
             }
-            // One tuple is in order.
-            Clause::OrderBy(_) => self.tuples(clauses, from + 1, focus, doubt, each),
         }
     }
 
@@ -92,55 +119,53 @@ impl<'a> Run<'_, 'a> {
         passes
     }
 
-    /// Collects the tuples of the clauses before number `order`, sorts them and goes on behind it.
-    fn ordered(
-        &mut self,
-        clauses: &'a [Clause],
-        from: usize,
-        order: usize,
-        focus: &Focus<'a>,
-        each: &mut Each<'_, 'a>,
-    ) -> Outcome<()> {
-        let Clause::OrderBy(keys) = &clauses[order] else { return Ok(()) };
-        let bound: Vec<Slot> = clauses[..order].iter().flat_map(bound_slots).collect();
+    /// The tuples that a stage makes of those before it, sorted or grouped.
+    fn stage(&mut self, stage: &'a Stage, before: Vec<Values<'a>>, focus: &Focus<'a>) -> Outcome<Vec<Values<'a>>> {
         let mut tuples: Vec<Tuple<'a, Values<'a>>> = Vec::new();
-        self.tuples(&clauses[..order], from, focus, None, &mut |run| {
-            let mut values = Vec::with_capacity(bound.len());
-            for slot in &bound {
-                let value = run.evaluator.variable(*slot);
-                run.charge(KEEPING * (1 + value.as_ref().map_or(0, |value| value.len() as u64)))?;
-                values.push((*slot, value));
+        self.resume(before, &stage.clauses, focus, &mut |run| {
+            run.charge(KEEPING)?;
+            let mut values = Vec::with_capacity(stage.kept.len());
+            for (before, behind) in &stage.kept {
+                let value = run.evaluator.variable(*before);
+                run.charge(KEEPING * value.as_ref().map_or(1, |value| value.len().max(1) as u64))?;
+                values.push((*behind, value));
             }
-            let keys = keys.iter().map(|key| run.sequence(key.key, focus).and_then(|value| run.key(&value)));
-            let keys = keys.collect::<Outcome<_>>()?;
-            tuples.push(Tuple { keys, payload: values });
+            let keys: Outcome<_> = match &stage.keys {
+                Keys::Order(keys) => keys.iter().map(|key| run.key_of(key.key, focus, ORDER_KEY)).collect(),
+                Keys::Group(keys) => {
+                    run.charge(KEEPING * keys.len() as u64)?;
+                    keys.iter().map(|(_, key)| run.key_of(*key, focus, "a key of group by")).collect()
+                }
+            };
+            tuples.push(Tuple { keys: keys?, payload: values });
             Ok(())
         })?;
-        sort(keys, &mut tuples, self.evaluator.meter())?;
-        for tuple in tuples {
-            for (slot, value) in tuple.payload {
-                self.evaluator.bind(slot, value);
+        match &stage.keys {
+            Keys::Order(keys) => sort(keys, &mut tuples, self.evaluator.meter())?,
+            Keys::Group(keys) => {
+                tuples = group(tuples, self.evaluator.meter())?;
+                for Tuple { keys: values, payload } in &mut tuples {
+                    let values = values.drain(..).map(|value| Ok(value.map_or_else(Sequence::new, single)));
+                    payload.extend(keys.iter().map(|(slot, _)| *slot).zip(values));
+                }
             }
-            self.tuples(clauses, order + 1, focus, None, each)?;
         }
-        Ok(())
+        Ok(tuples.into_iter().map(|tuple| tuple.payload).collect())
     }
 
-    /// The value of a key of `order by`.
-    pub(super) fn key(&mut self, items: &[Item<'a>]) -> Outcome<Option<Atomic<'a>>> {
+    /// The atomic value of one item, or none; `what` names it in the error.
+    pub(super) fn key(&mut self, items: &[Item<'a>], what: &str) -> Outcome<Option<Atomic<'a>>> {
         match items {
             [] => Ok(None),
             [item] => self.atom(item).map(Some),
-            more => Err(several("a key of order by", more.len())),
+            more => Err(several(what, more.len())),
         }
     }
-}
 
-fn bound_slots(clause: &Clause) -> Vec<Slot> {
-    match clause {
-        Clause::For { slot, position, .. } => std::iter::once(*slot).chain(*position).collect(),
-        Clause::Let(slot, _) => vec![*slot],
-        _ => Vec::new(),
+    /// The same of an expression.
+    pub(super) fn key_of(&mut self, root: ExprId, focus: &Focus<'a>, what: &str) -> Outcome<Option<Atomic<'a>>> {
+        let value = self.sequence(root, focus)?;
+        self.key(&value, what)
     }
 }
 

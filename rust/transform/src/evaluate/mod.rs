@@ -7,6 +7,7 @@
 //! the same without what fails. Plans look at the parts of a query in any order, or not at all, and so agree with it.
 
 mod flwor;
+mod grouping;
 mod operations;
 mod selection;
 
@@ -178,7 +179,7 @@ impl<'a> Evaluator<'a> {
     /// A dynamic error, or more cost than the limit.
     pub fn key(&mut self, program: &'a Program) -> Outcome<Option<Atomic<'a>>> {
         let value = self.value(program, 0)?;
-        self.run(program, |run| run.key(&value))
+        self.run(program, |run| run.key(&value, flwor::ORDER_KEY))
     }
 
     /// Sorts tuples by their keys; ties stay as they are.

@@ -1,10 +1,15 @@
 //! The operations of programs: constructors (XQuery 1.0 §3.7), and what holds them.
 
+use super::grouping::is_same;
 use crate::construct::{Builder, constructed};
-use crate::program::{Element, Operation, Part, Program};
+use crate::program::{Element, Operation, Part, Program, Switch};
 use sardonyx_query::eval::{self as cells, Evaluator, Focus, Host};
 use sardonyx_query::ir::cells::ExprId;
-use sardonyx_query::library::{self, Atomic, AttributeName, Environment, Item, KEEPING, Outcome, Sequence, Text};
+use sardonyx_query::library::{
+    self, Atomic, AttributeName, ElementName, Environment, ExactName, Failure, Item, KEEPING, Outcome, Sequence, Text,
+};
+use sardonyx_query::syntax::xquery::ast::{ComputedName, NodeName};
+use std::rc::Rc;
 
 /// A program at work.
 pub(super) struct Run<'r, 'a> {
@@ -54,8 +59,12 @@ impl<'a> Run<'_, 'a> {
                 let branch = &branches[usize::from(!self.truth(*condition, focus)?)];
                 return self.value(branch, focus);
             }
+            Operation::Switch(switch) => {
+                let branch = self.branch(switch, focus)?;
+                return self.value(branch, focus);
+            }
             Operation::Flwor(flwor) => {
-                self.tuples(&flwor.clauses, 0, focus, None, &mut |run| run.append(&flwor.result, focus, &mut all))?;
+                self.flwor(flwor, focus, &mut |run| run.append(&flwor.result, focus, &mut all))?;
             }
             Operation::Path(slot, parts) => {
                 for part in parts {
@@ -106,15 +115,21 @@ impl<'a> Run<'_, 'a> {
                 let branch = &branches[usize::from(!self.truth(*condition, focus)?)];
                 self.emit(branch, focus, builder)?;
             }
+            Operation::Switch(switch) => {
+                let branch = self.branch(switch, focus)?;
+                self.emit(branch, focus, builder)?;
+            }
             Operation::Flwor(flwor) => {
-                self.tuples(&flwor.clauses, 0, focus, None, &mut |run| {
-                    run.emit(&flwor.result, focus, builder).map(|_| ())
-                })?;
+                self.flwor(flwor, focus, &mut |run| run.emit(&flwor.result, focus, builder).map(|_| ()))?;
             }
             Operation::Attribute(name, content) => {
+                let name = match &**name {
+                    NodeName::Constant(name) => AttributeName::Constructed(name),
+                    NodeName::Computed(name) => AttributeName::Computed(self.name(name, false, focus)?),
+                };
                 let (value, mut text) = (self.sequence(*content, focus)?, String::new());
                 self.join_into(&value, &mut text)?;
-                builder.attribute(AttributeName::Constructed(name), text.into())?;
+                builder.attribute(name, text.into())?;
             }
             Operation::Text(content) => {
                 let (value, mut text) = (self.sequence(*content, focus)?, String::new());
@@ -141,9 +156,43 @@ impl<'a> Run<'_, 'a> {
         Ok(asks && builder.item_count() > before)
     }
 
+    /// The result of the first case that matches.
+    fn branch(&mut self, switch: &'a Switch, focus: &Focus<'a>) -> Outcome<&'a Operation> {
+        let operand = self.key_of(switch.operand, focus, "the operand of switch")?;
+        for (values, result) in &switch.cases {
+            for value in values {
+                let value = self.key_of(*value, focus, "a case of switch")?;
+                self.evaluator.meter().charge_text(value.as_ref().map_or(0, Atomic::read_bytes))?;
+                if is_same(operand.as_ref(), value.as_ref()) {
+                    return Ok(result);
+                }
+            }
+        }
+        Ok(&switch.default)
+    }
+
+    /// The computed name of an element or an attribute.
+    fn name(&mut self, name: &ComputedName<ExprId>, is_element: bool, focus: &Focus<'a>) -> Outcome<Rc<ExactName>> {
+        let text = match self.key_of(name.value, focus, "a computed name")? {
+            Some(Atomic::String(text) | Atomic::Untyped(text)) => text,
+            other => {
+                let found = other.map_or("an empty sequence", |value| value.type_name());
+                return Err(Failure::dynamic("XPTY0004", format!("a computed name is a string, not {found}")));
+            }
+        };
+        self.evaluator.meter().charge_made(text.len())?;
+        let made = ExactName::computed(&text, is_element, &name.namespaces)?;
+        self.charge(KEEPING + made.0.uri.len() as u64 / 2)?;
+        Ok(Rc::new(made))
+    }
+
     fn emit_element(&mut self, element: &'a Element, focus: &Focus<'a>, builder: &mut Builder<'a>) -> Outcome<bool> {
         self.charge(KEEPING)?;
-        builder.start(&element.name, &element.namespaces);
+        let name = match &element.name {
+            NodeName::Constant(name) => ElementName::Constant(name),
+            NodeName::Computed(name) => ElementName::Computed(self.name(name, true, focus)?),
+        };
+        builder.start(name, &element.namespaces);
         for (name, parts) in &element.attributes {
             builder.attribute(AttributeName::Constructed(name), self.attribute_value(parts, focus)?)?;
         }

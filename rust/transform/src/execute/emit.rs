@@ -7,7 +7,7 @@ use crate::construct::Builder;
 use crate::evaluate::{Outcome, Tuple};
 use crate::plan::{ContentPart, Loop, Piece, StartTag, StreamId, TextPart};
 use crate::segment::Strategy;
-use sardonyx_query::library::{AttributeName, Text};
+use sardonyx_query::library::{AttributeName, ElementName, Text};
 use smallvec::SmallVec;
 use std::ops::Range;
 
@@ -65,7 +65,7 @@ impl<'a> Execution<'a> {
     /// Begins an element, attributes included.
     fn open(&mut self, tag: &'a StartTag, builder: &mut Builder<'a>) -> Outcome<()> {
         self.evaluator.charge(4)?;
-        builder.start(&tag.name, &tag.namespaces);
+        builder.start(ElementName::Constant(&tag.name), &tag.namespaces);
         for (name, parts) in &tag.attributes {
             let value = match &parts[..] {
                 [] => Text::Borrowed(""),

@@ -17,6 +17,7 @@ use sardonyx_query::ir::symbols::{DocumentSymbols, Symbols};
 use sardonyx_query::library::{ArithmeticOp, AtomicType, Item, ItemType, Returns, regex};
 use sardonyx_query::syntax::xquery::ast::{Clause, Expr, Flwor, Slot, TypeOp};
 use sardonyx_query::syntax::xquery::lower::{Lowering, is_long};
+use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
 /// Most variables of `let` clauses that are put where they are used.
@@ -63,10 +64,13 @@ impl<'e> Translator<'e, '_> {
         use AtomicType::{Date, DateTime, DayTimeDuration, Decimal, Double, Integer, String, Time};
         let is_ordered = match self.resolved(key) {
             Expr::Typed(TypeOp::Cast, _, to) => {
-                matches!(
-                    to.item,
-                    ItemType::Atomic(Date | DateTime | DayTimeDuration | Decimal | Double | Integer | String | Time)
-                )
+                matches!(to.item, ItemType::Atomic(kind) if kind.bounds().is_some())
+                    || matches!(
+                        to.item,
+                        ItemType::Atomic(
+                            Date | DateTime | DayTimeDuration | Decimal | Double | Integer | String | Time
+                        )
+                    )
             }
             Expr::Call(function, _) => matches!(function.returns(), Returns::String | Returns::Double),
             _ => false,
@@ -124,8 +128,8 @@ impl<'e> Translator<'e, '_> {
         if self.reader != Reader::Index {
             return None;
         }
-        let (mut used, mut needed) = (Vec::new(), Vec::new());
-        variables(expr, &mut used);
+        let (mut used, mut needed) = (BTreeSet::new(), Vec::new());
+        expr.add_variables(&mut used);
         for clause in clauses.iter().rev() {
             // A position stays unbound, and so is not lowered.
             let (own, value) = match clause {
@@ -135,7 +139,7 @@ impl<'e> Translator<'e, '_> {
                 Clause::Let { slot, value } if used.contains(slot) => ((*clause).clone(), value),
                 _ => continue,
             };
-            variables(value, &mut used);
+            value.add_variables(&mut used);
             needed.insert(0, own);
         }
         let count = needed.len();
@@ -374,14 +378,6 @@ impl<'e> Translator<'e, '_> {
         };
         let program = Program { query: own, constants: &self.builder.constants, host: None, is_repeated: false };
         moments.iter().try_fold(None, |_, document| evaluated(program, document).map(Some))?
-    }
-}
-
-/// Adds the variables that an expression mentions.
-fn variables(expr: &Expr, into: &mut Vec<Slot>) {
-    match expr {
-        Expr::Variable(slot) => into.push(*slot),
-        _ => expr.operands_ref().into_iter().for_each(|(operand, _)| variables(operand, into)),
     }
 }
 

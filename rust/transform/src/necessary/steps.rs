@@ -4,8 +4,7 @@ use super::conditions::Need;
 use super::{Scope, Translator};
 use crate::plan::{is_safe, node_test};
 use sardonyx_query::ir::cells::{Axis, Expr as Filter, ExprId, NONE, NodeTest, PathStart, Step as FilterStep};
-use sardonyx_query::syntax::xquery::ast::{Clause, Comparison, Expr, Flwor, Function, Literal, OrderKey, Slot, Step};
-use sardonyx_query::syntax::xquery::calls::reads_focus;
+use sardonyx_query::syntax::xquery::ast::{Clause, Comparison, Expr, Flwor, Function, Literal, Slot, Step};
 
 /// Where a path starts.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -91,15 +90,6 @@ pub(super) fn is_position(predicate: &Expr) -> bool {
             [a, b].iter().all(|operand| !matches!(***operand, Expr::Compare(..)) && is_position(operand))
         }
         _ => false,
-    }
-}
-
-/// Whether an expression reads the context item that it is evaluated with.
-fn uses_focus(expr: &Expr) -> bool {
-    match expr {
-        Expr::Context => true,
-        Expr::Call(function, arguments) if reads_focus(*function, arguments.len()) => true,
-        _ => expr.operands_ref().into_iter().any(|(operand, is_focused)| !is_focused && uses_focus(operand)),
     }
 }
 
@@ -217,7 +207,7 @@ impl<'e> Translator<'e, '_> {
             return None;
         }
         let mut bound: Option<(Slot, Steps)> = None;
-        for clause in &flwor.clauses {
+        for (at, clause) in flwor.clauses.iter().enumerate() {
             match (clause, &mut bound) {
                 (Clause::Let { slot, value }, _) => _ = self.lets.insert(*slot, value),
                 (Clause::For { slot, sequence, .. }, None) => {
@@ -226,7 +216,7 @@ impl<'e> Translator<'e, '_> {
                 (Clause::Where(condition), Some((slot, steps))) => {
                     self.restrict(steps, Scope::Variable(*slot), condition);
                 }
-                (Clause::OrderBy(_), Some((_, steps))) => steps.is_exact = false,
+                (Clause::OrderBy(_), Some((_, steps))) if at + 1 == flwor.clauses.len() => steps.is_exact = false,
                 _ => return None,
             }
         }
@@ -238,7 +228,7 @@ impl<'e> Translator<'e, '_> {
         let (slot, mut steps) = self.bound_nodes(flwor)?;
         let keys = if let Some(Clause::OrderBy(keys)) = flwor.clauses.last() { &keys[..] } else { &[] };
         let (below, faults) = self.within(Scope::Variable(slot), |this| {
-            keys.iter().all(|key| this.key(key)).then(|| this.steps(&flwor.result))?
+            keys.iter().all(|key| this.key(&key.key)).then(|| this.steps(&flwor.result))?
         });
         // Other axes may lead to one node several times.
         let is_child = |step: &PlainStep| matches!(step.axis, Axis::Child | Axis::Attribute | Axis::SelfAxis);
@@ -251,13 +241,13 @@ impl<'e> Translator<'e, '_> {
         Some(steps)
     }
 
-    /// Notes where a key of `order by` fails; false if that cannot be said.
-    pub(super) fn key(&mut self, key: &'e OrderKey) -> bool {
-        if let Some(nodes) = self.steps(&key.key).filter(|steps| !steps.is_cut).and_then(|steps| self.nodes(&steps)) {
+    /// Notes where a key of `order by` or `group by` fails; false if that cannot be said.
+    pub(super) fn key(&mut self, key: &'e Expr) -> bool {
+        if let Some(nodes) = self.steps(key).filter(|steps| !steps.is_cut).and_then(|steps| self.nodes(&steps)) {
             self.note_several(nodes);
             return true;
         }
-        self.number(&key.key).is_some() || self.lowered_key(&key.key).is_some()
+        self.number(key).is_some() || self.lowered_key(key).is_some()
     }
 
     fn is_in_predicate(&self) -> bool {
@@ -295,7 +285,7 @@ impl<'e> Translator<'e, '_> {
     pub(super) fn resolved(&self, mut expr: &'e Expr) -> &'e Expr {
         while let Expr::Variable(slot) = expr
             && let Some(value) = self.lets.get(slot)
-            && !(self.is_in_predicate() && uses_focus(value))
+            && !(self.is_in_predicate() && value.uses_focus())
         {
             expr = value;
         }

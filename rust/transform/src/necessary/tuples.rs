@@ -9,7 +9,7 @@ use super::steps::{Start, Steps};
 use super::{Scope, Translator, conjuncts};
 use crate::plan::is_safe;
 use sardonyx_query::ir::cells::{Expr as Filter, ExprId, PathStart};
-use sardonyx_query::syntax::xquery::ast::{Clause, Expr, Flwor, Function, OrderKey, Slot, Step};
+use sardonyx_query::syntax::xquery::ast::{Clause, Expr, Flwor, Function, Slot, Step};
 
 /// What is asked of the document, or of the nodes of a variable.
 #[derive(Clone, Default)]
@@ -173,7 +173,7 @@ impl<'e> Translator<'e, '_> {
     }
 
     fn clauses(&mut self, flwor: &'e Flwor, tuples: &mut Tuples<'e>) -> Next<'e> {
-        for clause in &flwor.clauses {
+        for (at, clause) in flwor.clauses.iter().enumerate() {
             let is_clear = match clause {
                 Clause::For { slot, sequence, .. } => {
                     tuples.clauses.push(clause);
@@ -194,9 +194,8 @@ impl<'e> Translator<'e, '_> {
                     true
                 }
                 Clause::Where(condition) => self.ask_all(condition, false, tuples),
-                Clause::OrderBy(keys) => {
-                    self.asks_more(&flwor.result) && keys.iter().all(|key| self.order_by(key, tuples))
-                }
+                Clause::OrderBy(keys) => self.keys(keys.iter().map(|key| &key.key), flwor, at, tuples),
+                Clause::GroupBy(grouping) => self.keys(grouping.keys.iter().map(|(_, key)| key), flwor, at, tuples),
             };
             if !is_clear {
                 return Next::End;
@@ -242,9 +241,24 @@ impl<'e> Translator<'e, '_> {
         self.add_faults(tuples).is_some()
     }
 
-    /// Notes where a key of `order by` fails; false if that cannot be said.
-    fn order_by(&mut self, key: &'e OrderKey, tuples: &mut Tuples<'e>) -> bool {
-        let variable = self.variable_of(&key.key);
+    /// Adds where the keys of the clause number `at` fail; false if that cannot be said, or if nothing is asked later.
+    fn keys(
+        &mut self,
+        mut keys: impl Iterator<Item = &'e Expr>,
+        flwor: &'e Flwor,
+        at: usize,
+        tuples: &mut Tuples<'e>,
+    ) -> bool {
+        let asks = |clause: &Clause| matches!(clause, Clause::Where(_) | Clause::For { .. });
+        // The clause sees all tuples, so later conditions hide neither its errors nor earlier ones.
+        (flwor.clauses[at..].iter().any(asks) || self.asks_more(&flwor.result))
+            && keys.all(|key| self.note_key(key, tuples))
+            && self.add_faults(tuples).is_some()
+    }
+
+    /// Notes where a key fails; false if that cannot be said.
+    fn note_key(&mut self, key: &'e Expr, tuples: &mut Tuples<'e>) -> bool {
+        let variable = self.variable_of(key);
         let Some(place) = variable.map_or(Some(None), |slot| tuples.place(slot).map(Some)) else { return false };
         let (is_clear, faults) = self.within(variable.map_or(Scope::Document, Scope::Variable), |this| this.key(key));
         if is_clear {

@@ -9,8 +9,8 @@ use super::{
 use crate::evaluate::{conditions_of, is_selecting};
 use crate::program::Program;
 use sardonyx_query::syntax::xquery::ast::{
-    Clause, CompareOp, Comparison, ElementConstructor, Expr, Flwor, Function, Literal, Module, OrderKey, Part, Path,
-    Slot, Step,
+    Clause, CompareOp, Comparison, ElementConstructor, Expr, Flwor, Function, Literal, Module, NodeName, OrderKey,
+    Part, Path, Slot, Step,
 };
 use std::sync::Arc;
 
@@ -82,7 +82,7 @@ impl Compiler<'_> {
     }
 
     fn program(&mut self, canonical: &Expr, slots: Slot) -> Arc<Program> {
-        Arc::new(Program::new(canonical, slots, &mut self.operators.symbols))
+        Arc::new(Program::compiled(canonical, slots, !self.chain.is_empty(), &mut self.operators.symbols))
     }
 
     fn residue(&mut self, expr: &Expr) -> Option<Arc<Program>> {
@@ -120,7 +120,7 @@ impl Compiler<'_> {
     /// The template of an expression.
     fn piece(&mut self, expr: &Expr) -> Option<Piece> {
         match expr {
-            Expr::Element(element) => self.element(element),
+            Expr::Element(element) if element.name.expr().is_none() => self.element(element),
             Expr::Sequence(members) => {
                 members.iter().map(|member| self.piece(member)).collect::<Option<_>>().map(Piece::Sequence)
             }
@@ -148,6 +148,7 @@ impl Compiler<'_> {
     }
 
     fn element(&mut self, element: &ElementConstructor) -> Option<Piece> {
+        let NodeName::Constant(name) = &element.name else { return None };
         let mut attributes = Vec::with_capacity(element.attributes.len());
         for (name, parts) in &element.attributes {
             let mut made = Vec::with_capacity(parts.len());
@@ -172,7 +173,7 @@ impl Compiler<'_> {
                 Part::Expr(expr) => ContentPart::Piece(self.piece(expr)?),
             });
         }
-        let tag = StartTag { name: element.name.clone(), namespaces: element.namespaces.clone(), attributes };
+        let tag = StartTag { name: name.clone(), namespaces: element.namespaces.clone(), attributes };
         let tag = self.operators.intern_tag(tag);
         Some(Piece::Element(Box::new(ElementPiece { tag, content: content.into() })))
     }
@@ -221,7 +222,7 @@ impl Compiler<'_> {
                     let (sequence, _) = rewriter.rewrite_sequence(sequence)?;
                     self.bind(*slot, sequence, &mut conditions)?;
                 }
-                Clause::For { .. } => return None,
+                Clause::For { .. } | Clause::GroupBy(_) => return None,
                 Clause::Let { slot, value } => {
                     let (value, slots) = self.canonical(value)?;
                     if slots > self.levels() || size(&value) > MAX_INLINED {

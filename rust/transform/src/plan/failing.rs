@@ -75,7 +75,7 @@ fn reduced(expr: &Expr, may_fail: &mut bool) -> Option<Expr> {
             Some(Expr::Sequence(members.iter().filter_map(|member| reduced(member, may_fail)).collect()))
         }
         Expr::Element(element) => {
-            let mut fails = false;
+            let mut fails = element.name.expr().is_some();
             let attributes = element.attributes.iter().map(|(name, parts)| {
                 let is_unsafe = |part: &&Part| matches!(part, Part::Expr(expr) if !is_safe(expr));
                 let parts: Vec<Part> = parts.iter().filter(is_unsafe).cloned().collect();

@@ -4,7 +4,8 @@ use crate::evaluate::conditions_of;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use sardonyx_query::syntax::xquery::ast::{
-    Axis, Clause, ElementConstructor, Expr, Flwor, Function, Literal, NodeTest, Part, Path, Slot, Step,
+    Axis, Clause, ElementConstructor, Expr, Flwor, Function, Grouping, Literal, NodeTest, Part, Path, Slot, Step,
+    Switch,
 };
 use sardonyx_query::syntax::xquery::calls::reads_focus;
 
@@ -69,6 +70,10 @@ impl<'m> Rewriter<'m> {
         number
     }
 
+    fn bindings(&mut self, bindings: &[(Slot, Expr)]) -> Option<Vec<(Slot, Expr)>> {
+        bindings.iter().map(|(slot, value)| self.expr(value).map(|value| (self.bind(*slot), value))).collect()
+    }
+
     fn expr(&mut self, expr: &Expr) -> Option<Expr> {
         self.nodes += 1;
         if self.nodes > MAX_NODES {
@@ -89,15 +94,18 @@ impl<'m> Rewriter<'m> {
             },
             Expr::Sequence(members) => Expr::Sequence(self.many(members)?),
             Expr::Flwor(flwor) => Expr::Flwor(Box::new(self.flwor(flwor)?)),
-            Expr::Quantified { every, bindings, satisfies } => {
-                let mut rewritten = Vec::with_capacity(bindings.len());
-                for (slot, sequence) in bindings {
-                    let sequence = self.expr(sequence)?;
-                    rewritten.push((self.bind(*slot), sequence));
-                }
-                Expr::Quantified { every: *every, bindings: rewritten, satisfies: self.boxed(satisfies)? }
-            }
+            Expr::Quantified { every, bindings, satisfies } => Expr::Quantified {
+                every: *every,
+                bindings: self.bindings(bindings)?,
+                satisfies: self.boxed(satisfies)?,
+            },
             Expr::If(condition, yes, no) => Expr::If(self.boxed(condition)?, self.boxed(yes)?, self.boxed(no)?),
+            Expr::Switch(switch) => {
+                let operand = self.expr(&switch.operand)?;
+                let cases = switch.cases.iter().map(|(values, result)| Some((self.many(values)?, self.expr(result)?)));
+                let cases = cases.collect::<Option<_>>()?;
+                Expr::Switch(Box::new(Switch { operand, cases, default: self.expr(&switch.default)? }))
+            }
             Expr::Or(a, b) => Expr::Or(self.boxed(a)?, self.boxed(b)?),
             Expr::And(a, b) => Expr::And(self.boxed(a)?, self.boxed(b)?),
             Expr::Compare(comparison, a, b) => Expr::Compare(*comparison, self.boxed(a)?, self.boxed(b)?),
@@ -120,7 +128,9 @@ impl<'m> Rewriter<'m> {
             }
             Expr::Typed(op, operand, wanted) => Expr::Typed(*op, self.boxed(operand)?, *wanted),
             Expr::Element(element) => Expr::Element(Box::new(self.element(element)?)),
-            Expr::ComputedAttribute(name, content) => Expr::ComputedAttribute(name.clone(), self.boxed(content)?),
+            Expr::ComputedAttribute(name, content) => {
+                Expr::ComputedAttribute(name.try_map(|name| self.expr(name))?, self.boxed(content)?)
+            }
             Expr::ComputedText(content) => Expr::ComputedText(self.boxed(content)?),
         })
     }
@@ -183,6 +193,9 @@ impl<'m> Rewriter<'m> {
                         .map(|key| self.expr(&key.key).map(|rewritten| key.with(rewritten)))
                         .collect::<Option<_>>()?,
                 ),
+                Clause::GroupBy(Grouping { keys, others }) => {
+                    Clause::GroupBy(Grouping { keys: self.bindings(keys)?, others: self.bindings(others)? })
+                }
             });
         }
         Some(Flwor { clauses, result: self.expr(&flwor.result)? })
@@ -204,7 +217,7 @@ impl<'m> Rewriter<'m> {
             attributes.push((name.clone(), self.parts(parts)?));
         }
         Some(ElementConstructor {
-            name: element.name.clone(),
+            name: element.name.try_map(|name| self.expr(name))?,
             namespaces: element.namespaces.clone(),
             attributes,
             content: self.parts(&element.content)?,

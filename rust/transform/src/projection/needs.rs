@@ -11,9 +11,7 @@ use sardonyx_query::ir::cells::Axis;
 use sardonyx_query::ir::display::texts;
 use sardonyx_query::ir::symbols::Symbols;
 use sardonyx_query::syntax::xpath::parser::{Parser, StaticContext};
-use sardonyx_query::syntax::xquery::ast::{
-    Clause, Expr, Flwor, Function, Module, NodeTest, Part, Path, Slot, Step, TypeOp,
-};
+use sardonyx_query::syntax::xquery::ast::{Clause, Expr, Flwor, Function, Module, NodeTest, Path, Slot, Step, TypeOp};
 use sardonyx_query::syntax::xquery::calls::{passes_on, reads_focus};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -103,6 +101,15 @@ impl Finder {
                 both.extend(self.value(no, focus)?);
                 return Ok(both);
             }
+            Expr::Switch(switch) => {
+                self.text(&switch.operand, focus)?;
+                let mut all = self.value(&switch.default, focus)?;
+                for (values, result) in &switch.cases {
+                    values.iter().try_for_each(|value| self.text(value, focus))?;
+                    all.extend(self.value(result, focus)?);
+                }
+                return Ok(all);
+            }
             Expr::Flwor(flwor) => return self.flwor(flwor, focus),
             Expr::Path(path) => {
                 let nodes = self.path(path, 0, focus)?;
@@ -148,16 +155,10 @@ impl Finder {
                 self.text(a, focus)?;
                 self.text(b, focus)?;
             }
-            Expr::Negate(a) | Expr::ComputedAttribute(_, a) | Expr::ComputedText(a) => self.text(a, focus)?,
-            Expr::Call(function, arguments) => return self.call(*function, arguments, focus),
-            Expr::Element(element) => {
-                let values = element.attributes.iter().flat_map(|(_, parts)| parts);
-                for part in values.chain(&element.content) {
-                    if let Part::Expr(expr) = part {
-                        self.text(expr, focus)?;
-                    }
-                }
+            Expr::Negate(_) | Expr::Element(_) | Expr::ComputedAttribute(..) | Expr::ComputedText(_) => {
+                expr.operands_ref().into_iter().try_for_each(|(operand, _)| self.text(operand, focus))?;
             }
+            Expr::Call(function, arguments) => return self.call(*function, arguments, focus),
         }
         Ok(Nodes::new())
     }
@@ -329,6 +330,12 @@ impl Finder {
                 Clause::OrderBy(keys) => {
                     for key in keys {
                         self.text(&key.key, focus)?;
+                    }
+                }
+                Clause::GroupBy(grouping) => {
+                    grouping.keys.iter().try_for_each(|(_, key)| self.text(key, focus))?;
+                    for (slot, before) in &grouping.others {
+                        self.slots[*slot as usize] = self.value(before, focus)?;
                     }
                 }
             }

@@ -25,7 +25,9 @@ pub fn deciding_needs(query: &str, context: &StaticContext<'_>, notify_empty: bo
 
 fn reduce_selections(expr: &mut Expr) {
     if matches!(expr, Expr::Element(_) | Expr::Sequence(_)) {
-        expr.operands().into_iter().for_each(|(operand, _)| reduce_selections(operand));
+        // A computed name, which comes first, fails on a projection that lacks it.
+        let names = usize::from(matches!(expr, Expr::Element(element) if element.name.expr().is_some()));
+        expr.operands().into_iter().skip(names).for_each(|(operand, _)| reduce_selections(operand));
     } else if is_selecting(expr) {
         reduce(expr);
     }
@@ -42,7 +44,7 @@ fn reduce(expr: &mut Expr) {
     match expr {
         Expr::Flwor(flwor) => {
             if always_gives(&flwor.result) {
-                flwor.clauses.retain(|clause| !matches!(clause, Clause::OrderBy(_)));
+                flwor.clauses.pop_if(|clause| matches!(clause, Clause::OrderBy(_)));
             }
             reduce(&mut flwor.result);
         }

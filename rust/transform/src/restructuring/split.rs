@@ -160,7 +160,7 @@ struct Finder {
     /// For each `for` variable of elements, a path from the document to at least all of them.
     items: BTreeMap<Slot, Vec<ast::Step>>,
     lets: BTreeMap<Slot, Expr>,
-    /// Variables whose values must have no steps: `for` and `where` clauses read them, or other steps.
+    /// Variables whose values must have no steps: other steps read them, or clauses that decide which tuples there are.
     fixed: BTreeSet<Slot>,
     found: Vec<Call>,
     tries: usize,
@@ -171,11 +171,11 @@ impl Finder {
         let mut deciding = BTreeSet::new();
         body.visit(&mut |expr| {
             let Expr::Flwor(flwor) = expr else { return };
-            for clause in &mut flwor.clauses {
+            for (at, clause) in flwor.clauses.iter().enumerate() {
                 match clause {
                     Clause::Let { slot, value } => drop(self.lets.insert(*slot, value.clone())),
-                    Clause::For { sequence: expr, .. } | Clause::Where(expr) => deciding.extend(variables(expr)),
-                    Clause::OrderBy(_) => {}
+                    Clause::OrderBy(_) if at + 1 == flwor.clauses.len() => {}
+                    _ => clause.operands().into_iter().for_each(|operand| operand.add_variables(&mut deciding)),
                 }
             }
         });
@@ -186,7 +186,7 @@ impl Finder {
     fn with_lets(&mut self, mut slots: BTreeSet<Slot>) -> BTreeSet<Slot> {
         let mut open: Vec<Slot> = slots.iter().copied().collect();
         while let Some(slot) = open.pop() {
-            let read = self.lets.get_mut(&slot).map(variables).unwrap_or_default();
+            let read = self.lets.get(&slot).map(variables).unwrap_or_default();
             open.extend(read.into_iter().filter(|slot| slots.insert(*slot)));
         }
         slots
@@ -248,9 +248,11 @@ impl Finder {
     fn flwor(&mut self, flwor: &mut Flwor, level: Level) {
         self.bind(flwor);
         self.inside(&mut flwor.result, level);
-        for clause in flwor.clauses.iter_mut().rev() {
+        for (from_end, clause) in flwor.clauses.iter_mut().rev().enumerate() {
             match clause {
-                Clause::OrderBy(keys) => keys.iter_mut().for_each(|key| self.inside(&mut key.key, None)),
+                Clause::OrderBy(keys) if from_end == 0 => {
+                    keys.iter_mut().for_each(|key| self.inside(&mut key.key, None))
+                }
                 Clause::Let { slot, value } if !self.fixed.contains(slot) => self.inside(value, None),
                 _ => {}
             }
@@ -277,7 +279,7 @@ impl Finder {
             Expr::If(..) => 1,
             Expr::Element(element) => {
                 let parts = element.attributes.iter().flat_map(|(_, parts)| parts);
-                parts.filter(|part| matches!(part, Part::Expr(_))).count()
+                element.name.expr().iter().len() + parts.filter(|part| matches!(part, Part::Expr(_))).count()
             }
             _ => usize::MAX,
         };
@@ -339,6 +341,7 @@ pub(super) fn gives_something(expr: &Expr, lets: &BTreeMap<Slot, Expr>) -> bool 
         Expr::Variable(slot) => lets.get(slot).is_some_and(|value| gives_something(value, &BTreeMap::new())),
         Expr::Sequence(members) => members.iter().any(gives),
         Expr::If(_, a, b) | Expr::Arithmetic(_, a, b) => gives(a) && gives(b),
+        Expr::Switch(switch) => switch.cases.iter().all(|(_, result)| gives(result)) && gives(&switch.default),
         _ => false,
     }
 }
@@ -373,13 +376,9 @@ fn is_local(expr: &mut Expr, is_focused: bool) -> bool {
 }
 
 /// The variables that an expression reads.
-fn variables(expr: &mut Expr) -> BTreeSet<Slot> {
+fn variables(expr: &Expr) -> BTreeSet<Slot> {
     let mut slots = BTreeSet::new();
-    expr.visit(&mut |expr| {
-        if let Expr::Variable(slot) = expr {
-            slots.insert(*slot);
-        }
-    });
+    expr.add_variables(&mut slots);
     slots
 }
 
@@ -393,6 +392,9 @@ fn bindings(expr: &mut Expr) -> Vec<&mut Slot> {
                 match clause {
                     Clause::For { slot, position, .. } => slots.extend(std::iter::once(slot).chain(position)),
                     Clause::Let { slot, .. } => slots.push(slot),
+                    Clause::GroupBy(grouping) => {
+                        slots.extend(grouping.keys.iter_mut().chain(&mut grouping.others).map(|(slot, _)| slot));
+                    }
                     Clause::Where(_) | Clause::OrderBy(_) => {}
                 }
             }
@@ -423,7 +425,7 @@ fn renumber(expr: &mut Expr, first: Slot) {
 pub(super) fn without_unused(mut body: Expr) -> Expr {
     let nothing = Expr::Sequence(Vec::new());
     loop {
-        let (read, mut is_changed) = (variables(&mut body), false);
+        let (read, mut is_changed) = (variables(&body), false);
         body.visit(&mut |expr| {
             let Expr::Flwor(flwor) = expr else { return };
             for clause in &mut flwor.clauses {

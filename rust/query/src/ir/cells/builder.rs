@@ -62,7 +62,7 @@ impl QueryBuilder {
             Expr::Treat(kind, a) => (TAG_TREAT, kind.to_u8(), a, 0, 0),
             Expr::Apply(function, arguments) => (TAG_APPLY, function as u8, arguments, 0, 0),
             Expr::Fails(a) => (TAG_FAILS, 0, a, 0, 0),
-            Expr::Host(number) => (TAG_HOST, 0, number, 0, 0),
+            Expr::Host(call) => (TAG_HOST, u8::from(call.is_closed), call.number, 0, 0),
             Expr::Hinted(hint, a) => (TAG_HINTED, 0, hint, a, 0),
             Expr::Key(kind, is_general, a) => (TAG_KEY, kind as u8, a, u32::from(is_general), 0),
         };

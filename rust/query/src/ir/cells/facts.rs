@@ -1,7 +1,7 @@
 //! What is known of an expression without evaluating it.
 
 use super::{Binder, Cell, Expr, ExprId, Function, ListId, NONE, PathStart, Query};
-use crate::library::{AtomicType, Returns};
+use crate::library::Returns;
 
 /// The four types of XPath 1.0 (§1), and what else expressions of 3.1 give.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -258,13 +258,10 @@ impl Facts {
                 facts.typed(if are_nodes { Type::NodeSet } else { of(b).kind().repeated() })
             }
             Expr::Map(a, b) => of(a).and(of(b).focused()).typed(of(b).kind().repeated()),
-            Expr::Cast(to, _, a) => {
-                let is_numeric =
-                    matches!(to, AtomicType::Integer | AtomicType::Decimal | AtomicType::Double | AtomicType::Float);
-                failing(a, a, if is_numeric { Type::Any } else { Type::NotNumeric })
-            }
+            Expr::Cast(to, _, a) => failing(a, a, if to.is_numeric() { Type::Any } else { Type::NotNumeric }),
             Expr::Castable(_, _, a) | Expr::InstanceOf(_, a) => Facts::NOTHING.and(of(a)).typed(Type::Boolean),
             Expr::Fails(a) => Facts(Facts::NOTHING.and(of(a)).0 & !FALLIBLE).typed(Type::Boolean),
+            Expr::Host(call) if call.is_closed => Facts::NOTHING.with(FALLIBLE, true).typed(Type::Any),
             Expr::Host(_) => Facts(INHERITED).typed(Type::Any),
             Expr::Hinted(hint, a) => of(hint).and(of(a).as_condition()).typed(Type::Boolean),
             Expr::Key(_, _, a) => Facts::NOTHING.and(of(a)).typed(Type::Number),

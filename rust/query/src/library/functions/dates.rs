@@ -34,17 +34,17 @@ fn zone(offset: &Atomic<'_>) -> Outcome<i16> {
 
 impl<'a> Call<'a, '_, '_> {
     /// Whether the function is one of dates, of times, or of both.
-    fn moment_type(&self) -> AtomicType {
+    pub(super) fn moment_type(&self) -> AtomicType {
         match self.function {
-            F::CurrentDate | F::AdjustDateToTimezone => AtomicType::Date,
+            F::CurrentDate | F::AdjustDateToTimezone | F::FormatDate => AtomicType::Date,
             F::YearFromDate | F::MonthFromDate | F::DayFromDate | F::TimezoneFromDate => AtomicType::Date,
-            F::CurrentTime | F::AdjustTimeToTimezone => AtomicType::Time,
+            F::CurrentTime | F::AdjustTimeToTimezone | F::FormatTime => AtomicType::Time,
             F::HoursFromTime | F::MinutesFromTime | F::SecondsFromTime | F::TimezoneFromTime => AtomicType::Time,
             _ => AtomicType::DateTime,
         }
     }
 
-    fn moment(&mut self, argument: usize, wanted: AtomicType) -> Outcome<Option<Moment>> {
+    pub(super) fn moment(&mut self, argument: usize, wanted: AtomicType) -> Outcome<Option<Moment>> {
         Ok(match self.typed(argument, wanted)? {
             Some(Atomic::Date(moment) | Atomic::Time(moment) | Atomic::DateTime(moment)) => Some(moment),
             _ => None,

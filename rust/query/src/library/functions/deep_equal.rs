@@ -2,7 +2,7 @@
 
 use super::arguments::Call;
 use crate::library::compare::is_same;
-use crate::library::{AttributeName, Event, Item, KEEPING, Meter, Outcome};
+use crate::library::{Event, Item, KEEPING, Meter, Outcome};
 use sardonyx_document::{Document, NodeId, NodeKind};
 use std::borrow::Cow;
 
@@ -70,11 +70,9 @@ impl<'t> Tokens<'t, '_> {
         self.push(match event {
             Event::Copy(node) => return self.node(*node),
             Event::Start(name, _) => Token::Start(&name.0.uri, &name.0.local),
-            Event::Attribute(AttributeName::Constructed(name), value) => {
-                Token::Attribute(&name.0.uri, &name.0.local, value)
-            }
-            Event::Attribute(AttributeName::Source(node), value) => {
-                Token::Attribute(&document.name(*node).uri, &document.name(*node).local, value)
+            Event::Attribute(name, value) => {
+                let (_, local, uri) = name.parts(document);
+                Token::Attribute(uri, local, value)
             }
             Event::End => Token::End,
             Event::Text(text) => Token::Text(text.as_str().into()),

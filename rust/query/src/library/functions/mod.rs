@@ -4,6 +4,7 @@ mod aggregates;
 mod arguments;
 mod dates;
 mod deep_equal;
+mod formatting;
 mod ietf_date;
 mod nodes;
 mod numbers;
@@ -88,6 +89,7 @@ pub fn call<'a>(
 
         F::Number => call.number().map(single),
         F::Abs | F::Ceiling | F::Floor | F::Round | F::RoundHalfToEven => call.rounding().map(optional),
+        F::FormatNumber => call.format_number().map(string),
         F::Sum | F::Avg => call.sum().map(optional),
         F::Min | F::Max => call.extreme().map(optional),
 
@@ -112,6 +114,7 @@ pub fn call<'a>(
         F::Innermost | F::Outermost => call.unnested(),
 
         F::CurrentDateTime | F::CurrentDate | F::CurrentTime | F::ImplicitTimezone => Ok(single(call.current())),
+        F::FormatDate | F::FormatTime | F::FormatDateTime => call.format_moment().map(optional),
         F::DateTime => call.date_time().map(optional),
         F::ParseIetfDate => call.parse_ietf_date().map(optional),
         F::ParseDateTime => call.parse_date_time().map(optional),

@@ -1,29 +1,10 @@
 //! Functions on sequences (§14.1 to §14.3).
 
 use super::arguments::{Call, type_error};
-use crate::library::cast::to_float;
-use crate::library::compare::{is_equal, is_same};
+use crate::library::compare::{hash, is_equal, is_same};
 use crate::library::text::positions;
 use crate::library::{Atomic, Failure, Function, Item, KEEPING, Outcome, Sequence, atomize};
-use foldhash::fast::FixedState;
 use hashbrown::HashTable;
-use std::hash::BuildHasher;
-
-/// A hash that the same values share. With floats about, numbers may be the same that differ as doubles.
-fn hash(value: &Atomic<'_>, has_floats: bool) -> u64 {
-    let state = FixedState::default();
-    match value {
-        Atomic::Untyped(text) | Atomic::String(text) => state.hash_one(text.as_str()),
-        Atomic::Date(moment) | Atomic::Time(moment) | Atomic::DateTime(moment) => state.hash_one(moment.instant()),
-        Atomic::Duration(value) | Atomic::DayTimeDuration(value) | Atomic::YearMonthDuration(value) => {
-            state.hash_one(value)
-        }
-        _ if value.is_nan() => 0,
-        // Adding zero turns negative zero into zero.
-        _ if has_floats => state.hash_one((to_float(value) + 0.0).to_bits()),
-        _ => state.hash_one((value.to_number() + 0.0).to_bits()),
-    }
-}
 
 impl<'a> Call<'a, '_, '_> {
     /// Takes an argument, charged for moving its items.

@@ -3,6 +3,7 @@
 //! The parser resolves everything that is lexical: prefixes are URIs, variables are slots, functions are numbers, and
 //! every way to name the document (`$doc`, `doc("…")`, a leading `/`) is [`Expr::Root`]. So two texts that differ only
 //! in white space, prefixes of names or variable names are equal expressions, which is how identical plans are found.
+//! A variable of the prolog is replaced by its value.
 //! Nesting is bounded by the parser, so recursion over expressions is safe.
 
 pub use crate::ir::cells::{Axis, CompareOp};
@@ -176,6 +177,20 @@ pub enum Clause {
     Where(Expr),
     /// `order by …` (`stable` or not: the order of ties is always kept).
     OrderBy(Vec<OrderKey>),
+    /// `group by …`; `group by $k := value` is a `let` clause and `group by $k`.
+    GroupBy(Grouping),
+}
+
+/// What `group by` makes of the variables of its FLWOR expression.
+///
+/// Behind the clause each of them has a new slot, so that a slot has one meaning. The lists have that slot, and the
+/// [`Expr::Variable`] that the variable was before.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Grouping {
+    /// The keys: each becomes one atomic value, or none.
+    pub keys: Vec<(Slot, Expr)>,
+    /// The other variables: each becomes the sequence of its values in all tuples of the group.
+    pub others: Vec<(Slot, Expr)>,
 }
 
 /// One key of `order by`.
@@ -214,11 +229,58 @@ pub enum Part {
     Expr(Expr),
 }
 
-/// `<name …>…</name>`, or `element name {…}` with a constant name.
+/// `switch (operand) case … return … default return …`
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Switch {
+    /// What is compared with the cases.
+    pub operand: Expr,
+    /// For each `return` but the last: the values of its cases, at least one, and its result.
+    pub cases: Vec<(Vec<Expr>, Expr)>,
+    /// The result if no case matches.
+    pub default: Expr,
+}
+
+/// The name of a constructed element or attribute.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum NodeName<E = Expr> {
+    /// A name, or a literal in braces.
+    Constant(ExactName),
+    /// `{…}`
+    Computed(Box<ComputedName<E>>),
+}
+
+/// A name that is the value of an expression.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct ComputedName<E = Expr> {
+    /// The expression.
+    pub value: E,
+    /// The prefixes that the name may have, with their URIs, as [`ExactName::computed`] takes them.
+    pub namespaces: Vec<(Box<str>, Box<str>)>,
+}
+
+impl NodeName {
+    /// The expression of a computed name.
+    pub fn expr(&self) -> Option<&Expr> {
+        if let NodeName::Computed(name) = self { Some(&name.value) } else { None }
+    }
+
+    /// The same name with another form of its expression, if `convert` gives one.
+    pub fn try_map<'n, E>(&'n self, convert: impl FnOnce(&'n Expr) -> Option<E>) -> Option<NodeName<E>> {
+        Some(match self {
+            NodeName::Constant(name) => NodeName::Constant(name.clone()),
+            NodeName::Computed(name) => {
+                let value = convert(&name.value)?;
+                NodeName::Computed(Box::new(ComputedName { value, namespaces: name.namespaces.clone() }))
+            }
+        })
+    }
+}
+
+/// `<name …>…</name>`, `element name {…}` or `element {…} {…}`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ElementConstructor {
     /// Its name.
-    pub name: ExactName,
+    pub name: NodeName,
     /// Namespace declarations among its attributes: prefix (empty for the default) and URI (empty to undeclare).
     pub namespaces: Vec<(Box<str>, Box<str>)>,
     /// Other attributes, in the order written.
@@ -253,6 +315,8 @@ pub enum Expr {
     },
     /// `if (condition) then yes else no`
     If(Box<Expr>, Box<Expr>, Box<Expr>),
+    /// `switch`
+    Switch(Box<Switch>),
     /// `or`
     Or(Box<Expr>, Box<Expr>),
     /// `and`
@@ -279,8 +343,8 @@ pub enum Expr {
     Call(Function, Vec<Expr>),
     /// An element constructor.
     Element(Box<ElementConstructor>),
-    /// `attribute name {…}` with a constant name.
-    ComputedAttribute(ExactName, Box<Expr>),
+    /// `attribute name {…}` or `attribute {…} {…}`
+    ComputedAttribute(NodeName, Box<Expr>),
     /// `text {…}`
     ComputedText(Box<Expr>),
     /// `<!--…-->`

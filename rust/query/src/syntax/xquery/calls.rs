@@ -5,6 +5,7 @@ use super::error::XQueryErrorKind;
 use super::parser::{Dialect, FN_URI, Parsed, Parser, XS_URI};
 use super::patterns::{first_invalid, has_pattern, text_of};
 use super::types::is_other_type;
+use crate::library::format::{check_picture, formatted_moment};
 use crate::library::search::Search;
 use crate::library::{AtomicType, CODEPOINT_COLLATION, ItemType, Occurrence};
 use crate::syntax::xpath::error::respelling;
@@ -13,7 +14,7 @@ use crate::syntax::xpath::error::respelling;
 const OTHER_FUNCTIONS: &str = "\
     QName analyze-string apply available-environment-variables base-uri collation-key collection default-collation \
     default-language doc-available document-uri element-with-id environment-variable filter fold-left fold-right \
-    for-each for-each-pair format-date format-dateTime format-integer format-number format-time function-arity \
+    for-each for-each-pair format-integer function-arity \
     function-lookup function-name generate-id idref in-scope-prefixes json-doc json-to-xml load-xquery-module \
     local-name-from-QName namespace-uri-for-prefix namespace-uri-from-QName nilled node-name parse-json parse-xml \
     parse-xml-fragment path prefix-from-QName random-number-generator resolve-QName resolve-uri serialize sort \
@@ -189,6 +190,9 @@ impl<'t> Parser<'t> {
         {
             return Err(self.unsupported("collations other than the codepoint collation", offset));
         }
+        if function == Function::FormatNumber || formatted_moment(function).is_some() {
+            self.check_format(function, &mut arguments)?;
+        }
         self.check_arity(name, function.arity(), arguments.len(), start)?;
         self.check_regex(function, &arguments)?;
         if function == Function::Search {
@@ -247,6 +251,26 @@ impl<'t> Parser<'t> {
         }
         first_invalid(function, &texts)
             .or_else(|(argument, failure)| self.refuse_pattern(function, failure, arguments[argument].1))
+    }
+
+    /// Refuses a literal picture that is invalid. Takes away the arguments behind the picture, which may only ask for the
+    /// defaults.
+    fn check_format(&self, function: Function, arguments: &mut Vec<Argument>) -> Parsed<()> {
+        const ELSEWHERE: (&str, Option<&str>) = ("dates in another calendar or place", None);
+        let options: &[(&str, Option<&str>)] = match function {
+            Function::FormatNumber => &[("named decimal formats", None)],
+            _ => &[("dates in another language than English", Some("en")), ELSEWHERE, ELSEWHERE],
+        };
+        if arguments.len() == 2 + options.len() {
+            for ((argument, offset), (feature, default)) in arguments.drain(2..).zip(options) {
+                if argument != Expr::Sequence(Vec::new()) && (default.is_none() || text_of(&argument) != *default) {
+                    return Err(self.unsupported(feature, offset));
+                }
+            }
+        }
+        let [_, (picture, offset)] = &arguments[..] else { return Ok(()) };
+        let checked = text_of(picture).map_or(Ok(()), |picture| check_picture(function, picture));
+        checked.or_else(|failure| self.refuse_pattern(function, failure, *offset))
     }
 
     /// Refuses a search that is malformed, or no literal.

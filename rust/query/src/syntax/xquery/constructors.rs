@@ -1,13 +1,16 @@
 //! Constructors (XQuery 1.0 §3.7).
 
-use super::ast::{ElementConstructor, ExactName, Expr, Name, Part};
+use super::ast::{ComputedName, ElementConstructor, ExactName, Expr, Name, NodeName, Part};
 use super::error::XQueryErrorKind;
 use super::literals::line_ends;
 use super::parser::{Parsed, Parser};
+use super::patterns::text_of;
+use crate::ir::alternatives::is_several;
 use foldhash::fast::FixedState;
 use hashbrown::HashSet;
 use sardonyx_document::{XML_URI, XMLNS_URI};
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 
 /// Attributes that are compared one by one.
 const FEW: usize = 16;
@@ -91,7 +94,7 @@ impl<'t> Parser<'t> {
             return Err(self.unexpected("an attribute, \">\" or \"/>\""));
         };
         Ok(Expr::Element(Box::new(ElementConstructor {
-            name: ExactName(element_name),
+            name: NodeName::Constant(ExactName(element_name)),
             namespaces: declared,
             attributes: resolved,
             content,
@@ -334,6 +337,31 @@ impl<'t> Parser<'t> {
         Ok(Expr::ProcessingInstruction(target.into(), (*data).into()))
     }
 
+    /// The `{…}` that gives a name, up to the `{` of the content.
+    fn computed_name(&mut self, is_element: bool) -> Parsed<NodeName> {
+        let start = self.at;
+        self.expect("{")?;
+        let value = self.expression()?;
+        self.expect("}")?;
+        self.skip();
+        if self.byte(0) != b'{' {
+            return Err(self.unexpected("\"{\""));
+        }
+        self.made_name(("", ""), is_element, start)?;
+        let in_scope: BTreeMap<&str, &str> = self.namespaces.iter().map(|(prefix, uri)| (&**prefix, &**uri)).collect();
+        let is_usable =
+            |(prefix, uri): &(&str, &str)| !uri.is_empty() && !is_several(uri) && (is_element || !prefix.is_empty());
+        let usable = in_scope.into_iter().filter(is_usable);
+        let namespaces: Vec<(Box<str>, Box<str>)> = usable.map(|(prefix, uri)| (prefix.into(), uri.into())).collect();
+        // Each name has a copy of them, so they count towards the size of the query.
+        for _ in 0..namespaces.iter().map(|(prefix, uri)| 1 + (prefix.len() + uri.len()) / 64).sum::<usize>() {
+            self.node()?;
+        }
+        let constant = text_of(&value).and_then(|text| ExactName::computed(text, is_element, &namespaces).ok());
+        Ok(constant
+            .map_or_else(|| NodeName::Computed(Box::new(ComputedName { value, namespaces })), NodeName::Constant))
+    }
+
     /// `element name {…}` and the like, if one comes next.
     pub(super) fn computed_constructor(&mut self) -> Parsed<Option<Expr>> {
         let start = self.at;
@@ -369,17 +397,20 @@ impl<'t> Parser<'t> {
                 self.at = start;
                 return Ok(None);
             }
-            ("element" | "attribute", Some(name)) => {
+            ("element" | "attribute", _) => {
                 let is_element = word == "element";
-                if name == ("", "xmlns") && !is_element {
+                if name == Some(("", "xmlns")) && !is_element {
                     let message = "an attribute can not be named xmlns";
                     return Err(self.error_at(XQueryErrorKind::Type, message, offset));
                 }
-                let name = ExactName(self.made_name(name, is_element, offset)?);
+                let name = match name {
+                    Some(name) => NodeName::Constant(ExactName(self.made_name(name, is_element, offset)?)),
+                    None => self.computed_name(is_element)?,
+                };
                 let content = self.nested(Self::enclosed)?;
                 self.node()?;
                 return Ok(Some(if is_element {
-                    // With a constant name it is what `<name>{…}</name>` is.
+                    // It is what `<name>{…}</name>` is.
                     Expr::Element(Box::new(ElementConstructor {
                         name,
                         namespaces: Vec::new(),
@@ -397,9 +428,6 @@ impl<'t> Parser<'t> {
             }
             // Any order will do, the document's too.
             ("ordered" | "unordered", None) => return self.nested(Self::enclosed).map(Some),
-            ("element" | "attribute", None) => {
-                return Err(self.unsupported(&format!("a computed name of an {word}"), start));
-            }
             ("comment" | "document" | "map" | "array", None)
             | ("validate", None | Some(("", "lax" | "strict")))
             | ("processing-instruction" | "namespace", _) => {

@@ -1,11 +1,11 @@
 //! Expressions as text that parses to the same expression.
 
 use super::ast::{
-    Axis, Clause, Comparison, ElementConstructor, ExactName, Expr, Flwor, Literal, Module, Name, NodeTest, Part, Path,
-    SetOp, Step, TypeOp,
+    Axis, Clause, Comparison, ElementConstructor, ExactName, Expr, Flwor, Literal, Module, Name, NodeName, NodeTest,
+    Part, Path, SetOp, Slot, Step, TypeOp,
 };
 use super::error::XQueryError;
-use super::parser::{StaticContext, parse};
+use super::parser::{PREDECLARED, StaticContext, parse};
 use crate::ir::alternatives::is_several;
 use crate::ir::cells::CompareOp;
 use crate::ir::display::{axis_name, compare_sign};
@@ -62,6 +62,8 @@ struct Writer<'e> {
     declared: Vec<&'e str>,
     /// Whether a default element namespace has been met, so that tests of names without a namespace have to say so.
     has_default: bool,
+    /// For a slot behind `group by`, the slot whose name its variable has.
+    regrouped: BTreeMap<Slot, Slot>,
 }
 
 impl<'e> Writer<'e> {
@@ -94,7 +96,7 @@ impl<'e> Writer<'e> {
             Expr::Literal(Literal::Big(text)) => text.to_string(),
             Expr::Literal(Literal::Double(number)) => format!("{:e}", number.0),
             Expr::Sequence(members) => format!("({})", self.list(members)),
-            Expr::Variable(slot) => format!("$v{slot}"),
+            Expr::Variable(slot) => format!("$v{}", self.regrouped.get(slot).unwrap_or(slot)),
             Expr::Root => "$doc".to_owned(),
             Expr::Context => ".".to_owned(),
             Expr::Flwor(flwor) => self.flwor(flwor),
@@ -106,6 +108,14 @@ impl<'e> Writer<'e> {
             }
             Expr::If(condition, yes, no) => {
                 format!("if ({}) then {} else {}", self.expr(condition), self.expr(yes), self.expr(no))
+            }
+            Expr::Switch(switch) => {
+                let mut text = format!("switch ({})", self.expr(&switch.operand));
+                for (values, result) in &switch.cases {
+                    text.extend(values.iter().map(|value| format!(" case {}", self.operand(value))));
+                    text += &format!(" return {}", self.operand(result));
+                }
+                format!("{text} default return {}", self.expr(&switch.default))
             }
             Expr::Or(a, b) => self.binary(a, "or", b),
             Expr::And(a, b) => self.binary(a, "and", b),
@@ -131,7 +141,7 @@ impl<'e> Writer<'e> {
             Expr::Call(function, arguments) => format!("{}({})", function.name(), self.list(arguments)),
             Expr::Element(element) => self.element(element),
             Expr::ComputedAttribute(name, value) => {
-                format!("attribute {} {{{}}}", self.made_name(name), self.expr(value))
+                format!("attribute {} {{{}}}", self.node_name(name), self.expr(value))
             }
             Expr::ComputedText(value) => format!("text {{{}}}", self.expr(value)),
             Expr::Comment(text) => format!("<!--{text}-->"),
@@ -156,6 +166,15 @@ impl<'e> Writer<'e> {
                         format!("{}{way}{empty}", self.operand(&key.key))
                     });
                     format!("order by {} ", keys.collect::<Vec<_>>().join(", "))
+                }
+                Clause::GroupBy(grouping) => {
+                    for (slot, before) in grouping.keys.iter().chain(&grouping.others) {
+                        if let Expr::Variable(before) = before {
+                            self.regrouped.insert(*slot, *self.regrouped.get(before).unwrap_or(before));
+                        }
+                    }
+                    let keys: Vec<String> = grouping.keys.iter().map(|(_, key)| self.expr(key)).collect();
+                    format!("group by {} ", keys.join(", "))
                 }
             };
         }
@@ -227,7 +246,24 @@ impl<'e> Writer<'e> {
         if name.prefix.is_empty() { name.local.to_string() } else { format!("{}:{}", name.prefix, name.local) }
     }
 
+    fn node_name(&mut self, name: &'e NodeName) -> String {
+        let name = match name {
+            NodeName::Constant(name) => return self.made_name(name),
+            NodeName::Computed(name) => name,
+        };
+        for (prefix, uri) in &name.namespaces {
+            if !PREDECLARED.contains(&(&**prefix, &**uri)) && !self.declared.contains(&&**prefix) {
+                self.prolog.insert(prefix, uri);
+                self.has_default |= prefix.is_empty();
+            }
+        }
+        format!("{{{}}}", self.expr(&name.value))
+    }
+
     fn element(&mut self, element: &'e ElementConstructor) -> String {
+        if element.name.expr().is_some() {
+            return format!("element {} {}", self.node_name(&element.name), self.parts(&element.content));
+        }
         let around = self.declared.len();
         let mut attributes = String::new();
         for (prefix, uri) in &element.namespaces {
@@ -239,7 +275,7 @@ impl<'e> Writer<'e> {
         for (name, value) in &element.attributes {
             attributes += &format!(" {}=\"{}\"", self.made_name(name), self.parts(value));
         }
-        let (name, content) = (self.made_name(&element.name), self.parts(&element.content));
+        let (name, content) = (self.node_name(&element.name), self.parts(&element.content));
         self.declared.truncate(around);
         format!("<{name}{attributes}>{content}</{name}>")
     }
@@ -303,6 +339,8 @@ mod tests {
             "if (a instance of element()*) then xs:date(a) else (1 to 3) ! (. * 2) || 'it''s &amp;&#13;'",
             "declare default element namespace 'urn:d'; <r k='{{{a/@k}' p:l=' \"'> x {Q{}b}<!--c--><?t d?></r>",
             "<r xmlns='urn:r' xmlns:q='urn:q'><q:s xml:lang='en'>{attribute p:k {a}, text {//comment()}}</q:s></r>",
+            "for $a at $i in a group by $k := $a/@k, $i where $k group by $k order by $k return ($a, $i)",
+            "switch (a) case 1 case 'b' return element {name()} {attribute {a} {1}} default return xs:int(a)",
             "sx:contains-words(a/processing-instruction(t) except child::attribute(k), 'b')",
         ] {
             let module = parse(query, &StaticContext { namespaces: &namespaces, ..StaticContext::default() }).unwrap();

@@ -1,6 +1,6 @@
-//! Sequences, FLWOR, quantified and conditional expressions (XQuery 1.0 §3.3, §3.8, §3.10, §3.11).
+//! Sequences, FLWOR, quantified, conditional and switch expressions (XQuery 3.1 §3.4, §3.12, §3.14 to §3.16).
 
-use super::ast::{Clause, Expr, Flwor, OrderKey, Path, Slot, Step};
+use super::ast::{Clause, Expr, Flwor, Grouping, OrderKey, Path, Slot, Step, Switch};
 use super::error::XQueryErrorKind;
 use super::parser::{Dialect, Parsed, Parser};
 
@@ -40,7 +40,10 @@ impl Parser<'_> {
                 ("some" | "every", b'$') => return self.nested(|parser| parser.quantified(word == "every")),
                 ("if", b'(') => return self.nested(Self::conditional),
                 ("typeswitch", b'(') => return Err(self.unsupported("typeswitch", start)),
-                ("switch", b'(') => return Err(self.unsupported("switch", start)),
+                ("switch", b'(') => {
+                    self.only_in_xquery(word, start)?;
+                    return self.nested(Self::switch);
+                }
                 ("try", b'{') => return Err(self.unsupported("try", start)),
                 ("for", _) if matches!(self.peek_name(), "tumbling" | "sliding") => {
                     return Err(self.unsupported("windows", start));
@@ -64,8 +67,29 @@ impl Parser<'_> {
         Ok(Expr::If(Box::new(condition), Box::new(yes), Box::new(no)))
     }
 
-    /// A binding's sequence after its variable; types are refused.
-    fn untyped(&mut self) -> Parsed<()> {
+    fn switch(&mut self) -> Parsed<Expr> {
+        self.expect("(")?;
+        let operand = self.expression()?;
+        self.expect(")")?;
+        let (mut cases, mut values) = (Vec::new(), Vec::new());
+        while self.keyword("case") {
+            values.push(self.single()?);
+            if self.keyword("return") {
+                cases.push((std::mem::take(&mut values), self.single()?));
+            }
+        }
+        if cases.is_empty() || !values.is_empty() {
+            return Err(self.unexpected(if values.is_empty() { "\"case\"" } else { "\"return\"" }));
+        }
+        self.expect_keyword("default")?;
+        self.expect_keyword("return")?;
+        let default = self.single()?;
+        self.node()?;
+        Ok(Expr::Switch(Box::new(Switch { operand, cases, default })))
+    }
+
+    /// Refuses a type behind a variable.
+    pub(super) fn untyped(&mut self) -> Parsed<()> {
         self.skip();
         let offset = self.at;
         if self.keyword("as") {
@@ -99,32 +123,24 @@ impl Parser<'_> {
     fn flwor(&mut self) -> Parsed<Expr> {
         let scope = self.variables.len();
         let mut clauses = Vec::new();
-        // for and let, then where, then order by: later versions allow other orders.
-        let mut stage = 0;
         loop {
             self.skip();
             let start = self.at;
             let word = self.peek_name();
             self.at += word.len();
-            let (next, is_in_order) = match word {
-                "for" | "let" => (0, stage == 0),
-                "where" => (1, stage == 0),
-                "stable" | "order" => (2, stage < 2),
-                _ => (stage, true),
-            };
             match word {
                 "for" | "let" if !clauses.is_empty() => {
                     self.only_in_xquery(&format!("{word} without return before it"), start)?;
                 }
                 "where" => self.only_in_xquery(word, start)?,
                 "stable" | "order" => self.only_in_xquery("order by", start)?,
+                "group" => self.only_in_xquery("group by", start)?,
                 _ => {}
             }
-            if !is_in_order {
-                return Err(self.unsupported(&format!("{word} behind where or order by"), start));
-            }
-            stage = next;
             match word {
+                "for" if self.keyword("tumbling") || self.keyword("sliding") => {
+                    return Err(self.unsupported("windows", start));
+                }
                 "for" => self.for_clause(&mut clauses)?,
                 "let" => self.let_clause(&mut clauses)?,
                 "where" => clauses.push(Clause::Where(self.single()?)),
@@ -136,12 +152,12 @@ impl Parser<'_> {
                     self.order_by(&mut clauses)?;
                 }
                 "return" => break,
-                "group" => return Err(self.unsupported("group by", start)),
+                "group" => self.group_by(&mut clauses, scope)?,
                 "count" => return Err(self.unsupported("the count clause", start)),
                 _ => {
                     self.at = start;
                     return Err(self.unexpected(match self.dialect {
-                        Dialect::XQuery => "for, let, where, order by or return",
+                        Dialect::XQuery => "for, let, where, group by, order by or return",
                         Dialect::XPath3 => "return",
                     }));
                 }
@@ -151,6 +167,9 @@ impl Parser<'_> {
         self.variables.truncate(scope);
         self.node()?;
         self.deepen_cells(clauses.len() - 1)?;
+        // Evaluation recurses for each clause. Those with variables are bounded by the scope, and two others are usual.
+        let others = clauses.iter().filter(|clause| !matches!(clause, Clause::For { .. } | Clause::Let { .. }));
+        self.deepen(others.count().saturating_sub(2))?;
         Ok(Expr::Flwor(Box::new(Flwor { clauses, result })))
     }
 
@@ -208,6 +227,56 @@ impl Parser<'_> {
                 return Ok(());
             }
         }
+    }
+
+    /// What follows `group`; the variables of this FLWOR expression are those in scope from number `scope` on.
+    fn group_by(&mut self, clauses: &mut Vec<Clause>, scope: usize) -> Parsed<()> {
+        self.expect_keyword("by")?;
+        let mut names = Vec::new();
+        loop {
+            self.skip();
+            let start = self.at;
+            let name = self.variable_name()?;
+            self.untyped()?;
+            if self.take(":=") {
+                let value = self.single()?;
+                let is_constructed = self.may_construct(&value);
+                clauses.push(Clause::Let { slot: self.bind(name.clone(), is_constructed)?, value });
+            }
+            self.skip();
+            let offset = self.at;
+            if self.keyword("collation") {
+                return Err(self.unsupported("collations", offset));
+            }
+            self.check_scope(names.len())?;
+            names.push((name, start));
+            if !self.take(",") {
+                break;
+            }
+        }
+        let mut is_key = vec![false; self.variables.len() - scope];
+        for (name, offset) in names {
+            match self.variables[scope..].iter().rposition(|(known, _)| *known == name) {
+                Some(at) => is_key[at] = true,
+                None if self.is_scout => {}
+                None => {
+                    let message = format!(
+                        "group by needs a variable of its own FLWOR expression; write group by ${} := …",
+                        name.local
+                    );
+                    return Err(self.error_at(XQueryErrorKind::Variable, message, offset));
+                }
+            }
+        }
+        let mut grouping = Grouping { keys: Vec::new(), others: Vec::new() };
+        for ((name, before), is_key) in self.variables.split_off(scope).into_iter().zip(is_key) {
+            self.node()?;
+            let slot = self.bind(name, !is_key && self.constructed[before as usize])?;
+            let list = if is_key { &mut grouping.keys } else { &mut grouping.others };
+            list.push((slot, Expr::Variable(before)));
+        }
+        clauses.push(Clause::GroupBy(grouping));
+        Ok(())
     }
 
     fn order_by(&mut self, clauses: &mut Vec<Clause>) -> Parsed<()> {

@@ -5,7 +5,7 @@
 
 use super::ast::{Axis, Clause, Comparison, Expr, Function, Literal, Name, NodeTest, SetOp, Slot, Step, TypeOp};
 use crate::ir::cells::{
-    self, Binder, CompareOp, Expr as Cell, ExprId, NONE, NumberType, PathStart, QueryBuilder, Type,
+    self, Binder, CompareOp, Expr as Cell, ExprId, HostCall, NONE, NumberType, PathStart, QueryBuilder, Type,
 };
 use crate::ir::symbols::{NameTest, SymbolTable};
 use crate::library::{ItemType, Occurrence, SequenceType};
@@ -20,7 +20,7 @@ type Ids = SmallVec<[ExprId; 4]>;
 /// An expression that has no cells, and is left to the [`Host`](crate::eval::Host).
 #[derive(Clone, Copy, Debug)]
 pub struct Hosted<'e> {
-    /// A constructor, a FLWOR expression or a long path.
+    /// A constructor, a FLWOR or switch expression, or a long path.
     pub expr: &'e Expr,
     /// Whether its context item is a node of the document.
     pub is_at_node: bool,
@@ -122,6 +122,7 @@ impl<'l, 'e> Lowering<'l, 'e> {
             }
             Expr::Call(function, arguments) => self.call(*function, arguments),
             Expr::Flwor(_)
+            | Expr::Switch(_)
             | Expr::Path(_)
             | Expr::Element(_)
             | Expr::ComputedAttribute(..)
@@ -129,7 +130,8 @@ impl<'l, 'e> Lowering<'l, 'e> {
             | Expr::Comment(_)
             | Expr::ProcessingInstruction(..) => {
                 self.hosted.push(Hosted { expr, is_at_node: self.is_at_node });
-                Cell::Host(self.hosted.len() as u32 - 1)
+                let is_closed = matches!(expr, Expr::Flwor(_) | Expr::Path(_)) && expr.is_closed();
+                Cell::Host(HostCall { number: self.hosted.len() as u32 - 1, is_closed })
             }
         };
         self.builder.expr(cell)

@@ -1,9 +1,11 @@
 //! XQuery: the parser of the subset that transformations are written in (docs/reference/xquery.md), and of
 //! the subset of XPath 3.1 that `xpath3` filters are written in (docs/reference/xpath3.md).
 
+mod alternatives;
 pub mod ast;
 pub mod calls;
 mod constructors;
+mod declared;
 pub mod display;
 pub mod error;
 mod expressions;

@@ -3,8 +3,10 @@
 //! XQuery has no tokens that could be told apart without knowing what is being read (names are keywords in some places,
 //! constructors have rules of their own), so the parser reads characters.
 
+use super::alternatives::alternative;
 use super::ast::{Expr, Module, Name, Slot, Step, TypeOp};
 use super::calls::passes_on;
+use super::declared::Declared;
 use super::error::{XQueryError, XQueryErrorKind};
 use super::joined::primes;
 use crate::ir::alternatives::{in_words, is_ignoring, is_several};
@@ -28,7 +30,7 @@ pub(super) type Parsed<T> = Result<T, XQueryError>;
 
 pub(super) const XS_URI: &str = "http://www.w3.org/2001/XMLSchema";
 pub(super) const FN_URI: &str = "http://www.w3.org/2005/xpath-functions";
-const PREDECLARED: [(&str, &str); 5] = [
+pub(super) const PREDECLARED: [(&str, &str); 5] = [
     ("xml", XML_URI),
     ("xs", XS_URI),
     ("xsi", "http://www.w3.org/2001/XMLSchema-instance"),
@@ -91,6 +93,10 @@ pub(super) struct Parser<'t> {
     pub(super) namespaces: Vec<(Cow<'t, str>, Cow<'t, str>)>,
     /// Variables in scope, inner ones last.
     pub(super) variables: Vec<(Name, Slot)>,
+    /// The variables of the prolog.
+    pub(super) declared: Vec<Declared>,
+    /// How many bytes of their values have been read in the places of these variables.
+    pub(super) substituted_bytes: usize,
     /// For each slot, whether the variable may hold constructed nodes.
     pub(super) constructed: Vec<bool>,
     /// Whether the context item may be a constructed node.
@@ -103,7 +109,7 @@ pub(super) struct Parser<'t> {
     pub(super) empty_greatest: bool,
     /// Whether the text has namespace declarations in constructors, or what looks like them.
     pub(super) has_declarations: bool,
-    /// Whether only such declarations are looked for: names may have prefixes that are not known yet.
+    /// Whether this parser only looks ahead: names may have prefixes that are not known yet.
     pub(super) is_scout: bool,
     /// Whether this is the constructor of a join, which sees its variables' nodes and nothing else.
     pub(super) in_join: bool,
@@ -129,6 +135,8 @@ impl<'t> Parser<'t> {
             nodes: 0,
             namespaces: given.map(|(prefix, uri)| (Cow::Borrowed(*prefix), Cow::Borrowed(*uri))).collect(),
             variables: Vec::new(),
+            declared: Vec::new(),
+            substituted_bytes: 0,
             constructed: Vec::new(),
             in_constructed: false,
             document_uri: None,
@@ -163,17 +171,19 @@ impl<'t> Parser<'t> {
         if self.at < text.len() {
             return Err(self.unexpected("the end of the query or an operator"));
         }
+        self.check_unused_declarations()?;
         let has_unchecked_pattern = self.check_computed_patterns(&body)?;
         let second_document = self.document_uri.filter(|_| self.reads_context).map(Into::into);
         Ok(Module { body, slots: self.constructed.len() as Slot, second_document, has_unchecked_pattern })
     }
 
-    /// A parser that looks ahead from here for namespace declarations alone; it knows no names and takes all.
+    /// A parser that looks ahead from here for namespace declarations or the end of an expression; it knows no names and takes all.
     pub(super) fn scout(&self) -> Parser<'t> {
         Parser {
             is_scout: true,
             namespaces: Vec::new(),
             variables: Vec::new(),
+            declared: Vec::new(),
             constructed: Vec::new(),
             document_uri: None,
             free: Vec::new(),
@@ -195,7 +205,8 @@ impl<'t> Parser<'t> {
             Dialect::XQuery => "the subset of XQuery that is available (docs/reference/xquery.md)",
             Dialect::XPath3 => "xpath3, the subset of XPath 3.1 that is available (docs/reference/xpath3.md)",
         };
-        self.error_at(XQueryErrorKind::Unsupported, format!("{feature}: not in {subset}"), offset)
+        let instead = alternative(feature, self.dialect).map(|instead| format!("; {instead}")).unwrap_or_default();
+        self.error_at(XQueryErrorKind::Unsupported, format!("{feature}: not in {subset}{instead}"), offset)
     }
 
     /// Refuses in `xpath3` what only XQuery has.
@@ -471,6 +482,7 @@ impl<'t> Parser<'t> {
             Expr::Sequence(members) => members.iter().any(may),
             Expr::Flwor(flwor) => may(&flwor.result),
             Expr::If(_, yes, no) => may(yes) || may(no),
+            Expr::Switch(switch) => switch.cases.iter().any(|(_, result)| may(result)) || may(&switch.default),
             Expr::Filter(primary, _) | Expr::Typed(TypeOp::Treat, primary, _) => may(primary),
             Expr::Map(items, each) => self.constructs(each, may(items)),
             Expr::Path(path) => matches!(path.steps.last(), Some(Step::Expr(expr)) if may(expr)),

@@ -326,7 +326,7 @@ impl<'t> Parser<'t> {
     }
 
     /// Whether a variable that the query does not bind stands for the document.
-    fn is_document(&self, name: &Name) -> bool {
+    pub(super) fn is_document(&self, name: &Name) -> bool {
         name.uri.is_empty() && (&*name.local == MESSAGE || (&*name.local == "doc" && self.dialect == Dialect::XQuery))
     }
 
@@ -348,8 +348,11 @@ impl<'t> Parser<'t> {
                 let start = self.at;
                 let name = self.variable_name()?;
                 let found = self.variables.iter().rev().find(|(known, _)| *known == name);
-                match found {
-                    Some((_, slot)) => Ok(Expr::Variable(*slot)),
+                if let Some((_, slot)) = found {
+                    return Ok(Expr::Variable(*slot));
+                }
+                match self.declared_value(&name, start)? {
+                    Some(value) => Ok(value),
                     None if self.in_join && name.uri.is_empty() => self.free_variable(name, start),
                     None if self.is_document(&name) => {
                         self.reads_context = true;

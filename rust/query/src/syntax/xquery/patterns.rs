@@ -147,6 +147,7 @@ impl<'e> Constants<'e> {
                         }
                         Clause::Where(condition) => self.check_guard(condition, focus, true)?,
                         Clause::OrderBy(keys) => keys.iter().try_for_each(|key| self.check(&key.key, focus))?,
+                        Clause::GroupBy(_) => {}
                     }
                 }
                 self.check(&flwor.result, focus)?;
@@ -495,7 +496,7 @@ impl<'e> Constants<'e> {
                     })
                     .collect()
             }
-            Clause::OrderBy(_) => Vec::new(),
+            Clause::OrderBy(_) | Clause::GroupBy(_) => Vec::new(),
         })
     }
 

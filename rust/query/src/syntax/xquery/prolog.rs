@@ -1,4 +1,4 @@
-//! The prolog (XQuery 1.0 §4): what concerns names and white space.
+//! The prolog (XQuery 1.0 §4): names, white space and variables.
 
 use super::error::XQueryErrorKind;
 use super::parser::{Parsed, Parser};
@@ -42,6 +42,7 @@ impl Parser<'_> {
             self.expect(";")?;
         }
         let mut seen: Vec<(&str, Cow<'_, str>)> = Vec::new();
+        let mut has_variables = false;
         loop {
             self.skip();
             let start = self.at;
@@ -54,6 +55,14 @@ impl Parser<'_> {
                     self.only_in_xquery(&format!("declare {what}"), start)?;
                     let first = self.namespaces.len();
                     self.declaration(start)?;
+                    if what == "variable" {
+                        has_variables = true;
+                        continue;
+                    }
+                    if has_variables {
+                        let message = format!("declare {what} has to come before the variables");
+                        return Err(self.error_at(XQueryErrorKind::Syntax, message, start));
+                    }
                     let key = match self.namespaces.get(first) {
                         Some((prefix, _)) => (what, prefix.clone()),
                         // No prefix: `default order` is another declaration than `default element`.
@@ -125,7 +134,7 @@ impl Parser<'_> {
             "construction" if self.keyword("strip") || self.keyword("preserve") => {}
             "ordering" if self.keyword("ordered") || self.keyword("unordered") => {}
             "function" => return Err(self.unsupported("user-defined functions", start)),
-            "variable" => return Err(self.unsupported("variables of the prolog", start)),
+            "variable" => self.declare_variable(start)?,
             "option" => return Err(self.unsupported("options", start)),
             "copy-namespaces" => return Err(self.unsupported("copy-namespaces", start)),
             "base-uri" => return Err(self.unsupported("base URIs", start)),

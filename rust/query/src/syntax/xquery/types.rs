@@ -16,10 +16,8 @@ const OPERATORS: [(&str, &str, TypeOp); 4] = [
 
 /// Atomic types of XML Schema that are not in the subset.
 const OTHER_TYPES: &str = "\
-    ENTITIES ENTITY ID IDREF IDREFS NCName NMTOKEN NMTOKENS NOTATION Name QName anyURI base64Binary byte dateTimeStamp \
-    error gDay gMonth gMonthDay gYear gYearMonth hexBinary int language long negativeInteger nonNegativeInteger \
-    nonPositiveInteger normalizedString numeric positiveInteger short token unsignedByte unsignedInt unsignedLong \
-    unsignedShort";
+    ENTITIES ENTITY ID IDREF IDREFS NCName NMTOKEN NMTOKENS NOTATION Name QName anyURI base64Binary dateTimeStamp error \
+    gDay gMonth gMonthDay gYear gYearMonth hexBinary language normalizedString numeric token";
 
 /// Whether a local name in the namespace `xs` is that of a type outside the subset.
 pub(super) fn is_other_type(local: &str) -> bool {
@@ -75,7 +73,11 @@ impl Parser<'_> {
     }
 
     fn sequence_type(&mut self) -> Parsed<SequenceType> {
+        let start = self.at;
         let item = self.item_type()?;
+        if matches!(item, ItemType::Atomic(kind) if kind.bounds().is_some()) {
+            return Err(self.unsupported("derived integer types in instance of and treat as", start));
+        }
         let occurrence = match item {
             ItemType::Empty => Occurrence::One,
             _ if self.take("?") => Occurrence::Optional,
