@@ -6,6 +6,7 @@ import pytest
 
 from sardonyx import Broker, Document
 from sardonyx.errors import SardonyxError
+from sardonyx.subscriptions.unreadable import UnreadableTally
 
 START = datetime(2026, 5, 1, tzinfo=UTC)
 END = START + timedelta(days=60)
@@ -51,6 +52,11 @@ def notified(query, *documents):
         ("if (p = 'eur') then xs:decimal(q) > 10 else false()", "eur", "11", True),
         ("p || q = 'ab'", "a", "b", True),
         ("q = ('x', 'y')", "", "y", True),
+        ("xs:time(q) < xs:time(p) + xs:dayTimeDuration('PT3H')", "10:00:00", "12:00:00", True),
+        ("xs:time(q) < xs:time(p) + xs:dayTimeDuration('PT3H')", "22:00:00", "23:00:00", False),
+        ("xs:date(q) > xs:date('2026-05-20+02:00') + xs:dayTimeDuration(p)", "P1D", "2026-05-21+02:00", False),
+        ("xs:date(q) < xs:date('2026-01-31') + xs:yearMonthDuration(p)", "P1M", "2026-02-28", False),
+        ("p => abs() = 9", "-9", "", True),
         ("xs:integer(p)", "0", "", False),
         ("xs:integer(p) or q", "0", "", True),
         ("(let $d := xs:decimal(q) - xs:decimal(p) return $d * $d > 3)", "1", "3", True),
@@ -81,6 +87,8 @@ def test_a_condition(condition, p, q, holds):
         ("(some $x in o/l satisfies $x = s/l)", True),
         ("count(o/l[xs:decimal(.) > 0.1]) = 1", True),
         ("upper-case(local-name(o/*:l[1])) eq 'L'", True),
+        ("o/l/@*:n = 2 and o/child::*:l = 0.2", True),
+        ("sx:search(s/note, '\"red fox\" OR o''neil') eq true()", True),
         ("if (s/empty) then true() else false()", True),
         ("empty(o/none) and sx:search(s/note, 'fox') eq true()", True),
         ("s/note/xs:date(.) = xs:date('2026-01-01') or not(s/note/xs:date(.) = xs:date('2026-01-01'))", False),
@@ -116,10 +124,11 @@ def test_a_condition_in_a_block(query, condition, holds):
     assert notified(query.format(condition), order, event("ship", 1, "")) == holds
 
 
-def test_operands_that_differ_only_in_their_language_are_not_shared():
-    broker = Broker()
-    for name, condition in (("1.0", "concat(m, '') = '1'"), ("3.1", "m || '' = '1'")):
-        broker.register(name, f"/order[{condition}]", language="xscl")
+@pytest.mark.parametrize("rest", ["", " or z[{}]"])
+def test_operands_that_differ_only_in_their_language_are_not_shared(rest):
+    broker, operands = Broker(), {"3.1": "m || '' = '1'", "1.0": "concat(m, '') = '1'"}
+    for (name, own), other in zip(operands.items(), reversed(operands.values()), strict=True):
+        broker.register(name, f"/order[{own}{rest.format(other)}]", language="xscl")
     assert [each.subscription_id for each in broker.publish(event("order", 0, "", "<m>1</m><m>2</m>"))] == ["1.0"]
 
 
@@ -184,3 +193,13 @@ def test_a_busy_key_is_not_quadratic(condition):
     broker = joining(PAIR.format(condition).replace("/ship", "/order"))
     assert not broker.publish_many(event("order", second, 100 + second % 7) for second in range(1000)).notifications
     assert broker.stats()["join_pairs"] < 10 * 1000
+
+
+@pytest.mark.parametrize(
+    "condition",
+    ["xs:decimal(p) < xs:decimal(q)", "xs:date(q) <= xs:date(p)", "abs(p - q) > 5", "sum(o/v/xs:decimal(.)) > 1"],
+)
+def test_the_values_that_a_condition_cannot_cast_are_counted(condition):
+    tally = UnreadableTally(joining(PAIR.format(condition)).index)
+    tally.add([event("order", 0, "1,50"), event("other", 1, "2,50")])
+    assert {example.value for each in tally.found for example in each.examples} == {"1,50"}

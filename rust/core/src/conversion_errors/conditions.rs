@@ -1,19 +1,31 @@
 //! The conversions in the `WHERE` of a join, as filters that make the same conversions of the same nodes.
 
 use sardonyx_join::path_of;
-use sardonyx_query::lint::join_conditions::{numeric_operands, reference};
-use sardonyx_query::syntax::xscl::ast::{Block, Condition, Reference};
+use sardonyx_query::lint::converter::Converter;
+use sardonyx_query::lint::join_conditions::{converted_operands, reference};
+use sardonyx_query::syntax::xscl::ast::{Block, Condition, NodeAt, Reference};
 
-/// A filter for each text of one document that a condition reads as a number, with the number of that document's block.
+/// A filter for each text of one document that a condition converts, with the number of that document's block.
 pub(super) fn filters(condition: &Condition, blocks: &[Block]) -> Vec<(usize, String)> {
-    let filter = |operand: &String| {
+    let at = |variable: NodeAt, test: String| {
+        let block = usize::from(variable.block);
+        (block, format!("{}[{test}]", path_of(&blocks[block], variable.node)))
+    };
+    let filter = |(operand, converter): &(String, Converter)| {
         let (text, references) = with_paths(operand, condition);
         let variable = references.first()?.variable;
-        let block = usize::from(variable.block);
-        let has_one_variable = references.iter().all(|reference| reference.variable == variable);
-        has_one_variable.then(|| (block, format!("{}[{text} < 0]", path_of(&blocks[block], variable.node))))
+        let test = match converter {
+            Converter::XPath1 => format!("{text} < 0"),
+            Converter::Number => format!("exists(({text}) ! number(.))"),
+            Converter::Cast(to) => format!("exists(({text}) ! {}(.))", to.qualified_name()),
+            Converter::Call(function) => format!("exists(({text}) ! {}(.))", function.name()),
+            Converter::AllDigits => return None,
+        };
+        references.iter().all(|reference| reference.variable == variable).then(|| at(variable, test))
     };
-    numeric_operands(condition).iter().filter_map(filter).collect()
+    let paths = condition.references.iter().filter(|reference| !reference.is_variable());
+    let inside = paths.map(|reference| at(reference.variable, format!("exists({})", reference.path)));
+    converted_operands(condition).iter().filter_map(filter).chain(inside).collect()
 }
 
 /// An operand with the paths of its references in place of their names, and these references.

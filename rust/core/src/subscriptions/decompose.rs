@@ -79,11 +79,18 @@ fn join(given: &SubscriptionSpec<'_>, limits: QueryLimits) -> Result<Decomposed,
     let namespaces = &*given.bindings();
     let query = xscl::parser::parse(given.query, &xquery::parser::StaticContext { namespaces, limits })?;
     let mut found = Decomposed::default();
-    let mut parser = Parser::default();
+    let mut parser = Parser::for_joins();
     let context = parser::StaticContext { namespaces, ignore_namespaces: false, limits };
     for block in &query.blocks {
-        match parser.parse(&sardonyx_join::filter_of(block), &context, &mut found.symbols) {
-            Ok(parsed) => found.add(&parsed.query(), parsed.constants()),
+        match parser.parse(&sardonyx_join::filter_of(block), &context, &mut found.symbols).map(|parsed| parsed.root) {
+            Ok(root) if parser.languages().is_empty() => {
+                let builder = parser.builder();
+                found.add(&builder.query(root), &builder.constants);
+            }
+            Ok(root) => {
+                let compiled = Compiled::new(parser.builder(), root, &found.symbols);
+                found.add(&compiled.query(), compiled.constants());
+            }
             // A block is longer as one expression than its paths are.
             Err(error) if error.kind == XPathErrorKind::Limit => {
                 found.patterns.push((Pattern::unknown(), Vec::new()));

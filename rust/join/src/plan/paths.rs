@@ -173,7 +173,7 @@ impl Paths {
         self.idle = IdleScratch::default();
         let mut parser = Parser::for_joins();
         let root = parser.parse(text, context, &mut self.symbols)?.root;
-        let languages: String = parser.xpath3_operands().iter().map(|own| format!(" (xpath3: {own})")).collect();
+        let languages = parser.languages();
         let parsed = ParsedQuery { builder: parser.builder(), root };
         let mut thresholds =
             if suffix.is_empty() { Vec::new() } else { thresholds_of(parsed.query(), parsed.root, parsed.constants()) };

@@ -56,7 +56,8 @@ pub fn is_reflexive(query: &JoinQuery, operator: usize, context: &StaticContext<
     let mut canonical = |path: &str| {
         let parsed = parser.parse(path, context, &mut symbols).ok()?;
         let constants: Vec<_> = parsed.constants().iter().map(Constant::as_ref).collect();
-        Some(query_text(parsed.query(), &constants, &symbols, None))
+        let text = query_text(parsed.query(), &constants, &symbols, None);
+        Some(text + &parser.languages())
     };
     let mut is_same = |a: String, b: String| a == b || canonical(&a).is_some_and(|a| Some(a) == canonical(&b));
     query.operators[operator].equalities.iter().all(|Equality { left: own, right: other }| {

@@ -89,7 +89,8 @@ pub struct Parser {
     operands: Vec<ExprId>,
     /// See [`Parser::for_joins`].
     admits_xpath3: bool,
-    xpath3_operands: Vec<String>,
+    /// For each operand of `and` and `or`, and each whole condition or argument, in the order of the text.
+    are_xpath3: Vec<bool>,
 }
 
 impl Parser {
@@ -112,7 +113,7 @@ impl Parser {
         self.steps.clear();
         self.predicates.clear();
         self.operands.clear();
-        self.xpath3_operands.clear();
+        self.are_xpath3.clear();
         if text.len() > context.limits.length_bytes {
             let message = format!(
                 "the expression has {} bytes; the limit is {} (query_bytes)",

@@ -193,11 +193,11 @@ impl<'t> Parser<'t> {
         let test = match (self.token(at).kind, self.token(at + 1).kind) {
             (Kind::Dollar, _) => return at,
             (Kind::Open, _) => return self.token(at).partner + 1,
-            (Kind::Star, _) if self.text_of(at + 1) == ":" => at + 2,
             (Kind::At, _) => at + 1,
             (_, Kind::ColonColon) => at + 2,
             _ => at,
         };
+        let test = if self.token(test).kind == Kind::Star && self.text_of(test + 1) == ":" { test + 2 } else { test };
         let next = self.token(test + 1);
         if next.kind == Kind::Open { next.partner + 1 } else { test + 1 }
     }
@@ -231,7 +231,9 @@ impl<'t> Parser<'t> {
     fn reads_context(&self) -> bool {
         match self.kind() {
             Kind::Name if self.kind_after() == Kind::Open => match self.text() {
-                "true" | "false" => false,
+                "true" | "false" | "implicit-timezone" => false,
+                // Behind `=>`, it has an argument.
+                _ if self.text_of(self.at - 1) == ">" && self.token(self.at - 2).kind == Kind::Equal => false,
                 "id" | "lang" | "processing-instruction" => true,
                 _ => self.token(self.at + 2).kind == Kind::Close,
             },

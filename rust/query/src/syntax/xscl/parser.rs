@@ -396,7 +396,7 @@ impl<'t> Parser<'t> {
     pub(super) fn check_xpath(&mut self, text: &str, start: usize) -> Outcome<bool> {
         let parsed = self.xpath.parse(text, &self.context, &mut self.symbols);
         parsed.map_err(|error| in_piece(error, self.source, start))?;
-        Ok(!self.xpath.xpath3_operands().is_empty())
+        Ok(!self.xpath.languages().is_empty())
     }
 
     /// Whether the path of a reference is a path of XPath 1.0, although its predicates may have operands in `xpath3`.
@@ -428,7 +428,8 @@ impl<'t> Parser<'t> {
             Err(error) => return Err(self.whole_error(error, path, offset)),
         };
         let constants: Vec<ConstantRef<'_>> = parsed.constants().iter().map(Constant::as_ref).collect();
-        Ok(query_text(parsed.query(), &constants, &self.symbols, None))
+        let text = query_text(parsed.query(), &constants, &self.symbols, None);
+        Ok(text + &self.xpath.languages())
     }
 
     /// The tokens from `from` up to `to` as text, without comments and without what binds variables.

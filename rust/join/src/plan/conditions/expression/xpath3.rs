@@ -2,9 +2,8 @@
 
 use super::{Bound, Lowering, Need};
 use crate::plan::conditions::typed::{TypedTest, Unit};
-use sardonyx_query::ir::cells::{Binder, CompareOp, Constant, ConstantRef, Expr, ExprId, Function, Query, Type};
-use sardonyx_query::ir::display::query_text;
-use sardonyx_query::library::ArithmeticOp;
+use sardonyx_query::ir::cells::{Binder, CompareOp, Constant, Expr, ExprId, Function, Query, Type};
+use sardonyx_query::library::{ArithmeticOp, AtomicType};
 use sardonyx_query::syntax::xscl::ast::Reference;
 use sardonyx_query::syntax::xscl::typed::reads_nodes;
 
@@ -92,12 +91,26 @@ impl Lowering<'_> {
         use Function::{Avg, Count, Empty, Exists, Max, Min, Sum};
         let mut arguments = self.query.list(arguments);
         let reference = self.reference(arguments.next()?)?;
-        let constants: Vec<ConstantRef<'_>> = self.builder.constants.iter().map(Constant::as_ref).collect();
-        let text = |root| format!(", {}", query_text(Query { root, ..self.query }, &constants, self.symbols, None));
-        let rest: String = arguments.map(text).collect();
+        let literal = |id: ExprId| match &self.builder.constants[self.query.cells[id as usize].slot()? as usize] {
+            Constant::String(text) => Some(format!(", \"{}\"", text.replace('"', "\"\""))),
+            Constant::Number(_) => None,
+        };
+        let rest: String = arguments.map(literal).collect::<Option<_>>()?;
         let aggregates = rest.is_empty() && matches!(function, Avg | Count | Empty | Exists | Max | Min | Sum);
         (aggregates || reads_nodes(function))
             .then(|| self.bound(reference, |nodes| format!("{}({nodes}{rest})", function.name())))
+    }
+
+    /// Whether the result of scaling an operand is in the order of the constants. A time of day wraps at midnight, and
+    /// months are added to a date in its own time zone.
+    fn is_monotonic(&self, scaling: ArithmeticOp, operand: ExprId, unit: Unit) -> bool {
+        match (unit, self.query.expr(operand)) {
+            (Unit::Date | Unit::DateTime, _) => false,
+            (Unit::Number, _) => true,
+            (Unit::Duration, Expr::Cast(to, ..)) => to != AtomicType::Time,
+            (Unit::Duration, Expr::Apply(Function::ParseDateTime | Function::ParseIetfDate, _)) => true,
+            (Unit::Duration, _) => scaling == ArithmeticOp::Multiply,
+        }
     }
 
     /// Copies a conjunct as a [`TypedTest`], if it has a constant that can be searched.
@@ -123,7 +136,7 @@ impl Lowering<'_> {
                 (ArithmeticOp::Add | ArithmeticOp::Multiply, Some(constant), _) => (b, constant),
                 _ => return None,
             };
-            (is_order && constant.1 != 0).then_some((value, op, Some((scaling, operand)), constant))
+            (is_order && constant.1 != 0 && self.is_monotonic(scaling, operand, constant.0)).then_some((value, op, Some((scaling, operand)), constant))
         };
         let ways = [(a, op, b), (b, op.mirrored(), a)];
         let found = ways.into_iter().find_map(plain).or_else(|| ways.into_iter().find_map(scaled));

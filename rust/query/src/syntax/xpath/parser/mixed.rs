@@ -3,8 +3,7 @@
 //! Only that operand has the meaning of `xpath3`. So `p < s` compares numbers, whatever stands beside it.
 
 use super::{EQUALITY, Finished, Parser, Parsing};
-use crate::ir::cells::{Constant, ExprId, Type};
-use crate::ir::display::query_text;
+use crate::ir::cells::{ExprId, Type};
 use crate::syntax::xpath::error::{XPathError, XPathErrorKind};
 use crate::syntax::xpath::lexer::{Lexer, Token};
 use crate::syntax::xquery::operand::parse_operand;
@@ -15,10 +14,11 @@ impl Parser {
         Parser { admits_xpath3: true, ..Parser::default() }
     }
 
-    /// The canonical texts of the operands in `xpath3` that the last expression has. Cells of both languages are printed
-    /// alike, so only these texts tell which language an operand is in.
-    pub fn xpath3_operands(&self) -> &[String] {
-        &self.xpath3_operands
+    /// Which operands of the last expression are in `xpath3`; empty if none is. Cells of both languages are printed alike,
+    /// so this must follow a canonical text wherever that text identifies an expression.
+    pub fn languages(&self) -> String {
+        let numbers = (0..).zip(&self.are_xpath3).filter(|(_, is_xpath3)| **is_xpath3);
+        numbers.map(|(number, _)| format!(" (operand {number} in xpath3)")).collect()
     }
 }
 
@@ -36,10 +36,11 @@ impl Parsing<'_> {
 
     /// An operand in either language; it `is_condition` if it follows `and` or `or`.
     fn operand(&mut self, is_condition: bool) -> Result<Finished, XPathError> {
-        let Parser { builder, steps, predicates, operands, xpath3_operands, .. } = &*self.parser;
-        let (cells, constants, texts) = (builder.cells.len(), builder.constants.len(), xpath3_operands.len());
+        let Parser { builder, steps, predicates, operands, are_xpath3, .. } = &*self.parser;
+        let (cells, constants, number) = (builder.cells.len(), builder.constants.len(), are_xpath3.len());
         let stacks = (steps.len(), predicates.len(), operands.len());
         let (start, depth, divisors) = (self.at, self.depth, self.divisors);
+        self.parser.are_xpath3.push(false);
         let refusal = match self.binary(EQUALITY) {
             Ok(part) if self.ends_condition() || self.ends_argument() => return Ok(part),
             Ok(_) => self.unexpected("an operator or the end of the condition"),
@@ -48,7 +49,7 @@ impl Parsing<'_> {
         };
         self.parser.builder.cells.truncate(cells);
         self.parser.builder.constants.truncate(constants);
-        self.parser.xpath3_operands.truncate(texts);
+        self.parser.are_xpath3.truncate(number);
         self.parser.steps.truncate(stacks.0);
         self.parser.predicates.truncate(stacks.1);
         self.parser.operands.truncate(stacks.2);
@@ -81,9 +82,7 @@ impl Parsing<'_> {
             // XPath 1.0 would go on with this value, so the operand around it is in `xpath3` too.
             return Err(refusal);
         }
-        let constants: Vec<_> = builder.constants.iter().map(Constant::as_ref).collect();
-        let text = query_text(query, &constants, self.symbols, None);
-        self.parser.xpath3_operands.push(text);
+        self.parser.are_xpath3.push(true);
         let height = self.check_height(operand.height)?;
         Ok(Finished { id, height, kind: facts.kind(), positional: facts.uses_position() })
     }
