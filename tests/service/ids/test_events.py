@@ -1,9 +1,11 @@
 """Equal messages are separate events in a stream that says so. In other streams, a join's loss is reported."""
 
 import asyncio
+import gzip
 import json
 import os
 from datetime import timedelta
+from functools import partial
 
 import pytest
 
@@ -140,7 +142,8 @@ def test_a_redelivery_is_no_lost_event(tmp_path, key, source):
 
 
 @pytest.mark.parametrize(("doors", "letters"), [("012", []), ("01230", ["duplicate"])])
-def test_a_retry_of_a_busy_service_is_no_lost_event_and_hides_none(tmp_path, monkeypatch, doors, letters):
+@pytest.mark.parametrize("encode", [bytes, partial(gzip.compress, mtime=0)], ids=["plain", "compressed"])
+def test_a_retry_of_a_busy_service_is_no_lost_event_and_hides_none(tmp_path, monkeypatch, doors, letters, encode):
     service, calls = service_with(tmp_path), []
     accept = service.intake.accept
 
@@ -152,7 +155,10 @@ def test_a_retry_of_a_busy_service_is_no_lost_event_and_hides_none(tmp_path, mon
 
     monkeypatch.setattr(service.intake, "accept", busy_once)
     monkeypatch.setattr("sardonyx.service.intake.intake._AT_A_TIME", 2)
-    assert pushed(service, [[Message(f"<door id='{n}'/>") for n in doors]]) == (len(set(doors)), letters)
+    assert pushed(service, [[Message(encode(f"<door id='{n}'/>".encode())) for n in doors]]) == (
+        len(set(doors)),
+        letters,
+    )
     assert len(calls) == 3
 
 

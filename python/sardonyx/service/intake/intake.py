@@ -72,7 +72,7 @@ class _Publication(NamedTuple):
     mark: Callable[[Sequence[Document]], list[Document]] | None
     inputs: Mapping[int | None, Input]
     is_in_order: bool
-    checked: dict[int, Message]
+    checked: set[int]
 
 
 class Intake:
@@ -192,7 +192,7 @@ class Intake:
         mark: Callable[[Sequence[Document]], list[Document]] | None = None,
         inputs: Mapping[int | None, Input] | None = None,
         is_in_order: bool = True,
-        checked: dict[int, Message] | None = None,
+        checked: set[int] | None = None,
     ) -> int:
         """Commit the new documents and the dead letters of a source's messages; returns the number of duplicates.
 
@@ -200,8 +200,8 @@ class Intake:
         are stored. A `decoder` unpacks and splits the messages first. `results` gets what became of each new document.
         If the source `is_polled`, the documents are sorted by time, so that none makes another late for joins. `mark`
         may block, and replaces the new documents. `inputs`, by `Message.partition`, get the progress; `is_in_order` is
-        that of `Batch`. `checked` gets the messages that were checked for lost events, by their `id()`: a retry with
-        the same dictionary does not take what the first attempt has stored for a lost event.
+        that of `Batch`. `checked` gets the positions of the decoded messages that were checked for lost events: a retry
+        with the same set does not take what the first attempt has stored for a lost event.
         Raises `OSError` if the disk is nearly full, `BusyError`, and `InvalidFieldError` if only the service may
         publish to `stream`. After an error, the same messages can be published again.
         """
@@ -209,13 +209,15 @@ class Intake:
         how = _Publication(
             stream, policy, source=None if decoder is None else decoder.source, before=before, results=results,
             is_polled=is_polled, mark=mark, inputs=inputs or {}, is_in_order=is_in_order,
-            checked={} if checked is None else checked,
+            checked=set() if checked is None else checked,
         )  # fmt: skip
         if decoder is None or not decoder.is_needed(messages):
             return await self._commit(messages, how)
+        first = 0
         portions, duplicates = decoder.portions(messages), 0
         while portion := await asyncio.to_thread(next, portions, None):
-            duplicates += await self._commit(portion, how)
+            duplicates += await self._commit(portion, how, first)
+            first += len(portion)
         return duplicates
 
     async def accept(self, documents: Sequence[Document], read: Read | None = None) -> list[Published]:
@@ -233,15 +235,15 @@ class Intake:
             await asyncio.to_thread(sources.date_letters, self._store, times)
         return published
 
-    async def _commit(self, messages: Sequence[Message | Document], how: _Publication) -> int:
-        """As `publish`, for messages that are decoded, unless they have a fault."""
-        documents, faulty, by_content = await asyncio.to_thread(self._read_all, messages, how)
+    async def _commit(self, messages: Sequence[Message | Document], how: _Publication, first: int = 0) -> int:
+        """As `publish`, for the decoded or faulty messages from the position `first` on."""
+        documents, faulty, by_content = await asyncio.to_thread(self._read_all, messages, how, first)
         duplicates = len(documents)
         for start in range(0, len(documents), _AT_A_TIME):
             some = documents[start : start + _AT_A_TIME]
             read = self._progress(some, how.inputs if how.is_in_order else {})
             new = await asyncio.to_thread(self._new, [each[:2] for each in some], how.policy, by_content)
-            how.checked.update((id(it), it) for each in some if (it := by_content.get(id(each.document))) is not None)
+            how.checked.update(by_content[id(each.document)] for each in some if id(each.document) in by_content)
             if new:
                 if how.mark is not None:
                     new = await asyncio.to_thread(how.mark, new)
@@ -294,17 +296,18 @@ class Intake:
         return new
 
     def _read_all(
-        self, messages: Sequence[Message | Document], how: _Publication
-    ) -> tuple[list[_Brought], list[tuple[Message, DeadLetter]], dict[int, Message]]:
+        self, messages: Sequence[Message | Document], how: _Publication, first: int
+    ) -> tuple[list[_Brought], list[tuple[Message, DeadLetter]], dict[int, int]]:
         """The documents, each after those that it refers to, and the refused messages.
 
-        The dictionary has each message that `is_known_by_content` and is unchecked, by the `id()` of its documents.
+        The dictionary has the position of each unchecked message that `is_known_by_content`, by the `id()` of its
+        documents.
         """
         stream, policy = how.stream, how.policy
-        by_content: dict[int, Message] = {}
+        by_content: dict[int, int] = {}
         found: list[_Brought] = []
         refused: list[tuple[Message, DeadLetter]] = []
-        for message in messages:
+        for position, message in enumerate(messages, first):
             if isinstance(message, Document):
                 found.append(_Brought(self._with_tree(message), 0, None))
             elif letter := self._fault(message):
@@ -320,8 +323,8 @@ class Intake:
                 if message.idempotency_key and not message.document_id:
                     documents = self._with_keys(documents, message.idempotency_key)
                 documents = list(map(self._with_tree, documents))
-                if message.is_known_by_content and id(message) not in how.checked:
-                    by_content.update((id(each), message) for each in documents)
+                if message.is_known_by_content and position not in how.checked:
+                    by_content.update((id(each), position) for each in documents)
                 # An envelope changes while most of its contents stay, and these are not news.
                 found += [_Brought(it, 0 if was_wrapped(it) else message.since, message.partition) for it in documents]
         for at, time_us in self._publishing.event_times([each.document for each in found]).items():

@@ -331,7 +331,7 @@ class Runner:
         mark = None if first_poll is None or first_poll.is_over else first_poll.mark
         # A fault may last. If such a batch counted as progress, the source's hold would never end.
         inputs = self._inputs if batch.is_in_order or (batch.is_progress and batch.problem is None) else {}
-        checked: dict[int, Message] = {}
+        checked: set[int] = set()
         while messages:
             try:
                 async with self._workers:
