@@ -1,6 +1,7 @@
 """Chains on busy keys in hash buckets give the rows of a `Broker`, and store documents instead of pairs."""
 
 from collections import Counter
+from dataclasses import replace
 from datetime import timedelta
 from random import Random
 
@@ -137,3 +138,22 @@ def test_partners_stay_for_the_pairs_of_a_later_batch_and_no_longer(tmp_path):
     both.publish(readings([5000]))
     assert both.publish(readings([5001], "z")) == 0
     assert both.stored < 5
+
+
+def test_the_twins_of_partners_stay_too(tmp_path):
+    both = Both(
+        tmp_path, "S/t[l][k->a] FOLLOWED BY{a = b, -30 s TO 30 s} S/t[r][k->b] FOLLOWED BY{a = c, 1 h} S/z[k->c]"
+    )
+    for numbers, sides in (([0], "<l/><r/>"), (range(1, 11), "<r/>"), (range(11, 14), "<l/>"), ([100], "")):
+        both.publish([replace(each, payload=f"<t><k>A</k>{sides}</t>") for each in readings(numbers)])
+    assert both.publish(readings([200], "z")) == 4 * 10
+
+
+def test_each_last_step_that_lacks_pairs_gets_a_dead_letter(tmp_path):
+    cluster = Cluster(tmp_path, JoinSettings(state_bytes=1_000_000), 3)
+    cluster.change([Subscription("chain", CHAIN, "xscl")])
+    assert not cluster.publish(readings(range(120)))
+    rows = cluster.publish(readings([300, 301], "z"))
+    assert {row[:3] for row in rows if row[2] == "state_limit"} == {
+        (f"z{n}", "chain", "state_limit") for n in (300, 301)
+    }

@@ -7,12 +7,13 @@ from collections import Counter
 import pyarrow as pa
 import pytest
 
-from sardonyx import Broker, BrokerSettings, Document, Limits
+from sardonyx import Broker, BrokerSettings, Document, Limits, Subscription
 from sardonyx.errors import GenerationError
 from sardonyx.routing import Interests, Router, Sites
+from sardonyx.routing.kafka.control import demand
 from sardonyx.subscriptions.tabular import SCHEMA, row_of
 from tests.property.profiles import PROFILE, SEED
-from tests.routing.filters import satisfied
+from tests.routing.filters import announced, satisfied
 from tests.support.drivers.mixed_runs import ALONE
 from tests.support.generators.mixed import NOON, STEP, STREAMS, Mixed
 from tests.support.generators.pick import RandomPick
@@ -76,3 +77,11 @@ def test_queries_that_are_too_long_here_stand_for_everything() -> None:
     router = Router("a", Sites([("a", "b")]), Broker(BrokerSettings(limits=Limits(query_bytes=20))))
     assert router.learn(of(1, one="/x[@a = 'longer than it may be']"))
     assert router.interested([Document("1", "<y/>")]) == [{"b"}]
+
+
+def test_a_site_asks_for_the_documents_of_a_block_with_xpath3() -> None:
+    join = Subscription("j", "/order[id->a][xs:decimal(v) > 1 and w] FOLLOWED BY{a = b, 1 h} /ship[id->b]", "xscl")
+    assert demand._refused(pa.Table.from_pylist([row_of(join)], schema=SCHEMA), Limits()) == []
+    orders = [f"<order><id/>{rest}</order>" for rest in ("<v>+1.5</v><w/>", "<v>2</v>")]
+    documents = [Document(xml, xml) for xml in (*orders, "<ship><id/></ship>", "<other/>")]
+    assert satisfied(announced(join), documents) == [True, False, True, False]

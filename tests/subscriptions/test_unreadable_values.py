@@ -179,10 +179,10 @@ def test_a_failed_cast_in_a_transformation_is_a_dead_letter_and_hides_no_match(
     assert '"1,5"' in letter["error"]["message"]
 
 
-def test_explain_does_not_send_a_join_to_xpath3() -> None:
+def test_explain_names_a_cast_and_no_other_language_for_a_join() -> None:
     join = Subscription("s", "/probe->a[m/@v < 1][@site->x] JOIN{x = y, 1 h} /other[@site->y]", "xscl")
     hints = Broker().explain(join, PROBE, "<other site='north'/>").hints
-    assert hints[0] == '"3.2e-9" at /probe/m[1]/@v is not a number in XPath 1.0'
+    assert hints[0] == '"3.2e-9" at /probe/m[1]/@v is not a number in XPath 1.0; `xs:double(…)` reads it'
 
 
 def test_a_long_condition_is_searched_within_the_budget() -> None:

@@ -10,6 +10,8 @@ def chain(random):
     count, threshold = random.choice((3, 3, 3, 4)), random.choice(("", "", "[v > #]"))
     names = [f"S/{random.choice('mmn')}" for _ in range(count - 1)] + [random.choice(("S/z", "S/z", "S/z", "D//x"))]
     blocks = [f"{name}[id->k{n}][@c->c{n}][v->v{n}]" for n, name in enumerate(names)]
+    # A document can match both of two different blocks.
+    blocks[1] += random.choice(("", "[@c != '1']"))
     text = blocks[0] + threshold
     for step in range(1, count):
         kinds = ["FOLLOWED BY"] * 6 + ["JOIN"] * 2 + ["NEXT"] + ["NOT FOLLOWED BY"] * (step == count - 1)

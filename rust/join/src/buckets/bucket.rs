@@ -321,6 +321,7 @@ impl Bucket {
         self.shard().origins.prune();
         while chunk.ids.len() < CHUNK_DOCUMENTS && bytes < most_bytes {
             let Some(step) = self.steps.pop_front() else { break };
+            self.engine.state.defer_incomplete(population);
             match step {
                 Step::Documents => bytes += self.next_document(&mut chunk)?,
                 Step::Ring(ends) => {

@@ -9,7 +9,7 @@
 use super::alarms::Key;
 use super::record;
 use super::segment::{Builder, Segment};
-use super::shard::{Shard, TIMED, index_key};
+use super::shard::{Shard, TIMED, index_key, partner_roles};
 use super::{Map, Set};
 use crate::plan::parts::SourceId;
 use crate::plan::population::Population;
@@ -120,8 +120,13 @@ impl Shard {
         let Some(unstored) = &state.deferred.unstored else { return Vec::new() };
         let all = state.tuples.iter().map(|(_, tuple)| tuple);
         let deferred = all.filter(|tuple| tuple.serial > FIRST_NEW && unstored.are_of(tuple.serial));
-        let keys = deferred.flat_map(|tuple| self.pair_keys(&(tuple, &state.values)));
-        let mut keys: Vec<u64> = keys.flat_map(|(key, role)| [key, None].map(|key| index_key(key, 1 - role))).collect();
+        let mut keys = Vec::new();
+        for tuple in deferred {
+            let keyed = (tuple, &state.values);
+            for (key, role, side) in self.own_keys(&self.plan, &keyed).into_iter().filter(|own| own.1 != TIMED) {
+                keys.extend(partner_roles(role, side).flat_map(|role| [key, None].map(|key| index_key(key, role))));
+            }
+        }
         keys.sort_unstable();
         keys.dedup();
         keys

@@ -4,7 +4,7 @@ use super::alarms::Key;
 use super::hot::describe;
 use super::keys::{Passing, key_hash, smallest_common, total_key};
 use super::record::{self, Kind};
-use super::shard::{FEW_CELLS, Shard, TIMED, index_key};
+use super::shard::{FEW_CELLS, Shard, TIMED, index_key, partner_roles};
 use crate::plan::parts::{EdgeId, QueryId, SourceId};
 use crate::plan::population::Population;
 use crate::plan::stream_sets::StreamSetId;
@@ -81,8 +81,7 @@ impl Partition for Shard {
             if let Some(key) = key.filter(|key| is_counted && counted.replace(*key) != Some(*key)) {
                 self.hot.count(key, || describe(population, side, keyed, key));
             }
-            let partners = if role == TIMED { TIMED } else { 1 - role };
-            for role in [partners].into_iter().chain((role == 0 && side.needs_twins).then_some(role)) {
+            for role in partner_roles(role, side) {
                 wanted.push(index_key(key, role));
                 wanted.extend(self.has_wide[role].then(|| index_key(None, role)));
             }

@@ -39,6 +39,11 @@ pub(super) fn index_key(key: Option<u64>, role: usize) -> u64 {
     xxh3_64_with_seed(&key.unwrap_or_default().to_le_bytes(), role as u64)
 }
 
+/// The roles of the stored tuples that a tuple needs in a role: those of its partners, and of their twins.
+pub(super) fn partner_roles(role: usize, side: &Side) -> impl Iterator<Item = usize> + use<> {
+    [if role == TIMED { TIMED } else { 1 - role }].into_iter().chain((role == 0 && side.needs_twins).then_some(role))
+}
+
 /// A segment for the serial bucket, with the tuples of a hash bucket's segment that the `moved` subscriptions need;
 /// `None` if there are none. The serial bucket may have some of them already, and loads only one copy of each.
 ///

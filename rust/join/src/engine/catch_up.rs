@@ -39,6 +39,9 @@ pub(super) fn catch_up(
                 pool.set(pool.get().saturating_sub(hearing.pair_deferred(&useful)));
                 true
             });
+            if !found.failures.is_empty() || !found.refused.is_empty() {
+                own.iter().for_each(|tuple| engine.state.deferred.note_incomplete(tuple.serial));
+            }
             found.failures.retain(|failure| failed.insert(failure.subscription_id.clone()));
             outcome.add(found);
         }

@@ -55,6 +55,8 @@ pub(crate) struct UnstoredPairs {
     tuples: HashSet<u64, FixedState>,
     /// The serials of the partial matches that were formed for these tuples; ascending.
     formed: Vec<RangeInclusive<u64>>,
+    /// The tuples whose pairs have exceeded a limit for the current document, as in [`Deferred::iter`].
+    incomplete: Vec<(TupleId, i64)>,
 }
 
 impl UnstoredPairs {
@@ -141,6 +143,13 @@ impl Deferred {
         self.tuples.entry(serial).and_modify(|(own, _)| *own = Some(id));
     }
 
+    /// Notes that a limit has cut short the pairs of the deferred tuple with a serial.
+    pub(crate) fn note_incomplete(&mut self, serial: u64) {
+        if let (Some(unstored), Some((Some(id), until))) = (&mut self.unstored, self.tuples.get(&serial)) {
+            unstored.incomplete.push((*id, *until));
+        }
+    }
+
     /// Forgets a tuple, if it is deferred.
     pub(crate) fn remove(&mut self, tuple: &Tuple) {
         if self.tuples.remove(&tuple.serial).is_none() {
@@ -214,6 +223,15 @@ impl State {
         let after = |time: i64, duration: Option<i64>| time.saturating_add(duration.unwrap_or(0));
         let until = after(tuple.time.max(self.newest), feeds.lifetimes.longest());
         self.deferred.insert(population, tuple, None, until.min(after(tuple.time, feeds.spans.longest())), self.serial);
+    }
+
+    /// In a bucket of a stream, defers the tuples again whose pairs are incomplete. So each document that needs these pairs
+    /// meets the limit itself, wherever its batch begins.
+    pub(crate) fn defer_incomplete(&mut self, population: &Population) {
+        let incomplete = self.deferred.unstored.as_mut().map(|own| std::mem::take(&mut own.incomplete));
+        for (id, until) in incomplete.into_iter().flatten() {
+            self.deferred.insert(population, &self.tuples[id], Some(id), until, self.serial);
+        }
     }
 
     /// The serials of the deferred tuples that have some values, and of those whose pairs these tuples continue in turn.

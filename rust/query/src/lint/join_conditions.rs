@@ -29,7 +29,11 @@ pub fn converted_operands(condition: &Condition) -> Vec<(String, Converter)> {
     };
     let conversions = find_conversions(parsed.query(), None);
     let mut seen = HashSet::new();
-    conversions.iter().filter_map(|own| Some((text(own)?, own.converter))).filter(|own| seen.insert(own.clone())).collect()
+    conversions
+        .iter()
+        .filter_map(|own| Some((text(own)?, own.converter)))
+        .filter(|own| seen.insert(own.clone()))
+        .collect()
 }
 
 /// The reference that a name in [`Condition::expression`] stands for.

@@ -136,7 +136,12 @@ impl Lowering<'_> {
                 (ArithmeticOp::Add | ArithmeticOp::Multiply, Some(constant), _) => (b, constant),
                 _ => return None,
             };
-            (is_order && constant.1 != 0 && self.is_monotonic(scaling, operand, constant.0)).then_some((value, op, Some((scaling, operand)), constant))
+            (is_order && constant.1 != 0 && self.is_monotonic(scaling, operand, constant.0)).then_some((
+                value,
+                op,
+                Some((scaling, operand)),
+                constant,
+            ))
         };
         let ways = [(a, op, b), (b, op.mirrored(), a)];
         let found = ways.into_iter().find_map(plain).or_else(|| ways.into_iter().find_map(scaled));
