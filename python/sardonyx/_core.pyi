@@ -52,6 +52,7 @@ __all__ = [
     "query_summary",
     "release_memory",
     "restore_lookups",
+    "search_habit",
     "search_spans",
     "searches",
     "selected_parts",
@@ -123,7 +124,13 @@ def tag_attributes(tag: str) -> dict[str, str]:
     """The attributes in a tag by their names in lower case. Only references that end in `;` are replaced."""
 
 def searches(table: Any) -> list[str]:
-    """The search of each `sx:search` call in these subscriptions; those that would be refused have none."""
+    """The search of each `sx:search` call in these subscriptions, written as with the option `prefixes`.
+
+    Subscriptions that would be refused have none.
+    """
+
+def search_habit(search: str) -> tuple[str, str] | None:
+    """How a search follows a habit of other search boxes, as a predicate, and the search that was probably meant."""
 
 def search_spans(text: str, search: str) -> list[tuple[int, int]]:
     """The slices of a `visible_text` that are wanted terms of a search, ascending; `ValueError` if malformed."""
@@ -256,8 +263,8 @@ class Index:
         """The fields of a subscription but its id; the query of a filter as canonical text."""
     def never_matching(self, subscription_ids: Any) -> list[tuple[int, str]]:
         """Of the filters with these ids (an Arrow string array) those that no document can satisfy: row, and why."""
-    def warnings(self, subscription_ids: Any) -> list[tuple[int, str]]:
-        """The same for subscriptions that may mislead."""
+    def warnings(self, subscription_ids: Any, queries: Any = None, are_fields: bool = False) -> list[tuple[int, str]]:
+        """The same for subscriptions of any language that may mislead; their `queries` make the advice exact."""
     def unindexed(self, subscription_ids: Any, prefix: str = "") -> list[tuple[int, int, str]]:
         """Of these subscriptions the first of each form that is tried one by one with many others: row, form, and why.
 
@@ -814,6 +821,8 @@ class QuerySummary(TypedDict):
 
     strings: list[tuple[str, str]]
     """Each string literal as it is written, and its value."""
+    searched: list[str]
+    """Those, as they are written, that `sx:search` or `sx:contains-words` cuts into words."""
     functions: list[str]
     later_functions: list[str]
     """The functions that XPath 1.0 lacks."""

@@ -6,15 +6,18 @@ This module checks names, paths and types. The core evaluates the paths and cast
 from __future__ import annotations
 
 import re
+import warnings
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Literal, TypeAlias
 
 import pyarrow as pa
 
 from sardonyx import _core
+from sardonyx.compat import caller_level
 from sardonyx.errors import SettingsError, SubscriptionError
 from sardonyx.model import FILTER_LANGUAGES, Namespaces, Subscription, is_unicode
 from sardonyx.registering import register_one
+from sardonyx.subscriptions import typography
 
 __all__ = ["FieldSpec", "FieldTally", "Fields", "GivenFields", "given_fields", "paths_and_types"]
 
@@ -56,6 +59,7 @@ class Fields:
     have Spark's names; see docs/guides/typed-columns.md. `namespaces`, `ignore_namespaces` and `language` (`xpath`
     or `xpath3`) are those of a `Subscription`, and apply to all paths. Where none of these is needed, every parameter
     `fields` also takes the plain mapping. Raises `SettingsError`, which names the field, for a wrong path or type.
+    A path that probably does not mean what it seems to gets a Python warning, as a filter does.
 
     >>> from sardonyx import Broker
     >>> fields = Fields({"total": ("/s:order/s:total", "decimal(12,2)")}, namespaces={"s": "urn:shop"})
@@ -71,6 +75,18 @@ class Fields:
         language: Literal["xpath", "xpath3"] = "xpath",
     ) -> None:
         """Check and compile the fields."""
+        index = self._compile(fields, namespaces, ignore_namespaces, language)
+        paths = [path for path, _kind in self._arguments[0].values()]
+        names = pa.array(self.names)
+        found = [(row, reason) for row, path in enumerate(paths) if (reason := typography.warning(path, language))]
+        # A field may well be a constant.
+        found += [(row, reason) for row, reason in index.never_matching(names) if paths[row].strip() != "false()"]
+        for row, reason in sorted(found + index.warnings(names, pa.array(paths), are_fields=True)):
+            warnings.warn(f"field {self.names[row]!r} may be wrong: {reason}", stacklevel=caller_level())
+
+    def _compile(
+        self, fields: Mapping[str, FieldSpec], namespaces: Namespaces | None, ignore_namespaces: bool, language: str
+    ) -> _core.Index:
         if not isinstance(fields, Mapping) or not fields:
             raise SettingsError(f"fields is {fields!r}; it must map at least one name to a path, or to (path, type)")
         if language not in FILTER_LANGUAGES:
@@ -80,7 +96,7 @@ class Fields:
             try:
                 columns.append((name, _arrow_type(kind)))
                 expression = Subscription(name, path, language, namespaces, ignore_namespaces=ignore_namespaces)
-                register_one(index, expression, has_joined=False)  # the warnings are about matching
+                register_one(index, expression, has_joined=False)  # some of its warnings are only about matching
             except (SettingsError, SubscriptionError) as error:
                 error.subscription_id = None
                 raise SettingsError(f"field {name!r}: {error}") from None
@@ -88,6 +104,7 @@ class Fields:
         self._arguments = (pairs, None if namespaces is None else dict(namespaces), ignore_namespaces, language)
         self._schema = pa.schema(columns)
         self._reader = _core.FieldReader(index, self._schema)
+        return index
 
     @property
     def names(self) -> tuple[str, ...]:
@@ -99,9 +116,13 @@ class Fields:
         """The columns of `MatchReport.fields`."""
         return self._schema
 
-    def __reduce__(self) -> tuple[Any, ...]:
-        """Another process compiles the fields again."""
-        return Fields, self._arguments
+    def __getstate__(self) -> tuple[Any, ...]:
+        """What the fields were made of."""
+        return self._arguments
+
+    def __setstate__(self, arguments: tuple[Any, ...]) -> None:
+        """Another process compiles the fields again, without repeating their warnings."""
+        self._compile(*arguments)
 
     def __repr__(self) -> str:
         """The names, paths and types."""

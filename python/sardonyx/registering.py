@@ -77,7 +77,8 @@ def register_batches(
             registered += accepted
             warnings.extend(tabular.look_alikes(batch, parts[-1].refused))
             never = index.never_matching(ids)
-            cautions.add(index, ids, parts[-1].refused.union(row for row, _ in never), batch.locate)
+            skipped = parts[-1].refused.union(row for row, _ in never)
+            cautions.add(index, ids, batch.table["query"], skipped, batch.locate)
             for row, reason in never:
                 if row not in parts[-1].refused:
                     hopeless += 1

@@ -163,19 +163,40 @@ def test_the_preview_shows_a_match_outside_the_summary(operator):
 
 def test_the_preview_warns_of_habits_from_other_search_boxes(operator):
     advice = {
-        "python, rust": "put OR between",
-        '"big cat",dog': "put OR between",
+        "python, rust": "Did you mean: python OR rust",
+        '"big cat",dog': "unless OR stands between",
         "python or rust": "only in capitals",
         "python - snake": "directly before",
         "python –snake": "directly before",
-        "site:example.org python": "no prefixes",
+        "site:example.org python": "no names of fields",
         "'big cat'": "double quotation marks",
         '-cat NOT "big dog"': "everything else is sent",
     }
     for words, expected in advice.items():
-        assert expected in send(operator, do="", words=words)
+        assert send(operator, do="", words=words).count(expected) == 1
     for words in ('"to be, or not to be"', "10,000 e-mail", "-snake python OR rust", "l'eau d'ici", "std::vec 9:30"):
         assert surprises(words) == []
+
+
+def test_a_new_alert_has_prefixes(operator):
+    send(operator, words="pyth* -snake*", name="new")
+    operator.publish_many("news", {text: rss(item(text, text)) for text in ("Pythons", "Python snakes", "CPython")})
+    assert operator.told("new") == ["Pythons"]
+    assert shown(operator, "new")["words"] == "pyth* -snake*"
+    page = send(operator, do="", words="pyth*")
+    assert "<mark>Pythons</mark>" in page
+    assert "ignores" not in page
+
+
+@pytest.mark.parametrize(("words", "same"), [("pyth* -py*on", "pyth -py*on"), ('OR* OR "pyth*"', '"OR" OR "pyth"')])
+def test_an_alert_without_prefixes_keeps_its_meaning_when_it_is_edited(operator, words, same):
+    old = Formats.of(Profile.load("rss")).subscription("old", words, False, "news", has_prefixes=False)
+    operator.subscribe("old", old.query, namespaces=old.namespaces, stream="news")
+    fields = shown(operator, "old")
+    assert fields["words"] == same
+    send(operator, **fields | {"words": f"{same} OR rust*"})
+    operator.publish_many("news", {text: rss(item(text, text)) for text in ("Pythons", "pyth", "Rusty", "Orbit")})
+    assert operator.told("old") == ["pyth", "Rusty"]
 
 
 def test_an_article_comes_once_and_a_warning_every_time(operator):

@@ -9,6 +9,7 @@ from lxml import etree
 from sardonyx import Broker, BrokerSettings, Document, Subscription, _core
 from sardonyx.errors import SubscriptionError
 from sardonyx.routing.interests import conditions, filters_of
+from sardonyx.service.delivery import passages
 from sardonyx.subscriptions import tabular
 from tests.property.profiles import SEED
 from tests.support.oracles import visible
@@ -56,6 +57,13 @@ CASES = [
     ("<t>CO<sub>2</sub> in <italic>E</italic>coli</t>", '"co2 in ecoli"', True),
     ("<t>in <place>New</place>York</t>", '"in new york"', True),
     ("<t><div><style>p {}</style><p><a>Py</a><code>thon</code></p></div></t>", "python -p", True),
+    ("<t><data><code>E1</code><label>Storm</label></data></t>", 'e1 storm -"e1 storm"', True),
+    ("<t><article><name>Shirt</name><style>Casual</style></article></t>", "shirt casual", True),
+    ("<t><body><time>noon</time><template>Welcome</template></body></t>", "noon welcome", True),
+    ("<t><article><style>p {}</style><p>Shirt</p></article></t>", "shirt -p", True),
+    ("<t><html><head><style>p {}</style></head></html>Shirt</t>", "shirt -p", True),
+    ("<t>In <label><code>Py</code><small>thon</small></label></t>", "python", True),
+    ("<t><label><bold>Py</bold><italic>thon</italic></label></t>", "python", True),
     ("<t>machine</t><d>learning</d>", "machine learning", True),
     ("<t>machine</t><d>learning</d>", '"machine learning"', False),
     ("<t>Python</t><d>a snake</d>", "python -snake", False),
@@ -82,6 +90,23 @@ CASES = [
     ("<t>Jerry, Tom: e-mail 401(k)</t>", 'Tom & Jerry - e-mail "" (401(k))', True),
     ("<t>a tag</t>", "a -#tag", False),
     ("", "-snake", True),
+    ("<t>Python</t>", "pyth*", False),
+    ("<t>pyth</t>", "pyth*", True),
+]
+PREFIXES = [
+    ("<t>Pythons</t>", "pyth*", True),
+    ("<t>pyth</t>", "pyth*", True),
+    ("<t>CPython</t>", "pyth*", False),
+    ("<t>Pythons</t>", "python", False),
+    ("<t>Pythons</t>", "python * OR *ons OR py*ons", False),
+    (html("<b>Caf</b>&eacute;s"), "CAFE*, c*", True),
+    ("<t>machine learning</t>", '"machine learn*"', True),
+    ("<t>machines learning</t>", '"machine learn*" OR "machine* learning"', False),
+    ("<t>e-mails</t>", "e-ma*", True),
+    ("<t>Python</t><d>snakes</d>", "pyth* -snake*", False),
+    ("<t>Python</t><d>cats</d>", "(pyth* OR ru*) -snake*", True),
+    ("<t>東京で 현대가</t>", "東京* 현*", True),
+    ("<d>https://example.org/python</d>", "pyth*", False),
 ]
 
 
@@ -99,9 +124,12 @@ def announced(subscriptions):
         yield broker
 
 
-@pytest.mark.parametrize(("fields", "search", "is_found"), CASES)
-def test_what_is_found(fields, search, is_found):
-    document, search = f"<i>{fields}</i>", literal(search)
+@pytest.mark.parametrize(
+    ("fields", "search", "is_found", "option"),
+    [*((*case, "") for case in CASES), *((*case, ", 'prefixes'") for case in PREFIXES)],
+)
+def test_what_is_found(fields, search, is_found, option):
+    document, search = f"<i>{fields}</i>", literal(search) + option
     subscriptions = [
         Subscription("fields", f"/i[sx:search(*, {search})]"),
         Subscription("path", f"sx:search(/i/*, {search})"),
@@ -136,6 +164,9 @@ def test_what_is_found(fields, search, is_found):
         (f"'{'(' * 17}a{')' * 17}'", "more than 16 parentheses"),
         ("'https://example.org'", "addresses are not searched"),
         ("string(@k)", "must be a string literal"),
+        ("'a*', string(@k)", "must be a string literal"),
+        ("'a*', 'prefix'", 'the only option is "prefixes"'),
+        ("'*', 'prefixes'", "has no word"),
     ],
 )
 def test_a_malformed_search_is_refused_with_its_cause(language, search, cause):
@@ -152,7 +183,7 @@ def test_a_malformed_search_is_refused_with_its_cause(language, search, cause):
     ("query", "warning"),
     [
         ("/i[sx:search(t, 'rust C++')]", 'ignores "+" and searches "C++" as "c"'),
-        ("/i[sx:search(t, 'pyth*')]", "it has no wildcards"),
+        ("/i[sx:search(t, 'pyth*')]", "write `sx:search(t, 'pyth*', 'prefixes')`"),
         ("'python'", 'is true for every document: to search, write `sx:search(/, "python")`'),
     ],
 )
@@ -182,6 +213,30 @@ def test_searches_are_looked_up_like_whole_words_and_share_a_signature(nodes, se
     assert own["candidate_rows"] <= other["candidate_rows"]
 
 
+@pytest.mark.parametrize("language", ["xpath", "xpath3"])
+@pytest.mark.parametrize("count", [3000, pytest.param(100_000, marks=pytest.mark.soak)])
+def test_prefixes_are_looked_up(count, language):
+    broker = Broker()
+    rows = ((f"{n}", f"/i[sx:search(t | d, 'w{n}x*', 'prefixes')]", language) for n in range(count))
+    assert broker.register_many(rows).warnings == ()
+    assert broker.match("<i><t>All of W7xyz</t><d>aw8x w9 w1234x</d></i>") == ["1234", "7"]
+    assert broker.stats()["signatures"] == 1
+    assert broker.stats()["candidate_rows"] <= 4
+
+
+def test_a_bad_option_among_good_ones_is_refused():
+    rows = [(f"{n}", f"/i[sx:search(t, 'a*', '{option}')]") for n, option in enumerate(["prefixes", "", "x"] * 10)]
+    broker = Broker()
+    assert len(broker.register_many(rows).refused) == 10
+    assert sorted(map(int, broker.match("<i><t>ab</t></i>"))) == list(range(0, 30, 3))
+
+
+@pytest.mark.parametrize("language", ["xpath", "xpath3", "xquery"])
+def test_a_site_asks_for_no_more_than_its_prefixes_find(language):
+    _plain, site = announced([Subscription("one", "/i[sx:search(t, 'pyth*', 'prefixes')]", language)])
+    assert [site.match(f"<i><t>{text}</t></i>") for text in ("Pythons", "CPython")] == [["one"], []]
+
+
 def test_the_text_of_a_node_is_read_once_for_all_subscriptions():
     # Reading the text costs 50,000 units. No two of these filters share a signature or a computed value.
     broker = Broker(BrokerSettings(limits={"cost_limit": 1_600_000}))
@@ -201,12 +256,14 @@ def test_joins_search_in_blocks_and_in_conditions():
         "nodes": "sx:search(x/*, 'yeast insulin')",
         "variable": "sx:search(x, 'insulin -\"yeast insulin\"')",
         "string": "sx:search(concat(a, ' ', b), 'cafe')",
+        "prefix": "sx:search(x/*, 'ye* insu*', 'prefixes') and sx:search(concat(a, ' ', b), 'caf*', 'prefixes')",
+        "no prefix": "sx:search(x/*, 'ye* insu*')",
         "excluded": "sx:search(x/*, 'yeast -insulin')",
     }.items():
         broker.register(name, f"/i->x[k->a] JOIN{{a = b WHERE {test}, 1 h}} /j[k->b]", language="xscl")
     broker.publish(Document("1", "<i><k>Café</k><t><p>yeast</p><p>Insulin</p></t></i>"))
     notified = broker.publish(Document("2", "<j><k>Café</k></j>"))
-    assert sorted(each.subscription_id for each in notified) == ["block", "nodes", "string", "variable"]
+    assert sorted(each.subscription_id for each in notified) == ["block", "nodes", "prefix", "string", "variable"]
 
 
 def test_constructed_nodes_and_json_are_searched():
@@ -215,15 +272,20 @@ def test_constructed_nodes_and_json_are_searched():
     broker.register("made", f"<n>{{sx:search({made}, 'co2 one two')}}</n>", language="xquery")
     broker.register("json", "sx:search(/, 'one two -onetwo')")
     assert broker.transform("<a><x>one</x><y>two</y></a>")["made"] == "<n>true</n>"
+    fields = "<data><code>E1</code><label>Storm</label><p>In <code>Py</code>thon</p></data>"
+    broker.register("fields", f"<n>{{sx:search({fields}, 'e1 storm python')}}</n>", language="xquery")
+    assert broker.transform("<a/>")["fields"] == "<n>true</n>"
     assert "json" in broker.match('{"b": "<p>one", "i": "two"}')
 
 
 def test_a_saved_index_searches(tmp_path):
     broker = Broker()
     broker.register("one", "/i[sx:search(*, 'cafe -tea')]")
+    broker.register("prefix", "/i[sx:search(*, 'te*', 'prefixes')]")
     broker.save(tmp_path / "index")
     opened = Broker.open(tmp_path / "index")
-    assert [opened.match(f"<i>{html(text)}</i>") for text in ("caf&eacute;", "cafe tea")] == [["one"], []]
+    assert [opened.match(f"<i>{html(text)}</i>") for text in ("caf&eacute;", "cafe tea")] == [["one"], ["prefix"]]
+    assert opened["prefix"].query == '/i[sx:search(*, "te*", "prefixes")]'
 
 
 @pytest.mark.parametrize("form", ["/i[sx:search(*, '{}')]", "(/i | /j)[sx:search(*, '{}')]"])
@@ -234,6 +296,15 @@ def test_explain_shows_the_passage_or_what_is_missing(form):
 
     assert 'found in "See our study of tax rates."' in reasons("tax")
     assert 'lacks "rust" and has the excluded "study"' in reasons("tax rust -study")
+    assert 'found in "See our study of tax rates."' in reasons("ta*', 'prefixes")
+    assert 'lacks "ru*" and has the excluded "stud*"' in reasons("ta* ru* -stud*', 'prefixes")
+
+
+@pytest.mark.parametrize(("option", "marked"), [("", ["pyth"]), (", 'prefixes'", ["Pythons", "pyth"])])
+@pytest.mark.parametrize("language", ["xpath", "xquery"])
+def test_a_prefix_highlights_whole_words(option, marked, language):
+    text, searches = "Pythons, CPython, pyth", passages.searches_in(f"/i[sx:search(., 'pyth*'{option})]", language)
+    assert [text[start:end] for start, end in passages.spans(text, searches)] == marked
 
 
 def test_spans_are_the_wanted_terms_in_characters():
@@ -264,8 +335,9 @@ FORMS = [
 def random_search(chance, depth=0):
     def term():
         word, other = chance.choices(WORDS, k=2)
+        other = chance.choice([other, other, f"{other}*", f"{other[0]}*"])
         group = f"({random_search(chance, 1)})" if not depth else word
-        return chance.choice(["", "", "", "-"]) + chance.choice([word, word, word, f'"{word} {other}"', group])
+        return chance.choice(["", "", "", "-"]) + chance.choice([word, word, other, f'"{word} {other}"', group])
 
     return " OR ".join(" ".join(term() for _ in range(chance.randint(1, 2))) for _ in range(chance.randint(1, 2)))
 
@@ -284,7 +356,8 @@ def test_random_searches_agree_with_naive_and_reach_their_sites():
     for number in range(400):
         language = chance.choice(["xpath", "xpath3", "xquery"])
         nodes = NODES if language == "xpath" else NODES + SEQUENCES
-        tests = [f"sx:search({chance.choice(nodes)}, '{random_search(chance)}')" for _ in range(2)]
+        options = chance.choices(["", ", 'prefixes'"], k=2)
+        tests = [f"sx:search({chance.choice(nodes)}, '{random_search(chance)}'{option})" for option in options]
         subscriptions.append(Subscription(f"{number}", chance.choice(FORMS).format(*tests), language))
     documents = [f"<r>{''.join(item() for _ in range(chance.randint(1, 2)))}</r>" for _ in range(40)]
     answers = []

@@ -185,6 +185,13 @@ def test_explain_names_a_cast_and_no_other_language_for_a_join() -> None:
     assert hints[0] == '"3.2e-9" at /probe/m[1]/@v is not a number in XPath 1.0; `xs:double(…)` reads it'
 
 
+@pytest.mark.parametrize("day", ["2026-05-02", "2026-05-02T10:00:00Z"])
+def test_dates_that_a_block_compares_as_numbers_are_reported(day: str) -> None:
+    join = Subscription("s", "/ship[day <= due][@id->x] JOIN{x = y, 1 h} /other[@id->y]", "xscl")
+    hints = Broker().explain(join, f"<ship id='1'><day>{day}</day><due>{day}</due></ship>", "<other id='1'/>").hints
+    assert hints[0].endswith("compare it as a date, with `sx:parse-dateTime()`")
+
+
 def test_a_long_condition_is_searched_within_the_budget() -> None:
     broker = Broker(BrokerSettings(limits=Limits(cost_limit=5_000_000)))
     broker.register("s", f"/a[@on][{' or '.join(f'p = {n}' for n in range(5000))}]")
@@ -271,5 +278,5 @@ def test_check_digits_in_a_result_get_a_warning_without_a_cast(language: str, qu
         return report.warnings
 
     path = "$a/iban" if language == "xscl" else "/a/iban"
-    assert ["write xs:integer(…) mod 97" in each for each in warnings(path)] == [True]
+    assert [f"write `xs:integer({path}) mod 97`" in each for each in warnings(path)] == [True]
     assert warnings(f"xs:integer({path})") == ()

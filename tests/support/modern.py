@@ -20,7 +20,7 @@ FILTERS = (
     Subscription("large", "/m[price > 100]", "xpath3"),
     Subscription("pattern", "/m[matches(title, '^new\\s+\\w+$', 'i')]"),
     Subscription("plain", "/m[title = 'New York']", "xpath3"),
-    Subscription("search", """/m[sx:search(*, 'python "new york" -snake OR yörkshire')]"""),
+    Subscription("search", """/m[sx:search(*, 'python "new york" -snake OR yörksh*', 'prefixes')]"""),
     Subscription("sum", "/m[xs:decimal(price) + 0.2 eq 0.3]", "xpath3"),
     Subscription("words", "/m[sx:contains-words(title, 'new york')]"),
 )

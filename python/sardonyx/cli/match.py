@@ -19,6 +19,7 @@ from sardonyx.cli.documents import EXTRACT, PROFILE, RECORD, load_profile, read_
 from sardonyx.cli.fields import FIELD, FIELD_LANGUAGE, OUTPUT, OVERWRITE, check_not_read, python_rows, table_file
 from sardonyx.cli.help import SectionedCommand
 from sardonyx.cli.joined import TIMESTAMP, Clock, Joiner
+from sardonyx.cli.likely_causes import LikelyCauses
 from sardonyx.cli.match_output import JsonLines, NodeList, Outcome, ResultTable
 from sardonyx.errors import DocumentError, EvaluationError
 from sardonyx.explanation import printable
@@ -122,7 +123,8 @@ def match(
 
     Bad documents and bad subscriptions are reported, and all others still work. If several subscriptions have the same
     id, the last one wins, and the others are reported. Values that a filter cannot read, such as 1,5 where it compares
-    a number, are counted in warnings on standard error, with examples.
+    a number, are counted in warnings on standard error, with examples. If nothing matches, hints there give the likely
+    causes that `sardonyx explain` finds for the first few subscriptions and documents.
 
     Joins compare all documents of the command line by their timestamps, which --timestamp finds. A document without a
     timestamp gets its arrival time: the start of the command, and a microsecond more for each document. All stay in
@@ -150,7 +152,8 @@ def match(
         reader = FileReader.of(record, settings.dtd, settings.limits, extract)
         profile = load_profile(profile_name)
         prefixes = {**(profile.prefixes() if profile else {}), **namespaces}
-        fields = Fields(field_specs, prefixes, ignore_namespaces, field_language) if field_specs else None
+        with common.plain_warnings():
+            fields = Fields(field_specs, prefixes, ignore_namespaces, field_language) if field_specs else None
         population = common.load_population(sources, namespaces, ignore_namespaces, settings, profile)
         names = common.expand(documents)
         write = None
@@ -172,7 +175,7 @@ def match(
         now = arrival or datetime.now(UTC)
         tally = None if fields is None else FieldTally(fields, "--namespace or --ignore-namespaces")
         match_batch = functools.partial(_match, population.broker, fields, tally, nodes, now, unreadable)
-        streams = StreamTally("--stream")
+        streams, causes = StreamTally("--stream"), LikelyCauses()
         done = found = letters = parsed = 0
 
         def report(outcomes: list[Outcome]) -> None:
@@ -191,6 +194,8 @@ def match(
                 outcomes = match_batch(batch)
                 streams.add(each.stream for each in batch if isinstance(each, Document))
                 for document, outcome in zip(batch, outcomes, strict=True):
+                    if isinstance(document, Document) and not outcome.letters:
+                        causes.add(document)
                     if outcome.letters and isinstance(document, Document):
                         outcome.letters[:] = [with_hints(letter, reader) for letter in outcome.letters]
                 if joiner is not None:
@@ -204,6 +209,8 @@ def match(
         for warning in () if joiner is None else filter(None, (joiner.made_up_times(), joiner.still_open())):
             common.warn(warning)
         _warn_of(unreadable)
+        for hint in () if found else causes.hints(population.broker, now):
+            click.echo(printable(f"hint: {hint}"), err=True)
         for warning in streams.warnings(dict(population.broker.index.input_streams()), is_complete=True):
             common.warn(warning)
         for warning in () if tally is None else tally.warnings(is_complete=True):

@@ -222,7 +222,7 @@ class Registration:
         for row, reason in never.items():
             place = None if batch.locate is None else batch.locate(row)
             self._warnings.append(tabular.never_matching(ids[row].as_py(), reason, place))
-        self._cautions.add(index, ids, errors.keys() | never.keys(), batch.locate)
+        self._cautions.add(index, ids, table["query"], errors.keys() | never.keys(), batch.locate)
         if self._policy.warns_of_unindexed:
             self._cautions.add_unindexed(index, self._batches[-1:])
         last = {name: row for row, name in enumerate(ids.to_pylist()) if row not in errors}

@@ -39,10 +39,15 @@ class Cautions:
         """By form, the warning that its queries are tried one by one."""
 
     def add(
-        self, index: _core.Index, ids: pa.ChunkedArray, skipped: Container[int], locate: Callable[[int], str] | None
+        self,
+        index: _core.Index,
+        ids: pa.ChunkedArray,
+        queries: pa.ChunkedArray,
+        skipped: Container[int],
+        locate: Callable[[int], str] | None,
     ) -> None:
         """Look at the rows of a batch in an index, but for the `skipped` ones; `locate` says where a row came from."""
-        for row, reason in index.warnings(ids):
+        for row, reason in index.warnings(ids, queries):
             if row in skipped:
                 continue
             if reason not in self._first and len(self._first) < REASONS_TOLD:

@@ -78,6 +78,10 @@ def warning(query: str, language: str | None = None) -> str | None:
     """
     if query.isascii():
         return None
+    if "sx:" in query:
+        # Searches see only words, whatever their normal form and the characters between them.
+        for literal in query_summary(query, language)["searched"][:_COMPARED_LITERALS]:
+            query = query.replace(literal, "''", 1)
     causes = []
     if not unicodedata.is_normalized("NFC", query):
         composed = unicodedata.normalize("NFC", query)

@@ -98,6 +98,7 @@ pub struct Segment {
     pub(super) tables: Tables,
     /// For warnings, made when first needed.
     pub(super) forms: OnceLock<Forms>,
+    has_long_number: OnceLock<bool>,
 }
 
 impl Segment {
@@ -119,6 +120,21 @@ impl Segment {
             prefixes,
             tables: Tables::default(),
             forms: OnceLock::new(),
+            has_long_number: OnceLock::new(),
+        })
+    }
+
+    /// Whether any constant is a number of more than 15 digits, or the text of one. It is found when first needed.
+    pub fn has_long_number(&self) -> bool {
+        let is_long = |text: &[u8]| text.len() > 15 && text[1..].iter().all(u8::is_ascii_digit);
+        *self.has_long_number.get_or_init(|| {
+            let view = self.view();
+            let has_one = |signature: Signature| {
+                let (values, count) = (view.all_constants(&signature), signature.slots as usize * signature.rows.len());
+                (0..count).any(|at| values.get(at).as_number().abs() >= 1e15)
+            };
+            (0..view.strings.len() as u32).any(|number| is_long(view.strings.bytes_of(number)))
+                || (0..view.signature_count()).any(|number| has_one(view.signature(number)))
         })
     }
 

@@ -32,9 +32,11 @@ use sardonyx_core::fields::{FirstNode, FirstNodes};
 use sardonyx_core::subscriptions::{self, Loading, Origin, Subscriptions};
 use sardonyx_index::matcher::SizeLimit;
 use sardonyx_query::ir::alternatives;
+use sardonyx_query::lint::misleading::Usage;
 use sardonyx_query::syntax::xpath::parser::QueryLimits;
 use sardonyx_transform::results::{self, Transformer as _};
 use sardonyx_transform::segment::{Compiling, Strategy};
+use std::cell::LazyCell;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -255,7 +257,9 @@ impl Index {
             if warns && refused.is_empty() {
                 let (view, ids) = (self.subscriptions.view(), [subscription_id]);
                 found.extend(view.never_matching(&ids).into_iter().map(|(_, reason)| (true, reason)));
-                found.extend(view.warnings(&ids).into_iter().map(|(_, reason)| (false, reason)));
+                found.extend(
+                    view.warnings(&ids, |_| query, Usage::Filter).into_iter().map(|(_, reason)| (false, reason)),
+                );
                 found.extend(self.subscriptions.newly_unindexed(subscription_id).map(|reason| (false, reason)));
             }
             Ok((refused, found))
@@ -297,8 +301,25 @@ impl Index {
         work(py, || with_ids(&subscription_ids, |ids| self.subscriptions.view().never_matching(ids)))
     }
 
-    fn warnings(&self, py: Python<'_>, subscription_ids: Chunks) -> PyResult<Vec<(usize, String)>> {
-        work(py, || with_ids(&subscription_ids, |ids| self.subscriptions.view().warnings(ids)))
+    #[pyo3(signature = (subscription_ids, queries=None, are_fields=false))]
+    fn warnings(
+        &self,
+        py: Python<'_>,
+        subscription_ids: Chunks,
+        queries: Option<Chunks>,
+        are_fields: bool,
+    ) -> PyResult<Vec<(usize, String)>> {
+        work(py, || {
+            // Most batches have no warning, and their queries are not read again.
+            let texts = LazyCell::new(|| {
+                let chunks = queries.iter().flat_map(|queries| &queries.0);
+                chunks.map(|chunk| strings(chunk, "queries")).collect::<PyResult<Vec<_>>>().unwrap_or_default()
+            });
+            let rows = LazyCell::new(|| texts.iter().flat_map(|chunk| chunk.iter()).collect::<Vec<_>>());
+            let written = |row: usize| rows.get(row).copied().flatten().unwrap_or_default();
+            let usage = if are_fields { Usage::Field } else { Usage::Filter };
+            with_ids(&subscription_ids, |ids| self.subscriptions.view().warnings(ids, written, usage))
+        })
     }
 
     #[pyo3(signature = (subscription_ids, prefix=""))]

@@ -55,6 +55,7 @@ pub(crate) fn query_summary<'py>(
     let found = work(py, || Ok(summary(&query, dialect)))?;
     let dict = PyDict::new(py);
     dict.set_item("strings", found.strings)?;
+    dict.set_item("searched", found.searched)?;
     dict.set_item("functions", found.functions)?;
     dict.set_item("later_functions", found.later_functions)?;
     dict.set_item("elements", found.elements)?;

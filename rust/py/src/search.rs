@@ -7,9 +7,10 @@ use crate::registration::{Columns, given};
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use sardonyx_core::subscriptions;
-use sardonyx_query::library::search::{self, Search};
+use sardonyx_query::library::search::{self, PREFIXES, Search};
+use sardonyx_query::lint::searches::habit;
 
-/// The searches of the `sx:search` calls in a table of subscriptions.
+/// The searches of the `sx:search` calls in a table of subscriptions, each as it would be written with prefixes.
 #[pyfunction]
 pub(crate) fn searches(py: Python<'_>, table: Batches) -> PyResult<Vec<String>> {
     work(py, || {
@@ -20,16 +21,22 @@ pub(crate) fn searches(py: Python<'_>, table: Batches) -> PyResult<Vec<String>> 
     })
 }
 
+/// How a search follows the habits of other search boxes, and the search that was probably meant.
+#[pyfunction]
+pub(crate) fn search_habit(search: &str) -> Option<(&'static str, String)> {
+    habit(search, &Search::parse(search).ok()?)
+}
+
 /// What a reader sees of a text that may be HTML.
 #[pyfunction]
 pub(crate) fn visible_text(py: Python<'_>, text: &str) -> String {
     released(py, || search::visible_text(text))
 }
 
-/// The characters of a visible text that are wanted terms of a search.
+/// The characters of a visible text that are wanted terms of a search with prefixes.
 #[pyfunction]
 pub(crate) fn search_spans(py: Python<'_>, text: &str, search: &str) -> PyResult<Vec<(usize, usize)>> {
-    let search = Search::parse(search).map_err(PyValueError::new_err)?;
+    let search = Search::parse_with(search, PREFIXES).map_err(PyValueError::new_err)?;
     Ok(released(py, || {
         let (mut bytes, mut characters) = (0, 0);
         let mut counted = |at: usize| {

@@ -29,13 +29,10 @@ pub mod restructuring;
 pub mod results;
 pub mod segment;
 pub mod walk;
-mod warning;
 
 pub use necessary::{NecessaryFilter, item_filter};
 pub use results::Transformer;
 pub use segment::filters_of;
-pub use warning::expression_warning;
-pub use warning::warning;
 
 /// Transformations that change while documents are transformed.
 pub type Transformations = sardonyx_index::population::Population<segment::Segment>;

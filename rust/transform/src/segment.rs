@@ -9,7 +9,6 @@ use super::plan::{
 use super::program::Program;
 use super::results::Pool;
 use super::walk::PathAutomaton;
-use super::warning::warning;
 use foldhash::fast::FixedState;
 use hashbrown::hash_table::Entry;
 use hashbrown::{HashMap, HashTable};
@@ -18,6 +17,7 @@ use sardonyx_index::RARE_FORMS;
 use sardonyx_index::population::{self, CapacityError, Member, SnapshotSegment, UnselectiveGroups};
 use sardonyx_index::schema::Schema;
 use sardonyx_query::ir::symbols::Symbols;
+use sardonyx_query::lint::Linter;
 use sardonyx_query::syntax::xpath::parser::QueryLimits;
 use sardonyx_query::syntax::xquery::ast::{CompareOp, Module};
 use sardonyx_query::syntax::xquery::parser::{StaticContext, parse};
@@ -252,7 +252,8 @@ impl Segment {
             for_others: OnceLock::new(),
             groups: OnceLock::new(),
         };
-        registrations.into_iter().for_each(|registration| made.add(registration));
+        let mut linter = Linter::default();
+        registrations.into_iter().for_each(|registration| made.add(registration, &mut linter));
         made.finish();
         made
     }
@@ -296,7 +297,7 @@ impl Segment {
         &self.subscribers[id as usize]
     }
 
-    /// The [`warning`] about a subscription's query.
+    /// The [warning](Linter::transformation) about a subscription's query.
     pub fn warning_of(&self, id: SubscriberId) -> Option<&str> {
         self.warnings.get(&id).map(|warning| &**warning)
     }
@@ -371,14 +372,15 @@ impl Segment {
         self.constants.get(text).copied()
     }
 
-    fn add(&mut self, registration: Registration) {
+    fn add(&mut self, registration: Registration, linter: &mut Linter) {
         let Registration { id, query, namespaces, stream, notify_empty, module } = registration;
         let (namespaces, stream) = self.shared(namespaces, stream);
         let compiled = compile(&module, &mut self.operators);
         let plan = self.plan_of(compiled, &module);
+        let warning = linter.transformation(&module, &query, &namespaces);
         let subscriber = Subscriber { id, query, namespaces, stream, notify_empty, plan };
         let number = self.place(subscriber);
-        match warning(&module) {
+        match warning {
             Some(warning) => self.warnings.insert(number, warning.into()),
             None => self.warnings.remove(&number),
         };

@@ -30,6 +30,7 @@ _BOTH = {
         translate({code}, 'AB', 'ab') {equal} {CODE} ; matches({text}, {PATTERN})
         matches({text}, {PATTERN}, {FLAGS}) ; matches({changed}, {PATTERN}, 'i')
         sx:contains-words({text}, {PHRASE}) ; sx:contains-words(t, {PHRASE})
+        sx:search({text}, 'ne* -yorks*', 'prefixes') ; sx:search(t, '"new y*" OR a*', 'prefixes')
         sx:contains-words({changed}, {PHRASE}) ; count({code}) {op} {INTEGER} ; {INTEGER} {op} count({text})
         exists({code}) ; string-length({text}) {op} {INTEGER} ; ({amount} >= {NUMBER} and {amount} < {NUMBER})
         (n >= {NUMBER} and n <= {NUMBER} and @n > {NUMBER} and @n < {NUMBER}) ; number({amount}) {op} {NUMBER}

@@ -65,6 +65,7 @@ TESTS = (
     "contains(substring({L}, 2), {S})",
     "matches({L}, '^1|x?0$')",
     "sx:contains-words({L}, {S})",
+    "sx:search({L}, '1* -x*', 'prefixes')",
     "sx:contains-words({L} ! xs:integer(.), '10')",
     "tokenize({L}, ' ') = {S}",
     "string-length({L}) > {C}",

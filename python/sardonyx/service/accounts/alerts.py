@@ -11,9 +11,10 @@ from collections.abc import Iterator
 from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass, replace
 from datetime import timedelta
-from itertools import count
+from itertools import count, product
 from typing import Any
 
+from sardonyx._core import query_summary
 from sardonyx.errors import InvalidFieldError
 from sardonyx.model import FILTER_LANGUAGES, Subscription
 from sardonyx.service.accounts import endpoints
@@ -73,8 +74,11 @@ def alert_of(account: Account, known: StoredSubscription) -> Alert | None:
     if prefix_in(stored.subscription_id) or len(searches := searches_in(stored.query, stored.language)) != 1:
         return None
     formats = Formats.of(account.profile(stored.stream))
-    for only_title in (False, True):
-        if stored.query == formats.subscription("", searches[0], only_title, stored.stream).query:
+    # If the filter ignores a `*`, the alert's words lack it, so that they mean the same when they are saved again.
+    summary = query_summary(stored.query, stored.language)
+    written = [value for literal, value in summary["strings"] if literal in summary["searched"]]
+    for words, only_title, has_prefixes in product(written[:1], (False, True), (True, False)):
+        if stored.query == formats.subscription("", words, only_title, stored.stream, has_prefixes=has_prefixes).query:
             is_once = known.once_per is not None and known.once_per == formats.article_key
             return Alert(searches[0], stored.stream, only_title, known.area, is_once)
     return None

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 
-from sardonyx._core import search_spans
+from sardonyx._core import search_habit, search_spans
 from sardonyx.errors import InvalidFieldError
 from sardonyx.inputs.feeds.formats import ROOTS
 from sardonyx.model import Subscription
@@ -25,18 +25,7 @@ _OTHER_XML = Search(
     text=".",
 )
 """What is neither a feed's entry, nor a public alert, nor a notice of the service."""
-_PHRASE = re.compile(r'"[^"]*"?')
-_SURPRISES = {
-    r"(?<!\d)[,;，、]\s*\S|\d[,;]\s": "With commas, all the words must occur. To find any, put OR between them.",
-    r"\s(?:[Oo]r|[Aa]nd|[Nn]ot)\s": "OR, AND and NOT work only in capitals. In small letters they are words to find.",
-    r"(?:^|\s)(?:-\s|[–—−!]\w)": "To leave a word out, put a plain - directly before it, as in -snake.",
-    r"(?i)\b(?:site|(?:in)?(?:title|url|text)|author|tag|category|feed):\S": (
-        "A search has no prefixes such as site: or title:, and takes them as words to find."
-    ),
-    r"(?:^|\s)'\w+ [^']*\w'(?:\s|$)": 'A phrase needs double quotation marks, as in "machine learning".',
-    r"^(?:(?:-|NOT )\S+(?: |$))+$": "This search only leaves words out, so everything else is sent.",
-}
-"""Habits from other search boxes that are valid here, but mean something else."""
+_ONLY_EXCLUSIONS = re.compile(r'(?:(?:-|NOT )(?:"[^"]*"?|[^\s"]+)(?: |$))+')
 
 
 def read_words(typed: str) -> str:
@@ -59,8 +48,10 @@ def read_words(typed: str) -> str:
 
 def surprises(words: str) -> list[str]:
     """Where the result of `read_words` probably does not mean what its author thinks."""
-    unquoted = _PHRASE.sub("phrase", words)
-    return [advice for habit, advice in _SURPRISES.items() if re.search(habit, unquoted)]
+    found = [] if (habit := search_habit(words)) is None else ["The search {}. Did you mean: {}".format(*habit)]
+    if _ONLY_EXCLUSIONS.fullmatch(words):
+        found.append("This search only leaves words out, so everything else is sent.")
+    return found
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,8 +87,10 @@ class Formats:
         # For any other document the substring begins at infinity, and an empty key suppresses nothing.
         return f"substring(normalize-space(concat({values}, '')), 1 div boolean({is_article}))"
 
-    def subscription(self, name: str, words: str, only_title: bool, stream: str | None) -> Subscription:
-        """The filter for the result of `read_words`.
+    def subscription(
+        self, name: str, words: str, only_title: bool, stream: str | None, *, has_prefixes: bool = True
+    ) -> Subscription:
+        """The filter for the result of `read_words`. Alerts of release 0.3.0 have no prefixes.
 
         >>> Formats.of(Profile.load("cap")).subscription("a", "storm", True, None).query
         "/cap:alert/cap:info[sx:search(cap:headline | cap:event, 'storm')]"
@@ -105,6 +98,8 @@ class Formats:
         # A string of XPath 1.0 cannot hold both kinds of quotation marks.
         language = "xpath3" if "'" in words and '"' in words else "xpath"
         literal = f'"{words}"' if "'" in words and language == "xpath" else "'" + words.replace("'", "''") + "'"
+        # Without a `*` the option changes nothing, and sites of that release could not read the filter.
+        literal += ", 'prefixes'" if has_prefixes and "*" in words else ""
         query = "\n| ".join(
             f"{each.within}[sx:search({each.title if only_title else each.text}, {literal})]" for each in self.searches
         )

@@ -39,7 +39,9 @@ _ENDPOINTS = 100
 _HOUR = timedelta(hours=1)
 _KEPT = "kept"
 """As `when`: a delay that the form does not offer, and that stays."""
-_XPATH_ADVICE = re.compile(r"sx:search\(\)|: use contains\(\).*")
+_XPATH_ADVICE = re.compile(r"sx:search\(\)|[:;] use (?:contains|matches)\(\).*")
+_XPATH_SPELLING = ": write `sx:search("
+"""In the notes that `surprises` gives in the terms of the form."""
 
 
 @dataclass(slots=True)
@@ -242,9 +244,9 @@ class Form:
                 answer.previews = list(previews(account, found.documents[:_SHOWN], alert.words))
                 notes = [*cautions(alone(account, draft), "draft"), *ignored, why_none(account, draft, area, found)]
             answer.hints = surprises(alert.words) + [
-                _XPATH_ADVICE.sub(lambda said: "." if said[0][0] == ":" else "the search", each)
+                _XPATH_ADVICE.sub(lambda said: "." if said[0][0] in ":;" else "the search", each)
                 for each in notes
-                if each
+                if each and _XPATH_SPELLING not in each
             ]
         except SubscriptionError as error:
             answer.error = error.message

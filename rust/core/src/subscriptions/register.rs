@@ -9,11 +9,11 @@ use sardonyx_index::{Compiled, Compiler, Dialect, Segment, SegmentBuilder};
 use sardonyx_query::ir::alternatives::IGNORING;
 use sardonyx_query::ir::cells::Query;
 use sardonyx_query::ir::symbols::SymbolTable;
+use sardonyx_query::lint::Linter;
 use sardonyx_query::syntax::xpath::error::XPathError;
 use sardonyx_query::syntax::xpath::parser::{QueryLimits, StaticContext};
 use sardonyx_query::syntax::xquery;
 use sardonyx_query::syntax::xquery::error::XQueryError;
-use sardonyx_query::syntax::xscl;
 use sardonyx_transform::bulk::{Unparsed, parse_all};
 use sardonyx_transform::segment::Segment as Plans;
 use std::borrow::Cow;
@@ -232,21 +232,26 @@ impl Subscriptions {
         limits: QueryLimits,
         keep_state: bool,
     ) -> Refused {
-        let mut refused: Refused = Vec::new();
+        let (mut refused, mut linter): (Refused, _) = (Vec::new(), Linter::default());
         for row in rows {
             let bindings = row.bindings();
             let context = xquery::parser::StaticContext { namespaces: &bindings, limits };
-            let outcome = xscl::parser::parse(row.query, &context).map_err(Refusal::from).and_then(|parsed| {
-                let namespaces = bindings.iter().map(|(prefix, uri)| ((*prefix).to_owned(), (*uri).to_owned()));
-                let join = sardonyx_join::Registration {
-                    id: Arc::from(row.id),
-                    query: Arc::from(row.query),
-                    namespaces: namespaces.collect(),
-                    stream: row.stream.map(Arc::from),
-                    parsed,
-                };
-                Ok(if keep_state { next.add_or_reword(join) } else { next.add(join) }?)
-            });
+            let outcome =
+                linter.parse_join(row.query, &context).map_err(Refusal::from).and_then(|(parsed, warning)| {
+                    let namespaces = bindings.iter().map(|(prefix, uri)| ((*prefix).to_owned(), (*uri).to_owned()));
+                    let join = sardonyx_join::Registration {
+                        id: Arc::from(row.id),
+                        query: Arc::from(row.query),
+                        namespaces: namespaces.collect(),
+                        stream: row.stream.map(Arc::from),
+                        parsed,
+                    };
+                    if keep_state { next.add_or_reword(join) } else { next.add(join) }?;
+                    if keep_state || warning.is_some() {
+                        next.set_warning(row.id, warning.map(Arc::from));
+                    }
+                    Ok(())
+                });
             if let Err(refusal) = outcome {
                 refused.push((row.row, refusal));
             }

@@ -1,14 +1,16 @@
 //! What a subscription looks for with `sx:search`, for showing where a document has it.
 
 use super::register::{Language, SubscriptionSpec};
-use sardonyx_query::ir::cells::{Constant, Expr, Function};
+use sardonyx_query::ir::cells::{Constant, Expr, ExprId, Function};
 use sardonyx_query::ir::symbols::Symbols;
+use sardonyx_query::library::search::{PREFIXES, Search};
 use sardonyx_query::syntax::xpath::parser::{self, Parser, QueryLimits};
 use sardonyx_query::syntax::xquery::ast as tree;
 use sardonyx_query::syntax::xscl::ast::Select;
 use sardonyx_query::syntax::{xquery, xscl};
 
-/// The search of each call of `sx:search` in a subscription; none if the subscription would be refused.
+/// The search of each call of `sx:search` in a subscription, as it would be written with the option for prefixes; none if
+/// the subscription would be refused.
 pub fn searches(given: &SubscriptionSpec<'_>) -> Vec<String> {
     let (mut found, limits) = (Vec::new(), QueryLimits::STORED);
     let filter =
@@ -40,26 +42,35 @@ pub fn searches(given: &SubscriptionSpec<'_>) -> Vec<String> {
     found
 }
 
+/// The search of a call, given the literals behind its first argument.
+fn with_prefixes<'t>(mut literals: impl Iterator<Item = &'t str>) -> Option<String> {
+    let search = literals.next()?;
+    Some(if literals.next() == Some(PREFIXES) { search.to_owned() } else { Search::without_stars(search) })
+}
+
 fn in_filter(text: &str, context: &parser::StaticContext<'_>, found: &mut Vec<String>) {
     let mut parser = Parser::for_joins();
     let Ok(parsed) = parser.parse(text, context, &mut Symbols::default()) else { return };
     let query = parsed.query();
+    let literal = |id: ExprId| match &parsed.constants()[query.cells[id as usize].slot()? as usize] {
+        Constant::String(text) => Some(&**text),
+        Constant::Number(_) => None,
+    };
     for id in 0..=query.root {
         if let Some(Expr::Call(Function::Search, arguments) | Expr::Apply(Function::Search, arguments)) =
             query.as_expr(id)
-            && let Some(Expr::StringConstant(slot)) = query.list(arguments).nth(1).map(|id| query.expr(id))
-            && let Constant::String(search) = &parsed.constants()[slot as usize]
         {
-            found.push(search.to_string());
+            found.extend(with_prefixes(query.list(arguments).skip(1).filter_map(literal)));
         }
     }
 }
 
 fn in_tree(expr: &tree::Expr, found: &mut Vec<String>) {
     expr.operands_ref().into_iter().for_each(|(operand, _)| in_tree(operand, found));
-    if let tree::Expr::Call(Function::Search, arguments) = expr
-        && let [_, tree::Expr::Literal(tree::Literal::String(search))] = &arguments[..]
-    {
-        found.push(search.to_string());
+    if let tree::Expr::Call(Function::Search, arguments) = expr {
+        found.extend(with_prefixes(arguments.iter().skip(1).filter_map(|argument| match argument {
+            tree::Expr::Literal(tree::Literal::String(text)) => Some(&**text),
+            _ => None,
+        })));
     }
 }

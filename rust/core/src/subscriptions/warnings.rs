@@ -3,15 +3,12 @@
 use super::View;
 use super::screening::{Screen, Suspect};
 use sardonyx_index::{Segment, Signature};
-use sardonyx_join::plan::query::Shape;
 use sardonyx_query::ir::cells::{Cell, ConstantRef, Expr, Function, Query};
 use sardonyx_query::ir::display::Printer;
-use sardonyx_query::lint::misleading::{self, Pitfall};
+use sardonyx_query::lint::misleading::{self, Pitfall, Subject, Usage};
 use sardonyx_query::syntax::xpath::parser::{QueryLimits, StaticContext};
+use sardonyx_query::syntax::xquery;
 use sardonyx_query::syntax::xquery::patterns::UNCHECKED_PATTERN;
-use sardonyx_query::syntax::xscl::ast::Select;
-use sardonyx_query::syntax::{xquery, xscl};
-use sardonyx_transform::expression_warning;
 
 /// For parsing a registered query again, with the checks of registration.
 const CHECKING: QueryLimits = QueryLimits { is_stored: false, ..QueryLimits::STORED };
@@ -35,22 +32,36 @@ struct Pitfalls {
     computes_pattern: bool,
 }
 
+/// The pitfalls of one cell of a segment, but for those that none of its constants can fall into.
+fn pitfalls_of(segment: &Segment, query: Query<'_>, id: u32, mut each: impl FnMut(Pitfall)) {
+    // Without this, every row that is compared with a number would be looked at.
+    misleading::pitfalls(query, segment.symbols(), id, &mut |pitfall| {
+        if !matches!(pitfall, Pitfall::LongNumber(..)) || segment.has_long_number() {
+            each(pitfall);
+        }
+    });
+}
+
 impl Pitfalls {
-    fn of(source: Query<'_>) -> Pitfalls {
+    fn of(segment: &Segment, source: Query<'_>) -> Pitfalls {
         let mut cells = Vec::new();
         let root = source.extract(&mut cells);
         let (query, mut pitfalls) = (Query { cells: &cells, root }, Vec::new());
-        (0..=root).for_each(|id| misleading::pitfalls(query, id, &mut pitfalls));
+        (0..=root).for_each(|id| pitfalls_of(segment, query, id, |pitfall| pitfalls.push(pitfall)));
         pitfalls.extend(misleading::pitfall_of_filter(query));
         let computes_pattern = (0..=root).any(|id| computes_pattern(query, id));
         Pitfalls { cells, pitfalls, computes_pattern }
     }
 
-    /// The warning about the row with these constants, if it misleads.
-    fn warning(&self, segment: &Segment, constants: &[ConstantRef<'_>], prefixes: &[(&str, &str)]) -> Option<String> {
+    /// Prints the row with these constants.
+    fn printer<'p>(
+        &'p self,
+        segment: &'p Segment,
+        constants: &'p [ConstantRef<'p>],
+        prefixes: &'p [(&'p str, &'p str)],
+    ) -> Printer<'p> {
         let query = Query { cells: &self.cells, root: self.cells.len() as u32 - 1 };
-        let printer = Printer { query, constants, symbols: segment.symbols(), prefixes: Some(prefixes) };
-        self.pitfalls.iter().find_map(|pitfall| pitfall.warning(printer))
+        Printer { query, constants, symbols: segment.symbols(), prefixes: Some(prefixes) }
     }
 }
 
@@ -74,11 +85,10 @@ impl<'v> Misleading<'v> {
 impl Screen for Misleading<'_> {
     /// Signatures share their cells, and children come before their parents, so each cell is examined once.
     fn suspects(&mut self, signature: &Signature) -> bool {
-        let (query, mut pitfalls) = (self.view.source(signature), Vec::new());
+        let query = self.view.source(signature);
         for id in self.has_pitfall.len() as u32..=query.root {
-            misleading::pitfalls(query, id, &mut pitfalls);
-            let mut has_pitfall = !pitfalls.is_empty() || computes_pattern(query, id);
-            pitfalls.clear();
+            let mut has_pitfall = computes_pattern(query, id);
+            pitfalls_of(self.segment, query, id, |_| has_pitfall = true);
             query.cells[id as usize].map_references(|child| {
                 has_pitfall |= self.has_pitfall[child as usize];
                 child
@@ -90,36 +100,42 @@ impl Screen for Misleading<'_> {
 
     fn stands_out(&mut self, signature: &Signature, row: u32) -> bool {
         self.last.take_if(|(number, _)| *number != signature.number);
-        let (_, pitfalls) =
-            self.last.get_or_insert_with(|| (signature.number, Pitfalls::of(self.view.source(signature))));
+        let (_, pitfalls) = self
+            .last
+            .get_or_insert_with(|| (signature.number, Pitfalls::of(self.segment, self.view.source(signature))));
         self.view.constants(signature, row, &mut self.constants);
-        pitfalls.computes_pattern || pitfalls.warning(self.segment, &self.constants, &[]).is_some()
+        let printer = pitfalls.printer(self.segment, &self.constants, &[]);
+        let subject = Subject { printer, usage: Usage::Filter, written: "" };
+        pitfalls.computes_pattern || subject.first_warning(&pitfalls.pitfalls).is_some()
     }
 }
 
 impl View {
     /// Of the subscriptions with these ids those that most likely mislead their authors, each by its place among the
-    /// ids, with what to do.
-    pub fn warnings(&self, ids: &[&str]) -> Vec<(usize, String)> {
+    /// ids, with what to write. The index keeps no text of a filter: `written` gives it by that place, or else nothing.
+    /// `usage` says what the filters are for.
+    pub fn warnings<'w>(&self, ids: &[&str], written: impl Fn(usize) -> &'w str, usage: Usage) -> Vec<(usize, String)> {
         let (mut found, mut constants) = (Vec::new(), Vec::new());
         for Suspect { place, segment, subscription } in self.suspects(ids, Misleading::new) {
             let view = segment.view();
             let row = view.row_of(subscription);
             let signature = view.signature_of(row);
-            let pitfalls = Pitfalls::of(view.source(&signature));
+            let pitfalls = Pitfalls::of(segment, view.source(&signature));
             if pitfalls.computes_pattern && self.has_unchecked_pattern(ids[place]) {
                 found.push((place, UNCHECKED_PATTERN.to_owned()));
             }
             view.constants(&signature, row, &mut constants);
-            let warning = pitfalls.warning(segment, &constants, &segment.prefixes_of(subscription));
+            let prefixes = segment.prefixes_of(subscription);
+            let printer = pitfalls.printer(segment, &constants, &prefixes);
+            let warning = Subject { printer, usage, written: written(place) }.first_warning(&pitfalls.pitfalls);
             found.extend(warning.map(|warning| (place, warning)));
         }
         let plans = &self.transformations;
         if !plans.is_empty() || !self.joins.is_empty() {
             for (place, id) in ids.iter().enumerate() {
                 let warning = plans.find(id).and_then(|(number, own)| plans.segments[number].segment.warning_of(own));
+                let warning = warning.or_else(|| self.joins.find(id)?.warning.as_deref());
                 found.extend(warning.map(|warning| (place, warning.to_owned())));
-                found.extend(self.join_warning(id).map(|warning| (place, warning)));
             }
         }
         found.sort_by_key(|(place, _)| *place);
@@ -135,20 +151,5 @@ impl View {
                 StaticContext { namespaces: &namespaces, ignore_namespaces: known.ignore_namespaces, limits: CHECKING };
             xquery::filter::module(&known.query, &context).is_ok_and(|module| module.has_unchecked_pattern)
         })
-    }
-
-    fn join_warning(&self, id: &str) -> Option<String> {
-        // Most joins are not worth parsing again.
-        let words = ["matches", "replace", "tokenize", "mod"];
-        let join = self.joins.find(id).filter(|join| !matches!(join.shape, Shape::Roots))?;
-        if !words.iter().any(|word| join.query.contains(word)) {
-            return None;
-        }
-        let namespaces: Vec<(&str, &str)> = join.namespaces.iter().map(|(prefix, uri)| (&**prefix, &**uri)).collect();
-        let context = xquery::parser::StaticContext { namespaces: &namespaces, limits: CHECKING };
-        match xscl::parser::parse(&join.query, &context).ok()?.select {
-            Select::Construct { module, .. } => expression_warning(&module),
-            Select::Roots => None,
-        }
     }
 }

@@ -6,6 +6,7 @@ use crate::xpath_common::read;
 use proptest::prelude::*;
 use sardonyx_query::ir::cells::QueryBuilder;
 use sardonyx_query::ir::symbols::{SymbolTable, Symbols};
+use sardonyx_query::lint::Linter;
 use sardonyx_query::syntax::xpath;
 use sardonyx_query::syntax::xpath::error::{XPathError, XPathErrorKind};
 use sardonyx_query::syntax::xpath::parser::QueryLimits;
@@ -14,7 +15,6 @@ use sardonyx_query::syntax::xquery::error::{XQueryError, XQueryErrorKind as Kind
 use sardonyx_query::syntax::xquery::filter;
 use sardonyx_query::syntax::xquery::parser::{StaticContext, parse};
 use sardonyx_transform::segment::{Compiling, Registration, Segment};
-use sardonyx_transform::warning;
 use std::collections::BTreeMap;
 use std::thread;
 
@@ -428,7 +428,7 @@ fn misleading_queries_get_a_warning() {
         ("if (exists(/b)) then <found/> else ()", None),
         ("<n>{exists(/b)}</n>", None),
     ] {
-        let found = warning(&parsed(text));
+        let found = Linter::default().transformation(&parsed(text), text, &[]);
         assert_eq!(found.is_some(), said.is_some(), "{text}: {found:?}");
         assert!(found.iter().zip(said).all(|(found, said)| found.contains(said)), "{text}: {found:?}");
     }

@@ -415,6 +415,13 @@ impl Population {
         Ok(())
     }
 
+    /// Notes how a subscription that was just added may mislead its author.
+    pub fn set_warning(&mut self, id: &str, warning: Option<Arc<str>>) {
+        if let Some(&number) = self.ids.get(id) {
+            self.subscriptions[number].warning = warning;
+        }
+    }
+
     /// Removes subscriptions as one change; gives the ids that were not there.
     pub fn unregister<'i>(&mut self, ids: impl IntoIterator<Item = &'i str>) -> Vec<String> {
         self.begin();
@@ -500,6 +507,7 @@ impl Population {
             publish,
             since: self.version,
             reads: reads.into(),
+            warning: None,
         };
         let number = self.subscriptions.insert(subscription);
         add_sorted(&mut self.queries[last].subscriptions, number);

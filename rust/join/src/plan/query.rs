@@ -250,6 +250,8 @@ pub struct Subscription {
     pub since: u64,
     /// The streams that its blocks name.
     pub reads: Box<[Arc<str>]>,
+    /// How it may mislead its author.
+    pub warning: Option<Arc<str>>,
 }
 
 impl Subscription {

@@ -180,6 +180,7 @@ impl Explained {
             clauses.append(entry)?;
         }
         dict.set_item("clauses", clauses)?;
+        dict.set_item("causes", self.clauses.iter().flat_map(|(clause, _)| &clause.causes).collect::<Vec<_>>())?;
         Ok(dict)
     }
 }

@@ -1,5 +1,6 @@
 //! Why a document does or does not satisfy an expression, clause by clause.
 
+mod first_node;
 mod hints;
 mod searches;
 
@@ -30,6 +31,8 @@ pub struct Clause {
     pub nodes: Vec<NodeRef>,
     /// What was found, in words.
     pub reason: String,
+    /// The hints in it: where the query and the document do not fit each other, and what to write.
+    pub causes: Vec<String>,
 }
 
 /// Whether a document satisfies an expression, and its clauses, outer ones first: operands of `and`, `or` and `not`, the
@@ -96,7 +99,14 @@ impl<'d, 'q> Explanation<'_, 'd, 'q> {
 
     /// Adds a clause, which counts as not evaluated until something is found; returns its place.
     fn begin(&mut self, depth: usize, text: String) -> usize {
-        self.clauses.push(Clause { text, depth, held: None, nodes: Vec::new(), reason: NOT_EVALUATED.to_owned() });
+        self.clauses.push(Clause {
+            text,
+            depth,
+            held: None,
+            nodes: Vec::new(),
+            reason: NOT_EVALUATED.to_owned(),
+            causes: Vec::new(),
+        });
         self.clauses.len() - 1
     }
 
@@ -147,6 +157,7 @@ impl<'d, 'q> Explanation<'_, 'd, 'q> {
             }
             Expr::Call(function, arguments) | Expr::Apply(function, arguments) if !held && tests_text(function) => {
                 reason += &said(self.query.list(arguments).next().and_then(|text| self.values_seen(text, contexts)));
+                reason += &said(self.first_node_hint(expr, contexts));
             }
             Expr::Apply(Function::Exists | Function::Empty, arguments) | Expr::Call(Function::Exists, arguments) => {
                 parts.extend(self.query.list(arguments).filter(|one| matches!(self.query.expr(*one), Expr::Path(..))));
@@ -341,6 +352,7 @@ impl<'d, 'q> Explanation<'_, 'd, 'q> {
                 {
                     let text = self.query.list(arguments).next();
                     reason += &said(text.and_then(|text| self.values_seen(text, candidates)));
+                    reason += &said(self.first_node_hint(predicate, candidates));
                 }
                 Expr::If(condition, yes, no) => parts.extend([condition, yes, no]),
                 Expr::Path(..) if failed && !self.is_path_worth_showing(predicate) => {

@@ -10,6 +10,8 @@ use crate::syntax::token_tree::{COMPARISONS, Dialect, Kind, Token, Tokens, Tree,
 pub struct Summary<'t> {
     /// The string literals: each as it is written, and its value.
     pub strings: Vec<(&'t str, String)>,
+    /// Those of them, as they are written, that are cut into words: by `sx:search` or `sx:contains-words`.
+    pub searched: Vec<&'t str>,
     /// The functions that it calls, as they are written.
     pub functions: Vec<&'t str>,
     /// Those of them that XPath 1.0 lacks.
@@ -58,6 +60,16 @@ pub fn summary(query: &str, dialect: Dialect) -> Summary<'_> {
     for level in tokens.levels() {
         for (at, tree) in level.iter().enumerate() {
             found.reaches_any_namespace |= reaches_any_namespace(&level[..at], &level[at..]);
+            if tree.kind == Kind::Call && matches!(tree.text, "sx:search" | "sx:contains-words") {
+                let arguments = tree.children();
+                let sought = operands(&arguments, ",").get(1).copied().unwrap_or_default();
+                let literals = match sought {
+                    [phrases] if phrases.kind == Kind::Parentheses => phrases.children(),
+                    other => other.to_vec(),
+                };
+                let literals = literals.iter().filter(|literal| literal.kind == Kind::String);
+                found.searched.extend(literals.map(|literal| &query[literal.start..literal.end]));
+            }
             found.has_join_operator |= is_join_operator(&level[at..]);
             if tree.kind == Kind::Name && level.get(at + 1).is_none_or(|next| next.text != "::") {
                 // In a join, a bare word is as likely a keyword, a stream or a variable.

@@ -74,7 +74,8 @@ impl<'d> Evaluation<'_, 'd> {
             Function::Search => {
                 let words = self.searched_words(self.argument(arguments, 0), context)?;
                 let wanted = self.text(arguments, 1, context)?;
-                search::satisfies(&words, &wanted, &mut self.evaluator.meter)?
+                let option = self.flags(arguments, 2, context)?;
+                search::satisfies(&words, &wanted, &option, &mut self.evaluator.meter)?
             }
             Function::Lang => {
                 let wanted = self.text(arguments, 0, context)?;

@@ -154,7 +154,16 @@ fn is_everything(step: &Step) -> bool {
     step.axis == Axis::DescendantOrSelf && step.test == NodeTest::Node && step.predicates == NONE
 }
 
-impl Printer<'_> {
+impl<'a> Printer<'a> {
+    /// The value of an expression that is a string literal.
+    pub fn string(&self, expr: ExprId) -> Option<&'a str> {
+        let Expr::StringConstant(slot) = self.query.expr(expr) else { return None };
+        match self.constants.get(slot as usize)? {
+            ConstantRef::String(text) => Some(text),
+            ConstantRef::Number(_) => None,
+        }
+    }
+
     /// The text of an expression.
     pub fn text(&self, expr: ExprId) -> String {
         let mut out = String::new();

@@ -63,7 +63,7 @@ const SIGNATURES: [Signature; CORE + 8] = [
     converting(Function::Matches, 2, 3),
     converting(Function::Replace, 3, 4),
     converting(Function::ContainsWords, 2, 2),
-    converting(Function::Search, 2, 2),
+    converting(Function::Search, 2, 3),
 ];
 
 /// The function that `xpath` calls by this prefix and local name.

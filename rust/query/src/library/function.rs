@@ -161,7 +161,7 @@ functions! {
     MinutesFromDuration = "minutes-from-duration", 1..=1, Numeric;
     SecondsFromDuration = "seconds-from-duration", 1..=1, Numeric;
     ParseDateTime = "sx:parse-dateTime", 1..=1, NotNumeric;
-    Search = "sx:search", 2..=2, Boolean;
+    Search = "sx:search", 2..=3, Boolean;
     SearchedWords = "sx:searched-words", 1..=1, String, INTERNAL;
     FormatNumber = "format-number", 2..=2, String;
     FormatDate = "format-date", 2..=2, NotNumeric;

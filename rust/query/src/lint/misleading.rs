@@ -1,29 +1,48 @@
-//! Filters that are valid but most likely do not mean what their authors think.
+//! Expressions that are valid but most likely do not mean what their authors think.
 
 mod absolute;
+mod comparisons;
+mod operands;
+mod variables;
 
 use super::mistyped::type_error;
+use super::never::Judge;
+use super::searches;
+use super::suggestions::no_number;
 use crate::ir::cells::{CompareOp, ConstantRef, Expr, ExprId, Function, Query, Type};
 use crate::ir::display::Printer;
+use crate::ir::symbols::SymbolTable;
+use crate::library::ArithmeticOp;
 use crate::library::search::Search;
-use crate::library::text::{lost_symbols, lower_case, upper_case, words};
+use crate::library::text::{lower_case, upper_case};
+use std::cell::LazyCell;
 
-/// A part of a filter that may mislead; found from the form alone, so once for all filters of a signature.
+/// A part of an expression that may mislead; found from the form alone, so once for all filters of a signature.
 #[derive(Clone, Copy, Debug)]
 pub enum Pitfall {
-    /// A call that changes case, and the slot of the string that its value is searched for.
-    OtherCase(ExprId, u32),
+    /// A call that changes case, and the string that its value is searched for.
+    OtherCase(ExprId, ExprId),
     /// A comparison of XPath 1.0, its operand that is a node-set, and `true()` or `false()`.
     Existence(ExprId, ExprId, Function),
     /// A value comparison with a number, and its operand that is a node-set.
     Untyped(ExprId, ExprId),
-    /// The slot of a phrase of `sx:contains-words`.
-    Phrase(u32),
-    /// The slot of the search of `sx:search`.
-    Search(u32),
-    /// The slot of a string that is the whole filter.
-    Constant(u32),
-    /// A filter that is `true()` or a number.
+    /// A comparison, its operand that is a name such as `true` or `null`, and the other operand.
+    Keyword(ExprId, ExprId, ExprId),
+    /// An order comparison whose first operand is another one.
+    Chain(ExprId),
+    /// An order comparison of XPath 1.0 with a string.
+    OrderOfText(ExprId),
+    /// Text that must equal a number, and the slot of that number.
+    LongNumber(ExprId, u32),
+    /// `and` or `or` with a literal as an operand.
+    LiteralOperand(ExprId),
+    /// The dividend of a remainder, which is text or a double, and its literal divisor.
+    CheckDigits(ExprId, ExprId),
+    /// The first argument of `sx:contains-words`, and a phrase.
+    Phrase(ExprId, ExprId),
+    /// A call of `sx:search`.
+    Search(ExprId),
+    /// A filter that is a literal or `true()`.
     Always,
     /// A path with a predicate in which a path starts from the root.
     Absolute(ExprId),
@@ -31,77 +50,137 @@ pub enum Pitfall {
     Mistyped(ExprId),
 }
 
-/// Adds the pitfalls of one cell.
-pub fn pitfalls(query: Query<'_>, id: u32, into: &mut Vec<Pitfall>) {
+/// What an expression is used for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Usage {
+    /// A filter. That it can never match is told apart from its pitfalls.
+    Filter,
+    /// A typed field, which may be a constant. That it never has a value is told apart as well.
+    Field,
+    /// A path of a block, or a `WHERE`.
+    Join,
+    /// A transformation, or the `SELECT` of a join.
+    Result,
+}
+
+/// An expression with its constants, of which pitfalls may be true.
+#[derive(Clone, Copy, Debug)]
+pub struct Subject<'s> {
+    /// The expression.
+    pub printer: Printer<'s>,
+    /// What it is used for.
+    pub usage: Usage,
+    /// The text of its query, for what cells do not keep: long numbers and the names of variables. It may be empty.
+    pub written: &'s str,
+}
+
+/// Calls `each` with the pitfalls of one cell.
+pub fn pitfalls(query: Query<'_>, symbols: &dyn SymbolTable, id: u32, each: &mut impl FnMut(Pitfall)) {
     let Some(expr) = query.as_expr(id) else { return };
-    let slot = |id: ExprId| if let Expr::StringConstant(slot) = query.expr(id) { Some(slot) } else { None };
-    let is_nodes = |id: ExprId| query.facts(id).kind() == Type::NodeSet;
+    let is_string = |id: ExprId| matches!(query.expr(id), Expr::StringConstant(_));
     match expr {
         Expr::Compare(op, a, b) | Expr::General(op, a, b) | Expr::Value(op, a, b) => {
             let is_equality = matches!(op, CompareOp::Equal | CompareOp::NotEqual);
-            into.extend([(a, b), (b, a)].into_iter().filter_map(|(a, b)| match expr {
-                _ if is_equality && changes_case(query, a) => Some(Pitfall::OtherCase(a, slot(b)?)),
-                Expr::Compare(..) if is_equality && is_nodes(a) => {
-                    let truth = query.call(b).filter(|function| matches!(function, Function::True | Function::False));
-                    Some(Pitfall::Existence(id, a, truth?))
+            for (own, other) in [(a, b), (b, a)] {
+                if is_equality && changes_case(query, own) && is_string(other) {
+                    each(Pitfall::OtherCase(own, other));
                 }
-                Expr::Value(..) if is_nodes(a) && matches!(query.expr(b), Expr::Literal(..)) => {
-                    Some(Pitfall::Untyped(id, a))
-                }
-                _ => None,
-            }));
+                comparisons::pitfalls(query, symbols, id, (own, other), each);
+            }
+        }
+        Expr::Order(CompareOp::Equal, a, b) if comparisons::keyword(query, symbols, b).is_some() => {
+            each(Pitfall::Keyword(id, b, a));
+        }
+        Expr::Or(a, b) | Expr::And(a, b) if is_literal(query, a) || is_literal(query, b) => {
+            each(Pitfall::LiteralOperand(id));
+        }
+        Expr::Calculate(ArithmeticOp::Modulo, a, b) if is_literal(query, b) => {
+            let is_text = query.facts(a).kind() == Type::NodeSet || query.expr(a) == Expr::ContextItem;
+            if is_text || query.call(a) == Some(Function::Number) {
+                each(Pitfall::CheckDigits(a, b));
+            }
         }
         Expr::Call(function, arguments) | Expr::Apply(function, arguments) => {
             let mut arguments = query.list(arguments);
-            let Some((subject, sought)) = arguments.next().zip(arguments.next()) else { return };
+            let Some((text, sought)) = arguments.next().zip(arguments.next()) else { return };
             match (function, query.expr(sought)) {
                 (Function::ContainsWords, Expr::Sequence(list)) => {
-                    into.extend(query.list(list).filter_map(slot).map(Pitfall::Phrase));
+                    query.list(list).for_each(|phrase| each(Pitfall::Phrase(text, phrase)));
                 }
-                (Function::ContainsWords, _) => into.extend(slot(sought).map(Pitfall::Phrase)),
-                (Function::Search, _) => into.extend(slot(sought).map(Pitfall::Search)),
-                (Function::Contains | Function::StartsWith | Function::EndsWith, _) if changes_case(query, subject) => {
-                    into.extend(slot(sought).map(|slot| Pitfall::OtherCase(subject, slot)));
+                (Function::ContainsWords, Expr::StringConstant(_)) => each(Pitfall::Phrase(text, sought)),
+                (Function::Search, _) => each(Pitfall::Search(id)),
+                (Function::Contains | Function::StartsWith | Function::EndsWith, Expr::StringConstant(_))
+                    if changes_case(query, text) =>
+                {
+                    each(Pitfall::OtherCase(text, sought));
                 }
                 _ => {}
             }
         }
-        Expr::Path(..) if absolute::has_conditions(query, id) => into.push(Pitfall::Absolute(id)),
+        Expr::Path(..) if absolute::has_conditions(query, id) => each(Pitfall::Absolute(id)),
         _ => {}
     }
-    into.extend(type_error(query, id).map(|_| Pitfall::Mistyped(id)));
+    if type_error(query, id).is_some() {
+        each(Pitfall::Mistyped(id));
+    }
 }
 
 /// The pitfall of a filter as a whole.
 pub fn pitfall_of_filter(query: Query<'_>) -> Option<Pitfall> {
-    match query.expr(query.root) {
-        Expr::StringConstant(slot) => Some(Pitfall::Constant(slot)),
-        Expr::NumberConstant(_) | Expr::Literal(..) => Some(Pitfall::Always),
-        _ => (query.call(query.root) == Some(Function::True)).then_some(Pitfall::Always),
-    }
+    (is_literal(query, query.root) || query.call(query.root) == Some(Function::True)).then_some(Pitfall::Always)
 }
 
-impl Pitfall {
-    /// What the filter with the printer's constants misleads its author about, if it does.
-    pub fn warning(self, printer: Printer<'_>) -> Option<String> {
-        let text = |slot: u32| match printer.constants[slot as usize] {
-            ConstantRef::String(text) => Some(text),
-            ConstantRef::Number(_) => None,
-        };
-        match self {
-            Pitfall::OtherCase(call, slot) => other_case(printer, call, text(slot)?),
-            Pitfall::Existence(comparison, nodes, truth) => Some(existence(printer, comparison, nodes, truth)),
-            Pitfall::Untyped(comparison, nodes) => Some(untyped(printer, comparison, nodes)),
-            Pitfall::Phrase(slot) => phrase(text(slot)?),
-            Pitfall::Search(slot) => search(text(slot)?),
-            Pitfall::Constant(slot) => constant(printer, text(slot)?),
-            Pitfall::Always => always(printer),
+impl Subject<'_> {
+    /// What the first of these pitfalls that applies misleads the author about, and what to write.
+    pub fn first_warning(self, pitfalls: &[Pitfall]) -> Option<String> {
+        let has_own_verdict = matches!(self.usage, Usage::Filter | Usage::Field);
+        let is_hopeless = LazyCell::new(|| has_own_verdict && Judge::new(self.printer).verdict().is_some());
+        let mut untold =
+            pitfalls.iter().filter(|pitfall| !(matches!(pitfall, Pitfall::OrderOfText(_)) && *is_hopeless));
+        untold.find_map(|pitfall| self.warning(*pitfall)).map(|warning| self.named(warning))
+    }
+
+    /// A warning with the author's names of variables.
+    pub(super) fn named(self, warning: String) -> String {
+        variables::named(warning, self.written)
+    }
+
+    fn warning(self, pitfall: Pitfall) -> Option<String> {
+        let printer = self.printer;
+        match pitfall {
+            Pitfall::OtherCase(call, text) => other_case(printer, call, printer.string(text)?),
+            Pitfall::Existence(id, nodes, truth) => Some(comparisons::existence(self, id, nodes, truth)),
+            Pitfall::Untyped(id, nodes) => Some(comparisons::untyped(printer, id, nodes)),
+            Pitfall::Keyword(id, name, other) => comparisons::name_for_value(printer, id, name, other),
+            Pitfall::Chain(id) => comparisons::chain(printer, id),
+            Pitfall::OrderOfText(id) => self.order_of_text(id),
+            Pitfall::LongNumber(text, slot) => comparisons::long_number(self, text, slot),
+            Pitfall::LiteralOperand(id) => operands::warning(printer, id),
+            // Elsewhere, the values that are rounded are reported when they occur.
+            Pitfall::CheckDigits(a, b) if self.usage == Usage::Result => check_digits(printer, a, b),
+            Pitfall::Phrase(text, phrase) => searches::phrase_warning(printer, text, printer.string(phrase)?),
+            Pitfall::Search(call) => searches::warning(printer, call),
+            Pitfall::Always if self.usage == Usage::Filter => always(printer),
+            Pitfall::CheckDigits(..) | Pitfall::Always => None,
             Pitfall::Absolute(path) => absolute::warning(printer, path),
             Pitfall::Mistyped(id) => {
                 Some(format!("`{}` is always an error: {}", printer.text(id), type_error(printer.query, id)?))
             }
         }
     }
+
+    /// `@day > '2026-01-01'` in XPath 1.0.
+    fn order_of_text(self, comparison: ExprId) -> Option<String> {
+        let (printer, judge) = (self.printer, Judge::new(self.printer));
+        let Expr::Compare(op, a, b) = printer.query.expr(comparison) else { return None };
+        let (op, other, text) = judge.order_of_text(op, a, b)?;
+        let reason = no_number(printer, (op, other, ConstantRef::String(text)), text, &[]);
+        Some(format!("`{}` is never true: {reason}", printer.text(comparison)))
+    }
+}
+
+fn is_literal(query: Query<'_>, id: ExprId) -> bool {
+    query.cells[id as usize].slot().is_some()
 }
 
 fn changes_case(query: Query<'_>, id: ExprId) -> bool {
@@ -115,58 +194,31 @@ fn other_case(printer: Printer<'_>, call: ExprId, text: &str) -> Option<String> 
     (changed != text).then(|| format!("`{}` never has {text:?}: write {changed:?}", printer.text(call)))
 }
 
-/// `b = true()` in XPath 1.0.
-fn existence(printer: Printer<'_>, comparison: ExprId, nodes: ExprId, truth: Function) -> String {
-    let (comparison, nodes, value) = (printer.text(comparison), printer.text(nodes), truth.name());
-    format!(
-        "`{comparison}` only asks whether `{nodes}` exists, whatever its text is: compare it with '{value}', or \
-         register the filter with language \"xpath3\""
-    )
-}
-
-/// `price gt 5` in XPath 3.1.
-fn untyped(printer: Printer<'_>, comparison: ExprId, nodes: ExprId) -> String {
-    let (comparison, nodes) = (printer.text(comparison), printer.text(nodes));
-    format!(
-        "`{comparison}` is never true: a value comparison takes `{nodes}` as a string; write `xs:decimal({nodes})`, \
-         or use =, < or >"
-    )
-}
-
-/// `"python"`
-fn constant(printer: Printer<'_>, text: &str) -> Option<String> {
-    let written = printer.text(printer.query.root);
-    let advice = if Search::parse(text).is_ok() {
-        format!(": to search, write `sx:search(/, {written})`")
-    } else {
-        String::new()
-    };
-    (!text.is_empty()).then(|| format!("`{written}` is a string, which is true for every document{advice}"))
-}
-
-/// `true()`, `1`
-fn always(printer: Printer<'_>) -> Option<String> {
-    let written = printer.text(printer.query.root);
-    let is_true = written.parse::<f64>().map_or(written.contains("true"), |number| number.abs() > 0.0);
-    is_true.then(|| format!("`{written}` is true for every document: if you want them all, write `/*`"))
-}
-
-fn search(text: &str) -> Option<String> {
-    Search::parse(text).ok()?.terms().into_iter().find_map(|term| {
-        let (lost, searched) = (lost_symbols(term.written)?, term.pattern.trim());
-        let advice = if lost == "*" { "it has no wildcards" } else { "use contains() or matches() for symbols" };
-        Some(format!("sx:search() ignores {lost:?} and searches {:?} as {searched:?}: {advice}", term.written))
+/// `iban mod 97`, as ISO 7064 checks digits.
+fn check_digits(printer: Printer<'_>, dividend: ExprId, divisor: ExprId) -> Option<String> {
+    let slot = printer.query.cells[divisor as usize].slot()?;
+    (printer.constants[slot as usize] == ConstantRef::String("97")).then(|| {
+        let inner = match printer.query.expr(dividend) {
+            Expr::Apply(Function::Number, list) => printer.query.list(list).next(),
+            _ => None,
+        };
+        format!(
+            "`mod 97` takes text as a double, which rounds beyond 15 digits, as those of an IBAN: write \
+             `xs:integer({}) mod 97`",
+            printer.text(inner.unwrap_or(dividend))
+        )
     })
 }
 
-fn phrase(text: &str) -> Option<String> {
-    if words(text).is_empty() {
-        return Some(format!("{text:?} has no word, so sx:contains-words() never finds it: use contains()"));
+/// `"python"`, `true()`, `1`
+fn always(printer: Printer<'_>) -> Option<String> {
+    let written = printer.text(printer.query.root);
+    if let Some(text) = printer.string(printer.query.root) {
+        let advice = Search::parse(text).map(|_| format!(": to search, write `sx:search(/, {written})`"));
+        let advice = advice.unwrap_or_default();
+        return (!text.is_empty())
+            .then(|| format!("`{written}` is a string, which is true for every document{advice}"));
     }
-    let lost = lost_symbols(text)?;
-    let searched = words(text);
-    Some(format!(
-        "sx:contains-words() ignores {lost:?} and searches {text:?} as {:?}: use contains() or matches() for symbols",
-        searched.trim()
-    ))
+    let is_true = written.parse::<f64>().map_or(written.contains("true"), |number| number.abs() > 0.0);
+    is_true.then(|| format!("`{written}` is true for every document: if you want them all, write `/*`"))
 }

@@ -56,6 +56,11 @@ impl<'q> Judge<'q> {
         self.never(self.printer.query.root, ROOT)
     }
 
+    /// Why an expression is false whatever its context node is, if that is known.
+    pub fn verdict_anywhere(&self, expr: ExprId) -> Option<String> {
+        self.never(expr, Kinds::MAX)
+    }
+
     /// Why an expression is false at all nodes of these kinds.
     fn never(&self, expr: ExprId, contexts: Kinds) -> Option<String> {
         let query = self.printer.query;
@@ -71,6 +76,7 @@ impl<'q> Judge<'q> {
             Expr::General(_, a, b) | Expr::Value(_, a, b) => self.nothing(a, b, contexts),
             Expr::Call(Function::Boolean, arguments) => self.never(query.list(arguments).next()?, contexts),
             Expr::Call(Function::False, _) => Some("`false()` never holds".to_owned()),
+            Expr::Filter(..) | Expr::Each(..) | Expr::Map(..) => self.nodes(expr, contexts).err(),
             _ if static_type(query, expr) == Type::NodeSet => self.nodes(expr, contexts).err(),
             _ => None,
         }
@@ -165,6 +171,9 @@ impl<'q> Judge<'q> {
                     at = step.next;
                 }
                 Ok(kinds)
+            }
+            Expr::Each(items, _) | Expr::Map(items, _) => {
+                self.nodes(items, contexts).map(|_| ROOT | ATTRIBUTE | CONTENT)
             }
             Expr::Call(..) => Ok(ELEMENT),
             _ => Ok(ROOT | ATTRIBUTE | CONTENT),

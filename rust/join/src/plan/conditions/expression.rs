@@ -360,9 +360,10 @@ impl<'l> Lowering<'l> {
     }
 
     /// A search reads the markup in its nodes, which tuples do not keep: it is decided when their document arrives.
-    fn search(&mut self, reference: &Reference, search: ExprId) -> ExprId {
+    fn search(&mut self, reference: &Reference, literals: &[ExprId]) -> ExprId {
         let constants: Vec<ConstantRef<'_>> = self.builder.constants.iter().map(Constant::as_ref).collect();
-        let search = query_text(Query { root: search, ..self.query }, &constants, self.symbols, None);
+        let text = |root: &ExprId| query_text(Query { root: *root, ..self.query }, &constants, self.symbols, None);
+        let search = literals.iter().map(text).collect::<Vec<_>>().join(", ");
         let (found, filled) = self.called(reference, |nodes| format!("number(sx:search({nodes}, {search}))"), true);
         self.scalars.push(filled);
         self.call(Function::Boolean, &[found])
@@ -418,7 +419,7 @@ impl<'l> Lowering<'l> {
         use Function::{Boolean, ContainsWords, Count, Exists, LocalName, Name, NamespaceUri, Not, Search, Sum};
         match (function, arguments.first().and_then(|first| self.reference(*first))) {
             (Count | Sum | Name | LocalName | NamespaceUri, Some(reference)) => self.scalar(reference, Some(function)),
-            (Search, Some(reference)) => self.search(reference, arguments[1]),
+            (Search, Some(reference)) => self.search(reference, &arguments[1..]),
             (Exists, _) => self.truth(arguments[0]),
             (Boolean | Not, _) => {
                 let argument = self.truth(arguments[0]);

@@ -13,10 +13,16 @@ use sardonyx_document::{JSON_ROOT, Name, NodeKind};
 use std::borrow::Cow;
 
 /// So many values are compared with what the query asks for, and none longer than this: a hint is worth no more.
-const VALUES_COMPARED: usize = 1000;
+pub(super) const VALUES_COMPARED: usize = 1000;
 const VALUE_BYTES: usize = 1000;
 
 impl<'d> Explanation<'_, 'd, '_> {
+    /// Notes a hint among the causes of the clause that is being explained.
+    pub(super) fn noted(&mut self, hint: Option<String>) -> Option<String> {
+        self.clauses.last_mut()?.causes.extend(hint.clone());
+        hint
+    }
+
     /// What helps with a path that finds nothing.
     pub(super) fn path_hint(&mut self, expr: ExprId, contexts: &[NodeRef]) -> Option<String> {
         let Expr::Path(start, mut at) = self.query.expr(expr) else { return None };
@@ -47,6 +53,11 @@ impl<'d> Explanation<'_, 'd, '_> {
 
     /// What helps with a step that finds nothing from these nodes, whatever its predicates.
     pub(super) fn step_hint(&mut self, step: Step, nodes: &[NodeRef]) -> Option<String> {
+        let hint = self.misfit_of_step(step, nodes);
+        self.noted(hint)
+    }
+
+    fn misfit_of_step(&mut self, step: Step, nodes: &[NodeRef]) -> Option<String> {
         if nodes.is_empty() {
             return None;
         }
@@ -80,6 +91,14 @@ impl<'d> Explanation<'_, 'd, '_> {
             && let Some(hint) = self.json_hint(bare, local, nodes)
         {
             return Some(hint);
+        }
+        if let Some((outer, _)) = local.split_once('.')
+            && names.iter().any(|name| *name.local == *outer)
+        {
+            let path = local.replace('.', "/");
+            return Some(format!(
+                "`{local}` is one name, and the steps of a path have `/` between them: write `{path}`"
+            ));
         }
         let (axis, message) = match step.axis {
             Axis::Attribute => (Axis::Child, "is an element here, not an attribute: leave out `@`"),
@@ -151,6 +170,11 @@ impl<'d> Explanation<'_, 'd, '_> {
         b: ExprId,
         contexts: &[NodeRef],
     ) -> Option<String> {
+        let hint = self.misfit_of_comparison(op, a, b, contexts);
+        self.noted(hint)
+    }
+
+    fn misfit_of_comparison(&mut self, op: CompareOp, a: ExprId, b: ExprId, contexts: &[NodeRef]) -> Option<String> {
         let printer = self.printer;
         if let Some((op, other, text)) = Judge::new(printer).order_of_text(op, a, b) {
             let compared = (op, other, ConstantRef::String(text));

@@ -2,7 +2,7 @@
 
 use super::{Explanation, shorten};
 use crate::eval::{NodeRef, Value};
-use crate::ir::cells::{ConstantRef, Expr, ExprId, Function};
+use crate::ir::cells::{Expr, ExprId, Function};
 use crate::library::search::{Search, visible_text, visible_text_of};
 
 /// Characters shown on each side of what was found.
@@ -18,9 +18,8 @@ impl Explanation<'_, '_, '_> {
             return None;
         };
         let (subject, search) = (self.query.list(list).next()?, self.query.list(list).nth(1)?);
-        let slot = self.query.cells[search as usize].slot()?;
-        let ConstantRef::String(search) = self.constants[slot as usize] else { return None };
-        let search = Search::parse(search).ok()?;
+        let option = self.query.list(list).nth(2).map_or(Some(""), |option| self.printer.string(option))?;
+        let search = Search::parse_with(self.printer.string(search)?, option).ok()?;
         let value =
             self.run(|evaluator, query, constants| evaluator.evaluate_expr(query, subject, constants, context, 1, 1));
         let mut text = String::new();

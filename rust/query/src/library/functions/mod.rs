@@ -84,7 +84,7 @@ pub fn call<'a>(
         F::SearchedWords => SearchedNodes::default().words(&call.take(0), call.environment).map(string),
         F::Search => {
             let words = SearchedNodes::default().words(&call.take(0), call.environment)?;
-            satisfies(&words, &call.needed_text(1)?, call.meter()).map(boolean)
+            satisfies(&words, &call.needed_text(1)?, &call.text_or(2, "")?, call.meter()).map(boolean)
         }
 
         F::Number => call.number().map(single),

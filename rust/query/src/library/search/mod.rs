@@ -10,7 +10,9 @@ mod tests;
 mod tokens;
 mod visible;
 
-pub use syntax::{Search, Term};
+pub(crate) use syntax::QUOTES;
+pub use syntax::{PREFIXES, Search, Term};
+pub(crate) use tokens::stem;
 pub use visible::{visible_text, visible_text_of};
 
 use super::{Environment, Failure, Item, Meter, Outcome, Text, atomize};
@@ -75,13 +77,13 @@ impl SearchedNodes {
     }
 }
 
-/// Whether [words](SearchedNodes::words) satisfy a search.
+/// Whether [words](SearchedNodes::words) satisfy a search with an [option](Search::parse_with).
 ///
 /// # Errors
 /// More cost than the limit. `FORG0001` for a malformed search, which parsers do not let through.
-pub fn satisfies(words: &str, search: &str, meter: &mut Meter) -> Outcome<bool> {
+pub fn satisfies(words: &str, search: &str, option: &str, meter: &mut Meter) -> Outcome<bool> {
     meter.charge_made(search.len())?;
-    let search = Search::parse(search).map_err(|cause| Failure::dynamic("FORG0001", cause))?;
+    let search = Search::parse_with(search, option).map_err(|cause| Failure::dynamic("FORG0001", cause))?;
     meter.charge(search.terms().len() as u64 * (1 + words.len() as u64 / 16))?;
     Ok(search.holds(words))
 }

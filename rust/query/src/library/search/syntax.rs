@@ -1,26 +1,38 @@
 //! Searches: `python "machine learning" -snake OR (rust AND NOT game)`.
 //!
 //! Terms side by side are all needed, and `OR` binds less tightly. As in a search box, an unclosed quotation ends with
-//! the search, and punctuation that stands alone is ignored.
+//! the search, and punctuation that stands alone is ignored. With the option [`PREFIXES`], `pyth*` is a prefix.
 
-use super::tokens::{first_address, located_words, pattern, searched_words};
+use super::tokens::{first_address, located_words, pattern, searched_words, stem};
 use super::visible::BREAK;
 use memchr::memmem;
 use std::iter::Peekable;
 use std::ops::Range;
 
 const MOST_DEPTH: usize = 16;
-const QUOTES: [char; 6] = ['"', '“', '”', '„', '«', '»'];
+pub(crate) const QUOTES: [char; 6] = ['"', '“', '”', '„', '«', '»'];
+
+/// The option of `sx:search` with which a term that ends in `*` finds every word that begins so.
+pub const PREFIXES: &str = "prefixes";
 
 /// A word or a phrase.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Term<'s> {
     /// As it is written, without quotation marks.
     pub written: &'s str,
+    /// Whether it has quotation marks.
+    pub is_quoted: bool,
     /// What the words of a text contain if the text has the term.
     pub pattern: String,
     /// Whether the term has to be there; else it is excluded.
     pub is_wanted: bool,
+}
+
+impl Term<'_> {
+    /// Its place in the search that it was parsed from, in bytes.
+    pub(crate) fn start_in(&self, search: &str) -> usize {
+        self.written.as_ptr().addr() - search.as_ptr().addr()
+    }
 }
 
 /// A search whose exclusions have been moved to its terms.
@@ -36,7 +48,7 @@ pub enum Search<'s> {
 
 #[derive(Debug, PartialEq, Eq)]
 enum Token<'s> {
-    Term(&'s str, String),
+    Term(Term<'s>),
     Or,
     And,
     Not,
@@ -47,12 +59,23 @@ enum Token<'s> {
 type Tokens<'s> = Peekable<std::vec::IntoIter<Token<'s>>>;
 
 impl<'s> Search<'s> {
-    /// Reads a search.
+    /// Reads a search without an option.
     ///
     /// # Errors
     /// The cause, if the search is malformed or has no word.
     pub fn parse(text: &'s str) -> Result<Search<'s>, String> {
-        let tokens = tokens(text)?;
+        Search::parse_with(text, "")
+    }
+
+    /// Reads a search with the third argument of `sx:search`, which is [`PREFIXES`] or empty.
+    ///
+    /// # Errors
+    /// As [`Self::parse`], and for another option.
+    pub fn parse_with(text: &'s str, option: &str) -> Result<Search<'s>, String> {
+        if !matches!(option, "" | PREFIXES) {
+            return Err(format!("the third argument is {option:?}, but the only option is {PREFIXES:?}"));
+        }
+        let tokens = tokens(text, option == PREFIXES)?;
         if !tokens.iter().any(|token| matches!(token, Token::Term(..))) {
             return Err(match tokens.iter().any(|token| matches!(token, Token::Or | Token::And | Token::Not)) {
                 true => "the search has only operators; put OR, AND or NOT in quotation marks to find the word".into(),
@@ -65,9 +88,26 @@ impl<'s> Search<'s> {
         if tokens.next().is_some() { Err("the search has a `)` without a `(`".into()) } else { Ok(search) }
     }
 
-    /// The search for nothing but the term with this pattern, if there is one.
-    pub fn of_pattern(wanted: &str) -> Option<String> {
-        (pattern(wanted).as_deref() == Some(wanted)).then(|| format!("\"{}\"", wanted.trim()))
+    /// The search for nothing but the term with this pattern, if there is one, and the option that it needs.
+    pub fn of_pattern(wanted: &str) -> Option<(String, Option<&'static str>)> {
+        let is_prefix = [false, true].into_iter().find(|it| pattern(wanted, *it).as_deref() == Some(wanted))?;
+        Some((format!("\"{}{}\"", wanted.trim(), if is_prefix { "*" } else { "" }), is_prefix.then_some(PREFIXES)))
+    }
+
+    /// A search without an option, written so that it means the same with [`PREFIXES`]: no `*` ends its terms.
+    pub fn without_stars(text: &str) -> String {
+        let Ok(search) = Search::parse(text) else { return text.to_owned() };
+        let (mut same, mut end) = (String::new(), 0);
+        for term in search.terms() {
+            let Some(stem) = stem(term.written) else { continue };
+            let start = term.start_in(text);
+            let is_operator = matches!(stem, "OR" | "AND" | "NOT") && !term.is_quoted;
+            let quote = if is_operator { "\"" } else { "" };
+            let rest = if is_operator { String::new() } else { term.written[stem.len()..].replace('*', "") };
+            same.extend([&text[end..start], quote, stem, quote, &rest]);
+            end = start + term.written.len();
+        }
+        same + &text[end..]
     }
 
     /// All terms, from left to right.
@@ -123,7 +163,7 @@ impl<'s> Search<'s> {
     }
 }
 
-fn tokens(text: &str) -> Result<Vec<Token<'_>>, String> {
+fn tokens(text: &str, has_prefixes: bool) -> Result<Vec<Token<'_>>, String> {
     let (mut tokens, mut rest) = (Vec::new(), text.trim_start());
     while let Some(first) = rest.chars().next() {
         let behind = &rest[first.len_utf8()..];
@@ -135,7 +175,7 @@ fn tokens(text: &str) -> Result<Vec<Token<'_>>, String> {
             }
             _ if QUOTES.contains(&first) => {
                 let (phrase, after) = behind.split_once(QUOTES).unwrap_or((behind, ""));
-                (term(phrase)?, after)
+                (term(phrase, true, has_prefixes)?, after)
             }
             _ => match rest.split_at(word_length(rest)) {
                 ("OR" | "|" | "||", after) => (Some(Token::Or), after),
@@ -143,7 +183,8 @@ fn tokens(text: &str) -> Result<Vec<Token<'_>>, String> {
                 ("NOT", after) => (Some(Token::Not), after),
                 (word, after) => {
                     // `-#tag` and `-.NET` are excluded, too.
-                    let (token, is_excluded) = (term(word)?, word.starts_with('-') && !word.starts_with("--"));
+                    let (token, is_excluded) =
+                        (term(word, false, has_prefixes)?, word.starts_with('-') && !word.starts_with("--"));
                     tokens.extend((is_excluded && token.is_some()).then_some(Token::Not));
                     (token, after)
                 }
@@ -175,12 +216,13 @@ fn word_length(text: &str) -> usize {
     text.len()
 }
 
-fn term(written: &str) -> Result<Option<Token<'_>>, String> {
+fn term(written: &str, is_quoted: bool, has_prefixes: bool) -> Result<Option<Token<'_>>, String> {
     if let Some(address) = first_address(written) {
         let address: String = written[address].chars().take(60).collect();
         return Err(format!("the search has the address {address:?}, but addresses are not searched; use contains()"));
     }
-    Ok(pattern(written).map(|pattern| Token::Term(written, pattern)))
+    let pattern = pattern(written, has_prefixes && stem(written).is_some());
+    Ok(pattern.map(|pattern| Token::Term(Term { written, is_quoted, pattern, is_wanted: true })))
 }
 
 /// Terms with `OR` between them, up to a `)` or the end. Where they are not `wanted`, gives the opposite.
@@ -218,7 +260,7 @@ fn operand<'s>(tokens: &mut Tokens<'s>, mut wanted: bool, depth: usize) -> Resul
         wanted = !wanted;
     }
     match tokens.next() {
-        Some(Token::Term(written, pattern)) => Ok(Search::Term(Term { written, pattern, is_wanted: wanted })),
+        Some(Token::Term(term)) => Ok(Search::Term(Term { is_wanted: wanted, ..term })),
         Some(Token::Open) if depth == MOST_DEPTH => {
             Err(format!("the search has more than {MOST_DEPTH} parentheses inside each other"))
         }

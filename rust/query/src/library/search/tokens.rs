@@ -55,11 +55,18 @@ fn push_words(text: &str, found: &mut String) {
     found.push(' ');
 }
 
-/// What the [words](searched_words) of a text contain if it has this word or phrase; none if that has no word.
-pub(super) fn pattern(term: &str) -> Option<String> {
+/// What stands before the `*`, if one directly follows the last word of a term.
+pub(crate) fn stem(term: &str) -> Option<&str> {
+    let stem = term.trim_end_matches(|last| role(last) == Role::Separator);
+    (!stem.is_empty() && term[stem.len()..].starts_with('*')).then_some(stem)
+}
+
+/// What the [words](searched_words) of a text contain if it has this word or phrase; none if that has no word. The last
+/// word of a prefix may go on in the text.
+pub(super) fn pattern(term: &str, is_prefix: bool) -> Option<String> {
     let mut found = String::new();
     push_words(term, &mut found);
-    if is_hangul(found.trim_end().chars().next_back()?) {
+    if is_hangul(found.trim_end().chars().next_back()?) || is_prefix {
         found.pop();
     }
     Some(found)

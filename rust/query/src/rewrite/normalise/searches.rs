@@ -16,9 +16,16 @@ struct Subject {
 
 impl Normaliser<'_> {
     /// A call of `sx:search` whose arguments are normal.
-    pub(super) fn search(&mut self, subject: ExprId, search: ExprId, wanted: bool) -> Option<Truth> {
+    pub(super) fn search(
+        &mut self,
+        subject: ExprId,
+        search: ExprId,
+        option: Option<ExprId>,
+        wanted: bool,
+    ) -> Option<Truth> {
         let text = self.text(search)?;
-        let search = Search::parse(&text).ok()?;
+        let option = option.map_or(Some("".into()), |option| self.text(option))?;
+        let search = Search::parse_with(&text, &option).ok()?;
         let subject = self.node_set(subject).unwrap_or(subject);
         let members = match self.expr(subject) {
             Expr::Sequence(members) => self.members(members),

@@ -161,9 +161,11 @@ impl Weakener<'_> {
         }
         if let Some((text, pattern)) = self.searched_term(function, &given).filter(|_| self.target == Target::Extended)
         {
-            let search = crate::library::search::Search::of_pattern(pattern)?;
-            let (text, search) = (self.same(text)?, self.string(&search)?);
-            return Some(Same { id: self.out.call(Search, &[text.id, search]), ..text });
+            let (search, option) = crate::library::search::Search::of_pattern(pattern)?;
+            let text = self.same(text)?;
+            let mut arguments = vec![text.id, self.string(&search)?];
+            arguments.extend(option.map(|option| self.out.string(option)));
+            return Some(Same { id: self.out.call(Search, &arguments), ..text });
         }
         let has_constants = matches!(function, Matches | Replace | ContainsWords | Search);
         if has_constants && given[1..].iter().any(|id| self.text_constant(*id).is_none()) {

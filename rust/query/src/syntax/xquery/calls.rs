@@ -196,7 +196,7 @@ impl<'t> Parser<'t> {
         self.check_arity(name, function.arity(), arguments.len(), start)?;
         self.check_regex(function, &arguments)?;
         if function == Function::Search {
-            self.check_search(&arguments[1])?;
+            self.check_search(&arguments[1..])?;
         }
         if matches!(function, Function::Root | Function::Id | Function::Lang) {
             self.refuse_in_join(&format!("{name}()"), start)?;
@@ -273,14 +273,15 @@ impl<'t> Parser<'t> {
         checked.or_else(|failure| self.refuse_pattern(function, failure, *offset))
     }
 
-    /// Refuses a search that is malformed, or no literal.
-    fn check_search(&self, (search, offset): &Argument) -> Parsed<()> {
-        let Some(text) = text_of(search) else {
-            let message = "this argument of sx:search() must be a string literal".to_owned();
-            return Err(self.error_at(XQueryErrorKind::Type, message, *offset));
+    /// Refuses a search or its option that is malformed, or no literal.
+    fn check_search(&self, arguments: &[Argument]) -> Parsed<()> {
+        let literal = |number: usize| {
+            let Some((argument, offset)) = arguments.get(number) else { return Ok("") };
+            let message = "this argument of sx:search() must be a string literal";
+            text_of(argument).ok_or_else(|| self.error_at(XQueryErrorKind::Type, message.to_owned(), *offset))
         };
-        let refusal = |cause| self.error_at(XQueryErrorKind::Syntax, format!("sx:search(): {cause}"), *offset);
-        Search::parse(text).map(drop).map_err(refusal)
+        let refusal = |cause| self.error_at(XQueryErrorKind::Syntax, format!("sx:search(): {cause}"), arguments[0].1);
+        Search::parse_with(literal(0)?, literal(1)?).map(drop).map_err(refusal)
     }
 
     /// The document, by a call of `doc` or `document`.

@@ -22,6 +22,21 @@ use std::collections::HashMap;
 /// # Errors
 /// If the text is no query of the language, or exceeds the limits.
 pub fn parse<'t>(text: &'t str, context: &StaticContext<'t>) -> Result<JoinQuery, XsclError> {
+    parse_observed(text, context, &|_, _| {})
+}
+
+/// Is shown each `WHERE` of a join, in which variables are names of elements, and then each path of its blocks.
+pub type Observer<'o> = &'o dyn Fn(xpath::ParsedQuery<'_>, &Symbols);
+
+/// As [`parse`], with an observer.
+///
+/// # Errors
+/// As [`parse`].
+pub fn parse_observed<'t>(
+    text: &'t str,
+    context: &StaticContext<'t>,
+    observer: Observer<'t>,
+) -> Result<JoinQuery, XsclError> {
     let limits = context.limits;
     let error = |kind, message: String, offset| Err(XsclError::new(kind, message, text, offset));
     if text.len() > limits.length_bytes {
@@ -62,6 +77,7 @@ pub fn parse<'t>(text: &'t str, context: &StaticContext<'t>) -> Result<JoinQuery
         context: xpath::StaticContext { namespaces: context.namespaces, ignore_namespaces: false, limits },
         xpath: xpath::Parser::for_joins(),
         symbols: Symbols::default(),
+        observer,
         depth: 0,
         path_bytes: 0,
         blocks: Vec::new(),
@@ -141,6 +157,7 @@ pub(super) struct Parser<'t> {
     context: xpath::StaticContext<'t>,
     xpath: xpath::Parser,
     symbols: Symbols,
+    observer: Observer<'t>,
     /// How many conditions are open.
     depth: usize,
     /// Length of all paths.
@@ -319,6 +336,8 @@ impl<'t> Parser<'t> {
                 let is_difference = name.split_once('-').is_some_and(|(first, _)| self.variables.contains_key(first));
                 let remedy = if is_difference {
                     "; to subtract, put spaces around the -".to_owned()
+                } else if matches!(name, "true" | "false") {
+                    format!("; to compare with the value, write '{name}'")
                 } else {
                     format!("; bind it in a block, as in [price->{name}]")
                 };
@@ -395,7 +414,7 @@ impl<'t> Parser<'t> {
     /// Gives whether it has operands in `xpath3`.
     pub(super) fn check_xpath(&mut self, text: &str, start: usize) -> Outcome<bool> {
         let parsed = self.xpath.parse(text, &self.context, &mut self.symbols);
-        parsed.map_err(|error| in_piece(error, self.source, start))?;
+        (self.observer)(parsed.map_err(|error| in_piece(error, self.source, start))?, &self.symbols);
         Ok(!self.xpath.languages().is_empty())
     }
 
@@ -455,8 +474,9 @@ impl<'t> Parser<'t> {
         for block in std::mem::take(&mut self.blocks) {
             let mut nodes = Vec::with_capacity(block.nodes.len());
             for node in block.nodes {
-                if let Err(error) = self.xpath.parse(&node.path, &self.context, &mut self.symbols) {
-                    return Err(self.whole_error(error, &node.path, node.offset));
+                match self.xpath.parse(&node.path, &self.context, &mut self.symbols) {
+                    Ok(parsed) => (self.observer)(parsed, &self.symbols),
+                    Err(error) => return Err(self.whole_error(error, &node.path, node.offset)),
                 }
                 let variable = node.variable.map(Box::from);
                 nodes.push(PatternNode { parent: node.parent, path: node.path.into(), variable });

@@ -1,0 +1,239 @@
+//! Searches that follow the habits of other search boxes, or have symbols that no search sees.
+
+use super::suggestions::of_some;
+use crate::ir::cells::{Expr, ExprId, NONE, PathStart};
+use crate::ir::display::Printer;
+use crate::library::search::{PREFIXES, QUOTES, Search, Term, stem};
+use crate::library::text::{lost_symbols, words};
+
+const SEPARATORS: [char; 6] = [',', ';', '|', '，', '；', '、'];
+const MINUS_SIGNS: [char; 4] = ['!', '–', '—', '−'];
+const FIELDS: [&str; 15] = [
+    "allintitle",
+    "author",
+    "category",
+    "description",
+    "feed",
+    "from",
+    "intext",
+    "intitle",
+    "inurl",
+    "site",
+    "subject",
+    "tag",
+    "text",
+    "title",
+    "url",
+];
+
+const LIST: &str = "needs all the words of a list, unless OR stands between them";
+const SMALL_OPERATOR: &str = "knows OR, AND and NOT only in capitals, and in small letters needs them as words";
+const PROXIMITY: &str = "has no operator for words that are near each other, and needs it as a word";
+const EXCLUSION: &str = "leaves a word out only if a plain - stands directly before it";
+const FIELD: &str = "has no names of fields such as title: or site:, and needs them as words";
+const SINGLE_QUOTES: &str = "needs double quotation marks around a phrase";
+
+/// What a call of `sx:search` misleads its author about, and what to write.
+pub(super) fn warning(printer: Printer<'_>, call: ExprId) -> Option<String> {
+    let (Expr::Call(_, list) | Expr::Apply(_, list)) = printer.query.expr(call) else { return None };
+    let mut arguments = printer.query.list(list);
+    let (nodes, text) = (arguments.next()?, printer.string(arguments.next()?)?);
+    let has_prefixes = arguments.next().and_then(|option| printer.string(option)) == Some(PREFIXES);
+    if is_plain(text, has_prefixes) {
+        return None;
+    }
+    let search = Search::parse(text).ok()?;
+    let terms = search.terms();
+    let prefix = terms.iter().find(|term| stem(term.written).is_some());
+    let spelled = |text: &str| {
+        let option = if has_prefixes || prefix.is_some() { format!(", '{PREFIXES}'") } else { String::new() };
+        format!("sx:search({}, {}{option})", printer.text(nodes), literal(text))
+    };
+    if let Some((cause, meant)) = habit(text, &search) {
+        let remedy = match cause {
+            FIELD => ", with the path of the field as the first argument",
+            SMALL_OPERATOR => ", or put the word in quotation marks to find it",
+            _ => "",
+        };
+        return Some(format!("sx:search() {cause}: write `{}`{remedy}", spelled(&meant)));
+    }
+    let ignored = |lost: &str, term: &Term<'_>| {
+        format!("sx:search() ignores {lost:?} and searches {:?} as {:?}", term.written, term.pattern.trim())
+    };
+    if let Some(term) = prefix.filter(|_| !has_prefixes) {
+        return Some(format!("{}: prefixes need an option; write `{}`", ignored("*", term), spelled(text)));
+    }
+    terms.iter().find_map(|term| {
+        // `+word` is needed, as every word is.
+        let word = term.written.strip_prefix('+').filter(|word| word.starts_with(char::is_alphabetic));
+        let word = word.unwrap_or(term.written);
+        let lost = lost_symbols(stem(word).unwrap_or(word))?;
+        Some(match &*lost {
+            "*" => format!("{}: a `*` can only end a word or a phrase; use matches() for patterns", ignored("*", term)),
+            _ => format!("{}: {}", ignored(&lost, term), for_symbols(printer, nodes, word)),
+        })
+    })
+}
+
+/// The same for a phrase of `sx:contains-words`.
+pub(super) fn phrase_warning(printer: Printer<'_>, nodes: ExprId, text: &str) -> Option<String> {
+    let searched = words(text);
+    if searched.is_empty() {
+        let remedy = for_symbols(printer, nodes, text);
+        return Some(format!("{text:?} has no word, so sx:contains-words() never finds it: {remedy}"));
+    }
+    let lost = lost_symbols(text)?;
+    let remedy = match stem(text) {
+        Some(_) if lost == "*" => {
+            format!("write `sx:search({}, {}, '{PREFIXES}')`", printer.text(nodes), literal(&format!("\"{text}\"")))
+        }
+        _ => for_symbols(printer, nodes, text),
+    };
+    Some(format!("sx:contains-words() ignores {lost:?} and searches {text:?} as {:?}: {remedy}", searched.trim()))
+}
+
+fn for_symbols(printer: Printer<'_>, nodes: ExprId, sought: &str) -> String {
+    let contains = |text: &str| format!("contains({text}, {})", literal(sought));
+    let written = match printer.query.expr(nodes) {
+        Expr::Path(PathStart::Root, NONE) => contains("/"),
+        Expr::Sequence(_) => format!("exists({}[{}])", printer.text(nodes), contains(".")),
+        _ => of_some(printer, nodes, contains),
+    };
+    format!("use contains() or matches() for symbols, as in `{written}`")
+}
+
+/// A text as a string literal; one with both kinds of quotation marks as XPath 3.1 writes it.
+fn literal(text: &str) -> String {
+    if text.contains('\'') && !text.contains('"') {
+        format!("\"{text}\"")
+    } else {
+        format!("'{}'", text.replace('\'', "''"))
+    }
+}
+
+/// Whether a search has only words and operators that work, as nearly all have. It allocates nothing.
+fn is_plain(text: &str, has_prefixes: bool) -> bool {
+    text.split([' ', '"', '(', ')']).all(|word| {
+        let letters = if has_prefixes { word.strip_suffix('*').unwrap_or(word) } else { word };
+        letters.chars().all(|found| found.is_alphabetic() || found.is_ascii_digit() || found == '-')
+            && !matches!(word, "-" | "AROUND" | "NEAR")
+            && operator(word).is_none_or(|capitals| capitals == word)
+    })
+}
+
+/// The operator that a word is in capitals.
+fn operator(word: &str) -> Option<&'static str> {
+    ["OR", "AND", "NOT"].into_iter().find(|capitals| capitals.eq_ignore_ascii_case(word))
+}
+
+/// The first habit of other search boxes in a search, as the predicate of a sentence about searches here, and the search
+/// without any of them. `search` was parsed from `text`.
+pub fn habit(text: &str, search: &Search<'_>) -> Option<(&'static str, String)> {
+    let terms = search.terms();
+    let mut respelling =
+        Respelling { text, terms: &terms, meant: String::new(), cause: None, end: 0, is_in_phrase: false };
+    (0..terms.len()).for_each(|number| respelling.term(number));
+    let Respelling { meant, cause, end, .. } = respelling;
+    let meant = format!("{meant}{}", &text[end..]).split_whitespace().collect::<Vec<_>>().join(" ");
+    cause.filter(|_| Search::parse(&meant).is_ok()).map(|cause| (cause, meant))
+}
+
+/// A search that is written anew, term by term.
+struct Respelling<'r> {
+    text: &'r str,
+    terms: &'r [&'r Term<'r>],
+    meant: String,
+    /// The first habit that was found.
+    cause: Option<&'static str>,
+    /// How much of the text is done.
+    end: usize,
+    /// Whether a single quotation mark has opened a phrase.
+    is_in_phrase: bool,
+}
+
+impl<'r> Respelling<'r> {
+    fn push(&mut self, cause: &'static str, text: &str) {
+        self.cause.get_or_insert(cause);
+        self.meant.push_str(text);
+    }
+
+    /// Adds a term with what stands before it.
+    fn term(&mut self, number: usize) {
+        let Term { written, is_quoted, .. } = *self.terms[number];
+        // Commas at its ends belong to the gaps.
+        let rest = if is_quoted { written } else { written.trim_start_matches(SEPARATORS) };
+        let word = if is_quoted { written } else { rest.trim_end_matches(SEPARATORS) };
+        let start = self.terms[number].start_in(self.text) + written.len() - rest.len();
+        self.gap(&self.text[self.end..start], number, !is_quoted && operator(word).is_some());
+        self.end = start + word.len();
+        if is_quoted { self.meant.push_str(word) } else { self.word(word, number) }
+    }
+
+    /// Adds what stands between a term and the one before it.
+    fn gap(&mut self, gap: &str, number: usize, is_before_operator: bool) {
+        let has_operator =
+            gap.split([' ', '(', ')']).skip(1).any(|word| operator(word).is_some() || matches!(word, "|" | "||"));
+        let is_alike = number > 0 && self.terms[number - 1].is_wanted == self.terms[number].is_wanted;
+        let bare = gap.trim_end_matches(QUOTES);
+        if let Some(before) = bare.strip_suffix(MINUS_SIGNS).filter(|before| number == 0 || before.ends_with(' ')) {
+            self.push(EXCLUSION, &format!("{before}-{}", &gap[bare.len()..]));
+        } else if let Some((before, after)) = gap.split_once(" - ") {
+            self.push(EXCLUSION, &format!("{before} -{}", after.trim_start()));
+        } else if let Some((before, after)) = gap.split_once(SEPARATORS)
+            && is_alike
+            && !(has_operator || is_before_operator || self.is_in_phrase || gap.contains('-'))
+        {
+            self.push(LIST, &format!("{before} OR {}", after.replace(SEPARATORS, "")));
+        } else {
+            self.meant.push_str(gap);
+        }
+    }
+
+    /// Adds a term without quotation marks.
+    fn word(&mut self, mut word: &'r str, number: usize) {
+        let (has_before, has_after) = (number > 0, number + 1 < self.terms.len());
+        let closes = |word: &str| word.trim_end_matches(SEPARATORS).ends_with(['\'', '’']);
+        if self.is_in_phrase {
+            self.is_in_phrase = !closes(word);
+            return self.meant.extend([word.trim_end_matches(['\'', '’']), if self.is_in_phrase { "" } else { "\"" }]);
+        }
+        if let Some(first) = word.strip_prefix(['\'', '‘']).filter(|_| !closes(word))
+            && self.terms[number + 1..].iter().take(16).any(|term| closes(term.written))
+        {
+            self.is_in_phrase = true;
+            return self.push(SINGLE_QUOTES, &format!("\"{first}"));
+        }
+        if let Some(capitals) = operator(word).filter(|capitals| has_after && (has_before || *capitals == "NOT")) {
+            return self.push(SMALL_OPERATOR, capitals);
+        }
+        if has_before && has_after && (word.split('/').next() == Some("NEAR") || word.starts_with("AROUND(")) {
+            return self.push(PROXIMITY, "AND");
+        }
+        if let Some(rest) = word.strip_prefix(MINUS_SIGNS).filter(|rest| rest.starts_with(char::is_alphanumeric)) {
+            self.push(EXCLUSION, "-");
+            word = rest;
+        }
+        if let Some((field, rest)) = word.split_once(':')
+            && FIELDS.iter().any(|known| known.eq_ignore_ascii_case(field))
+            && (!rest.is_empty() || self.text[self.end..].starts_with(QUOTES))
+        {
+            self.push(FIELD, "");
+            word = rest;
+        }
+        self.list(word);
+    }
+
+    /// Adds a word that may be a list without spaces, as `fox,owl` is and `1,000` is not.
+    fn list(&mut self, word: &str) {
+        let is_digit = |found: char| found.is_ascii_digit();
+        let separates = |(at, separator): (usize, &str)| {
+            separator == "|" || !(word[..at].ends_with(is_digit) && word[at + separator.len()..].starts_with(is_digit))
+        };
+        let members: Vec<&str> = word.split(SEPARATORS).filter(|member| !member.is_empty()).collect();
+        if members.len() < 2 || !word.match_indices(SEPARATORS).any(separates) {
+            return self.meant.push_str(word);
+        }
+        let any = members.join(" OR ");
+        self.push(LIST, &if word == self.text.trim() { any } else { format!("({any})") });
+    }
+}

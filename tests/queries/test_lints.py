@@ -1,0 +1,224 @@
+"""A misleading query gets the same warning wherever it stands, and the spelling in that warning does what was meant."""
+
+import pickle
+import re
+import warnings
+from datetime import UTC, datetime, timedelta
+
+import pytest
+from click.testing import CliRunner
+
+from sardonyx import Broker, BrokerSettings, Document, Fields, Subscription
+from sardonyx.cli import main
+from sardonyx.store import Store
+
+NOON = datetime(2026, 5, 1, 12, tzinfo=UTC)
+PLACES = {
+    "xpath": ("xpath", "/e[CONDITION]"),
+    "block": ("xscl", "/s[k->a] JOIN{a = b, 1 h} /e[CONDITION][k->b]"),
+    "inner block": ("xscl", "/s[k->a] JOIN{a = b, 1 h} /e[self::e[CONDITION]/k->b]"),
+    "total": ("xscl", "/e[CONDITION][k->a] GROUP{a, 1 h} HAVING count() >= 1"),
+    "where": ("xscl", "/s[k->a] JOIN{a = b WHERE x[CONDITION], 1 h} /e->x[k->b]"),
+    "where itself": ("xscl", "/s[k->a] JOIN{a = b WHERE CONDITION, 1 h} /e[v->v][k->b]"),
+    "field": ("xpath", "boolean(/e[CONDITION])"),
+    "xpath3": ("xpath3", "/e[CONDITION]"),
+    "xquery": ("xquery", "for $e in /e where $e[CONDITION] return <found/>"),
+    "constructor": ("xquery", "for $e in /e return <r>{for $f in $e[CONDITION] return <found/>}</r>"),
+    "select": ("xscl", "SELECT <r>{$x[CONDITION] ! <found/>}</r> FROM /s[k->a] JOIN{a = b, 1 h} /e->x[k->b]"),
+    "xpath3 field": ("xpath3", "boolean(/e[CONDITION])"),
+}
+OLD, MODERN, ALL = list(PLACES)[:7], list(PLACES)[7:], list(PLACES)
+OF_NAMES = [place for place in ALL if place != "where itself"]
+"""In a `WHERE`, a name is a variable, and one that nothing binds is refused."""
+LONG = "1234567890123456789"
+
+
+def search(written, meant, found, missed):
+    return f"sx:search(v, {written!r})", f"sx:search(v, {meant!r})", found, missed, ALL
+
+
+# What is written, what was meant, a value for which that holds, one for which it does not, and where it misleads.
+CASES = [
+    ("v = true", "v = 'true'", "true", "false", OF_NAMES),
+    ("False != v", "v != 'false'", "true", "false", OF_NAMES),
+    ("v != null", "boolean(v)", "x", None, OF_NAMES),
+    ("v = null", "not(v)", None, "x", OF_NAMES),
+    ("v is null", "not(v)", None, "x", MODERN),
+    ("contains(v, 'a') = false", 'not(contains(v, "a"))', "b", "a", OF_NAMES),
+    ("v = true()", "v = 'true'", "true", "false", OLD),
+    ("v != false()", "v != 'false'", "true", "false", OLD),
+    ("v = 'net' or 'dns'", 'v = "net" or v = "dns"', "dns", "disk", ALL),
+    ("v = 1 or 2 or 3 or 4 or 5", "v = 1 or v = 2 or v = 3 or v = 4 or v = 5", "5", "6", ALL),
+    ("v = ('net' or 'dns')", '(v = "net" or v = "dns")', "dns", "disk", ALL),
+    ("v != 'net' and 'dns'", 'v != "net" and v != "dns"', "disk", "dns", ALL),
+    ("contains(v, 'a') and 'b'", 'contains(v, "a") and contains(v, "b")', "ab", "a", ALL),
+    ("contains(v, 'a' or 'b')", '(contains(v, "a") or contains(v, "b"))', "b", "c", OLD),
+    ("10 < v < 20", "v > 10 and v < 20", "15", "50", OLD),
+    ("20 >= v > 10", "v <= 20 and v > 10", "15", "5", OLD),
+    (f"v = {LONG}", f"'{LONG}'", LONG, LONG[:-1] + "8", ALL),
+    (f"v = -{LONG}", f"'-{LONG}'", f"-{LONG}", f"-{LONG[:-1]}8", OLD),
+    ("v > '2026-01-01' or v = 'x'", "v[translate(., '-', '') > 20260101]", "2026-02-01", "2025-02-01", OLD),
+    search("fox,owl,hare", "fox OR owl OR hare", "A fox", "A cat"),
+    search("fox, owl, hare", "fox OR owl OR hare", "A fox", "A cat"),
+    search('"red fox", owl', '"red fox" OR owl', "A red fox", "A fox"),
+    search('"red fox",owl', '"red fox" OR owl', "An owl", "A fox"),
+    search("fox, owl, or hare", "fox OR owl, OR hare", "A hare", "A cat"),
+    search("fox|owl", "fox OR owl", "A fox", "A cat"),
+    search("red -fox|owl", "red -(fox OR owl)", "A red cat", "A red owl"),
+    search("東京、大阪", "東京 OR 大阪", "大阪", "京都"),
+    search("fox or owl", "fox OR owl", "A fox", "A cat"),
+    search("red and fox", "red AND fox", "A red fox", "A fox"),
+    search("fox not grey", "fox NOT grey", "A fox", "A grey fox"),
+    search("red NEAR/3 fox", "red AND fox", "A red fox", "A fox"),
+    search("fox !red", "fox -red", "A fox", "A red fox"),
+    search("fox \u2013red", "fox -red", "A fox", "A red fox"),
+    search("fox - red", "fox -red", "A fox", "A red fox"),
+    search('fox !"red fox"', 'fox -"red fox"', "A fox", "A red fox"),
+    search("intitle:fox", "fox", "A fox", "A cat"),
+    search('title:"red fox"', '"red fox"', "A red fox", "A fox"),
+    search("'red fox' den", '"red fox" den', "A red fox den", "A fox, red, den"),
+    ("sx:search(v, 'pyth*')", "sx:search(v, 'pyth*', 'prefixes')", "Python", "Rust", ALL),
+    ("sx:search(v, 'pyth* or rust')", "sx:search(v, 'pyth* OR rust', 'prefixes')", "Python", "Go", ALL),
+    ("sx:contains-words(v, 'pyth*')", "sx:search(v, '\"pyth*\"', 'prefixes')", "Python", "Rust", ALL),
+    ("sx:search(v, 'C++')", "v[contains(., 'C++')]", "In C++", "Vitamin C", ALL),
+]
+
+
+def outcome(place, condition, values=()):
+    """The warnings of a condition in a place, and whether it holds for each value."""
+    language, form = PLACES[place]
+    query = form.replace("CONDITION", condition)
+    events = [f"<e><k>1</k>{'' if value is None else f'<v>{value}</v>'}</e>" for value in values]
+    if "field" in place:
+        with warnings.catch_warnings(record=True, action="always") as told:
+            fields = Fields({"f": (query, "boolean")}, language=language)
+        return [str(each.message) for each in told], Broker().match_batch(events, fields=fields).fields["f"].to_pylist()
+    report = Broker().register_many([("q", query, language)])
+    assert not report.refused
+
+    def holds(event):
+        broker = Broker()
+        broker.register_many([("q", query, language)])
+        documents = [Document("s", "<s><k>1</k></s>", timestamp=NOON), Document("e", event, timestamp=NOON)]
+        notified = [*broker.publish_many(documents), *broker.advance(NOON + timedelta(days=1))]
+        return any("<found/>" not in query or "<found/>" in each.result for each in notified)
+
+    return list(report.warnings), [holds(event) for event in events]
+
+
+@pytest.mark.parametrize(("written", "meant", "found", "missed", "places"), CASES, ids=[case[0] for case in CASES])
+def test_a_warning_gives_the_spelling_that_was_meant(written, meant, found, missed, places):
+    # Some spellings replace only a part.
+    whole = f"v = {meant}" if LONG in written else meant
+    for place in places:
+        (warning,), _ = outcome(place, written)
+        assert f"`{meant}`" in warning.replace("./v", "v"), place
+        assert outcome(place, whole, [found, missed]) == ([], [True, False]), place
+
+
+@pytest.mark.parametrize("place", ALL)
+@pytest.mark.parametrize(
+    ("written", "said"),
+    [
+        ("lower-case(v) = 'X'", 'never has "X": write "x"'),
+        ("v[0]", "positions are 1, 2"),
+        ("v/@a/text()", "an attribute has no `text()`"),
+        ("sx:search(v, 'py*on', 'prefixes')", "can only end a word or a phrase"),
+    ],
+)
+def test_other_warnings_are_given_everywhere(place, written, said):
+    (warning,), _ = outcome(place, written)
+    assert said in warning
+
+
+@pytest.mark.parametrize(
+    "condition",
+    [
+        "v = 'true' or v = 'null'",
+        "v > 10 and v < 20",
+        "(v > 1) = (v < 5)",
+        f"v > {LONG} or v = 123456789012345 or v = '{LONG}'",
+        "v = 'a' or 0",
+        "sx:search(v, '“red fox” Macy’s cafe\u0301 no\u00a0break')",
+        "sx:contains-words(v, 'Macy’s')",
+        'sx:search(v, \'"salt and pepper" "Smith, John" 1,000 e-mail +fox 10:30\')',
+        "sx:search(v, 'fox -red, -grey')",
+        "sx:search(v, '(fox | owl) AND NOT (red OR grey)')",
+        "sx:search(v, 'pyth* -\"machine learn*\" café*', 'prefixes')",
+        "sx:search(v, \"rock 'n' roll\")",
+        "sx:search(v, 'or')",
+    ],
+)
+def test_what_works_gets_no_warning(condition):
+    assert {place: told for place in ALL if (told := outcome(place, condition)[0])} == {}
+
+
+def test_curly_quotes_beside_a_search_still_get_one():
+    (warning,), _ = outcome("xpath", "sx:search(v, '“a b”') and w = 'Macy’s'")
+    assert "U+2019" in warning
+
+
+def test_a_warning_has_the_names_of_variables():
+    query = "for $order in /o, $line in $order/l where $line/late = true return $order/id"
+    (warning,) = Broker().register_many([("q", query, "xquery")]).warnings
+    assert "write `$line/late = 'true'`" in warning
+
+
+@pytest.mark.parametrize("language", ["xpath", "xpath3"])
+def test_one_long_number_among_many_is_found(language):
+    rows = [(str(n), f"/e[v = {LONG if n == 700 else n}]", language) for n in range(1000)]
+    with Store() as store:
+        for (warning,) in (Broker().register_many(rows).warnings, store.register_many(rows).warnings):
+            assert re.search(f"'700' is registered.*`'{LONG}'`", warning)
+
+
+def test_a_comparison_that_never_holds_gets_one_warning():
+    with pytest.warns(UserWarning, match="can never match") as told:
+        Broker().register("q", "/e[@day > '2026-01-01']")
+    assert len(told) == 1
+
+
+@pytest.mark.parametrize("place", ["block", "where", "where itself"])
+def test_the_operands_of_a_join_that_are_in_xpath3_get_its_warnings(place):
+    assert "write `xs:decimal(v)`" in outcome(place, "v gt 5")[0][0]
+    assert outcome(place, "xs:decimal(v) gt 5", ["6", "5"]) == ([], [True, False])
+    prefix = "if (v) then sx:search(v, 'pyth*', 'prefixes') else false()"
+    assert outcome(place, prefix, ["Python", "Go"]) == ([], [True, False])
+
+
+def test_a_reworded_join_has_the_warning_of_its_new_text():
+    broker, form = Broker(), PLACES["block"][1].replace("CONDITION", "v = true()")
+    for query in (form, form.replace(" JOIN", "  JOIN")):
+        assert "only asks" in broker.register_many([("q", query, "xscl")], keep_state=True).warnings[0]
+    assert not broker.register_many([("q", form.replace("true()", "'true'"), "xscl")], keep_state=True).warnings
+
+
+def test_a_name_for_a_value_in_where_is_refused_with_the_spelling():
+    query = PLACES["where itself"][1].replace("CONDITION", "v = true")
+    assert "write 'true'" in Broker().register_many([("q", query, "xscl")]).refused[0].message
+
+
+def test_fields_may_be_constants_and_warn_once_at_the_line_of_the_user():
+    Fields({"source": "'shop'", "one": ("1", "int"), "no": ("false()", "boolean"), "yes": ("true()", "boolean")})
+    with pytest.warns(UserWarning, match="field 'on' may be wrong") as told:
+        fields = Fields({"on": ("/e/v = true()", "boolean")})
+    assert [each.filename for each in told] == [__file__]
+    assert pickle.loads(pickle.dumps(fields)).schema == fields.schema
+
+
+@pytest.mark.parametrize("place", ["xpath", "xpath3", "xquery", "block", "where", "select"])
+def test_the_library_the_store_and_the_command_line_warn(place, tmp_path):
+    language, form = PLACES[place]
+    subscription = Subscription("q", form.replace("CONDITION", "v = true"), language)
+    with pytest.warns(UserWarning, match="v = 'true'"):
+        Broker(BrokerSettings()).register(subscription)
+    with Store() as store:
+        assert "v = 'true'" in store.register_many([subscription]).warnings[0]
+    file = tmp_path / "s.yaml"
+    file.write_text(f"- id: q\n  language: {language}\n  query: '{subscription.query}'\n")
+    assert "v = 'true'" in " ".join(CliRunner().invoke(main, ["check", str(file)]).stderr.split())
+
+
+def test_the_command_line_warns_of_a_field():
+    result = CliRunner().invoke(main, ["match", "-f", "on=/e/v = true()", "-"], input="<e/>")
+    assert result.stderr.startswith("warning: field 'on' may be wrong: ")
