@@ -1,12 +1,18 @@
 """`group by`, clauses in any order, `switch`, declared variables, computed names and the integer types."""
 
+from collections import Counter
 from pathlib import Path
 
 import pytest
 
-from sardonyx import Broker, _core, errors
+from sardonyx import Broker, BrokerSettings, Subscription, _core, errors
+from sardonyx.routing.interests import filters_of
+from sardonyx.settings import MatcherName
+from tests.property.answers import compare
+from tests.routing.filters import announced, naive
 from tests.support.drivers import engine
-from tests.support.oracles import saxon
+from tests.support.oracles import libxml2, reference_tree, saxon
+from tests.support.oracles.decomposed import Decomposed
 
 ORDER = (
     b'<order id="7" xmlns:p="urn:p"><status>paid</status><day>2026-03-04</day>'
@@ -101,6 +107,38 @@ FILTERS = {
     "/order[format-date(day, '[FNn]') = 'Wednesday']": True,
     "/order[format-dateTime(xs:dateTime(xs:date(day)), '[H]') = '1']": False,
 }
+
+
+@pytest.mark.filterwarnings("ignore::UserWarning")
+@pytest.mark.parametrize("matcher", ["naive", "inverted", "xpush"])
+def test_every_matcher_gives_the_same(matcher: MatcherName) -> None:
+    broker = Broker(BrokerSettings(matcher=matcher))
+    assert not broker.register_many([(query, query, "xpath3") for query in FILTERS]).refused
+    assert set(broker.match(ORDER)) == {query for query, matches in FILTERS.items() if matches}
+
+
+@pytest.mark.parametrize("form", ["//l[xs:int(q) = #]", "//l[format-number(q, '0') = '#']"])
+def test_filters_that_differ_in_a_constant_are_indexed(form: str) -> None:
+    broker = Broker()
+    assert not broker.register_many([(str(n), form.replace("#", str(n)), "xpath3") for n in range(2000)]).warnings
+    assert sorted(map(int, broker.match(ORDER))) == [1, 2, 5, 10]
+
+
+def test_other_sites_and_databases_miss_nothing() -> None:
+    plain, sharper = filters_of(announced(*(Subscription(query, query, "xquery") for query in QUERIES)))
+    decomposed = Decomposed(engine.transformation_table({"subscription_id": one, "query": one} for one in QUERIES))
+    root = reference_tree.build(libxml2.parse(ORDER))
+    assert [query for row, query in enumerate(QUERIES) if not list(decomposed.holding(row, root))] == []
+    for broker in (naive(plain), naive(plain, sharper)):
+        assert set(broker.match(ORDER)) == set(QUERIES)
+
+
+def test_projections_give_the_same() -> None:
+    told: Counter[str] = Counter()
+    for query in QUERIES:
+        compare([query], [ORDER], None, told)
+    assert told["everything"] == 0
+    assert told["part"] < told["bytes"] * 0.7
 
 
 def test_saved_and_opened(tmp_path: Path) -> None:

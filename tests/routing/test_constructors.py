@@ -44,6 +44,7 @@ def test_different_constructors_run_after_the_fork() -> None:
     "query",
     [
         of(2, "<first>{$o/line[1]}</first>"),
+        of(2, "<r>{for $l in $o/line group by $sku := $l/sku return element {$sku} {count($l)}}</r>"),
         of(2, "<r>{$o/line ! <li k='{sku}'/>}</r>"),
         of(2, f"(1, {ITEMS}, 2)"),
         of(2, "<r>{1, for $l in $o/line[position() > 99] return <li/>, 2}</r>"),

@@ -58,6 +58,10 @@ def test_a_fork_runs_the_further_steps_of_each_branch(aggregate: bool) -> None:
         "for $o in /orders/order[2] let $l := $o/line let $s := <s>{avg($l/price)}</s> return ($s, $s)",
         "<all>{for $n in //note return <n>{substring($n, 1, 5)}</n>}</all>",
         "for $o in /orders return count($o//line)",
+        of(2, "<r>{format-number(sum($o/line/price), '0.00'), max($o/line/xs:int(price * 2))}</r>"),
+        of(2, "<r>{count(for $l in $o/line group by $sku := $l/sku return $sku)}</r>"),
+        of(2, "element {$o/name} {switch (count($o/line)) case 32 return 'all' default return 'some'}"),
+        "declare variable $rate := 1.19; " + of(2, "<r>{sum($o/line/(price * $rate))}</r>"),
     ],
 )
 def test_results_and_errors_are_the_same(query: str) -> None:

@@ -93,9 +93,13 @@ class Constructing(Family):
         element = pick.of(TAGS).format("".join(f"{{{content()}}}" for _ in range(1 + pick.below(2))))
         result = pick.of(
             (element, element, f"if ({name}/*) then {element} else {name}", f"({content()}, {element})",
+             f"switch (count({name}/*)) case 0 case 2 return {element} default return {name}",
+             f"element {{'n' || local-name({name})}} {{{content()}}}",
              f"({element}, {content()}, text {{{name}/@*}})")
         )  # fmt: skip
         clause = pick.of(("", "", "", f"where {name}/*", f"where {name}/@* != '1'", f"order by string({name})"))
+        if pick.chance(15):
+            clause += f" group by $key := name({name}) for {name} in {name}[1]"
         return f"(for {name} in {nodes} {clause} return {result})"
 
     def query(self) -> str:

@@ -167,6 +167,8 @@ def test_computed_values() -> None:
     assert "missing or is no number" in read(document, "//none * 2", "double")[1][0]["message"]
     assert read(document, "sum(//a)", "decimal(5,2)")[1][0]["value"] == "0.30000000000000004"
     assert read(document, "sum(//a/xs:decimal(.))", "decimal(5,2)", language="xpath3") == (Decimal("0.3"), [])
+    assert read(document, "format-number(sum(//a), '0.00')", "string", language="xpath3") == ("0.30", [])
+    assert read(document, "xs:byte(//a[1] * 100)", "int", language="xpath3") == (10, [])
     assert read(document, "tokenize('1 2')", "array<int>", language="xpath3") == ([1, 2], [])
     assert read(document, "xs:integer(//t)", "int", language="xpath3")[1][0]["kind"] == "dynamic_error"
 

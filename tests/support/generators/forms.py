@@ -67,7 +67,7 @@ _MODERN = {
     "typed": """
         xs:decimal({amount}) ; xs:decimal(n) ; xs:double({amount}) ; xs:integer({amount}) ; xs:float({amount})
         sum({amount}) ; n/xs:decimal(.) ; (xs:decimal(n) + xs:decimal(@n)) ; max({amount}) ; round({amount})
-        (-{amount}) ; data({amount}) ; (xs:decimal(n) div 3) ; xs:untypedAtomic({amount})
+        (-{amount}) ; data({amount}) ; (xs:decimal(n) div 3) ; xs:untypedAtomic({amount}) ; xs:byte({amount})
         year-from-date(xs:date(y)) ; number({amount}) ; count({code})""",
     "test": """
         {code} {cmp} {CODE} ; {code} eq {CODE} ; {code} {equal} {codes} ; {code} = {codes} ; {codes} = {code}
@@ -88,6 +88,7 @@ _MODERN = {
         xs:date(y) {op} current-dateTime() - {span} ; h {op} xs:time({TIME}) ; xs:time(h) {cmp} xs:time({TIME})
         u {op} {span} ; xs:duration(u) {cmp} {span} ; xs:dayTimeDuration(u) {cmp} {span}
         u {op} xs:yearMonthDuration({MONTHS}) ; b {equal} true() ; xs:boolean(b) ; xs:boolean(b) eq false()
+        format-number({amount}, '0') = {NUMERAL} ; {amount} castable as xs:unsignedInt
         {amount} castable as xs:integer ; (c, @k) = {CODE} ; (c except c[1]) = {CODE}
         (some $x in {text} satisfies {search}($x, {PART})) ; (every $x in {amount} satisfies $x {op} {NUMBER})
         (every $x in {code} satisfies $x {cmp} {CODE})

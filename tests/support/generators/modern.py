@@ -50,6 +50,7 @@ class Generator:
             forms += [
                 "{n} eq '{w}'", "{n} = ('{w}', 'is')", "{case}({n}) = ('{w}', 'is')", "{n} {op} ({k}, 7)", "empty({n})",
                 "xs:{type}({n}) {op} {k}", "{k} {op} number({n})", "{n} + 1 {op} {k}", "{n} {op} {m}", "{n} ne '{w}'",
+                "xs:byte({n}) > 1", "not(xs:int({n}) = 1)", "format-number({n}, '0') != '1'",
                 "tokenize({n}) = '{w}'", "{n} castable as xs:decimal", "{n}/lower-case(.) = '{w}'", "{n} except {m}",
                 "xs:dateTime({n}) {op} current-dateTime() - xs:dayTimeDuration('PT1H')", "exists({n} ! @c)",
                 "{quantifier} $x in {n} satisfies {search}({case}($x), '{w}')", "for $x in {n} return $x/@c",

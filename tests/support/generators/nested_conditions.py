@@ -93,7 +93,7 @@ class Forms:
             return self._value(scope, depth - 1)
 
         aggregate = self._one("sum", "sum", "count", "count", "avg", "min", "max", "number")
-        function = self._one("abs", "round", "floor", "xs:double", "xs:decimal", "xs:integer", "-", "number")
+        function = self._one("abs", "round", "floor", "xs:double", "xs:decimal", "xs:integer", "xs:byte", "-", "number")
         return self._one(
             *[lambda: self._nodes(scope, depth)] * 2,
             *[lambda: f"({value()} {self._one('+', '-', '*', '*', 'div', 'div', 'mod')} {value()})"] * 3,

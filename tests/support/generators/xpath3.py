@@ -12,6 +12,7 @@ _LEAVES = {
     "type": """
         xs:string ; xs:boolean ; xs:integer ; xs:decimal ; xs:double ; xs:float ; xs:date ; xs:dateTime ; xs:time
         xs:duration ; xs:dayTimeDuration ; xs:yearMonthDuration ; xs:untypedAtomic""",
+    "bounded": "xs:int ; xs:byte ; xs:unsignedLong ; xs:positiveInteger ; xs:nonPositiveInteger",
     "sequence_type": """
         {type} ; {type}? ; {type}* ; {type}+ ; item() ; item()+ ; node()* ; element()+ ; attribute()? ; text()
         xs:numeric ; xs:anyAtomicType* ; empty-sequence() ; document-node() ; comment()*""",
@@ -58,6 +59,7 @@ _RULES = {
         contains({string}, {string}) ; starts-with({string}, {PART}) ; ends-with({string}, {PART})
         matches({string}, {PATTERN}) ; matches({string}, {PATTERN}, {FLAGS}) ; contains-token({strings}, {WORD})
         codepoint-equal({string}, {string}) ; deep-equal({any}, {any}) ; (count({any}) {cmp} {INTEGER})
+        ({atom} castable as {bounded}) ; ({number} cast as {bounded}? {cmp} {NUMBER})
         ({atom} castable as {type}) ; ({nodes} castable as {type}?) ; ({any} instance of {sequence_type})
         (some {in nodes} satisfies {condition}) ; (every {in nodes} satisfies {condition})
         (some {in strings} satisfies {string} {cmp} {string})
@@ -82,6 +84,8 @@ _RULES = {
         ({string} => normalize-space()) ; substring({string}, {place}) ; substring({string}, {place}, {place})
         substring-before({string}, {PART}) ; substring-after({string}, {PART}) ; translate({string}, {PART}, {PART})
         replace({string}, {PATTERN}, '[$0$1]') ; replace({string}, {PATTERN}, {CODE}, {FLAGS})
+        format-number({number}, '#,##0.0#') ; format-date({day}, '[D] [MNn] [Y]') ; format-time({time}, '[H]:[m][Z]')
+        format-dateTime({moment}, '[FNn,*-3] [d] [h][P]')
         string-join({any}, {CODE}) ; normalize-unicode({string}) ; normalize-unicode({string}, 'NFKD')
         encode-for-uri({string}) ; iri-to-uri({string}) ; escape-html-uri({string})
         codepoints-to-string(reverse(string-to-codepoints({string}))) ; local-name({node}) ; name({node})
