@@ -56,7 +56,7 @@ SAXON_DIFFERS = {
 }  # fmt: skip
 
 # Cases whose outcome is another one here, and why.
-KNOWN: dict[str, str] = {}
+KNOWN = {"K2-WhereExpr-1": "XQuery 3 allows two where clauses"}
 
 # What refusing a query shows: errors that are found without a document.
 STATIC = ("XPST", "XQST", "XPTY", "XQTY", "XPDY", "FORG", "FOAR", "FOCA", "FODC", "XQDY")

@@ -41,7 +41,8 @@ def tamed(text: str) -> str:
     text NaN greater than 3.
     """
     text = text.replace("instance of xs:integer", "instance of xs:decimal")
-    text = text.replace("Σ", "N").replace("ς", "n").replace("İ", "J").replace("NaN", "INF")
+    text = text.replace("Σ", "N").replace("ς", "n").replace("İ", "J")
+    text = re.sub(r"N((?:<[^>]*>)*)a((?:<[^>]*>)*)N", r"I\1N\2F", text)
     return text.replace("90071992547409", "90").replace("99999999999", "9").replace("00000000000", "0")
 
 

@@ -125,11 +125,11 @@ def test_filters_that_differ_in_a_constant_are_indexed(form: str) -> None:
 
 
 def test_other_sites_and_databases_miss_nothing() -> None:
-    plain, sharper = filters_of(announced(*(Subscription(query, query, "xquery") for query in QUERIES)))
+    tables = filters_of(announced(*(Subscription(query, query, "xquery") for query in QUERIES)))
     decomposed = Decomposed(engine.transformation_table({"subscription_id": one, "query": one} for one in QUERIES))
     root = reference_tree.build(libxml2.parse(ORDER))
     assert [query for row, query in enumerate(QUERIES) if not list(decomposed.holding(row, root))] == []
-    for broker in (naive(plain), naive(plain, sharper)):
+    for broker in (naive(tables[0]), naive(*tables)):
         assert set(broker.match(ORDER)) == set(QUERIES)
 
 

@@ -19,7 +19,7 @@ use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use sardonyx_query::ir::cells::{Cell, Constant, Expr as Filter, ExprId, Query, QueryBuilder};
 use sardonyx_query::ir::symbols::Symbols;
-use sardonyx_query::syntax::xquery::ast::{Clause, Expr, Part, Slot, Step};
+use sardonyx_query::syntax::xquery::ast::{Clause, Expr, Module, Part, Slot, Step};
 
 /// A query with more filters, or of more cells, is tried on every document.
 const MAX_FILTERS: usize = 16;
@@ -58,8 +58,12 @@ impl NecessaryFilter {
 }
 
 /// The filters of a query; `None` if it has to be tried on every document.
-pub(super) fn necessary_filters(query: &Expr, reader: Reader, symbols: &mut Symbols) -> Option<Vec<NecessaryFilter>> {
-    let query = &*desugar::desugared(query);
+pub(super) fn necessary_filters(
+    module: &Module,
+    reader: Reader,
+    symbols: &mut Symbols,
+) -> Option<Vec<NecessaryFilter>> {
+    let query = &*desugar::desugared(module);
     // Each fork, and each condition that is taken as it is, may add a filter; with too many, less is asked for.
     [(true, MAX_LOWERINGS), (false, MAX_LOWERINGS), (false, 0)].into_iter().find_map(|(may_fork, lowerings)| {
         translated(query, Translator { lowerings, may_fork, ..Translator::new(reader, symbols) })

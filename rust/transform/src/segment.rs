@@ -184,7 +184,7 @@ pub struct Compiling {
 /// any document.
 pub fn filters_of(module: &Module, symbols: &mut Symbols) -> Option<Vec<NecessaryFilter>> {
     let compiled = compile(module, &mut Operators::new(None));
-    (compiled.rest == Rest::Safe).then(|| necessary_filters(&module.body, Reader::Remote, symbols)).flatten()
+    (compiled.rest == Rest::Safe).then(|| necessary_filters(module, Reader::Remote, symbols)).flatten()
 }
 
 /// Some transformations, compiled together: their subscribers, their distinct plans, and the operators that these share.
@@ -440,8 +440,7 @@ impl Segment {
         let id = self.plans.len() as PlanId;
         let lists = listed(&piece);
         let symbols = self.new_filters.symbols();
-        let filters =
-            (rest != Rest::Unknown).then(|| necessary_filters(&module.body, Reader::Index, symbols)).flatten();
+        let filters = (rest != Rest::Unknown).then(|| necessary_filters(module, Reader::Index, symbols)).flatten();
         let form = match &filters {
             Some(filters) => Form::filtered(&module.body, filters, symbols),
             None => Form::always(&module.body),

@@ -10,7 +10,7 @@ use sardonyx_query::lint::Linter;
 use sardonyx_query::syntax::xpath;
 use sardonyx_query::syntax::xpath::error::{XPathError, XPathErrorKind};
 use sardonyx_query::syntax::xpath::parser::QueryLimits;
-use sardonyx_query::syntax::xquery::ast::{Clause, Expr, Literal, Module, NodeTest, Part, Step};
+use sardonyx_query::syntax::xquery::ast::{Clause, Expr, Literal, Module, NodeName, NodeTest, Part, Step};
 use sardonyx_query::syntax::xquery::error::{XQueryError, XQueryErrorKind as Kind};
 use sardonyx_query::syntax::xquery::filter;
 use sardonyx_query::syntax::xquery::parser::{StaticContext, parse};
@@ -137,11 +137,13 @@ fn constructors_keep_what_is_text() {
     let Expr::Element(element) = parsed("<a xmlns='u' xmlns:q='v' q:k=''><!--c--><?t d?><b/></a>").body else {
         panic!()
     };
-    assert_eq!((&*element.name.0.uri, &*element.attributes[0].0.0.uri), ("u", "v"));
+    assert_eq!(&*element.attributes[0].0.0.uri, "v");
     assert_eq!(element.content[0], Part::Expr(Expr::Comment("c".into())));
     assert_eq!(element.content[1], Part::Expr(Expr::ProcessingInstruction("t".into(), "d".into())));
     let Part::Expr(Expr::Element(inner)) = &element.content[2] else { panic!() };
-    assert_eq!(&*inner.name.0.uri, "u");
+    for name in [&element.name, &inner.name] {
+        assert!(matches!(name, NodeName::Constant(name) if &*name.0.uri == "u"));
+    }
 }
 
 #[test]

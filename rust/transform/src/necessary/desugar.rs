@@ -1,7 +1,7 @@
 //! `switch` and the keys of `group by`, said with the forms from which filters are derived.
 
 use sardonyx_query::library::Returns;
-use sardonyx_query::syntax::xquery::ast::{Clause, CompareOp, Comparison, Expr, Function, Switch, TypeOp};
+use sardonyx_query::syntax::xquery::ast::{Clause, CompareOp, Comparison, Expr, Function, Module, Switch, TypeOp};
 use std::borrow::Cow;
 
 /// Most cases of one query that become conditions; each nests the query one level deeper.
@@ -10,11 +10,11 @@ const MAX_CASES: usize = 64;
 const MAX_OPERAND: usize = 64;
 
 /// A query that fails wherever this one does, and has the same value wherever it does not fail.
-pub(super) fn desugared(query: &Expr) -> Cow<'_, Expr> {
-    if !has_sugar(query) {
-        return Cow::Borrowed(query);
+pub(super) fn desugared(module: &Module) -> Cow<'_, Expr> {
+    if !module.has_switch_or_grouping {
+        return Cow::Borrowed(&module.body);
     }
-    let (mut query, mut cases_left) = (query.clone(), MAX_CASES);
+    let (mut query, mut cases_left) = (module.body.clone(), MAX_CASES);
     query.visit(&mut |expr| match expr {
         Expr::Flwor(flwor) => bind_keys(&mut flwor.clauses),
         Expr::Switch(switch) => {
@@ -25,14 +25,6 @@ pub(super) fn desugared(query: &Expr) -> Cow<'_, Expr> {
         _ => {}
     });
     Cow::Owned(query)
-}
-
-fn has_sugar(expr: &Expr) -> bool {
-    match expr {
-        Expr::Switch(_) => true,
-        Expr::Flwor(flwor) if flwor.clauses.iter().any(|clause| matches!(clause, Clause::GroupBy(_))) => true,
-        _ => expr.operands_ref().into_iter().any(|(operand, _)| has_sugar(operand)),
-    }
 }
 
 fn parts(expr: &Expr) -> usize {
@@ -71,7 +63,8 @@ fn bind_keys(clauses: &mut Vec<Clause>) {
             value: if is_atomic(key) { key.clone() } else { Expr::Call(Function::Data, vec![key.clone()]) },
         });
         let lets: Vec<Clause> = lets.collect();
-        clauses.splice(at + 1..at + 1, lets);
+        let behind = at + 1;
+        clauses.splice(behind..behind, lets);
     }
 }
 

@@ -364,4 +364,6 @@ pub struct Module {
     pub second_document: Option<Box<str>>,
     /// Whether the check of its computed patterns was cut short.
     pub has_unchecked_pattern: bool,
+    /// Whether it may have `switch` or `group by`; most queries have neither, and need not be searched for them.
+    pub has_switch_or_grouping: bool,
 }

@@ -85,6 +85,7 @@ impl Parser<'_> {
         self.expect_keyword("return")?;
         let default = self.single()?;
         self.node()?;
+        self.has_switch_or_grouping = true;
         Ok(Expr::Switch(Box::new(Switch { operand, cases, default })))
     }
 
@@ -275,6 +276,7 @@ impl Parser<'_> {
             let list = if is_key { &mut grouping.keys } else { &mut grouping.others };
             list.push((slot, Expr::Variable(before)));
         }
+        self.has_switch_or_grouping = true;
         clauses.push(Clause::GroupBy(grouping));
         Ok(())
     }

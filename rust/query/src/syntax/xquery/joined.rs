@@ -32,7 +32,13 @@ pub(crate) fn parse_constructor<'t>(
     let names: Vec<Name> = first.free.iter().map(|(name, _)| name.clone()).collect();
     let (body, second) = read(text, start, context, &names)?;
     let has_unchecked_pattern = second.check_computed_patterns(&body)?;
-    let module = Module { body, slots: second.constructed.len() as Slot, second_document: None, has_unchecked_pattern };
+    let module = Module {
+        body,
+        slots: second.constructed.len() as Slot,
+        second_document: None,
+        has_unchecked_pattern,
+        has_switch_or_grouping: second.has_switch_or_grouping,
+    };
     let variables = first.free.into_iter().map(|(name, offset)| (name.local, offset)).collect();
     Ok(Constructor { module, end: second.at, variables })
 }

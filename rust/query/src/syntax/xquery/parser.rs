@@ -107,6 +107,7 @@ pub(super) struct Parser<'t> {
     pub(super) reads_context: bool,
     pub(super) preserve_space: bool,
     pub(super) empty_greatest: bool,
+    pub(super) has_switch_or_grouping: bool,
     /// Whether the text has namespace declarations in constructors, or what looks like them.
     pub(super) has_declarations: bool,
     /// Whether this parser only looks ahead: names may have prefixes that are not known yet.
@@ -143,6 +144,7 @@ impl<'t> Parser<'t> {
             reads_context: false,
             preserve_space: false,
             empty_greatest: false,
+            has_switch_or_grouping: false,
             has_declarations: text.contains("xmlns"),
             is_scout: false,
             in_join: false,
@@ -174,7 +176,13 @@ impl<'t> Parser<'t> {
         self.check_unused_declarations()?;
         let has_unchecked_pattern = self.check_computed_patterns(&body)?;
         let second_document = self.document_uri.filter(|_| self.reads_context).map(Into::into);
-        Ok(Module { body, slots: self.constructed.len() as Slot, second_document, has_unchecked_pattern })
+        Ok(Module {
+            body,
+            slots: self.constructed.len() as Slot,
+            second_document,
+            has_unchecked_pattern,
+            has_switch_or_grouping: self.has_switch_or_grouping,
+        })
     }
 
     /// A parser that looks ahead from here for namespace declarations or the end of an expression; it knows no names and takes all.
