@@ -2,18 +2,32 @@
 
 import asyncio
 from datetime import UTC, datetime
+from xml.sax.saxutils import escape
 
-from sardonyx import _core
+from sardonyx.inputs.feeds import read_feed
+from sardonyx.service.connectors.feed import source as feed_source
+from sardonyx.service.connectors.feed.rebuilds import article_mark
 from tests.service.backlogs import LONG_AGO, OLD, following, told
 from tests.support.feeds import atom, item, rss, serving
 
 LATER = "2026-01-01T00:00:00Z"
+RELEASED_MARKS = {
+    "Plain, see https://a.example/b": "entry 1430733600 0deeea45d40da916",
+    "<figure>Photo</figure>Storm<section>hits</section>": "entry 1430733600 b4b0cfff1d3da557",
+    "<p>St<img src='a.png'>orm</p><template>Resolved</template>": "entry 1430733600 3d79726f6af5cd21",
+    "Q&amp A &#10;<x>y<br>z <a href='cut": "entry 1430733600 ad15ec921ce762c1",
+}
+"""What release 0.3.0 stored for `entries` number 1 with each text."""
 
 
 def entries(numbers=(1, 2, 3), published=LONG_AGO, updated=LONG_AGO, text="Text", more=""):
     dates = f"<published>{published}</published><updated>{updated}</updated>"
     content = f"<content type='html'>{'Words. ' * 1000}{text}</content>"
     return [f"<id>{number}</id><title>Tip {number}</title>{dates}{content}{more}" for number in numbers]
+
+
+def marked(updated=LONG_AGO):
+    return [entry for text in RELEASED_MARKS for entry in entries([1], updated=updated, text=escape(text))]
 
 
 def items(site):
@@ -42,21 +56,17 @@ def test_a_rebuild_or_a_move_sends_only_the_new_article(tmp_path, caplog):
     assert "were missed" not in caplog.text
 
 
-def test_the_marks_of_a_release_that_read_html_otherwise_are_renewed(tmp_path, monkeypatch):
-    async def upgraded():
-        async with serving() as site:
-            for number, response in enumerate(
-                (atom(*entries()), atom(*entries((4, 1, 2, 3))), atom(*entries((4, 1, 2, 3), updated=LATER)))
-            ):
-                site.put("/feed", response)
-                monkeypatch.setattr(_core, "displayed_text", current if number else str.upper)
-                async with following(tmp_path, feed=f"{site.url}/feed") as (service, reader):
-                    await reader.look()
-                    names = await told(service)
-        return names
+def test_marks_are_those_of_the_release():
+    feed = read_feed(atom(*marked()).encode())
+    assert [article_mark(entry) for entry in feed.entries()] == list(RELEASED_MARKS.values())
 
-    current = _core.displayed_text
-    assert asyncio.run(upgraded()) == ["4"]
+
+def test_a_rebuild_at_the_first_poll_after_an_upgrade_repeats_and_loses_nothing(tmp_path, monkeypatch):
+    stored = iter(RELEASED_MARKS.values())
+    monkeypatch.setattr(feed_source, "article_mark", lambda entry: next(stored, None) or article_mark(entry))
+    (news,) = entries([1], updated=LATER, text=escape("<p>St<img src='a.png'>orm</p><template>Open</template>"))
+    rebuilt = atom(news.replace("<id>1<", "<id>news<"), *marked(updated=LATER))
+    assert asyncio.run(poll_each(tmp_path, atom(*marked()), rebuilt, rebuilt))[0] == ["news"]
 
 
 def test_a_change_that_may_be_news_notifies(tmp_path):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import html
 import re
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
@@ -29,6 +30,11 @@ _FIELDS = (
 )
 _VALUES = f"{_FIELDS} | {_FIELDS}[not(self::atom:content)]//@* | @*"
 _ADDRESS = re.compile(r"https?://\S+")
+_BLOCKS = "blockquote|body|br|center|dd|div|dt|h1|h2|h3|h4|h5|h6|head|hr|html|li|ol|p|pre|table|tbody|td|th|tr|ul"
+_HIDDEN = re.compile(r"<!--.*?(?:-->|\Z)|<(script|style)\b[^<>]*+(?<!/)>.*?(?:</\1\s*>|\Z)", re.DOTALL | re.IGNORECASE)
+_BREAK = re.compile(rf"</?(?:\w+:)?(?:{_BLOCKS})\b[^<>]*>", re.IGNORECASE)
+_TAG = re.compile(r"""</?[A-Za-z][\w:-]*+(?:\s(?:"[^"<]*+"|[^<>])*+|/)?>""")
+_HUGE_REFERENCE = re.compile(r"&#[0-9]{20,};?")
 
 
 def article_mark(entry: Entry) -> str:
@@ -39,10 +45,19 @@ def article_mark(entry: Entry) -> str:
     with suppress(SardonyxError):  # an entry beyond the limits must not stop the others
         document = _core.Document.parse(entry.payload)
         if published := read_time(evaluate(document, _PUBLISHED, _ENTRY)):
-            texts = (_core.displayed_text(node["value"]) for node in evaluate(document, _VALUES, _ENTRY))
-            values = [_ADDRESS.sub("", text) for text in texts]
+            values = [_hashed_text(node["value"]) for node in evaluate(document, _VALUES, _ENTRY)]
             return f"{ENTRY} {int(published.timestamp())} {fingerprint(repr(values))}"
     return ENTRY
+
+
+def _hashed_text(markup: str) -> str:
+    """A value without markup and addresses. This is a stored format, and must not follow how messages show HTML.
+
+    A mark is needed once its entry has left the feed, and then it cannot be computed again.
+    """
+    blocks = _BREAK.split(_HIDDEN.sub("", markup))
+    lines = (html.unescape(_HUGE_REFERENCE.sub("", _TAG.sub("", block))).split() for block in blocks)
+    return _ADDRESS.sub("", "\n".join(" ".join(words) for words in lines if words))
 
 
 def rebuilt(new: Mapping[str, str], replaced: Iterable[str], now: datetime) -> set[str]:

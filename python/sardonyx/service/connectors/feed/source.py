@@ -120,7 +120,7 @@ class FeedSource(Source):
         self._url, self._extract = settings.feed, settings.extract
         self._downloader, self._linked_version = Downloader(context.shared, settings), ("", "")
         """The hash of the last response that was one message with a link, and what `_version` made of it."""
-        self._has_checked_version = self._has_logged_rebuild = self._has_current_marks = False
+        self._has_checked_version = self._has_logged_rebuild = False
         self._skips_rebuilds = not settings.notify_backlog
         self._repeats_records = settings.skip_repeated_records is False
         self._has_events = context.stream in context.shared.settings.event_streams
@@ -293,11 +293,9 @@ class FeedSource(Source):
         marks |= {key: mark for key, mark in entry_marks.items() if key not in failed}
         yield Batch(marks=marks, follows_loss=has_lost)
         self._memory.retain(marks)
-        self._has_current_marks = True
 
     def _article_marks(self, contents: Contents) -> dict[str, str]:
-        # Stored marks may come from a release that took other text from HTML, so each start computes them anew.
-        known = self._memory.items if self._has_current_marks else {}
+        known = self._memory.items
         return {
             key: known[key] if known.get(key, "").startswith(ENTRY) else article_mark(entry)
             for key, (entry, _) in contents.entries.items()
