@@ -826,12 +826,8 @@ class QuerySummary(TypedDict):
     functions: list[str]
     later_functions: list[str]
     """The functions that XPath 1.0 lacks."""
-    elements: list[str]
-    """The local names in its tests for elements."""
-    prefixes: list[str]
-    """The prefixes in its name tests."""
-    uris: list[str]
-    """Those in `Q{uri}name` and in the namespace declarations of constructors."""
+    names: list[str]
+    """Its name tests, and other words where an operand may stand, without primes."""
     alternatives: list[str]
     """The operands of the outermost `|`; without one, the whole query."""
     child_steps: int
@@ -840,8 +836,6 @@ class QuerySummary(TypedDict):
     """Whether it is a single literal or `true()`."""
     is_constant: bool
     """Whether it only compares and combines literals and truth values."""
-    reaches_any_namespace: bool
-    """Whether it may reach elements whose namespace it does not name."""
     has_join_operator: bool
 
 def query_summary(query: str, language: str | None = None) -> QuerySummary:

@@ -17,6 +17,7 @@ QUERY = re.compile(r"(\w+\.)*(query|expression|xpath|part\.text)")
 OF_PATTERNS = {"match", "fullmatch", "search", "findall", "finditer", "sub", "subn", "split"}
 OF_STRINGS = {"split", "rsplit", "partition", "rpartition", "find", "rfind"}
 ALLOWED = {
+    "inputs/envelopes.py": "the released choice of subscriptions that see an envelope goes by characters",
     "service/accounts/plain_words.py": "asks whether a text is only words, and so no query",
     "service/connectors/apprise/channel.py": "the query of a URL",
     "service/tenants/sizes.py": "an upper bound on memory, which must hold however the text is read",

@@ -4,9 +4,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sardonyx import Subscription, _core
+from sardonyx import _core
 from sardonyx.errors import SubscriptionError
-from sardonyx.inputs.envelopes import Envelope
 from sardonyx.subscriptions.lookups import MARK, translate
 
 PIECES = [
@@ -63,8 +62,7 @@ def test_the_operators_of_joins(query, is_join):
 def test_names_and_functions():
     query = "/p:संख्या[@q:a][child::or or *:b/text()][not (Q{urn:c}d)]/e[sx:search(., 'f:g(')] (: h:i(j) :)"
     found = _core.query_summary(query, "xpath3")
-    assert sorted(found["elements"]) == ["b", "d", "e", "or", "संख्या"]
-    assert (sorted(found["prefixes"]), found["uris"]) == (["p", "q"], ["urn:c"])
+    assert found["names"] == ["p:संख्या", "q:a", "child", "or", "*:b", "Q{urn:c}d", "e"]
     assert (found["functions"], found["later_functions"]) == (["not", "sx:search"], ["sx:search"])
 
 
@@ -82,43 +80,6 @@ def test_alternatives_and_steps():
 def test_constants(query, is_literal, is_constant):
     found = _core.query_summary(query)
     assert (found["is_literal"], found["is_constant"]) == (is_literal, is_constant)
-
-
-@pytest.mark.parametrize(
-    ("query", "reaches"),
-    [
-        ("/a[b = 'p:c'] (: p:d :)", True),
-        ("/*/p:a", True),
-        ("/p:a[.//* = 1]", True),
-        ("/p:a[../*]", True),
-        ("/p:a[ancestor::*]", True),
-        ("/p:a[local-name(*) = 'b']", True),
-        ("/p:a//*", False),
-        ("/p:a[. = 'name( *: //*']", False),
-        ("/p:a (: or //* :)", False),
-    ],
-)
-def test_whether_a_query_reaches_any_namespace(query, reaches):
-    assert _core.query_summary(query, "xpath3")["reaches_any_namespace"] == reaches
-
-
-@pytest.mark.parametrize(
-    ("query", "language", "reads"),
-    [
-        ("/parcel/a", "xpath", True),
-        ("//e:label", "xpath", True),
-        ("//*[namespace-uri() = 'urn:env']", "xpath", True),
-        ("<r xmlns:f='urn:env'>{//f:label}</r>", "xquery", True),
-        ("/a->x' JOIN{1 h} /parcel->y'", "xscl", True),
-        ("/a[link = 'https://example.org/parcel' or b = 'e:c']", "xpath", False),
-        ("/a[@parcel][type:b] (: not /parcel or e:label :)", "xpath3", False),
-        ("<r><parcel>{/a}</parcel></r>", "xquery", False),
-        ("/a->parcel JOIN{1 h} /b->y", "xscl", False),
-    ],
-)
-def test_whether_a_query_is_written_against_an_envelope(query, language, reads):
-    envelope = Envelope(root="parcel", namespace="urn:env", documents="/*/*")
-    assert envelope.is_read_by(Subscription("s", query, language, {"e": "urn:env", "type": "urn:t"})) == reads
 
 
 @given(st.lists(st.sampled_from(PIECES), max_size=25).map("".join))

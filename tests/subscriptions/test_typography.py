@@ -81,6 +81,8 @@ def test_what_is_meant_gets_no_warning() -> None:
     [
         ("/a (: it’s 'a’b' :)", "xpath3", False),
         ("/a[. = 'translate(’']", "xpath", True),
+        ("/a[b = \uff02c\uff02]", "xpath", True),
+        ("/a[b = \uff07c\uff07]", "xpath3", True),
         ("<p title='“a”'>it's “{/a}”, isn't it</p>", "xquery", False),
         ("<p>it's {/a[. = 'l’eau']}</p>", "xquery", True),
         ("/a[b->x'] FOLLOWED BY{x' = y’, 1 h} /c[d = 'e'][f->y’]", "xscl", False),
@@ -88,9 +90,13 @@ def test_what_is_meant_gets_no_warning() -> None:
         ("/a[b->x'][c = 'l’eau'] JOIN{x' = y, 1 h} /c[d->y]", "xscl", True),
     ],
 )
-def test_only_string_literals_count(query: str, language: str, warns: bool) -> None:
+def test_only_string_literals_and_names_count(query: str, language: str, warns: bool) -> None:
     report = Broker().register_many([("s", query, language)])
     assert (report.registered, any("typographic" in each for each in report.warnings)) == (1, warns)
+
+
+def test_an_invisible_character_in_a_name_gets_a_warning() -> None:
+    assert "U+FEFF" in "".join(Broker().register_many([("s", "/a/\ufeffb")]).warnings)
 
 
 def test_many_warnings_are_counted() -> None:

@@ -1,4 +1,8 @@
-"""Taking documents out of transport envelopes. Profiles describe the envelopes of their format."""
+"""Taking documents out of transport envelopes. Profiles describe the envelopes of their format.
+
+Which subscriptions see an envelope goes by the characters of a query, not by its tokens. That choice decides
+notifications, so a closer reading would change the answers of stored subscriptions.
+"""
 
 from __future__ import annotations
 
@@ -9,19 +13,28 @@ from fnmatch import fnmatchcase
 
 from pydantic import Field
 
-from sardonyx._core import is_json, query_summary
+from sardonyx._core import is_json
 from sardonyx.inputs.parsed import PARSED, parsed
 from sardonyx.inputs.splitting import split
 from sardonyx.model import Subscription
 from sardonyx.settings import Limits, Settings
 
-__all__ = ["Envelope", "root_name", "unwrap"]
+__all__ = ["Envelope", "reaches_any_namespace", "root_name", "unwrap"]
 
 _PROLOG_BYTES = 16_384
 _MARKUP = re.compile(r"<!--.*?(?:-->|\Z)|<\?.*?(?:\?>|\Z)|<([^\s!/<>]+)", re.DOTALL)
 _PLAIN_START = re.compile(rb"(?:<\?[^<>?]*\?>)?\s*<(?:[\w.-]++:)?([\w.-]++)[ \t\r\n/>]")
 """How most documents begin; it is found without decoding them."""
 _PLAIN_TEXT_START = re.compile(_PLAIN_START.pattern.decode(), re.ASCII)
+_WITHOUT_NAMESPACE = re.compile(
+    r"""name\( | \*:                                        # a name in any namespace
+    | (?:^|\bin\s) \s* /\* (?: / | \s*\[\s*(?:\./)?\* )     # a child of any root
+    | (?:^|[.(\[\s]) // (?:[*@]|text\(|node\()              # any descendant
+    | \.\./+\* | (?:ancestor|parent|preceding|following)[\w-]*::\*  # any element above or beside
+    | ^ (?:[^:'"]|'[^']*'|"[^"]*")* $                       # no prefix outside string literals
+    """,
+    re.VERBOSE,
+)
 
 
 class Envelope(Settings, frozen=True):
@@ -37,14 +50,19 @@ class Envelope(Settings, frozen=True):
         """Whether a query names this envelope's root or uses its namespace."""
         if self.is_header:
             return False  # with two roots, no query can be evaluated on it
-        summary = query_summary(subscription.query, subscription.language)
-        if self.root in summary["elements"]:
+        query = subscription.query
+        if re.search(rf"(?<!<)[/:]{re.escape(self.root)}(?![\w.-])", query):
             return True
-        used = [*summary["uris"], *(value for _, value in summary["strings"])]
+        used = re.findall(r"""[^\s"'{}]+""", query)
         for prefix, uris in (subscription.namespaces or {}).items():
-            if not prefix or prefix in summary["prefixes"]:
+            if not prefix or f"{prefix}:" in query:
                 used += [uris] if isinstance(uris, str) else uris
         return any(uri and fnmatchcase(uri, self.namespace) for uri in used)
+
+
+def reaches_any_namespace(subscription: Subscription) -> bool:
+    """Whether a query may reach into an envelope without naming it."""
+    return subscription.ignore_namespaces or _WITHOUT_NAMESPACE.search(subscription.query) is not None
 
 
 def unwrap(payload: bytes | str, envelopes: Sequence[Envelope], limits: Limits | None = None) -> list[bytes]:

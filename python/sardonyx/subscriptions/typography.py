@@ -94,11 +94,12 @@ def warning(query: str, language: str | None = None) -> str | None:
 
 
 def _misleading(query: str, language: str | None) -> str | None:
-    """The first look-alike character in a string literal, unless the query allows for them with `translate()`."""
+    """The first look-alike character in a string literal or a name, unless the query uses `translate()`."""
     if not _MISLEADING.search(query):
         return None
     summary = query_summary(query, language)
-    found = _MISLEADING.search("".join(value for _, value in summary["strings"]))
+    # Names may have U+FEFF and full-width quotes, so what looks like a string may be a step.
+    found = _MISLEADING.search("".join([*(value for _, value in summary["strings"]), *summary["names"]]))
     return found[0] if found and {"translate", "fn:translate"}.isdisjoint(summary["functions"]) else None
 
 

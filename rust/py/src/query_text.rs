@@ -58,14 +58,11 @@ pub(crate) fn query_summary<'py>(
     dict.set_item("searched", found.searched)?;
     dict.set_item("functions", found.functions)?;
     dict.set_item("later_functions", found.later_functions)?;
-    dict.set_item("elements", found.elements)?;
-    dict.set_item("prefixes", found.prefixes)?;
-    dict.set_item("uris", found.uris)?;
+    dict.set_item("names", found.names)?;
     dict.set_item("alternatives", found.alternatives)?;
     dict.set_item("child_steps", found.child_steps)?;
     dict.set_item("is_literal", found.is_literal)?;
     dict.set_item("is_constant", found.is_constant)?;
-    dict.set_item("reaches_any_namespace", found.reaches_any_namespace)?;
     dict.set_item("has_join_operator", found.has_join_operator)?;
     Ok(dict)
 }

@@ -137,6 +137,24 @@ def test_subscriptions_to_the_envelope_keep_matching(driver: Driver, has_join: b
     assert driver.log("made") == [("1", "<to>harbour</to>"), ("2", "<to>farm</to>")]
 
 
+def test_the_subscriptions_that_see_an_envelope_are_those_of_the_release(driver: Driver) -> None:
+    """Release 0.3.0 goes by the characters of a filter's canonical form, and of a transformation as it is written."""
+    expected = {
+        ("xpath", "/cbc:a|//*[. = 'harbour']"): ["1"],
+        ("xpath", "//ubl:Invoice[../* = 'harbour']"): ["1"],
+        ("xpath", "//ubl:Invoice[ancestor :: *]"): ["1"],
+        ("xpath", f"//ubl:Invoice and contains('urn:other {SBDH}', namespace-uri(/*))"): ["1"],
+        ("xquery", "(/cbc:a | //*[. = 'harbour'])[1]"): ["1"],
+        ("xquery", "(/cbc:a|//*[. = 'harbour'])[1]"): [],
+        ("xquery", "(/*/*[. = 'harbour'])[1]"): ["1"],
+        ("xquery", "(/*/*[. = 'harbour'])[1] (: to us :)"): [],
+    }
+    for number, (language, query) in enumerate(expected):
+        driver.subscribe(str(number), query, stream="ubl", language=language)
+    driver.post(sbdh(invoice("1")), stream="ubl")
+    assert {case: driver.received(str(number)) for number, case in enumerate(expected)} == expected
+
+
 def test_a_delayed_subscription_to_the_envelope_is_warned(driver: Driver, caplog: pytest.LogCaptureFixture) -> None:
     assert not driver.subscribe("inside", "//ubl:Invoice", stream="ubl", namespaces=PREFIXES, delayed=True).warnings
     (warning,) = driver.subscribe("routed", ROUTED, stream="ubl", namespaces=PREFIXES, delayed=True).warnings

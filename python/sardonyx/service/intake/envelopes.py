@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import suppress
 
-from sardonyx._core import query_summary
 from sardonyx.errors import UnknownSubscriptionError
+from sardonyx.inputs.envelopes import reaches_any_namespace
 from sardonyx.model import Document
 from sardonyx.profiles.naming import Content
 from sardonyx.service.publishing.registration_warnings import log_deferred, removed_envelopes
@@ -38,8 +38,7 @@ class EnvelopeMatcher:
         for name in sorted(only_outer | results.keys()):
             with suppress(UnknownSubscriptionError):
                 subscription = broker[name]
-                summary = query_summary(subscription.query, subscription.language)
-                may_read = subscription.ignore_namespaces or summary["reaches_any_namespace"]
-                if (may_read and name in only_outer) or any(each.is_read_by(subscription) for each in envelopes):
+                may_read = name in only_outer and reaches_any_namespace(subscription)
+                if may_read or any(each.is_read_by(subscription) for each in envelopes):
                     found[name] = results.get(name)
         return found

@@ -2,10 +2,11 @@
 
 use crate::library::Function;
 use crate::rewrite::libxml2::is_of_xpath1;
-use crate::syntax::token_tree::{COMPARISONS, Dialect, Kind, Token, Tokens, Tree, axis, local_name, operands, source};
+use crate::syntax::token_tree::{COMPARISONS, Dialect, Kind, Token, Tokens, Tree, operands, source};
+use sardonyx_document::chars::is_name_char;
 
-/// What a query mentions outside its comments and the text of its constructors. Lists are in no particular order,
-/// except for `strings` and `alternatives`, and may have repetitions.
+/// What a query mentions outside its comments and the text of its constructors. Lists other than `searched` are in
+/// the order of the text, and all may have repetitions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Summary<'t> {
     /// The string literals: each as it is written, and its value.
@@ -16,12 +17,8 @@ pub struct Summary<'t> {
     pub functions: Vec<&'t str>,
     /// Those of them that XPath 1.0 lacks.
     pub later_functions: Vec<&'t str>,
-    /// The local names in its tests for elements.
-    pub elements: Vec<&'t str>,
-    /// The prefixes in its name tests.
-    pub prefixes: Vec<&'t str>,
-    /// The URIs in `Q{uri}name` and in the namespace declarations of its constructors.
-    pub uris: Vec<&'t str>,
+    /// Its name tests, and other words where an operand may stand, without primes.
+    pub names: Vec<&'t str>,
     /// The operands of its outermost `|`; without one, the whole query.
     pub alternatives: Vec<&'t str>,
     /// How many steps it has, if it is a path of child steps from the root without predicates; else 0.
@@ -30,8 +27,6 @@ pub struct Summary<'t> {
     pub is_literal: bool,
     /// Whether it only compares and combines literals and truth values.
     pub is_constant: bool,
-    /// Whether it may reach elements whose namespace it does not name.
-    pub reaches_any_namespace: bool,
     /// Whether it has an operator of a join.
     pub has_join_operator: bool,
 }
@@ -46,20 +41,14 @@ pub fn summary(query: &str, dialect: Dialect) -> Summary<'_> {
                 found.strings.push((token.text, inner.replace(&quote.repeat(2), quote)));
             }
             Kind::Call if !token.is_node_type() => found.functions.push(token.text),
-            Kind::Namespace => found.uris.push(token.text),
+            Kind::Name => found.names.push(token.text.trim_end_matches(|last| last != '*' && !is_name_char(last))),
             _ => {}
         }
     }
     let is_later = |name: &&str| !Function::named(name).is_some_and(is_of_xpath1);
     found.later_functions = found.functions.iter().copied().filter(is_later).collect();
-    // A query without any prefix, axis or other colon does not care for namespaces.
-    found.reaches_any_namespace = !tokens
-        .all
-        .iter()
-        .any(|token| !matches!(token.kind, Kind::String | Kind::Namespace) && token.text.contains(':'));
     for level in tokens.levels() {
         for (at, tree) in level.iter().enumerate() {
-            found.reaches_any_namespace |= reaches_any_namespace(&level[..at], &level[at..]);
             if tree.kind == Kind::Call && matches!(tree.text, "sx:search" | "sx:contains-words") {
                 let arguments = tree.children();
                 let sought = operands(&arguments, ",").get(1).copied().unwrap_or_default();
@@ -71,12 +60,6 @@ pub fn summary(query: &str, dialect: Dialect) -> Summary<'_> {
                 found.searched.extend(literals.map(|literal| &query[literal.start..literal.end]));
             }
             found.has_join_operator |= is_join_operator(&level[at..]);
-            if tree.kind == Kind::Name && level.get(at + 1).is_none_or(|next| next.text != "::") {
-                // In a join, a bare word is as likely a keyword, a stream or a variable.
-                let may_be_bare = dialect != Dialect::Xscl || (at > 0 && level[at - 1].kind == Kind::Link);
-                let is_of_elements = !matches!(axis(&level, at), "attribute" | "namespace");
-                found.name_test(&query[tree.start..tree.end], may_be_bare, is_of_elements);
-            }
         }
     }
     let top = tokens.top();
@@ -87,18 +70,6 @@ pub fn summary(query: &str, dialect: Dialect) -> Summary<'_> {
         if matches!(only.kind, Kind::String | Kind::Number) || (only.kind, only.text) == (Kind::Call, "true"));
     found.is_constant = !top.is_empty() && tokens.all.iter().all(is_constant);
     found
-}
-
-impl<'t> Summary<'t> {
-    fn name_test(&mut self, name: &'t str, may_be_bare: bool, is_of_elements: bool) {
-        let local = local_name(name);
-        let qualifier = &name[..name.len() - local.len()];
-        self.prefixes.extend(qualifier.strip_suffix(':').filter(|prefix| *prefix != "*"));
-        self.uris.extend(qualifier.strip_prefix("Q{").and_then(|uri| uri.strip_suffix('}')));
-        if is_of_elements && local != "*" && (may_be_bare || !qualifier.is_empty()) {
-            self.elements.push(local);
-        }
-    }
 }
 
 fn is_constant(token: &Token<'_>) -> bool {
@@ -114,35 +85,6 @@ fn is_join_operator(trees: &[Tree<'_>]) -> bool {
     match trees {
         [word, braces, ..] if braces.kind == Kind::Braces => matches!(word.text, "JOIN" | "NEXT" | "GROUP" | "QUIET"),
         [first, second, braces, ..] => (first.text, second.text, braces.kind) == ("FOLLOWED", "BY", Kind::Braces),
-        _ => false,
-    }
-}
-
-/// Whether the tokens from a place on select elements without regard to their namespace.
-fn reaches_any_namespace(before: &[Tree<'_>], trees: &[Tree<'_>]) -> bool {
-    let is_star = |tree: &Tree<'_>| tree.kind == Kind::Name && tree.text.starts_with('*');
-    match trees {
-        [call, ..] if call.kind == Kind::Call && call.text.ends_with("name") => true,
-        [name, ..] if name.kind == Kind::Name && name.text.starts_with("*:") => true,
-        // A child of any root.
-        [root, star, next, ..] if root.text == "/" && is_star(star) => {
-            let begins = before.last().map_or(root.depth == 0, |word| word.text == "in");
-            let tests_child = match next.descendants {
-                [dot, slash, test, ..] if (dot.text, slash.text) == (".", "/") => test.text == "*",
-                inner => inner.first().is_some_and(|test| test.text == "*"),
-            };
-            begins && (next.is_slash() || (next.kind == Kind::Predicate && tests_child))
-        }
-        // Any descendant.
-        [link, test, ..] if link.text == "//" => {
-            before.last().is_none_or(|last| !last.is_operand() || last.kind == Kind::Dots)
-                && (is_star(test) || test.text == "@" || (test.is_node_type() && matches!(test.text, "text" | "node")))
-        }
-        // Any element above or beside.
-        [from, link, test, ..] if is_star(test) => match link.text {
-            "::" => ["ancestor", "parent", "preceding", "following"].iter().any(|axis| from.text.starts_with(axis)),
-            _ => from.text == ".." && link.is_slash(),
-        },
         _ => false,
     }
 }

@@ -1,7 +1,8 @@
 //! The tokens of a query in any language, nested by their brackets.
 //!
 //! This reading knows no grammar and refuses nothing. It serves where a parser cannot: for drafts and refused queries,
-//! for filters with `sx:lookup`, and for edits that keep the rest of a text as its author wrote it.
+//! for filters with `sx:lookup`, and for edits that keep the rest of a text as its author wrote it. The lexers of the
+//! parsers cannot serve here: each knows one language, and stops at its first error.
 
 use super::xquery::joined::primes;
 use super::xquery::parser::comment_end;
@@ -40,8 +41,6 @@ pub(crate) enum Kind {
     Braces,
     /// The name of a constructed element or attribute.
     Markup,
-    /// The URI in a constructor's namespace declaration.
-    Namespace,
 }
 
 /// A token, or a pair of brackets.
@@ -472,10 +471,6 @@ impl<'t> Lexer<'t> {
             }
             quote @ ('\'' | '"') => {
                 self.at += 1;
-                let name = self.previous.map_or("", |previous| self.tokens.all[previous].text);
-                if name == "xmlns" || name.starts_with("xmlns:") {
-                    self.push(Kind::Namespace, self.end_of(self.at, |byte| byte != quote as u8));
-                }
                 self.open.push(Open::Value(quote));
             }
             first if is_name_start(first) => self.push(Kind::Markup, self.name_end(self.at)),
