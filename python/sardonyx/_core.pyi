@@ -274,6 +274,8 @@ class Index:
         """The stream in the `PUBLISH` clause of a join; None for every other id."""
     def input_streams(self) -> list[tuple[str, int]]:
         """How many subscriptions read each stream that no join publishes, by name."""
+    def has_quiet_period(self, subscription_id: str) -> bool:
+        """Whether it is a join with `QUIET`."""
     def join_extent(self, subscription_id: str) -> tuple[list[str], int | None] | None:
         """The streams that a join names, and its longest window in microseconds (None: INF); None for other ids."""
     def join_outline(self, subscription_id: str) -> dict[str, Any] | None:

@@ -221,7 +221,7 @@ class Notification:
     """In UTC, the end of an absence's window, or the time at which a total crossed its threshold; None for a match."""
     key: tuple[str | None, ...] = field(default=(), compare=False, repr=False)
     """For an absence, the value that each equality compares; None in place of a value of more than 64 bytes. For a
-    total, the value of each operand of `GROUP`. Empty for a match."""
+    total, the value of each operand of `GROUP`. For a match, the keys of its `QUIET`, if it has one."""
     uncertainty: Literal["unread_input", "tie"] | None = field(default=None, compare=False, repr=False)
     """Why an absence, a total or a pair of `NEXT` may be wrong. `unread_input`: it fired before all inputs were read
     that far. `tie`: a reply came with its request or at most `JoinSettings.grace` before it, which a window such as

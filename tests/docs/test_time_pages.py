@@ -16,7 +16,7 @@ from tests.support.shared_data import DATA, needs_data
 @pytest.mark.parametrize(
     ("heading", "examples"),
     [
-        ("Get notified when a value changes", 3),
+        ("Get notified when a value changes", 4),
         ("Get notified when a sender falls silent", 2),
         ("Get notified when a count or sum is too high", 4),
     ],

@@ -16,6 +16,7 @@ from sardonyx.spark.joins.timing import Advance
 from tests.property.profiles import SEED, rounds
 from tests.support.drivers import join_runs
 from tests.support.drivers.join_buckets import Cluster, Oracle
+from tests.support.generators.join_rules import scenario_with_rules, without_ties
 from tests.support.generators.joins_over_time import scenario_over_time
 from tests.support.generators.mixed_joins import START
 from tests.support.oracles.joins import TooManyError
@@ -89,11 +90,14 @@ class Both:
         return found
 
 
-def scenarios(count):
+each_generator = pytest.mark.parametrize("make", [scenario_over_time, scenario_with_rules])
+
+
+def scenarios(count, make):
     for seed in dict.fromkeys((*range(SEED, SEED + count), RESPELLED_TOTAL, RESENT_TO_A_NEW_JOIN)):
-        made = scenario_over_time(seed, pauses=True)
+        made = make(seed, pauses=True)
         try:
-            join_runs.expected(made, most=600)
+            without_ties(made, most=600)
         except TooManyError:
             continue
         yield seed, made
@@ -113,10 +117,11 @@ def distinct(messages):
     return [seen.setdefault((d.stream, d.document_id, d.timestamp), d) for d in map(join_runs.document, messages)]
 
 
+@each_generator
 @rounds(20, 1500)
-def test_random_streams(tmp_path, count):
+def test_random_streams(tmp_path, count, make):
     met = Counter()
-    for seed, made in scenarios(count):
+    for seed, made in scenarios(count, make):
         settings, random = join_runs.settings(made.lateness_us).joins, Random(seed)
         both, active, earlier = Both(tmp_path / str(seed), settings=settings, buckets=1 + seed % 5), {}, []
         has_published = False
@@ -144,10 +149,11 @@ def test_random_streams(tmp_path, count):
     assert min(met[name] for name in ("advanced", "absence", "total", "put_off")) > 0, met
 
 
+@each_generator
 @rounds(12, 1000)
-def test_random_tables(tmp_path, count):
+def test_random_tables(tmp_path, count, make):
     compared = 0
-    for seed, made in scenarios(count):
+    for seed, made in scenarios(count, make):
         active = {}
         for action in filter(lambda action: action.kind == "register", made.actions):
             active = changed(active, action)
@@ -263,8 +269,9 @@ def test_a_batch_loads_only_its_own_keys_and_those_that_are_due(tmp_path):
     assert both.cluster.counts["join_loaded_units"] == 5 * 50
 
 
-def test_the_state_stays_flat_with_ever_new_keys(tmp_path):
-    both, sizes = Both(tmp_path, UNSHIPPED, TWICE.replace("1 min", "10 s"), buckets=2), []
+@pytest.mark.parametrize("having", ["count() >= 2", "count() < 2 QUIET{k, 5 s}"])
+def test_the_state_stays_flat_with_ever_new_keys(tmp_path, having):
+    both, sizes = Both(tmp_path, UNSHIPPED, f"S/order[id->k] GROUP{{k, 10 s}} HAVING {having}", buckets=2), []
     for second in range(0, 240, 4):
         both.publish(documents("order", range(10 * second, 10 * second + 20), second))
         sizes.append(both.cluster.counts["join_state_bytes"])
@@ -280,18 +287,31 @@ RESTATED = [
     "S/order[id->a][n->p] NEXT{a = b AND p = q, INF} S/order[id->b][n->q] FOLLOWED BY{b = c, 2 s} S/ship[id->c]",
     "S/ship[id->a] JOIN{a = b, 1 s} S/order[id->b][n->p] NOT FOLLOWED BY{b = c AND p = q, 3 s} S/order[id->c][n->q]",
 ]
+MONITORING = [
+    "S/order[id->k][n->v] GROUP{k, 2 s} HAVING count() < 4",
+    "S/order[id->k][n->v] GROUP{k, 1 s} HAVING avg(v) > 2 or min(v) >= 2 QUIET{k, 1 s}",
+    "S/order GROUP{1 s} HAVING count() <= 2",
+    "S/ship NOT FOLLOWED BY{1 s} S/ship QUIET{2 s}",
+    "S/order[id->a] JOIN{a = b, 500 ms} S/ship[id->b] QUIET{b, 500 ms}",
+    "S/order[id->a][n->p] FOLLOWED BY{a = b AND p = q, 1 s} S/order[id->b][n->q] QUIET{a, q, INF}",
+    "S/order[id->a][n->p] QUIET{a, p, 1 s}",
+    f"{RESTATED[0]} QUIET{{a, 500 ms}}",
+    f"{RESTATED[5]} QUIET{{b, 1 s}}",
+    f"{RESTATED[6]} QUIET{{b, p, 2 s}}",
+]
 PUBLISHER = "SELECT <ship>{$x/id}</ship> FROM T/draft->x[id->a] NOT FOLLOWED BY{a = b, 1 s} T/draft[id->b] PUBLISH S"
 
 
+@pytest.mark.parametrize("queries", [RESTATED, MONITORING], ids=["deadlines", "rules"])
 @rounds(2, 150)
-def test_random_streams_that_restate_few_keys(tmp_path, count):
+def test_random_streams_that_restate_few_keys(tmp_path, count, queries):
     """With floors, chains whose key is a part of an operator's, conflicts, and joins that move to the serial bucket."""
     for seed in range(SEED, SEED + count):
         random, earlier = Random(seed), []
-        both = Both(tmp_path / str(seed), *random.sample(RESTATED, 4), buckets=1 + seed % 3)
+        both = Both(tmp_path / str(seed), *random.sample(queries, len(queries) - 3), buckets=1 + seed % 3)
         for second in range(0, 36, 3):
             if random.random() < 0.25 or second == 24:
-                toggled = Subscription(query := PUBLISHER if second == 24 else random.choice(RESTATED), query, "xscl")
+                toggled = Subscription(query := PUBLISHER if second == 24 else random.choice(queries), query, "xscl")
                 known = both.oracle.subscriptions
                 both.change([one for one in known if one != toggled] + [toggled] * (toggled not in known))
             batch = []
@@ -307,6 +327,12 @@ def test_random_streams_that_restate_few_keys(tmp_path, count):
                 both.advance(at(second + random.randint(0, 6)))
             earlier = batch
         both.advance(at(100))
+
+
+def test_a_quiet_period_is_spread_if_its_keys_determine_the_bucket(tmp_path):
+    others = [f"{UNSHIPPED} QUIET{{1 s}}", f"{TWICE} QUIET{{1 s}}", f"{CHANGED} QUIET{{p, 1 s}}"]
+    both = Both(tmp_path, *MONITORING, *others)
+    assert {name for name, _ in both.cluster.plan.serial} == {MONITORING[6], *others}
 
 
 def test_the_settled_history_of_a_key_is_not_loaded(tmp_path):
@@ -393,13 +419,14 @@ def test_stream_sets_share_their_time_if_the_deadlines_of_one_feed_another(tmp_p
     assert both.publish(documents("other", [0], 30, stream="T")).total() == 1
 
 
+@pytest.mark.parametrize("pool", [RESTATED[:6], MONITORING], ids=["deadlines", "rules"])
 @rounds(3, 200)
-def test_random_streams_with_their_own_clocks(tmp_path, count):
+def test_random_streams_with_their_own_clocks(tmp_path, count, pool):
     """The streams have the same keys, and T is minutes ahead."""
     met = Counter()
     for seed in range(SEED, SEED + count):
         random, earlier = Random(seed), []
-        queries = [of_stream(query, stream) for stream in "ST" for query in random.sample(RESTATED[:6], 2)]
+        queries = [of_stream(query, stream) for stream in "ST" for query in random.sample(pool, 2)]
         both = Both(tmp_path / str(seed), *queries, UNSHIPPED.replace("S/ship", "U/ship"), buckets=1 + seed % 3)
         both.use_clock()
         for second in range(0, 36, 3):

@@ -19,6 +19,7 @@ TEMPLATES = {
     "next": f"{LEFT} NEXT{{a = b WHERE q > p + NUMBER, WINDOW}} {RIGHT}",
     "absences": f"{LEFT}[v > NUMBER] NOT FOLLOWED BY{{a = b, WINDOW}} /n[id->b]",
     "totals": f"{LEFT} GROUP{{a, WINDOW}} HAVING sum(p) > NUMBER",
+    "averages": f"{LEFT} GROUP{{a, 2 s}} HAVING avg(p) > NUMBER and max(p) <= NUMBER QUIET{{a, WINDOW}}",
     "chains": f"{LEFT}[v > NUMBER] NEXT{{a = b, WINDOW}} {RIGHT} FOLLOWED BY{{a = c, 3 s}} /n[id->c]",
 }
 

@@ -1,7 +1,7 @@
 """WHERE, NEXT, absences and totals in a `Broker` against their definition, on random scenarios."""
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import replace
 from datetime import timedelta
 from functools import cache, partial
@@ -13,33 +13,37 @@ import pytest
 from sardonyx import Broker, BrokerSettings, JoinSettings, Limits
 from tests.property.profiles import SEED, rounds
 from tests.support.drivers import join_runs
+from tests.support.generators.join_rules import scenario_with_rules, without_ties
 from tests.support.generators.join_text import to_text
 from tests.support.generators.joins import Action, Scenario
 from tests.support.generators.joins_over_time import among_released, scenario_over_time
-from tests.support.oracles.join_queries import Query
+from tests.support.oracles.join_queries import Comparison, Group, Query
 from tests.support.oracles.joins import TooManyError
 
 QUICK = 160
 LEAST = 3
 HELD_BACK = [f"held back by {part}" for part in ("WHERE", "NEXT", "a partner", "HAVING")]
 END = Action("advance", time_us=10**16)
+each_generator = pytest.mark.parametrize("make", [scenario_over_time, scenario_with_rules])
 
 
 @cache
-def _expected(seed: int) -> tuple[Scenario, join_runs.Outcome] | None:
-    made = scenario_over_time(seed)
+def _expected(seed: int, make: Callable[[int], Scenario]) -> tuple[Scenario, join_runs.Outcome] | None:
     try:
-        return made, join_runs.expected(made, most=600)
+        return without_ties(make(seed), most=600)
     except TooManyError:
         return None
 
 
-def _cases(count: int) -> Iterator[tuple[Scenario, join_runs.Outcome]]:
-    return filter(None, map(_expected, range(SEED, SEED + count)))
+def _cases(
+    count: int, make: Callable[[int], Scenario] = scenario_over_time
+) -> Iterator[tuple[Scenario, join_runs.Outcome]]:
+    return filter(None, (_expected(seed, make) for seed in range(SEED, SEED + count)))
 
 
+@each_generator
 @rounds(QUICK, 2_400)
-def test_agrees_with_definition(tmp_path: Path, count: int) -> None:
+def test_agrees_with_definition(tmp_path: Path, count: int, make: Callable[[int], Scenario]) -> None:
     """Each call gives the same notifications, due times and dead letters, also with restarts and shuffled batches."""
     plays = (
         join_runs.played,
@@ -47,7 +51,7 @@ def test_agrees_with_definition(tmp_path: Path, count: int) -> None:
         partial(join_runs.played, shuffled=True),
     )
     for way, play in enumerate(plays):
-        cases = (case for case in _cases(count) if case[0].seed % len(plays) == way)
+        cases = (case for case in _cases(count, make) if case[0].seed % len(plays) == way)
         failures = [made for made, told in cases if join_runs.fault(made, told, play) is not None]
         assert not failures, join_runs.smallest(failures, play)
 
@@ -56,7 +60,7 @@ def _features(query: Query) -> set[str]:
     found = {each.kind + " WHERE" * (each.where is not None) for each in query.operators}
     found |= {f"{each.kind} in a chain" for each in query.operators if len(query.operators) > 1}
     if query.group is not None:
-        found |= {query.group.aggregate, f"{len(query.group.keys)} keys"}
+        found |= {query.group.aggregates[0].function, f"{len(query.group.keys)} keys"}
     kind = "total" if query.group else "absence" if query.is_absence else "match"
     return found | {f"{kind} with {name}" for name in ("select", "publish") if getattr(query, name) is not None}
 
@@ -76,7 +80,9 @@ def _answers(made: Scenario, name: str, query: Query | None = None) -> set[tuple
 def _near_misses(made: Scenario, name: str, query: Query) -> set[str]:
     """Which parts of a query that notifies have also kept it from notifying."""
     if query.group is not None:
-        loosened = {"HAVING": replace(query, group=replace(query.group, window_us=0, comparison=">", threshold="0"))}
+        loosened = {
+            "HAVING": replace(query, group=Group(query.group.keys, 0, Comparison(query.group.aggregates[0], ">", "0")))
+        }
     else:
         *earlier, last = query.operators
         changes = {"WHERE": replace(last, where=None)} if last.where and not query.is_absence else {}
@@ -133,9 +139,31 @@ def test_material() -> None:
     assert {name: found[name] for name in wanted if found[name] < LEAST} == {}, found
 
 
+@pytest.mark.slow
+def test_material_of_rules() -> None:
+    """Even the quick scenarios have every kind of rule firing."""
+    found: Counter[str] = Counter()
+    for made, told in _cases(QUICK, scenario_with_rules):
+        notifying = {name for counter in told.told for name, _, _ in counter}
+        for query in (own.query for each in made.actions if (own := each.subscription) and own.id in notifying):
+            kind = "total" if query.group else query.operators[-1].kind
+            keys = query.group.keys if query.group else query.operators[-1].equalities
+            found.update([f"quiet {kind}"] * bool(query.quiet) + [f"{kind} without a key"] * (not keys))
+            comparisons = query.group.having.comparisons if query.group else []
+            found.update([each.aggregate.function + each.operator[0] for each in comparisons])
+            found.update(["several conditions"] * (len(comparisons) > 1))
+    wanted = [
+        *(f"quiet {kind}" for kind in ("total", "JOIN", "FOLLOWED BY", "NEXT", "NOT FOLLOWED BY")),
+        *(function + sign for function in ("count", "distinct", "sum", "avg", "min", "max") for sign in "<>"),
+        *("total without a key", "NOT FOLLOWED BY without a key", "several conditions"),
+    ]
+    assert {name: found[name] for name in wanted if found[name] < LEAST} == {}, found
+
+
+@each_generator
 @rounds(20, 300)
-def test_ids_survive_restarts_and_disorder(tmp_path: Path, count: int) -> None:
-    for made, _ in _cases(count):
+def test_ids_survive_restarts_and_disorder(tmp_path: Path, count: int, make: Callable[[int], Scenario]) -> None:
+    for made, _ in _cases(count, make):
         again = join_runs.played(made, tmp_path / "state", shuffled=True, restarts=4)
         assert sorted(again.ids) == sorted(join_runs.played(made).ids), made.seed
 

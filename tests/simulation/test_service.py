@@ -8,7 +8,7 @@ from tests.support.simulator.runners.service import ServiceRunner
 
 SMALL, SEED = 30, 6
 """In the world of this size and seed, each switch can change an answer."""
-FEATURES = ("slow_clock", "fast_clock", "derived_streams", "marked_ties")
+FEATURES = ("slow_clock", "fast_clock", "derived_streams", "marked_ties", "rules")
 
 
 @pytest.mark.parametrize("switch", each_switch("service", [*DISTURBANCES, *FEATURES]))

@@ -35,7 +35,7 @@ def check_case(runner, case):
 @pytest.mark.parametrize("joins_on", ["driver", "executors"])
 def test_a_small_scenario(running, joins_on):
     switches = ("ties", "equal_events", "disorder", "partitions", "lower_bounds", "tied_pauses", "backlogs", "retries")
-    check_together(SparkRunner(running, joins_on), switches, 0, SIZE)
+    check_together(SparkRunner(running, joins_on), (*switches, "rules"), 0, SIZE)
 
 
 @pytest.mark.soak

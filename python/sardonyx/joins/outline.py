@@ -50,8 +50,14 @@ class JoinOutline(NamedTuple):
     """Whether any operator has a `WHERE`."""
     having: str | None
     """What follows `HAVING`."""
-    aggregated: Node | None
-    """The operand of `sum` or `count`."""
+    aggregates: tuple[tuple[str, Node | None], ...]
+    """What a total computes: the name of each function, and its operand."""
+    comparisons: tuple[tuple[int, str, str], ...]
+    """Those after `HAVING`: the place of the aggregate, the operator and the constant."""
+    needs_whole_window: bool
+    """Whether one of them, such as "fewer than", may hold because documents are missing."""
+    is_quiet: bool
+    """Whether it has a quiet period."""
     has_constructor: bool
     """Whether `SELECT` has an element constructor."""
     reads_derived: bool
@@ -70,7 +76,7 @@ class JoinOutline(NamedTuple):
     @property
     def needs_time(self) -> bool:
         """Whether it has answers that are known only once time has passed."""
-        return self.having is not None or self.is_absence or "next" in self.operators
+        return self.having is not None or self.is_quiet or self.is_absence or "next" in self.operators
 
 
 def outline_of(index: _core.Index, subscription_id: str) -> JoinOutline | None:
@@ -93,7 +99,10 @@ def outline_of(index: _core.Index, subscription_id: str) -> JoinOutline | None:
         tuple(each if isinstance(each, str) else _node(each) for each in found["condition"]),
         found["has_condition"],
         found["having"],
-        found["aggregated"] and _node(found["aggregated"]),
+        tuple((name, operand and _node(operand)) for name, operand in found["aggregates"]),
+        tuple(found["comparisons"]),
+        found["needs_whole_window"],
+        found["is_quiet"],
         found["has_constructor"],
         found["reads_derived"],
     )

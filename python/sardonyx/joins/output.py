@@ -238,7 +238,9 @@ def _notifications(table: pa.RecordBatch) -> list[Notification]:
     keys: Iterable[tuple[str | None, ...]] = repeat(())
     if (times := table["time_us"]).null_count < len(times):
         due = (None if us is None else from_microseconds(us) for us in times.to_pylist())
-        kinds, keys = table["kind"].to_pylist(), (tuple(key or ()) for key in table["key"].to_pylist())
+        kinds = table["kind"].to_pylist()
+    if table["key"].null_count < table.num_rows:
+        keys = (tuple(key or ()) for key in table["key"].to_pylist())
     causes = table["uncertainty"]
     uncertainties = causes.to_pylist() if causes.null_count < len(causes) else repeat(None)
     return [

@@ -75,7 +75,7 @@ class Details:
     key: Mapping[str, str] | None = None
     """The key of a total with the default result, by variable."""
     total: str | None = None
-    """Its total."""
+    """Its total; of several aggregates, the first."""
     outages: tuple[Outage, ...] = ()
     """Why the awaited document of an absence may exist after all, or which sources time has passed without."""
     document: int | None = None

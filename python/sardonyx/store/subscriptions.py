@@ -483,7 +483,7 @@ def _check_once_per(
     if once_per is None:
         raise InvalidFieldError("once_per_seconds needs once_per; give both, or clear both")
     if language == "xscl":
-        raise InvalidFieldError("a join cannot have once_per; let it PUBLISH, and give that to a filter of its stream")
+        raise InvalidFieldError("a join cannot have once_per; end its query with a quiet period, as in QUIET{key, 1 h}")
     if once_per_seconds is not None and not 0 < once_per_seconds <= (most := _MAX_SECONDS["once_per_seconds"]):
         raise InvalidFieldError(f"once_per_seconds must be positive and at most {most:,.0f}")
     KeyPath.of(once_per, namespaces, ignore_namespaces).check()

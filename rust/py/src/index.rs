@@ -342,12 +342,17 @@ impl Index {
         })
     }
 
+    fn has_quiet_period(&self, subscription_id: &str) -> bool {
+        let joins = &self.subscriptions.view().joins;
+        joins.find(subscription_id).is_some_and(|join| joins.queries()[join.last_step()].key.quiet.is_some())
+    }
+
     fn join_extent(&self, py: Python<'_>, subscription_id: &str) -> PyResult<Option<(Vec<String>, Option<i64>)>> {
         work(py, || {
             let view = self.subscriptions.view();
             Ok(view.joins.find(subscription_id).map(|join| {
                 let keys = join.steps.iter().map(|step| &view.joins.queries()[*step].key);
-                let window = keys.map(|key| key.reach()).max().unwrap_or(0);
+                let window = keys.map(|key| key.reach()).fold(join.quiet_period, i64::max);
                 (join.reads.iter().map(ToString::to_string).collect(), (window != i64::MAX).then_some(window))
             }))
         })

@@ -105,7 +105,12 @@ pub(crate) fn outline_dict<'py>(py: Python<'py>, outline: &Outline) -> PyResult<
     }
     dict.set_item("condition", condition)?;
     dict.set_item("has_condition", outline.has_condition)?;
-    dict.set_item("aggregated", outline.aggregated.as_ref().map(node))?;
+    let aggregates = outline.aggregates.iter().map(|(function, value)| (function.name(), value.as_ref().map(node)));
+    dict.set_item("aggregates", aggregates.collect::<Vec<_>>())?;
+    let comparisons = outline.comparisons.iter().map(|(place, operator, constant)| (*place, *operator, &**constant));
+    dict.set_item("comparisons", comparisons.collect::<Vec<_>>())?;
+    dict.set_item("needs_whole_window", outline.needs_whole_window)?;
+    dict.set_item("is_quiet", outline.is_quiet)?;
     dict.set_item("has_constructor", outline.has_constructor)?;
     Ok(dict)
 }
@@ -142,6 +147,7 @@ pub(crate) fn queries<'py>(py: Python<'py>, population: &Population) -> PyResult
         dict.set_item("template", 0)?;
         dict.set_item("operator", key.kind.name())?;
         dict.set_item("has_condition", key.condition.is_some())?;
+        dict.set_item("is_quiet", key.quiet.is_some())?;
         dict.set_item("has_lower_bound", key.lower != LATER)?;
         dict.set_item("window_us", (key.window < i64::MAX).then_some(key.window))?;
         dict.set_item("left", nodes(&query.left.nodes))?;

@@ -193,6 +193,24 @@ def test_an_absence_after_downtime_is_uncertain_if_an_earlier_reply_cannot_be_ru
     assert doubts(past) == {"o1": ["down"]}
 
 
+def test_a_count_that_falls_during_downtime_is_uncertain(rig):
+    rig.start()
+    rig.subscribe("shop/order GROUP{1 min} HAVING count() < 1")
+    rig.publish(order(1))
+    restart(rig)
+    rig.idle(72 + GRACE)
+    assert doubts(rig) == {"o1": ["down"]}
+
+
+def test_a_quiet_period_outlasts_a_crash(rig):
+    rig.start()
+    rig.subscribe("shop/order QUIET{1 d}")
+    rig.publish(order(1), order(2, 1))
+    restart(rig)
+    rig.publish(order(3, 3600), order(4, 3601))
+    assert [(each.document_id, each.details.kind) for each in rig.told()] == [("o1", "match")]
+
+
 def test_a_crash_before_the_first_document_is_downtime_too(rig):
     rig.start()
     rig.subscribe()

@@ -93,12 +93,23 @@ def test_a_total_names_what_it_adds_up(rig):
         f"{block} GROUP{{c, 1 h}} HAVING count(distinct $v) > 1": (
             "Count of different amount for card 4711 is 2 within 1 hour (more than 1)"
         ),
+        f"{block} GROUP{{c, 1 h}} HAVING avg(v) <= 600 QUIET{{c, 1 h}}": (
+            "Average of amount for card 4711 is 502.5 within 1 hour (at most 600)"
+        ),
+        f"{block} GROUP{{1 s}} HAVING count() < 2": "Count of payment is 1 within 1 second (fewer than 2)",
+        f"{block} GROUP{{c, 1 h}} HAVING min(v) < 9 and count() > 1": (
+            "Minimum of amount for card 4711 is 5, count of payment is 2 within 1 hour (min(v) < 9 and count() > 1)"
+        ),
+        f"SELECT <r/> FROM {block} GROUP{{c, 1 h}} HAVING max(v) > 9 or count() > 5": (
+            "max(v) > 9 or count() > 5 holds for payment for card 4711 within 1 hour"
+        ),
+        f"{block} NOT FOLLOWED BY{{1 s}} shop/payment": "No payment followed payment p2 within 1 second",
     }
     for number, query in enumerate(titles):
         rig.subscribe(query, f"t{number}")
     rig.publish(payment("p1", 1000, 0), payment("p2", 5, 1))
-    rig.idle(GRACE + 1)
-    assert [summaries(rig, f"t{number}") for number in range(3)] == [[each] for each in titles.values()]
+    rig.idle(GRACE + 3)
+    assert [summaries(rig, f"t{number}") for number in range(len(titles))] == [[each] for each in titles.values()]
 
 
 @pytest.mark.parametrize(

@@ -7,10 +7,12 @@ from random import Random
 
 from tests.support.oracles.join_queries import (
     Block,
+    Comparison,
     Content,
     Element,
     Equality,
     Group,
+    Junction,
     Operand,
     Operator,
     Pattern,
@@ -94,6 +96,8 @@ class _Writer:
             chain += f"{self.gap()}{self.operator(operator)}{self.gap()}{self.block(block)}"
         if query.group is not None:
             chain += f"{self.gap()}{self.group(query.group)}"
+        if (quiet := query.quiet) is not None:
+            chain += f"{self.gap()}{self.word('QUIET')}{self.keys_and_window(quiet.keys, quiet.period_us)}"
         head = ""
         if query.select is not None:
             head = f"{self.word('SELECT')} {self.element(query.select)}{self.gap()}{self.word('FROM')}{self.gap()}"
@@ -161,16 +165,30 @@ class _Writer:
         if operator.lower_us is not None:
             lower = window_text(abs(operator.lower_us), self.random if self.varied else None)
             window = f"{'-' * (operator.lower_us < 0)}{lower} {self.word('TO')} {window}"
-        inner = f"{self.of('', ' ')}{equalities}{self.of('', ' ')}, {window}{self.of('', ' ')}"
+        inner = f"{self.of('', ' ')}{equalities}{self.of('', ' ')}{', ' * bool(equalities)}{window}{self.of('', ' ')}"
         return f"{self.word(kind)}{self.of('', ' ')}{{{inner}}}"
 
+    def keys_and_window(self, keys: tuple[str, ...], window_us: int | None) -> str:
+        named = "".join(f"{self.of('', '', '$')}{key}, " for key in keys)
+        return f"{{{named}{window_text(window_us, self.random if self.varied else None)}}}"
+
     def group(self, group: Group) -> str:
-        keys = ", ".join(self.of("", "", "$") + key for key in group.keys)
-        window = window_text(group.window_us, self.random if self.varied else None)
-        variable = f"{self.of('', '', '$')}{group.variable}"
-        aggregate = {"count": "count()", "distinct": f"count(distinct {variable})", "sum": f"sum({variable})"}
-        having = self.of(" ", "").join((aggregate[group.aggregate], group.comparison, group.threshold))
-        return f"{self.word('GROUP')}{self.of('', ' ')}{{{keys}, {window}}}{self.gap()}{self.word('HAVING')} {having}"
+        braces, having = (
+            self.keys_and_window(group.keys, group.window_us),
+            self.having(group.having, len(group.aggregates) > 1),
+        )
+        return f"{self.word('GROUP')}{self.of('', ' ')}{braces}{self.gap()}{self.word('HAVING')} {having}"
+
+    def having(self, condition: Comparison | Junction, is_named: bool, outer: str = "") -> str:
+        """A result that names its aggregates spells them as the query does."""
+        if isinstance(condition, Junction):
+            parts = (self.having(each, is_named, condition.word) for each in condition.operands)
+            text = f" {self.word(condition.word.upper())} ".join(parts)
+            return f"({text})" if (outer, condition.word) == ("and", "or") or self.chance(0.2) else text
+        aggregate, dollar = condition.aggregate, self.of("", "", "$")
+        if aggregate.variable and not is_named:
+            aggregate = replace(aggregate, variable=dollar + aggregate.variable)
+        return self.of(" ", "").join((str(aggregate), condition.operator, condition.threshold))
 
     def equality(self, equality: Equality) -> str:
         sides = [self.operand(equality.left), self.operand(equality.right)]

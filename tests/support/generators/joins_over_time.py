@@ -12,7 +12,9 @@ from random import Random
 from tests.support.generators.join_text import to_text
 from tests.support.generators.joins import URI, Action, BlockDraft, Maker, Scenario
 from tests.support.oracles.join_queries import (
+    Aggregate,
     Block,
+    Comparison,
     Content,
     Element,
     Equality,
@@ -28,6 +30,7 @@ from tests.support.oracles.joins import Plan
 
 NUMBERS = (("1", "2"), ("1", "2", "3"), ("1", "1.0", "2.50", "-1"), ("2", " 2 ", "x", ""))
 AMOUNTS = ("1", "1", "2", "3", "0.1", "0.20", "-1", "-2.5", "0", "+2", " 1 ", "1e1", "5e-1", "2.", ".5", "n/a", "")
+THRESHOLDS = ("0", "1", "1", "2", "2", "2", "3", "4", "0.3", "2.50", "-1")
 LONG_KEY = "K" * 70  # longer than the values that the state keeps as they are
 
 CONDITIONS = (
@@ -171,7 +174,11 @@ class _OverTime(Maker):
 
     def group(self, keys: Sequence[str], variable: str) -> Group:
         aggregate = self.random.choice(("count", "distinct", "sum"))
-        return Group(tuple(dict.fromkeys(keys)), 0, aggregate, None if aggregate == "count" else variable, "", "")
+        return Group(
+            tuple(dict.fromkeys(keys)),
+            0,
+            Comparison(Aggregate(aggregate, None if aggregate == "count" else variable), "", ""),
+        )
 
     def varied(self, query: Query) -> Query:
         """The query with windows, and with constants in the place of `#`."""
@@ -186,8 +193,9 @@ class _OverTime(Maker):
         group = query.group and replace(
             query.group,
             window_us=self.window_us(),
-            comparison=self.random.choice((">", ">=")),
-            threshold=self.random.choice(("0", "1", "1", "2", "2", "2", "3", "4", "0.3", "2.50", "-1")),
+            having=Comparison(
+                query.group.aggregates[0], self.random.choice((">", ">=")), self.random.choice(THRESHOLDS)
+            ),
         )
         return replace(query, operators=operators, group=group)
 

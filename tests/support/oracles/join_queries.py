@@ -106,15 +106,66 @@ class Operator:
 
 
 @dataclass(frozen=True)
+class Aggregate:
+    """`function` is "count", "distinct", "sum", "avg", "min" or "max"; all but the first have a `variable`."""
+
+    function: str
+    variable: str | None = None
+
+    @property
+    def reads_numbers(self) -> bool:
+        return self.function not in ("count", "distinct")
+
+    def __str__(self) -> str:
+        name = "count(distinct " if self.function == "distinct" else f"{self.function}("
+        return f"{name}{self.variable or ''})"
+
+
+@dataclass(frozen=True)
+class Comparison:
+    """An aggregate against a constant."""
+
+    aggregate: Aggregate
+    operator: str
+    threshold: str
+
+    @property
+    def comparisons(self) -> "list[Comparison]":
+        return [self]
+
+
+@dataclass(frozen=True)
+class Junction:
+    """Conditions with "and" or with "or" between them."""
+
+    word: str
+    operands: "tuple[Comparison | Junction, ...]"
+
+    @property
+    def comparisons(self) -> list[Comparison]:
+        return [comparison for each in self.operands for comparison in each.comparisons]
+
+
+@dataclass(frozen=True)
 class Group:
-    """GROUP and HAVING; `aggregate` is "count", "distinct" or "sum", and the last two have a `variable`."""
+    """GROUP and HAVING."""
 
     keys: tuple[str, ...]
     window_us: int | None
-    aggregate: str
-    variable: str | None
-    comparison: str
-    threshold: str
+    having: Comparison | Junction
+
+    @property
+    def aggregates(self) -> list[Aggregate]:
+        """Those of HAVING, each once."""
+        return list(dict.fromkeys(each.aggregate for each in self.having.comparisons))
+
+
+@dataclass(frozen=True)
+class Quiet:
+    """QUIET with its variables and its period in microseconds (None is no end)."""
+
+    keys: tuple[str, ...]
+    period_us: int | None
 
 
 @dataclass(frozen=True)
@@ -153,6 +204,7 @@ class Query:
     publish: str | None = None
     namespaces: Mapping[str, str] = field(default_factory=dict, hash=False)
     group: Group | None = None
+    quiet: Quiet | None = None
 
     @property
     def is_absence(self) -> bool:
@@ -161,10 +213,12 @@ class Query:
 
     @property
     def named(self) -> set[str]:
-        """The variables that SELECT, WHERE, GROUP and HAVING use."""
+        """The variables that SELECT, WHERE, GROUP, HAVING and QUIET use."""
         found = set() if self.select is None else self.select.variables()
         if self.group is not None:
-            found |= {*self.group.keys, self.group.variable or self.group.keys[0]}
+            found |= {*self.group.keys, *(each.variable for each in self.group.aggregates if each.variable)}
+        if self.quiet is not None:
+            found |= {*self.quiet.keys}
         return found.union(*(operator.tested for operator in self.operators))
 
 

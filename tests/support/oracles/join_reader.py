@@ -9,15 +9,19 @@ from decimal import Decimal
 
 from tests.support.generators.join_text import UNITS_US
 from tests.support.oracles.join_queries import (
+    Aggregate,
     Block,
+    Comparison,
     Content,
     Element,
     Equality,
     Group,
+    Junction,
     Operand,
     Operator,
     Pattern,
     Query,
+    Quiet,
     Step,
 )
 
@@ -105,9 +109,10 @@ class _Reader:
             operators.append(self.operator(kind))
             blocks.append(self.block())
         group = self.group() if self.word("group") else None
+        quiet = Quiet(*self.keys_and_window()) if self.word("quiet") else None
         publish = self.stream() if self.word("publish") else None
         assert not self.text[self.at :].strip(), self.text[self.at :]
-        return Query(tuple(blocks), tuple(operators), select, publish, self.namespaces, group)
+        return Query(tuple(blocks), tuple(operators), select, publish, self.namespaces, group, quiet)
 
     def stream(self) -> str | None:
         found = self.find(rf"\"[^\"]*\"|'[^']*'|{NAME}")
@@ -157,23 +162,35 @@ class _Reader:
 
     def operator(self, kind: str) -> Operator:
         self.need(r"\{")
-        conditions, window = self.up_to("}").rsplit(",", 1)
+        conditions, _, window = self.up_to("}").rpartition(",")
         equalities, *where = re.split(r"\s(?:WHERE|where)\s", conditions, maxsplit=1)
-        made = tuple(self.equality(part) for part in _conjuncts(equalities))
+        made = tuple(self.equality(part) for part in _conjuncts(equalities) if part)
         *lower, window = (part.strip() for part in re.split(r"\s(?:TO|to)\s", window))
         lower_us = (-1 if lower[0][0] == "-" else 1) * window_us(lower[0].lstrip("- ")) if lower else None
         return Operator(kind, made, window_us(window), _with_dollars(where[0]) if where else None, lower_us)
 
-    def group(self) -> Group:
+    def keys_and_window(self) -> tuple[tuple[str, ...], int | None]:
         self.need(r"\{")
         *keys, window = (part.strip().removeprefix("$") for part in self.up_to("}").split(","))
+        return tuple(keys), window_us(window)
+
+    def group(self) -> Group:
+        keys, window = self.keys_and_window()
         assert self.word("having"), self.text
-        aggregate = self.need(r"count\(\s*distinct\b|count\(|sum\(").split("(")
-        variable = self.up_to(")").strip().removeprefix("$") or None
-        comparison, threshold = self.need(">=?"), self.need(r"-?[\d.]+")
-        return Group(
-            tuple(keys), window_us(window), aggregate[1].strip() or aggregate[0], variable, comparison, threshold
-        )
+        return Group(keys, window, self.junction("or"))
+
+    def junction(self, word: str) -> Comparison | Junction:
+        operands = []
+        while not operands or self.word(word):
+            operands.append(self.junction("and") if word == "or" else self.comparison())
+        return Junction(word, tuple(operands)) if len(operands) > 1 else operands[0]
+
+    def comparison(self) -> Comparison | Junction:
+        if self.find(r"\("):
+            return _Reader(self.up_to(")"), self.namespaces).junction("or")
+        name, distinct = self.need(r"count\(\s*distinct\b|\w+\(").split("(")
+        aggregate = Aggregate(distinct.strip() or name, self.up_to(")").strip().removeprefix("$") or None)
+        return Comparison(aggregate, self.need("[<>]=?"), self.need(r"-?[\d.]+"))
 
     def equality(self, text: str) -> Equality:
         reader = _Reader(text, self.namespaces)

@@ -4,16 +4,18 @@ Nothing here is clever, keeps state or forgets anything: a `Definition` holds ev
 has heard of, and says at the end which notifications there are and with which batch each was complete.
 """
 
+import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cache
-from itertools import islice
+from itertools import islice, product
 from typing import Any, NamedTuple
 
 from lxml import etree
 
 from tests.support.oracles import totals
 from tests.support.oracles.join_queries import (
+    Aggregate,
     Block,
     Content,
     Element,
@@ -22,6 +24,7 @@ from tests.support.oracles.join_queries import (
     Operand,
     Operator,
     Query,
+    Quiet,
     Step,
     Subscription,
     variables_of,
@@ -36,6 +39,10 @@ Bindings = dict[str, "Node"]
 
 class RefusedError(Exception):
     """A subscription that may not be registered."""
+
+
+class TiedError(Exception):
+    """A quiet period chooses among results with one timestamp by their ids, which the definition does not know."""
 
 
 class TooManyError(Exception):
@@ -71,6 +78,7 @@ class Notification:
     timestamp_us: int = field(compare=False)
     batch: int = field(compare=False)
     kind: str = "match"
+    quiet_key: tuple[str, ...] = field(default=(), compare=False)
 
     @property
     def signature(self) -> tuple[str, tuple[Any, ...], str]:
@@ -296,6 +304,8 @@ class Plan:
         blocks = self.query.blocks[number - 1 : number + 1]
         if len({subscription.stream if each.stream is None else each.stream for each in blocks}) > 1:
             return False
+        if not self.query.operators[number - 1].equalities:
+            return _marked(blocks[0].steps, Operand("")) == _marked(blocks[1].steps, Operand(""))  # type: ignore[no-any-return]
         marked = [
             [_marked(blocks[self.block_of(each.variable) - number + 1].steps, each) for each in (one.left, one.right)]
             for one in self.query.operators[number - 1].equalities
@@ -453,6 +463,8 @@ class Definition:
         self.times: list[Time] = []
         self.registered: list[Registered] = []
         self.hears = False
+        self.minds_ties = True
+        """Whether `TiedError` is raised; otherwise any of the tied results is chosen."""
 
     def register(self, subscription: Subscription) -> None:
         """Register a subscription, which replaces one of its id; a cycle of streams is refused."""
@@ -546,9 +558,10 @@ class Definition:
         return [
             (each.subscription.id, batch)
             for each in self.registered
-            if (group := each.subscription.query.group) is not None and group.aggregate == "sum"
+            if (group := each.subscription.query.group) is not None
+            if (names := [own.variable or "" for own in group.aggregates if own.reads_numbers])
             for batch, rows in Reading(self, each).heard[0]
-            if any(totals.number(row.nodes[group.variable or ""].value) is None for row in rows)
+            if any(totals.number(row.nodes[name].value) is None for row in rows for name in names)
         ]
 
 
@@ -570,6 +583,7 @@ class Reading:
         self.definition, self.registered = definition, registered
         self.plan, self.query = registered.plan, registered.subscription.query
         self.stream_sets = stream_sets(registered.subscription)
+        self.quiet_keys = () if self.query.quiet is None else self.query.quiet.keys
         self.streams = self.stream_sets[0]
         """The stream set of the operator that is being read."""
         self.heard = [
@@ -589,6 +603,32 @@ class Reading:
 
     def notifications(self) -> list[Notification]:
         """Each with the first batch that gives it."""
+        results = self.results()
+        return results if self.query.quiet is None else list(self.unsuppressed(self.query.quiet, results))
+
+    def unsuppressed(self, quiet: Quiet, results: list[Notification]) -> Iterator[Notification]:
+        """QUIET: the results that no other one of their key precedes closely, as far as is known when they are due."""
+        period_us = math.inf if quiet.period_us is None else quiet.period_us
+        due = [(one, next(self.passing(one.timestamp_us, one.batch), None)) for one in results]
+        for one, fired in due:
+            if fired is None:
+                continue
+            known = [(own, at) for own, at in due if own.quiet_key == one.quiet_key and own.batch <= fired]
+            tied = [(own, at) for own, at in known if own.timestamp_us == one.timestamp_us]
+            if any(0 < one.timestamp_us - own.timestamp_us <= period_us for own, _ in known):
+                continue
+            if any(at is not None and at < fired for _, at in tied):
+                continue
+            is_published = self.query.publish is not None
+            if self.definition.minds_ties and any(
+                own.signature != one.signature or (is_published and own is not one) for own, _ in tied
+            ):
+                raise TiedError(self.registered.subscription.id)
+            if tied[0][0] is one:
+                yield replace(one, batch=fired)
+
+    def results(self) -> list[Notification]:
+        """The notifications that there would be without a quiet period."""
         if self.query.group is not None:
             return list(self.crossings(self.query.group))
         steps = {"NEXT": self.next_pairs, "NOT FOLLOWED BY": self.absent}
@@ -667,11 +707,14 @@ class Reading:
     def nodes(self, rows: Sequence[Row]) -> tuple[tuple[str, tuple[Any, ...]], ...]:
         """The nodes that tell notifications about the same documents apart."""
         used = set() if self.query.select is None else self.query.select.variables()
+        used.update(self.quiet_keys)
+        unkeyed = []
         if self.query.is_absence:
             last = self.query.operators[-1]
+            unkeyed = [] if last.equalities else [("", rows[-1].root.place)]
             used.update(last.tested, (side.name for each in last.equalities for side in (each.left, each.right)))
         roots = [(str(number), row.root.place) for number, row in enumerate(rows) if self.query.select is None]
-        return (*roots, *sorted((name, node.place) for name, node in bindings(rows).items() if name in used))
+        return (*roots, *unkeyed, *sorted((name, node.place) for name, node in bindings(rows).items() if name in used))
 
     def notification(self, choice: Choice, nodes: tuple[tuple[str, tuple[Any, ...]], ...]) -> Notification:
         """A match or an absence."""
@@ -685,34 +728,52 @@ class Reading:
             choice.timestamp_us + (window_us or 0),
             choice.batch,
             "absence" if self.query.is_absence else "match",
+            tuple(bindings(choice.rows)[name].value for name in self.quiet_keys),
         )
 
     def crossings(self, group: Group) -> Iterator[Notification]:
         """GROUP: each key and timestamp is judged whenever time passes it, until it is a crossing."""
         series: dict[tuple[str, ...], list[tuple[totals.Share, int]]] = {}
+        selected = totals.selectable(group, () if self.query.select is None else self.query.select.variables())
+        aggregates = {*group.aggregates, *selected.values()}
+        # A sum that is only asked to rise knows nothing of the documents without a summand.
+        is_plain = totals.only_rises(group) and len(aggregates) == 1
+        variables = {each.variable for each in aggregates} | (set() if is_plain else {None})
         for batch, rows in self.heard[0]:
-            for row in rows:
-                node = row.root if group.variable is None else row.nodes[group.variable]
-                if group.aggregate != "sum" or totals.number(node.value) is not None:
-                    key = tuple(row.nodes[name].value for name in group.keys)
-                    series.setdefault(key, []).append((totals.Share(row.message, node.place, node.value), batch))
+            for row, variable in product(rows, variables):
+                node = row.root if variable is None else row.nodes[variable]
+                if not (is_plain and group.aggregates[0].reads_numbers) or totals.number(node.value) is not None:
+                    share = totals.Share(row.message, node.place, node.value, variable)
+                    series.setdefault(tuple(row.nodes[name].value for name in group.keys), []).append((share, batch))
         for key, shares in series.items():
-            for time_us in {share.message.timestamp_us for share, _ in shares}:
+            times = {share.message.timestamp_us for share, _ in shares}
+            for time_us in times | {each + (group.window_us or 0) for each in times if not is_plain}:
+                count = None
                 for fired in self.passing(time_us, 0):
                     known = {share for share, batch in shares if batch <= fired}
-                    if (total := totals.crossing(group, known, time_us)) is not None:
-                        messages = {share.message for share in known if share.message.timestamp_us == time_us}
-                        yield self.total(dict(zip(group.keys, key, strict=True)), total, messages, time_us, fired)
+                    if count != (count := len(known)) and (found := totals.crossing(group, known, time_us)):
+                        messages = {share.message for share in known if share.message.timestamp_us == found.cause_us}
+                        named = dict(zip(group.keys, key, strict=True))
+                        result = self.total_result(group, named, selected, found.window)
+                        yield self.total(named, result, messages, time_us, fired)
                         break
 
-    def total(self, key: dict[str, str], total: str, messages: set[Message], time_us: int, batch: int) -> Notification:
+    def total_result(
+        self, group: Group, key: dict[str, str], selected: dict[str, Aggregate], window: list[totals.Share]
+    ) -> str:
+        """The text of a total's result."""
+        if self.query.select is not None:
+            texts = key | {name: totals.written(each, window) for name, each in selected.items()}
+            values = {name: Node((), value, None) for name, value in texts.items()}
+            return _constructed(self.query.select, values, self.plan.paths, self.query.namespaces.get(""))
+        parts = [f'<key name="{name}">{_escaped(value)}</key>' for name, value in key.items()]
+        for each in group.aggregates:
+            name = f' name="{each}"' * (len(group.aggregates) > 1)
+            parts.append(f"<total{name}>{totals.written(each, window)}</total>")
+        return f"<result>{''.join(parts)}</result>"
+
+    def total(self, key: dict[str, str], result: str, messages: set[Message], time_us: int, batch: int) -> Notification:
         """The notification of a crossing."""
-        if self.query.select is None:
-            keys = "".join(f'<key name="{name}">{_escaped(value)}</key>' for name, value in key.items())
-            result = f"<result>{keys}<total>{total}</total></result>"
-        else:
-            values = {name: Node((), value, None) for name, value in (key | {"total": total}).items()}
-            result = _constructed(self.query.select, values, self.plan.paths, self.query.namespaces.get(""))
         return Notification(
             self.registered.subscription.id,
             tuple(sorted((message.id for message in messages), key=lambda name: repr(_visible(name)))),
@@ -722,6 +783,7 @@ class Reading:
             time_us,
             batch,
             "total",
+            tuple(key[name] for name in self.quiet_keys),
         )
 
 

@@ -62,7 +62,9 @@ class Query:
     @property
     def waits(self):
         """Whether its notifications depend on deadlines."""
-        return self.producer is not None or any(word in self.text for word in ("NEXT", "NOT FOLLOWED", "GROUP"))
+        return self.producer is not None or any(
+            word in self.text for word in ("NEXT", "NOT FOLLOWED", "GROUP", "QUIET")
+        )
 
 
 @dataclass(frozen=True)

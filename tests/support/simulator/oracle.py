@@ -45,6 +45,7 @@ class Oracle:
     def __init__(self, world):
         self._world = world
         self._definition = Definition(lateness_us=_FOREVER_US)
+        self._definition.minds_ties = False
         for query in world.queries:
             if query.language == "xscl":
                 self._definition.register(Subscription(query.id, _read(query.text), query.stream))
@@ -63,7 +64,7 @@ class Oracle:
         """The absences that a lower bound of minus `grace` would have prevented."""
         found = set()
         for registered in self._definition.registered:
-            if registered.subscription.query.is_absence:
+            if registered.subscription.query.is_absence and registered.subscription.query.quiet is None:
                 found.update(self._joined(registered, None) - self._joined(registered, -GRACE))
         return found
 
@@ -77,7 +78,8 @@ class Oracle:
             Answer(name, each.kind, *each.signature[1:], None if each.kind == "match" else each.timestamp_us // _US)
             for each in notifications
         ]
-        return Counter({each._replace(documents=()) for each in answers} if reports_pauses(name) else answers)
+        answers = [each._replace(documents=()) if names_no_documents(name) else each for each in answers]
+        return Counter(set(answers) if name.startswith("silent") else answers)
 
     def _matches(self):
         """Filters, and transformations that copy the nodes of a path."""
@@ -90,12 +92,12 @@ class Oracle:
                     yield Answer(query.id, "match", (event.id,), copy and canonical(f"<copy>{content}</copy>"), None)
 
 
-def reports_pauses(query_id):
-    """Whether both blocks of an absence select the same nodes and key.
+def names_no_documents(query_id):
+    """Whether it is an absence whose blocks select the same nodes and key, or has a quiet period.
 
-    One pause then notifies once. A hash decides which of the tied heartbeats it names, so answers name none.
+    One pause or burst then notifies once. A hash decides which of the tied documents it names, so answers name none.
     """
-    return query_id.startswith("silent")
+    return query_id.startswith(("silent", "quiet"))
 
 
 class _BoundedReading(Reading):

@@ -5,7 +5,7 @@ from datetime import datetime
 
 from tests.support.oracles.joins import canonical
 from tests.support.simulator.model import START
-from tests.support.simulator.oracle import Answer, reports_pauses
+from tests.support.simulator.oracle import Answer, names_no_documents
 
 
 @dataclass(frozen=True)
@@ -42,7 +42,7 @@ class Outcome:
 
 def left_over(stats):
     """Of the counters of joins, those that show witnesses or deadlines in the state."""
-    names = ("join_deadlines", "join_state_units", "join_state_series_values")
+    names = ("join_deadlines", "join_state_units", "join_state_series_values", "join_state_quiet_periods")
     return {name: stats[name] for name in names if stats.get(name)}
 
 
@@ -53,7 +53,7 @@ def _answer(notified, by_id):
     return Answer(
         notified.query,
         notified.kind,
-        () if reports_pauses(notified.query) else tuple(documents),
+        () if names_no_documents(notified.query) else tuple(documents),
         notified.result and canonical(notified.result),
         notified.due and (notified.due - START).total_seconds(),
     )

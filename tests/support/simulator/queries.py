@@ -44,6 +44,8 @@ def choose(random, features):
         Query("ids", "<copy>{/ship[sum > 2]/id}</copy>", "xquery", "depot"),
         *(Query(name, text) for name, text in joins.items()),
     ]
+    if "rules" in features:
+        queries += (Query(name, text) for name, text in _rules(joins, window).items())
     if "tenants" in features:
         queries = [_with_owner(query, random) for query in queries]
     if "unnamed_streams" in features:
@@ -65,6 +67,25 @@ def bystander(random):
         )
     )
     return Query(f"bystander-{random.randrange(2)}", text)
+
+
+def _rules(joins, window):
+    """Quiet periods select only their keys, and have names that `names_no_documents` knows."""
+    by_order, readings = "SELECT <r>{string($a)}</r> FROM", f"{SHIP} GROUP{{b, {window()}}} HAVING"
+    return {
+        "average": f"{readings} avg(p) > 3.5",
+        "always-high": f"{readings} min(p) >= 3",
+        "rare": f"{readings} count() < 2",
+        "mixed": f"{readings} count(distinct p) >= 2 and max(p) > 4 or sum(p) <= 2",
+        "slow-shop": f"{ORDER} GROUP{{{window()}}} HAVING count() < 3",
+        "busy-shop": f"{PAYMENT} GROUP{{{window()}}} HAVING sum(v) > 6",
+        "silent-depot": f"SELECT <r/> FROM depot/ship NOT FOLLOWED BY{{{window()}}} depot/ship",
+        "calm-total": f"{joins['frequent']} QUIET{{b, {window()}}}",
+        "quiet-orders": f"{by_order} {ORDER} QUIET{{a, {window()}}}",
+        "quiet-shipped": f"{by_order} {joins['shipped']} QUIET{{a, {window()}}}",
+        "quiet-changed": f"{by_order} {joins['changed']} QUIET{{a, {window()}}}",
+        "quiet-unshipped": f"{by_order} {joins['unshipped']} QUIET{{a, {window()}}}",
+    }
 
 
 def _with_stream(text, stream):

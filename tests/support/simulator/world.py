@@ -18,6 +18,7 @@ FEATURES = {
     "fast_clock": "a stream that no join reads, whose clock is ahead",
     "tied_pauses": "a pause may begin with several heartbeats in one second",
     "lower_bounds": "windows such as `0 s TO 8 s`",
+    "rules": "any condition in HAVING, operators without a key, and quiet periods",
     "marked_ties": "an absence that a tie has decided must be marked as uncertain",
 }
 

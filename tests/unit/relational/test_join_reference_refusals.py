@@ -20,3 +20,10 @@ def test_the_construct_is_named(operator: str, named: str) -> None:
     broker.register("q", f"/order[id->a][n->p] {operator} /ship[id->b][n->q]", language="xscl")
     with pytest.raises(ValueError, match=f"has {named}, but joins in SQL know only"):
         JoinReference(broker.index.join_queries())
+
+
+def test_a_quiet_period_is_refused() -> None:
+    broker = Broker()
+    broker.register("q", "/order[id->a] JOIN{a = b, 1 h} /ship[id->b] QUIET{a, 1 h}", language="xscl")
+    with pytest.raises(ValueError, match="has QUIET, but joins in SQL know only"):
+        JoinReference(broker.index.join_queries())

@@ -41,6 +41,8 @@ class JoinQuery(TypedDict):
     """Whether the operator has a `WHERE`, which the reference does not evaluate."""
     has_lower_bound: NotRequired[bool]
     """Whether the window has a lower bound, which the reference does not evaluate either."""
+    is_quiet: NotRequired[bool]
+    """Whether it has a quiet period, which the reference does not keep."""
     window_us: int | None
     """Its window in microseconds; None: unlimited."""
     left: Sequence[tuple[int, int]]
@@ -246,8 +248,9 @@ class JoinReference:
 def _require_supported(query: JoinQuery) -> None:
     """Refuse a query that SQL would answer as if it were a plain join."""
     is_plain = query["operator"] in ("JOIN", "FOLLOWED BY")
-    if not is_plain or query.get("has_condition") or query.get("has_lower_bound"):
-        clause = "WHERE" if query.get("has_condition") else "a lower bound"
+    clauses = {"has_condition": "WHERE", "has_lower_bound": "a lower bound", "is_quiet": "QUIET"}
+    clause = next((name for field, name in clauses.items() if query.get(field)), None)
+    if not is_plain or clause:
         raise ValueError(
             f"query {query['query']} has {clause if is_plain else query['operator']}, but joins in SQL know only "
             "JOIN and FOLLOWED BY with equalities; register the query with a Broker"

@@ -117,6 +117,11 @@ class Deadlines:
                 return (owner, broker, outline) if outline.needs_time else None
         return None
 
+    def is_quiet(self, subscription_id: str) -> bool:
+        """Whether a stored id is that of a join with a quiet period. Faster than `find`. Thread-safe."""
+        brokers = filter(None, map(self.broker, (prefix_in(subscription_id), OPERATOR)))
+        return any(broker.index.has_quiet_period(subscription_id) for broker in brokers)
+
     def readable(self, owner: str) -> Collection[str] | None:
         """The streams of documents that an owner's joins may read; None for all."""
         return self._memory(owner).readable(owner)

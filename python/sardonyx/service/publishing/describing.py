@@ -6,7 +6,7 @@ import math
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
-from functools import cached_property
+from functools import cache, cached_property
 from itertools import chain, groupby, islice
 from operator import attrgetter
 from typing import NamedTuple
@@ -71,6 +71,7 @@ class Describer:
         self._deadlines, self._timekeeper, self._lookup, self._recipients = deadlines, timekeeper, lookup, recipients
         self._clock, self._settings = clock, settings
         self._joins: dict[str, _Join | None] = {}
+        self._is_quiet = cache(deadlines.is_quiet)
         self.count = 0
         """How many notifications it has described."""
 
@@ -87,7 +88,7 @@ class Describer:
             said[each.notification_id] = self._marked(each, self._details(each, stored.get(each.document_id, {})))
         past = with_consequences(found, self._of_backlog(timed, said))
         timed = [each for each in timed if each.notification_id not in past]
-        self._add_doubts([each for each in timed if each.kind == "absence"], said, letters)
+        self._add_doubts([each for each in timed if self._tells_of_a_lack(each)], said, letters)
         self._summarise(timed, said)
         elsewhere = self._elsewhere(timed, said, letters)
         self.count += len(timed) - len(elsewhere)
@@ -97,10 +98,18 @@ class Describer:
                 said[each.notification_id] = replace(own, outages=origin.outages, uncertainty=origin.uncertainty)
         return {**said, **dict.fromkeys((*elsewhere, *past))}
 
+    def _tells_of_a_lack(self, notification: Notification) -> bool:
+        """Whether it is an absence, or a total such as "fewer than", which a missing document can cause."""
+        join = self._join(notification.subscription_id) if notification.kind == "total" else None
+        return notification.kind == "absence" or (join is not None and join.outline.needs_whole_window)
+
     def _has_waited(self, pair: Notification, new: Collection[str]) -> bool:
-        """Unless lateness or an input holds the watermark, a `NEXT` pair fires with its document, like any match."""
+        """Unless lateness or an input holds the watermark, a `NEXT` pair fires with its document, like any match.
+
+        A result with a quiet period always waits.
+        """
         may_have = self._settings.lateness or not any(name in new for name in pair.documents)
-        return bool(may_have and self._join(pair.subscription_id))
+        return bool((may_have or self._is_quiet(pair.subscription_id)) and self._join(pair.subscription_id))
 
     def _marked(self, notification: Notification, details: Details) -> Details:
         """With the notification's uncertainty, and the sources that time has passed without."""
@@ -164,14 +173,14 @@ class Describer:
         window = None if join.outline.window_us is None else join.outline.window_us / 1e6
         details = Details(kind, due, window_seconds=window, document=number, stream=stream or None)
         if kind == "total":
-            key, total = _key_and_total(notification.result)
-            return replace(details, key=key, total=total)
+            key, totals = _key_and_totals(notification.result)
+            return replace(details, key=key or None, total=next(iter(totals), None) or None)
         return details
 
     def _add_doubts(
         self, absences: Sequence[Notification], said: dict[str, Details], letters: Sequence[DeadLetter]
     ) -> None:
-        """Add to absences the newest dead letter and the outages that may have hidden a partner."""
+        """Add to absences and the like the newest dead letter and the outages that may have hidden a partner."""
         arrivals = self._lookup.arrivals([at for each in absences if (at := said[each.notification_id].document)])
         opened: list[tuple[Notification, _Join, datetime | None, datetime]] = []
         for each in absences:
@@ -180,7 +189,9 @@ class Describer:
                 since = max(arrival or join.paused.opened(each.due), _LONG_AGO) - _ROUNDING
                 opened.append((each, join, arrival, since))
         missed = self._missed(min(since for *_, since in opened), letters) if opened else []
-        retried = self._retried([(each, join, arrival) for each, join, arrival, _ in opened], said)
+        retried = self._retried(
+            [(each, join, arrival) for each, join, arrival, _ in opened if each.kind == "absence"], said
+        )
         for each, join, arrival, since in opened:
             lost = (_doubt(it, each.subscription_id, join) for it in missed if it.refused_at >= since)
             during = islice(_during(join, each.due, arrival), _OUTAGES)
@@ -268,7 +279,7 @@ def _summarised(details: Details, join: _Join, notification: Notification, key: 
     within = "" if details.window_seconds is None else f" within {duration(details.window_seconds)}"
     if details.kind == "absence":
         return replace(details, summary=join.wording.absence(key, notification.document_id) + within)
-    return replace(details, summary=join.wording.total(key, details.total, within))
+    return replace(details, summary=join.wording.total(key, _key_and_totals(notification.result)[1], within))
 
 
 def _during(join: _Join, due: datetime | None, arrival: datetime | None) -> Iterator[Outage]:
@@ -310,17 +321,18 @@ def duration(seconds: float) -> str:
     return f"{seconds / size:,.15g} {unit}{'' if seconds == size else 's'}"
 
 
-def _key_and_total(result: str | None) -> tuple[dict[str, str] | None, str | None]:
+def _key_and_totals(result: str | None) -> tuple[dict[str, str], list[str]]:
     """What a result of the default form says, also one that `SELECT` has built; nothing for any other result.
 
-    >>> _key_and_total('<result><key name="c">4711</key><total>1200.50</total></result>')
-    ({'c': '4711'}, '1200.50')
+    >>> _key_and_totals('<result><key name="c">4711</key><total>1200.50</total></result>')
+    ({'c': '4711'}, ['1200.50'])
     """
-    if result is None or not result.startswith("<result><key name="):
-        return None, None
+    if result is None or not result.startswith(("<result><key name=", "<result><total")):
+        return {}, []
     try:
         root = fromstring(result)  # noqa: S314  it has no prolog, so no DTD
     except ParseError:
-        return None, None
+        return {}, []
     key = {each.get("name", ""): _cut(each.text or "") for each in root.iterfind("key")}
-    return (key, _cut(total)) if (total := root.findtext("total")) else (None, None)
+    totals = [_cut(each.text or "") for each in root.iterfind("total")]
+    return (key, totals) if any(totals) else ({}, [])

@@ -127,14 +127,14 @@ def _earlier(first: datetime | None, second: datetime | None) -> datetime | None
 
 
 class Window:
-    """The pauses in the windows of one absence subscription."""
+    """The pauses in the windows of one subscription. They postpone only absences."""
 
     def __init__(self, engine: JoinEngine, outline: JoinOutline, dated: Collection[str]) -> None:
         *self._left, right = outline.streams
         self._has_any_left = None in self._left or outline.reads_derived
         self._window_us = outline.window_us or 0
         self._dated, self._pauses = dated, cache(engine.pauses)
-        self._spans = [] if right in dated else self._pauses(right)
+        self._spans = [] if right in dated or not outline.is_absence else self._pauses(right)
 
     def opened(self, due: datetime) -> datetime:
         """When a window began to count."""

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 
@@ -29,7 +28,14 @@ _NODES = 20
 """Nodes of an operand that are read."""
 _COST = 1_000_000
 _IDENTIFIERS = frozenset({"id", "identifier", "key", "number"})
-_THRESHOLD = re.compile(r"(>=?)([^>]*)$")
+_OPERATORS = {">": "more than", ">=": "at least", "<": "less than", "<=": "at most"}
+_FUNCTIONS = {
+    "count": "count of different",
+    "sum": "sum of",
+    "avg": "average of",
+    "min": "minimum of",
+    "max": "maximum of",
+}
 
 
 class Wording:
@@ -64,21 +70,30 @@ class Wording:
             subject = name if name.lower().startswith(left.lower()) else f"{short(left)} {name}"
         return f"No {short(self._outline.blocks[-1].name)} followed {subject}"
 
-    def total(self, key: Key, total: str | None, within: str) -> str:
-        """What has crossed which threshold."""
-        aggregated, having = self._outline.aggregated, self._outline.having or ""
-        if aggregated is None:
-            what = f"Count of {short(self._present[0].name)}"
-        else:
-            what = f"{'Sum of' if having.lower().startswith('sum') else 'Count of different'} {_label(aggregated)}"
+    def total(self, key: Key, totals: Sequence[str], within: str) -> str:
+        """What has crossed which threshold. `totals` are the aggregates in the result, if it shows them."""
+        outline, root = self._outline, short(self._present[0].name)
+        names = [_aggregate(function, operand, root) for function, operand in outline.aggregates]
         named = [
             f"{_label(node)} {short(values[0])}" if len(values) == 1 else f"one {_label(node)}"
             for node, values in zip(self._keys, key, strict=False)
         ]
-        what += f" for {', '.join(named)}" if named else ""
-        sign, number = _THRESHOLD.findall(having)[0]
-        threshold = f"{'more than' if sign == '>' else 'at least'} {short(number)}"
-        return f"{what} is {threshold}{within}" if total is None else f"{what} is {short(total)}{within} ({threshold})"
+        whose = f" for {', '.join(named)}" if named else ""
+        stated = [f"is {short(total)}" if total else "has no value" for total in totals]
+        if len(outline.comparisons) == 1:
+            ((_, operator, number),) = outline.comparisons
+            is_fewer = operator == "<" and outline.aggregates[0][0] == "count"
+            threshold = f"{'fewer than' if is_fewer else _OPERATORS[operator]} {short(number)}"
+        else:
+            threshold = short(outline.having or "", _CONDITION_CHARACTERS)
+        if stated and len(stated) in (1, len(names)):
+            others = "".join(f", {name} {value}" for name, value in zip(names[1:], stated[1:], strict=False))
+            sentence = f"{names[0]}{whose} {stated[0]}{others}{within} ({threshold})"
+        elif len(outline.comparisons) == 1:
+            sentence = f"{names[0]}{whose} is {threshold}{within}"
+        else:
+            return f"{threshold} holds for {root}{whose}{within}"
+        return sentence[0].upper() + sentence[1:]
 
     def pair(self, result: str) -> Pair | None:
         """What has changed or held; None for a join without `NEXT` and `WHERE`, and for one with `SELECT`."""
@@ -161,6 +176,10 @@ class Wording:
         assert isinstance(nodes, list)
         values = [short(value) for value in dict.fromkeys(each["value"] for each in nodes)]
         return [] if len(nodes) == _NODES and len(values) <= _VALUES else values[: _VALUES + 1]
+
+
+def _aggregate(function: str, operand: Node | None, root: str) -> str:
+    return f"count of {root}" if operand is None else f"{_FUNCTIONS[function]} {_label(operand)}"
 
 
 def _label(node: Node) -> str:

@@ -208,6 +208,11 @@ impl Shard {
         all.filter(move |record| record::kind(record) == Some(kind))
     }
 
+    /// Whether an earlier batch has noted that something with this id has fired.
+    pub(super) fn is_emitted(&self, id: &[u8; 16]) -> bool {
+        self.notes(Kind::Emitted, xxh3_64(id)).any(|record| record::content(record).starts_with(id))
+    }
+
     /// The keys that the batch with this tentative mark has loaded.
     pub(super) fn loaded_by(&self, mark: u64) -> Vec<Key> {
         self.notes(Kind::Loaded, loaded_key(mark)).flat_map(keys_in).collect()
@@ -252,6 +257,7 @@ impl Shard {
             }
         }
         engine.totals.open_keys().for_each(|(time, set, key)| open(Some(total_key(key)), set, time));
+        engine.quiet.waiting().for_each(|burst| open(Some(burst.key as u64), burst.owner.set, burst.start));
         first.retain(|(key, _), _| self.is_loaded(*key));
         first
     }
@@ -312,8 +318,10 @@ impl Engine {
         shard.load_floors(&keys);
         let wanted = keys.iter().copied().chain([None]).map(|key| index_key(key, TIMED)).collect();
         let loaded = shard.load(population, &mut self.state, wanted, keys.contains(&None), usize::MAX);
+        let quiet_keys = shard.quiet_keys(&keys);
         shard.alarms.load(keys);
         self.state.partition = Some(shard);
+        quiet_keys.into_iter().for_each(|key| self.recall_results(population, key));
         self.recall(population, loaded.expect("there is no limit"));
     }
 

@@ -195,6 +195,7 @@ impl Bucket {
         engine.state.deferred.unstored = (!is_table).then(UnstoredPairs::default);
         engine.state.watermarks.correct(arrival, engine.state.settings.ahead_us);
         engine.state.watermarks.report(progress);
+        engine.quiet.unstored = (!is_table).then(Vec::new);
         // An open deadline would have to hold the watermark of the stream sets that get its results, and the buckets
         // cannot agree on that. So such joins need one time for all stream sets.
         let awaits_deadlines = |set: &SetTime| set.upstream.iter().any(|id| plan.timed_sets.contains(id));
@@ -344,6 +345,9 @@ impl Bucket {
                     let serial = self.engine.state.serial;
                     self.shard().alarms.tentative = self.summary.fired.as_ref().map(|fired| (fired.mark, serial));
                 }
+            }
+            if let Some(results) = self.engine.quiet.unstored.as_mut().filter(|results| !results.is_empty()) {
+                shard_of(&mut self.engine.state.partition).store_results(results.drain(..));
             }
         }
         self.shard().cached_keys.clear();
@@ -509,6 +513,7 @@ impl Bucket {
             if let Some(fired) = &mut summary.fired {
                 next = shard.flush_alarms(&engine, &mut builder);
                 shard.flush_absences(&mut builder);
+                shard.flush_results(&mut builder);
                 shard.flush_floors(&engine, done.into_iter(), &mut builder);
                 fired.rung = shard.alarms.rung;
                 fired.sets.iter_mut().for_each(|(set, until)| until.rung = shard.alarms.rung_of(*set));

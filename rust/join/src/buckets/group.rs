@@ -1,6 +1,7 @@
 //! The keys of the subscriptions that run together: in the hash buckets, or in the serial bucket.
 
 use super::keys::{Keyed, Side};
+use super::quiet::key_places;
 use super::shard::TIMED;
 use super::{Map, Set};
 use crate::plan::parts::{EdgeId, OperandId, Parts, QueryId, SourceId};
@@ -35,7 +36,7 @@ pub(super) struct Group {
     pub(super) changing_keys: Set<SourceId>,
     /// The left and right side of the key of each last step.
     pub(super) owners: Map<QueryId, [usize; 2]>,
-    /// For each source of queries with deadlines, their longest window.
+    /// For each source of queries with deadlines, their longest history.
     pub(super) timed_windows: Map<SourceId, i64>,
     /// The keys of `NEXT` and absence queries, as places among their equalities: for a query's subscriptions (false), and
     /// for the chains that go on with the query (true), which may have different keys.
@@ -45,6 +46,10 @@ pub(super) struct Group {
     pub(super) has_partial_keys: bool,
     /// Whether a query has the operator `NEXT`, for which several keys can give the same result.
     pub(super) has_next: bool,
+    /// Whether a subscription has a quiet period.
+    pub(super) has_quiet: bool,
+    /// For `JOIN` and `FOLLOWED BY` with a quiet period, the places of the quiet keys that form the partition key.
+    pub(super) quiet_places: Map<QueryId, Vec<usize>>,
     pub(super) sides: Vec<Side>,
     side_ids: Map<Vec<OperandId>, usize>,
     /// Sides by their newest operand, which tends to be the least shared.
@@ -97,12 +102,13 @@ impl Group {
         let (parts, last) = (population.parts(), subscription.last_step());
         for (step, edges) in subscription.steps.iter().zip(keys) {
             let query = &population.queries()[*step].key;
+            self.has_quiet |= query.quiet.is_some();
             let needs_twins = query.kind == OperatorKind::FollowedBy && query.lower <= 0;
             for source in query.left.into_iter().chain([query.right]) {
                 self.sources.entry(source).and_modify(|known| *known = since.min(*known)).or_insert(since);
                 if query.needs_time() {
-                    let longest = self.timed_windows.entry(source).or_insert(query.window);
-                    *longest = query.window.max(*longest);
+                    let longest = self.timed_windows.entry(source).or_insert(0);
+                    *longest = query.history().max(*longest);
                 }
                 if query.left.is_some() && (needs_twins || population.queries()[last].repeats) {
                     self.repeating.insert(source);
@@ -124,6 +130,7 @@ impl Group {
                 self.sides[sides[0]].needs_twins |= needs_twins;
                 if *step == last {
                     self.owners.insert(last, sides);
+                    self.quiet_places.extend(key_places(population, query, edges).map(|places| (last, places)));
                 }
             }
         }

@@ -18,6 +18,7 @@ mod keys;
 mod marks;
 mod partition;
 mod plan;
+mod quiet;
 mod record;
 mod retention;
 mod route;

@@ -3,16 +3,16 @@
 use super::alarms::Key;
 use super::hot::describe;
 use super::keys::{Passing, key_hash, smallest_common, total_key};
-use super::record::{self, Kind};
 use super::shard::{FEW_CELLS, Shard, TIMED, index_key, partner_roles};
 use crate::plan::parts::{EdgeId, QueryId, SourceId};
 use crate::plan::population::Population;
 use crate::plan::stream_sets::StreamSetId;
+use crate::plan::whole::whole_texts;
 use crate::state::found::{Found, notification_id};
 use crate::state::partition::{Fetch, Partition};
 use crate::state::reported::ReportedAbsence;
 use crate::state::tuple::Tuple;
-use crate::state::values::{TupleId, ValueId, Values};
+use crate::state::values::{TupleId, ValueId, Values, key_of};
 use crate::state::{State, StateFull};
 use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64;
@@ -40,6 +40,10 @@ impl Partition for Shard {
         }
         let group = self.plan.group(false);
         let Some(sides) = group.owners.get(&query) else { return false };
+        if group.has_quiet && group.quiet_places.contains_key(&query) {
+            // Each result has one key, which decides.
+            return true;
+        }
         let compute = |role: usize| group.sides[sides[role]].keys(&(tuples[role], values));
         let population = self.plan.population();
         let uncached = [0, 1].map(|role| {
@@ -144,8 +148,21 @@ impl Partition for Shard {
     }
 
     fn has_told(&self, id: &[u8; 16]) -> bool {
-        self.alarms.is_passing
-            && self.notes(Kind::Emitted, xxh3_64(id)).any(|record| record::content(record).starts_with(id))
+        self.alarms.is_passing && self.is_emitted(id)
+    }
+
+    fn has_quiet_key(&self, query: QueryId, values: &str) -> bool {
+        let places = self.plan.group(false).quiet_places.get(&query).filter(|_| !self.is_serial());
+        let hash = |place: &usize| xxh3_64(&key_of(whole_texts(values).nth(*place).unwrap_or_default()));
+        places.is_none_or(|places| self.has_key(places.iter().map(hash).fold(0, u64::wrapping_add)))
+    }
+
+    fn stored_results(&mut self, key: u64) -> Vec<Vec<u8>> {
+        self.load_results(key)
+    }
+
+    fn has_fired(&self, id: &[u8; 16], set: StreamSetId, due: i64) -> bool {
+        due < self.alarms.done(set) || self.is_emitted(id)
     }
 
     fn tell(&mut self, id: [u8; 16], set: StreamSetId, until: i64) {

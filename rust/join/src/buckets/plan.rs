@@ -2,6 +2,7 @@
 
 use super::floors::Components;
 use super::group::Group;
+use super::quiet::stays_in_bucket;
 use super::record::{self, PartNames, short};
 use super::retention::Retention;
 use super::segment::{Builder, Segment};
@@ -31,6 +32,9 @@ pub enum Serial {
     /// A chain without a common key.
     #[error("no compared value is the same in all its blocks")]
     KeyChanges,
+    /// The results of one quiet period would be in several buckets.
+    #[error("QUIET lacks a key of its last operator, or there is no operator")]
+    QuietKey,
     /// It needs the results of another join in the same batch.
     #[error("it reads a stream that a join publishes")]
     ReadsDerived,
@@ -52,9 +56,13 @@ impl<'p> Streams<'p> {
         Streams(all().filter_map(|one| one.publish.as_deref()).collect(), read.collect())
     }
 
-    fn reason(&self, subscription: &Subscription, has_key: bool) -> Option<Serial> {
+    fn reason(&self, population: &Population, subscription: &Subscription, has_key: bool) -> Option<Serial> {
         if !has_key {
             return Some(Serial::KeyChanges);
+        }
+        let last = &population.queries()[subscription.last_step()].key;
+        if !stays_in_bucket(population, last, subscription.total.as_ref().map(|names| names.keys.len())) {
+            return Some(Serial::QuietKey);
         }
         if subscription.reads.iter().any(|stream| self.0.contains(&**stream)) {
             return Some(Serial::ReadsDerived);
@@ -67,7 +75,7 @@ impl<'p> Streams<'p> {
 pub fn serial_reason(population: &Population, subscription: &Subscription) -> Option<Serial> {
     let has_key =
         subscription.steps.len() == 1 || chain_keys(population, subscription, |_, edge| edge.into()).is_some();
-    Streams::of(population).reason(subscription, has_key)
+    Streams::of(population).reason(population, subscription, has_key)
 }
 
 /// For each step of a chain, one equality for each value that all blocks share; `None` if there is no such value.
@@ -192,7 +200,7 @@ impl Plan {
             let before = former.get(&identity).or_else(|| by_meaning.get(&meaning).copied());
             let is_chain = subscription.steps.len() > 1;
             let chain = is_chain.then(|| chain_keys(&population, subscription, written_name)).flatten();
-            let reason = streams.reason(subscription, !is_chain || chain.is_some());
+            let reason = streams.reason(&population, subscription, !is_chain || chain.is_some());
             let reason = reason.filter(|reason| may_change || *reason != Serial::MayBeRead);
             // A reader stays with its state when its publisher is gone.
             let reason = reason.or(before.filter(|entry| entry.is_serial).map(|_| Serial::ReadsDerived));
@@ -202,7 +210,7 @@ impl Plan {
             let inherited = before.filter(|entry| entry.is_serial == reason.is_some());
             if before.is_none() {
                 version = next_version;
-            } else if inherited.is_none() && (last.left.is_some() || last.needs_time()) {
+            } else if inherited.is_none() && (last.left.is_some() || last.has_timers()) {
                 moved.push(subscription.id.clone());
             }
             let since = before.map(|entry| entry.since);
@@ -242,7 +250,7 @@ impl Plan {
             entries.insert(identity, Entry { since, is_serial, key, meaning });
         }
         let queries = population.queries().iter().map(|(_, query)| query);
-        let timed_sets = queries.filter(|query| query.key.needs_time()).map(|query| query.stream_set).collect();
+        let timed_sets = queries.filter(|query| query.key.has_timers()).map(|query| query.stream_set).collect();
         Ok(Plan {
             saved: encode(version, &entries),
             serial,

@@ -38,10 +38,20 @@ pub(super) enum Kind {
     Floor = 5,
     /// An absence has fired ahead of the watermark.
     Absence = 6,
+    /// A subscription with a quiet period has had a result.
+    Result = 7,
 }
 
-const KINDS: [Kind; 7] =
-    [Kind::Seen, Kind::Timer, Kind::Emitted, Kind::PossibleLoss, Kind::Loaded, Kind::Floor, Kind::Absence];
+const KINDS: [Kind; 8] = [
+    Kind::Seen,
+    Kind::Timer,
+    Kind::Emitted,
+    Kind::PossibleLoss,
+    Kind::Loaded,
+    Kind::Floor,
+    Kind::Absence,
+    Kind::Result,
+];
 /// In place of an operand's name: the value is [`Tuple::since`].
 const SINCE: u64 = 0;
 /// In place of an operand's name: the value has the stream sets for which the document of one part was late.

@@ -3,6 +3,7 @@
 use super::Map;
 use super::alarms::{Fired, loaded_key, read_alarm};
 use super::plan::Plan;
+use super::quiet;
 use super::record::{self, Kind};
 use crate::plan::flows::last_stream;
 use crate::plan::stream_sets::{StreamSetId, stream_id};
@@ -60,6 +61,11 @@ impl Retention {
         self.by_stream.get(&stream_id(stream)).copied()
     }
 
+    /// For the notes of a stream set.
+    pub(super) fn of_set(&self, set: StreamSetId) -> i64 {
+        self.by_set.get(&set).copied().unwrap_or(i64::MAX)
+    }
+
     /// For the note that a document of a stream was seen.
     pub(super) fn of_seen(&self, stream: Option<&str>) -> i64 {
         let slowest = self.of_stream(stream).into_iter().chain(self.of_stream(None)).min().unwrap_or(self.unread);
@@ -89,8 +95,9 @@ impl Retention {
             Some(Kind::Loaded) => i64::MAX,
             Some(Kind::Emitted | Kind::Floor | Kind::Absence) => {
                 let set = record::stream_set(record);
-                set.map_or(self.lowest, |set| self.by_set.get(&set).copied().unwrap_or(i64::MAX))
+                set.map_or(self.lowest, |set| self.of_set(set))
             }
+            Some(Kind::Result) => quiet::needed_from(plan, self, record),
             Some(Kind::PossibleLoss) => self.lowest,
         }
     }

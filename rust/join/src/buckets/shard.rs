@@ -8,6 +8,7 @@ use super::hot::HotKeys;
 use super::keys::{Keys, Side};
 use super::marks::Origins;
 use super::plan::Plan;
+use super::quiet::{self, Results};
 use super::record::{self, Kind};
 use super::retention::Retention;
 use super::segment::{Builder, Segment};
@@ -62,12 +63,16 @@ pub fn carry(
     let queries = steps.map(|step| &population.queries()[*step].key);
     let sources: Set<SourceId> = queries.flat_map(|query| query.left.into_iter().chain([query.right])).collect();
     let serial = Shard::new(plan.clone(), &settings, 1, 1, Some(Vec::new()));
-    let has_deadlines = sources.iter().any(|source| plan.group(true).timed_windows.contains_key(source));
+    let has_deadlines =
+        plan.group(true).has_quiet || sources.iter().any(|source| plan.group(true).timed_windows.contains_key(source));
+    let moved: Set<&str> = moved.iter().map(String::as_str).collect();
     let (mut builder, mut state) = (Builder::default(), State::new(settings));
     for (record, keys) in segment.records(void) {
         let watermark = retention.of(plan, record, &keys);
         if let Some(kind) = record::kind(record) {
-            if has_deadlines
+            if kind == Kind::Result && record::until(record) >= watermark {
+                quiet::carry(record, &keys, &moved, watermark, &mut builder);
+            } else if has_deadlines
                 && matches!(kind, Kind::Emitted | Kind::PossibleLoss | Kind::Absence)
                 && record::until(record) >= watermark
             {
@@ -120,6 +125,7 @@ pub(super) struct Shard {
     pub(super) segments: Vec<Segment>,
     pub(super) alarms: Alarms,
     pub(super) floors: Floors,
+    pub(super) results: Results,
     pub(super) chains: Chains,
     pub(super) absences: Absences,
     /// Index keys whose records are loaded.
@@ -169,6 +175,7 @@ impl Shard {
             segments,
             alarms: Alarms::default(),
             floors: Floors::default(),
+            results: Results::default(),
             fetched,
             loaded,
             loaded_hashes: Map::default(),

@@ -20,6 +20,7 @@ impl Engine {
         self.state.seen.expire_all(|slot| self.state.watermarks.remembered_from(slot));
         self.state.watermarks.follow(population.stream_sets());
         self.totals.renew(population, &mut self.state.timers);
+        self.quiet.renew(population, &mut self.state.timers);
         self.watching().drop_orphaned_watches();
         self.state.timers.shrink();
         for slot in 0..self.state.expiry.heaps.len() {
@@ -45,6 +46,9 @@ impl Engine {
                 self.deadlines.watches.silences.expire(set, self.judged_until(watermark));
             }
             self.totals.expire(set, watermark, &mut self.state.timers);
+            if self.quiet.len() > 0 {
+                self.quiet.expire(set, self.judged_until(watermark), &mut self.state.timers);
+            }
         }
         if !self.state.doubts.is_empty()
             && !moved.sets.is_empty()

@@ -6,6 +6,7 @@ mod joining;
 pub mod passing;
 mod prefetch;
 pub mod publish;
+pub(crate) mod quiet;
 pub mod results;
 pub mod saved;
 pub mod session;
@@ -19,6 +20,7 @@ use crate::plan::population::Population;
 use crate::state::tuple::{DocumentEntry, Head, Tuple};
 use crate::state::values::kept_length;
 use crate::state::{Settings, State, VALUE_BYTES};
+use quiet::QuietPeriods;
 
 /// The state that the operators share, and the state that each of them owns.
 ///
@@ -29,13 +31,14 @@ pub struct Engine {
     pub(crate) pairs: Pairs,
     pub(crate) deadlines: Deadlines,
     pub(crate) totals: Ledger,
+    pub(crate) quiet: QuietPeriods,
 }
 
 impl Engine {
     /// An engine that has had no document.
     pub fn new(settings: Settings) -> Engine {
-        let (pairs, deadlines, totals) = Default::default();
-        Engine { state: State::new(settings), pairs, deadlines, totals }
+        let (pairs, deadlines, totals, quiet) = Default::default();
+        Engine { state: State::new(settings), pairs, deadlines, totals, quiet }
     }
 
     /// `JOIN` and `FOLLOWED BY` at work.
@@ -47,7 +50,7 @@ impl Engine {
     /// `NEXT` and `NOT FOLLOWED BY` at work.
     #[inline]
     pub(crate) fn watching(&mut self) -> Watching<'_> {
-        self.deadlines.with(&mut self.state, self.totals.memory_bytes())
+        self.deadlines.with(&mut self.state, self.totals.memory_bytes() + self.quiet.memory_bytes())
     }
 
     /// `GROUP` at work.
@@ -58,7 +61,7 @@ impl Engine {
 
     /// What the states of the operators take, in bytes.
     pub(crate) fn operator_bytes(&self) -> usize {
-        self.deadlines.watches.memory_bytes() + self.totals.memory_bytes()
+        self.deadlines.watches.memory_bytes() + self.totals.memory_bytes() + self.quiet.memory_bytes()
     }
 
     /// What the engine takes, in bytes.

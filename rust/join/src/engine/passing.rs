@@ -1,7 +1,7 @@
 //! Passing time: fires the timers that are due, in order, and makes notifications of what they find.
 
 use super::Engine;
-use super::publish::{Outcome, Wanted, tell_fired};
+use super::publish::{Outcome, Wanted, tell_fired, tell_released};
 use crate::operators::deadlines::{Outages, Silences};
 use crate::operators::fired::Fired;
 use crate::plan::population::Population;
@@ -69,13 +69,29 @@ pub fn pass(population: &Population, engine: &mut Engine, passing: Passing<'_>) 
     let mut outcome = Outcome::default();
     engine.follow(population);
     engine.totals.renew(population, &mut engine.state.timers);
+    engine.quiet.renew(population, &mut engine.state.timers);
     while let Some(due) = engine.next_timer(passing.reach) {
         if outcome.notifications.len() + outcome.failures.len() + outcome.derived.len() >= passing.limit {
             break;
         }
-        fire_ties(population, engine, due, &passing, &mut outcome);
+        if due.timer.task() == Task::Quiet {
+            release(population, engine, due, &passing, &mut outcome);
+        } else {
+            fire_ties(population, engine, due, &passing, &mut outcome);
+        }
     }
     outcome
+}
+
+/// Notifies of the results that quiet periods have held until a timer.
+fn release(population: &Population, engine: &mut Engine, due: Due, passing: &Passing<'_>, outcome: &mut Outcome) {
+    let is_unread = engine.state.watermarks.is_unread(due.set, due.timer.due);
+    for mut notification in engine.quiet.release(due.set, due.timer.due, &mut engine.state.timers) {
+        if is_unread {
+            notification.uncertainty = Some(Uncertainty::UnreadInput);
+        }
+        outcome.add(tell_released(population, engine, &notification, passing));
+    }
 }
 
 /// Fires a timer and the timers that tie with it. They are about the same document, and so may find the same: that is
@@ -204,6 +220,7 @@ impl Engine {
             }
             Task::Next(watch) | Task::Absence(watch) => self.watching().wake(population, watch, until.time()),
             Task::Total(series) => self.counting().judge_total(population, series, timer.due, is_final),
+            Task::Quiet => unreachable!("that timer ties with no other"),
         }
     }
 
@@ -219,9 +236,17 @@ impl Engine {
     pub fn pending(&mut self, population: &Population, subscription_id: &str, limit: usize) -> (usize, Vec<Pending>) {
         let Some(subscription) = population.find(subscription_id) else { return (0, Vec::new()) };
         self.follow(population);
-        if subscription.total.is_some() {
-            return self.counting().pending_totals(population, subscription, limit);
-        }
-        self.watching().watched_for(population, subscription, limit)
+        self.quiet.renew(population, &mut self.state.timers);
+        let (count, mut pending) = if subscription.total.is_some() {
+            self.counting().pending_totals(population, subscription, limit)
+        } else {
+            self.watching().watched_for(population, subscription, limit)
+        };
+        let shown = pending.len();
+        pending.extend(self.quiet.pending(subscription));
+        let count = count + pending.len() - shown;
+        pending.sort_by_key(|own| own.due);
+        pending.truncate(limit);
+        (count, pending)
     }
 }

@@ -4,6 +4,7 @@ use super::Engine;
 use super::catch_up::{catch_up, catch_up_if_half_full};
 use super::joining::NotJoined;
 use super::passing::{Passing, Reach, pass};
+use super::quiet::{Burst, Owner, Unstored, quiet_key};
 use super::results::{Kind, Notification, READ_BYTES, Results, hexadecimal, key_of, own_limits};
 use crate::extract::witnesses::{Published, Witnesses, derived_witnesses};
 use crate::operators::deadlines::HeardLate;
@@ -13,9 +14,9 @@ use crate::operators::totals::Rows;
 use crate::plan::budget::{Budget, Limits, Payer};
 use crate::plan::parts::{DefinitionId, QueryId};
 use crate::plan::population::Population;
-use crate::plan::query::{Shape, SubscriptionId};
+use crate::plan::query::{Shape, Subscription, SubscriptionId};
 use crate::state::admission::{Admission, Lateness, UNKNOWN_CONTENT, sources_of};
-use crate::state::found::{Failure, Found, Reason, notification_id};
+use crate::state::found::{Failure, Found, Reason, Uncertainty, notification_id};
 use crate::state::values::{TupleId, ValueId};
 use crate::state::{Arrived, Settings, StateFull, stamped};
 use crate::time::MOMENTS;
@@ -341,6 +342,28 @@ pub(crate) fn tell_fired(
     outcome
 }
 
+/// Notifies of a result that a quiet period has held, and joins the document that it is, with the budget of a document.
+pub(crate) fn tell_released(
+    population: &Population,
+    engine: &mut Engine,
+    notification: &Notification,
+    passing: &Passing<'_>,
+) -> Outcome {
+    let Passing { number, now, wanted, .. } = *passing;
+    let Some(asker) = population.number_of(&notification.subscription_id) else { return Outcome::default() };
+    let occasion = Occasion { number, time: notification.time, now, wanted, allowance: 0 };
+    let mut outcome = within_budget(population, engine, occasion, Vec::new(), &|hearing| {
+        if !hearing.budget.is_left_out(&hearing.payer(asker)) {
+            hearing.emit(asker, notification.clone());
+        }
+        true
+    });
+    for failure in &mut outcome.failures {
+        failure.document_id = failure.document_id.take().or(notification.documents.last().cloned());
+    }
+    outcome
+}
+
 /// A document or a timer, for which there is a budget.
 #[derive(Clone, Copy)]
 pub(super) struct Occasion {
@@ -413,6 +436,7 @@ fn attempt_all(
             outcome: Outcome::default(),
             derived: VecDeque::new(),
             rows: Vec::new(),
+            quieted: Vec::new(),
             may_defer,
             unpaired: Vec::new(),
         };
@@ -421,7 +445,7 @@ fn attempt_all(
             hearing.hear_derived(&next);
             hearing.outcome.derived.push((number, Derived { is_first: hearing.outcome.derived.is_empty(), ..next }));
         }
-        let Hearing { mut outcome, rows, unpaired, .. } = hearing;
+        let Hearing { mut outcome, rows, quieted, unpaired, .. } = hearing;
         if !unpaired.is_empty() {
             let serials = engine.state.deferred_with(population, unpaired);
             engine.state.undo(mark);
@@ -447,6 +471,7 @@ fn attempt_all(
             }
             rows.into_iter()
                 .for_each(|rows| outcome.failures.extend(engine.counting().count(population, rows, number)));
+            quieted.into_iter().for_each(|result| engine.enter_result(population, result));
             return Ok(outcome);
         }
         engine.state.undo(mark);
@@ -492,6 +517,8 @@ pub(super) struct Hearing<'h> {
     derived: VecDeque<Derived>,
     /// What the documents that were heard add to totals.
     rows: Vec<Rows>,
+    /// The results of subscriptions with quiet periods.
+    quieted: Vec<Unstored>,
     may_defer: bool,
     /// The values of the deferred tuples whose pairs the documents need. If there are any, the attempt is undone.
     unpaired: Vec<ValueId>,
@@ -703,52 +730,84 @@ impl Hearing<'_> {
     }
 
     fn notify(&mut self, asker: Asker, found: &Found) {
-        let number = asker.number;
-        let subscription = &self.population.subscriptions()[number];
-        let payer = self.payer(number);
-        let wants_results = self.engine.state.settings.results;
-        let text = if wants_results || subscription.publish.is_some() {
+        let subscription = &self.population.subscriptions()[asker.number];
+        if let Some(keys) = &self.population.queries()[found.query].key.quiet {
+            return self.hold(asker, subscription, found, &found.quiet_values(keys));
+        }
+        if let Some(notification) = self.notification(asker, found).filter(|own| !self.was_told(&own.notification_id)) {
+            self.emit(asker.number, notification);
+        }
+    }
+
+    /// Whether an earlier batch of a bucket has fired the notification with this id.
+    fn was_told(&self, id: &[u8; 16]) -> bool {
+        self.engine.state.partition.as_ref().is_some_and(|partition| partition.has_told(id))
+    }
+
+    /// Hands a result to the quiet period of its subscription, whose keys have some values.
+    fn hold(&mut self, asker: Asker, subscription: &Subscription, found: &Found, values: &str) {
+        let (id, partition) = (notification_id(&subscription.id, found), &self.engine.state.partition);
+        if partition.as_ref().is_some_and(|own| !own.has_quiet_key(found.query, values)) || self.was_told(&id) {
+            return;
+        }
+        let (key, time) = (quiet_key(subscription, values), found.time());
+        // In a bucket, the result that suppresses this one may turn out void.
+        let is_suppressed = partition.is_none() && self.engine.quiet.suppresses(key, time);
+        let held = if is_suppressed { None } else { self.notification(asker, found).map(Box::new) };
+        let (owner, documents) =
+            (Owner::of(self.population, subscription), found.documents.iter().map(|own| own.id.clone()));
+        self.quieted.push((Burst { owner, key, start: time, end: time, id, held }, documents.collect()));
+    }
+
+    /// A notification, with its result if that is wanted or published; None if the result cannot be made.
+    fn notification(&mut self, asker: Asker, found: &Found) -> Option<Notification> {
+        let subscription = &self.population.subscriptions()[asker.number];
+        let result = if self.engine.state.settings.results || subscription.publish.is_some() {
             match self.text(asker, found) {
-                Ok(Some(text)) => Some(text),
-                Ok(None) => return,
+                Ok(text) => Some(text?),
                 Err(error) => {
-                    self.outcome
-                        .failures
-                        .push(Failure::new(self.number, subscription.id.clone(), error.into()).of_total(found));
-                    return;
+                    let failure = Failure::new(self.number, subscription.id.clone(), error.into());
+                    self.outcome.failures.push(failure.of_total(found));
+                    return None;
                 }
             }
         } else {
             None
         };
-        let name = notification_id(&subscription.id, found);
-        if self.engine.state.partition.as_ref().is_some_and(|partition| partition.has_told(&name)) {
-            return;
+        Some(Notification {
+            subscription_id: subscription.id.clone(),
+            documents: found.named_documents().iter().map(|document| document.id.clone()).collect(),
+            notification_id: notification_id(&subscription.id, found),
+            nodes: found.nodes.clone(),
+            result,
+            time: found.time(),
+            kind: Kind::of(found),
+            key: key_of(subscription, &self.population.queries()[found.query].key, found),
+            uncertainty: found.uncertainty,
+        })
+    }
+
+    /// Adds a notification to the outcome, and publishes its result if its subscription asks for that.
+    fn emit(&mut self, number: SubscriptionId, mut notification: Notification) {
+        let (subscription, state) = (&self.population.subscriptions()[number], &self.engine.state);
+        if !state.doubts.is_empty() && state.has_missed(self.population, subscription, notification.time) {
+            notification.uncertainty = Some(Uncertainty::UnreadInput);
         }
-        let time = found.due.or_else(|| found.documents.iter().map(|document| document.time).max()).unwrap_or_default();
-        if let (Some(stream), Some(text)) = (&subscription.publish, &text) {
-            let cost = DOCUMENT + (text.len() / READ_BYTES) as u64;
+        if let (Some(stream), Some(text)) = (&subscription.publish, &notification.result) {
+            let (payer, cost) = (self.payer(number), DOCUMENT + (text.len() / READ_BYTES) as u64);
             if !self.budget.cost.charge(payer.clone(), cost) || !self.budget.output.charge(payer, text.len() as u64) {
                 return;
             }
-            let (stream, id, text) = (stream.clone(), hexadecimal(&name), text.clone());
-            self.derived.push_back(Derived { stream, id, time, text, is_first: false });
+            let (stream, id, text) = (stream.clone(), hexadecimal(&notification.notification_id), text.clone());
+            self.derived.push_back(Derived { stream, id, time: notification.time, text, is_first: false });
         }
         if self.counts_only {
             self.outcome.count += 1;
             return;
         }
-        let notification = Notification {
-            subscription_id: subscription.id.clone(),
-            documents: found.named_documents().iter().map(|document| document.id.clone()).collect(),
-            notification_id: name,
-            nodes: found.nodes.clone(),
-            result: text.filter(|_| wants_results),
-            time,
-            kind: Kind::of(found),
-            key: key_of(subscription, found),
-            uncertainty: found.uncertainty,
-        };
+        if !self.engine.state.settings.results {
+            notification.result = None;
+        }
         self.outcome.notifications.push((self.number, notification));
     }
 }

@@ -1,7 +1,7 @@
 //! From what was found to notifications: their names and, if asked for, their XML.
 
 use crate::plan::budget::{Budget, Payer};
-use crate::plan::query::{Shape, Subscription};
+use crate::plan::query::{QueryKey, Shape, Subscription};
 use crate::state::found::{Found, FoundDocument, Given, Uncertainty};
 use sardonyx_document::{Document, Limits, NodeId, Serializer, parse_str};
 use sardonyx_query::ir::symbols::DocumentSymbols;
@@ -63,17 +63,19 @@ pub struct Notification {
     pub time: i64,
     /// What it tells of.
     pub kind: Kind,
-    /// For an absence the values of its equalities, and for a total those of its keys, in the order of the query.
+    /// For an absence the values of its equalities, for a total those of its keys, and for a match those of the keys
+    /// of its quiet period, in the order of the query.
     pub key: Box<[Option<Arc<str>>]>,
     /// Why it may be wrong.
     pub uncertainty: Option<Uncertainty>,
 }
 
 /// The [`Notification::key`] of what was found for a subscription.
-pub(crate) fn key_of(subscription: &Subscription, found: &Found) -> Box<[Option<Arc<str>>]> {
-    match &found.crossing {
-        Some(crossing) => crossing.keys().map(|key| Some(key.into())).collect(),
-        None => subscription.key_places.iter().map(|place| found.key[*place as usize].clone()).collect(),
+pub(crate) fn key_of(subscription: &Subscription, query: &QueryKey, found: &Found) -> Box<[Option<Arc<str>>]> {
+    match (found.crossing.as_ref().zip(subscription.total.as_ref()), &query.quiet) {
+        (Some((crossing, names)), _) => crossing.keys().take(names.keys.len()).map(|key| Some(key.into())).collect(),
+        (None, Some(keys)) if found.due.is_none() => found.key[found.key.len() - keys.len()..].into(),
+        (None, _) => subscription.key_places.iter().map(|place| found.key[*place as usize].clone()).collect(),
     }
 }
 

@@ -56,6 +56,7 @@ const DEFERRED: u32 = 8;
 const UNCERTAIN: u32 = 9;
 const REPORTED_SILENCES: u32 = 10;
 const REPORTED_ABSENCES: u32 = 11;
+const QUIET_PERIODS: u32 = 12;
 /// What follows the witnesses of a document, except in those of release 0.3.0 and earlier.
 const DIGEST_BYTES: usize = 8;
 
@@ -273,6 +274,7 @@ pub fn save(engine: &Engine, population: &Population) -> Vec<u8> {
         (UNCERTAIN, uncertain),
         (REPORTED_SILENCES, engine.deadlines.watches.silences.save()),
         (REPORTED_ABSENCES, engine.deadlines.reported.save(population)),
+        (QUIET_PERIODS, engine.quiet.save(population)),
     ];
     for (tag, section) in sections.into_iter().chain(further).filter(|(_, section)| !section.bytes.is_empty()) {
         body.write_u32(tag);
@@ -545,6 +547,7 @@ pub fn restore(engine: &mut Engine, population: &mut Population, bytes: &[u8]) -
                 engine.deadlines.watches.silences = ReportedSilences::restore(section, &engine.state.watermarks)?;
             }
             REPORTED_ABSENCES => engine.deadlines.reported.restore(population, &engine.state, section)?,
+            QUIET_PERIODS => engine.quiet.restore(section, |id| since.contains_key(id), &mut engine.state.timers)?,
             PAUSES => engine.deadlines.pauses = Pauses::restore(section)?,
             FRONTIERS => engine.deadlines.frontiers = Frontiers::restore(section)?,
             TOTALS => {

@@ -149,6 +149,7 @@ impl Figures {
             ("join_state_values", values.count() as u64),
             ("join_state_classes", classes.count() as u64),
             ("join_state_bytes", engine.memory_bytes() as u64),
+            ("join_state_quiet_periods", engine.quiet.len() as u64),
             ("join_sets", sets as u64),
             ("join_state_deferred", engine.state.deferred.len() as u64),
             ("join_decisions", decided as u64),

@@ -18,7 +18,7 @@ use crate::time::duration;
 use choices::Row;
 use pairs::Operator;
 use sardonyx_document::Document;
-use sardonyx_query::syntax::xscl::ast::{Block, JoinQuery, Normal, OperatorKind};
+use sardonyx_query::syntax::xscl::ast::{Block, JoinQuery, Normal, OperatorKind, Quiet};
 use std::cell::Cell;
 use std::collections::BTreeSet;
 use trial::{Trial, trial};
@@ -117,6 +117,13 @@ pub fn explain(population: &Population, subscription: &Subscription, documents: 
     let parsed = subscription.registration().parsed;
     let work = Work { population, subscription, blocks: &parsed.blocks, documents, taken, left: Cell::new(WORK) };
     let mut lines = work.lines(&parsed, &judgements);
+    if let Some(Quiet { keys, period_us }) = &parsed.quiet {
+        let keys: Vec<&str> = keys.iter().map(|key| &*key.name).collect();
+        let by = if keys.is_empty() { String::new() } else { format!(" by {}", keys.join(", ")) };
+        let text = format!("QUIET{by} for {}", period_us.map_or("ever".to_owned(), duration));
+        let reason = "a result is suppressed if another one with its key is at most so much earlier";
+        lines.push(Line::unjudged(0, text, reason));
+    }
     lines.extend(failures.iter().take(FAILURES).map(|failure| {
         let id = failure.document_id.as_deref().unwrap_or(documents[failure.number as usize].id);
         Line::unjudged(0, format!("dead letter for {id:?}"), &failure.error.to_string())
@@ -156,7 +163,8 @@ impl Work<'_, '_> {
         let (first, is_given) = (&self.query(0).key, !self.documents.is_empty());
         if let Some(total) = &parsed.total {
             let keys: Vec<&str> = total.keys.iter().map(|key| &*key.name).collect();
-            let text = format!("GROUP by {} within {} HAVING {}", keys.join(", "), self.window(0), total.having.text);
+            let by = if keys.is_empty() { String::new() } else { format!(" by {}", keys.join(", ")) };
+            let text = format!("GROUP{by} within {} HAVING {}", self.window(0), total.having.text);
             let own = if is_given { totals::lines(text, total, judgements) } else { vec![Line::unjudged(0, text, "")] };
             let is_counted = |at: &usize| {
                 self.roots(*at, first.right) > 0 && (!self.choices(0, *at).is_empty() || self.left.get() == 0)

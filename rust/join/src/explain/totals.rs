@@ -30,15 +30,19 @@ pub(super) fn lines(text: String, total: &Total, judgements: &[Judgement]) -> Ve
 }
 
 fn line(total: &Total, judgement: &Judgement) -> Line {
-    let Judgement { keys, time, documents, before, after } = judgement;
+    let Judgement { keys, time, documents, is_departure, is_too_early, before, after } = judgement;
     let keys = total.keys.iter().zip(keys).map(|(key, value)| format!("{} = {}", key.name, quoted(value)));
-    let text = format!("{} at {}", keys.collect::<Vec<_>>().join(", "), written(*time));
+    let text = format!("{} at {}", keys.collect::<Vec<_>>().join(", "), written(*time)).trim_start().to_owned();
     let verdict = match (before.1, after.1) {
         (false, true) => "it crosses, and is reported once time is past this timestamp",
         (true, true) => "the condition held already",
+        (_, false) if *is_too_early => "the condition does not hold, and no whole window has been seen yet",
         (_, false) => "the condition does not hold",
     };
     let ids = listed(documents.iter().map(|id| format!("{id:?}")));
-    let reason = format!("the total goes from {} to {} with {ids}: {verdict}", before.0, after.0);
+    let names: Vec<&str> = total.having.aggregates.iter().map(|own| &*own.text).collect();
+    let subject = if names.len() == 1 { "the total goes".to_owned() } else { format!("{} go", names.join(", ")) };
+    let cause = if *is_departure { "without" } else { "with" };
+    let reason = format!("{subject} from {} to {} {cause} {ids}: {verdict}", before.0, after.0);
     Line::new(1, text, crosses(judgement), reason)
 }

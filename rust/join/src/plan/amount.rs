@@ -40,6 +40,19 @@ impl Amount {
     /// Zero.
     pub const ZERO: Amount = Amount { whole: 0, fraction: 0 };
 
+    /// The smallest amount above zero.
+    pub(crate) const EPSILON: Amount = Amount { whole: 0, fraction: 1 };
+
+    /// The amount divided by a count and rounded down, and whether that has left a remainder; None for zero.
+    pub(crate) fn divided(self, count: usize) -> Option<(Amount, bool)> {
+        // A remainder times half the digits of a fraction does not overflow.
+        let (half, divisor) = (POWERS[FRACTION_DIGITS as usize / 2], count as u128);
+        let whole = self.whole.checked_div_euclid(count as i128)?;
+        let high = self.whole.rem_euclid(count as i128).cast_unsigned() * half + self.fraction / half;
+        let low = high % divisor * half + self.fraction % half;
+        Some((Amount { whole, fraction: high / divisor * half + low / divisor }, !low.is_multiple_of(divisor)))
+    }
+
     pub(crate) fn of_count(count: usize) -> Amount {
         Amount { whole: count as i128, fraction: 0 }
     }
@@ -149,6 +162,16 @@ impl std::fmt::Display for Decimal {
 }
 
 impl Decimal {
+    /// An amount that may need more digits than `scale`, rounded half up to at most so many further ones.
+    pub(crate) fn with_more_digits(self, digits: u8) -> Decimal {
+        let unit = |scale: u8| POWERS[FRACTION_DIGITS as usize - usize::from(scale)];
+        let most = (self.scale + digits).min(FRACTION_DIGITS as u8);
+        let mut amount = self.amount + Amount { whole: 0, fraction: unit(most) / 2 };
+        amount.fraction -= amount.fraction % unit(most);
+        let scale = (self.scale..most).find(|scale| amount.fraction.is_multiple_of(unit(*scale)));
+        Decimal { amount, scale: scale.unwrap_or(most) }
+    }
+
     pub(crate) fn write(self, writer: &mut Writer) {
         self.amount.write(writer);
         writer.bytes.push(self.scale);

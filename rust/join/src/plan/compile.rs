@@ -2,9 +2,10 @@
 
 use super::bounds::{Bound, Dimension};
 use super::conditions::{Condition, Expression, Input, Need};
+use super::having::{Having, values_of};
 use super::parts::{DefinitionId, DefinitionKey, OperandId, Parts, Reading, SourceId, SourceKind};
 use super::paths::{Bounds, PathId, Paths, join};
-use super::query::{Held, LATER, Output, QueryKey, Side, Total};
+use super::query::{Held, LATER, Output, QueryKey, QuietOperand, Side, Test, Total};
 use super::reduce::{Reduced, is_reflexive, reduce};
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
@@ -86,29 +87,63 @@ impl<'q> Prepared<'q> {
     }
 }
 
-/// What a total reads of which nodes: its keys, then the value that it aggregates.
+/// The whole value of an operand.
+fn whole(operand: ast::Operand, paths: &mut Paths, context: &StaticContext<'_>) -> Result<Reading, XPathError> {
+    let expression = match operand.normal {
+        Normal::Exact => ".",
+        Normal::Spaces => "normalize-space(.)",
+        Normal::Lower => "lower-case(.)",
+        Normal::SpacesLower => "lower-case(normalize-space(.))",
+        Normal::Constant => "''",
+    };
+    Ok(Reading::Whole(paths.intern_as_written(expression, context)?))
+}
+
+/// The keys of a total. One without keys has a constant key on its root.
+fn total_keys(total: &ast::Total) -> impl Iterator<Item = ast::Operand> {
+    let constant = ast::Operand { at: NodeAt { block: 0, node: 0 }, normal: Normal::Constant };
+    total.keys.iter().map(|key| key.operand).chain(total.keys.is_empty().then_some(constant))
+}
+
+/// What a total reads of which nodes: its keys, then the values that it aggregates.
 pub(crate) fn total_readings(
     total: &ast::Total,
     paths: &mut Paths,
     context: &StaticContext<'_>,
 ) -> Result<Vec<(NodeAt, Reading)>, XPathError> {
-    let mut whole = |operand: ast::Operand| {
-        let expression = match operand.normal {
-            Normal::Exact => ".",
-            Normal::Spaces => "normalize-space(.)",
-            Normal::Lower => "lower-case(.)",
-            Normal::SpacesLower => "lower-case(normalize-space(.))",
-            Normal::Constant => "''",
-        };
-        Ok((operand.at, Reading::Whole(paths.intern_as_written(expression, context)?)))
+    let values = values_of(&total.having).into_iter().map(|(kind, value)| (value, kind == Aggregate::Sum));
+    let read = |(operand, is_whole): (ast::Operand, bool)| {
+        Ok((operand.at, if is_whole { whole(operand, paths, context)? } else { Reading::Text(operand.normal) }))
     };
-    let mut readings = total.keys.iter().map(|key| whole(key.operand)).collect::<Result<Vec<_>, XPathError>>()?;
-    match total.having.aggregates[0].value {
-        Some(value) if total.having.aggregates[0].function == Aggregate::Sum => readings.push(whole(value)?),
-        Some(value) => readings.push((value.at, Reading::Text(value.normal))),
-        None => {}
+    total_keys(total).map(|key| (key, true)).chain(values).map(read).collect()
+}
+
+/// What a quiet period reads of the node of each of its keys.
+pub(crate) fn quiet_readings(
+    quiet: &ast::Quiet,
+    paths: &mut Paths,
+    context: &StaticContext<'_>,
+) -> Result<Vec<(ast::Operand, Reading)>, XPathError> {
+    quiet.keys.iter().map(|key| Ok((key.operand, whole(key.operand, paths, context)?))).collect()
+}
+
+impl Compiled {
+    /// Gives a last step the keys of a quiet period. Its outputs are the `given` nodes.
+    pub(crate) fn add_quiet(
+        &mut self,
+        readings: &[(ast::Operand, Reading)],
+        given: &[NodeAt],
+        parts: &mut Parts,
+        outputs_of: &dyn Fn(u32) -> Vec<Output>,
+    ) {
+        let keys = readings.iter().map(|(key, reading)| {
+            let output = given.iter().position(|at| *at == key.at).expect("the keys are given out");
+            let operand = operand(self.key.outputs[output].definition, *reading, parts, outputs_of, &mut self.held);
+            let of_total = self.key.total.as_ref().and_then(|total| total.keys.iter().position(|own| *own == operand));
+            QuietOperand { place: of_total.unwrap_or(output), operand, normal: key.normal }
+        });
+        self.key.quiet = Some(keys.collect());
     }
-    Ok(readings)
 }
 
 impl<'q> Blocks<'q> {
@@ -148,9 +183,11 @@ impl<'q> Blocks<'q> {
             });
             let own = match (&self.query.total, node.parent) {
                 (None, _) => paths.intern(&node.path, context)?,
-                (Some(_), None) => paths.intern_root_of_total(&node.path, context)?,
-                // A value of a series has only the measures of its root.
-                (Some(_), Some(_)) => (paths.intern_as_written(&node.path, context)?, Bounds::new()),
+                (Some(total), None) if total.having.rising_total().is_some() => {
+                    paths.intern_root_of_total(&node.path, context)?
+                }
+                // A value of a series has only the measures of its root, and one of a table has none.
+                (Some(_), _) => (paths.intern_as_written(&node.path, context)?, Bounds::new()),
             };
             let from_root =
                 if node.parent.is_none() { own.0 } else { paths.intern(&whole[whole.len() - 1], context)?.0 };
@@ -206,22 +243,27 @@ impl<'q> Blocks<'q> {
 
 fn outputs(query: &JoinQuery) -> Vec<NodeAt> {
     if let Some(total) = &query.total {
-        return distinct(
-            total.keys.iter().map(|key| key.operand).chain(total.having.aggregates[0].value).map(|operand| operand.at),
-        );
+        let values = values_of(&total.having).into_iter().map(|(_, value)| value);
+        return distinct(total_keys(total).chain(values).map(|operand| operand.at));
     }
     let present = query.blocks.len() as u16 - u16::from(query.is_absence());
     let selected = match &query.select {
         Select::Roots => (0..present).map(|block| NodeAt { block, node: 0 }).collect(),
         Select::Construct { variables, .. } => variables.clone(),
     };
-    match query.operators.last() {
+    let mut given = match query.operators.last() {
         // Each choice of the compared nodes is absent by itself.
         Some(last) if query.is_absence() => {
             distinct(selected.into_iter().chain(last.variables().filter(|at| at.block < present)))
         }
         _ => selected,
+    };
+    for key in query.quiet.iter().flat_map(|quiet| &quiet.keys) {
+        if !given.contains(&key.operand.at) {
+            given.push(key.operand.at);
+        }
     }
+    given
 }
 
 /// Nodes in their order, each once.
@@ -331,6 +373,7 @@ pub(crate) fn pair(
         bounds,
         condition,
         total: None,
+        quiet: None,
     };
     Compiled { key, left: left_side, right: right_side, repeats, held, wanted }
 }
@@ -347,16 +390,19 @@ pub(crate) fn total(
     let operands: Vec<OperandId> =
         readings.iter().map(|(at, reading)| parts.operand(tuple.known[at], *reading)).collect();
     held.operands.extend(&operands);
-    let (keys, value) = operands.split_at(total.keys.len());
+    let (keys, values) = operands.split_at(total_keys(total).count());
     let mut compiled = single(tuple, given, parts, held);
     compiled.key.window = total.window_us.unwrap_or(i64::MAX);
-    compiled.key.total = Some(Arc::new(Total {
-        keys: keys.into(),
-        aggregate: total.having.aggregates[0].function,
-        value: value.first().copied(),
-        is_strict: total.having.comparisons[0].is_strict,
-        threshold: total.having.comparisons[0].threshold.clone(),
-    }));
+    let test = match total.having.rising_total() {
+        Some(comparison) => Test::Rises {
+            aggregate: total.having.aggregates[0].function,
+            value: values.first().copied(),
+            is_strict: comparison.is_strict,
+            threshold: comparison.threshold.clone(),
+        },
+        None => Test::Holds(Arc::new(Having::new(&total.having, compiled.key.window, values))),
+    };
+    compiled.key.total = Some(Arc::new(Total { keys: keys.into(), test }));
     compiled
 }
 
@@ -383,6 +429,7 @@ pub(crate) fn single(tuple: &Tuple, given: &[NodeAt], parts: &Parts, held: Held)
         bounds,
         condition: None,
         total: None,
+        quiet: None,
     };
     Compiled { key, left: Side::default(), right, repeats, held, wanted }
 }

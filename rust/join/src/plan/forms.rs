@@ -42,7 +42,20 @@ impl Population {
             self.expressions(form).for_each(|expression| expression.parts().0.hash(&mut group));
             form.hash(&mut variant);
         }
+        let last = &self.queries()[subscription.last_step()].key;
+        if let Some((total, having)) = last.total.as_ref().zip(last.having()) {
+            // Each window has series of its own.
+            if !std::mem::replace(&mut is_linear, true) {
+                (&total.keys, &having.columns.values).hash(&mut group);
+            }
+            last.window.hash(&mut variant);
+        }
         is_linear.then(|| (group.finish(), variant.finish()))
+    }
+
+    /// Whether a join is a total that shares its series only with totals of the same window and block.
+    pub(crate) fn has_own_series(&self, subscription: &Subscription) -> bool {
+        self.queries()[subscription.last_step()].key.having().is_some()
     }
 
     /// Whether a `WHERE` of a join has constants that are not searched.

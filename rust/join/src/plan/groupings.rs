@@ -1,10 +1,12 @@
 //! The totals of a population by what they add up. Those that differ only in windows and thresholds share their series.
 
 use super::amount::Amount;
+use super::having::Columns;
+use super::having_tree::{Entry, HavingTree};
 use super::names::{Name, Names};
 use super::parts::{OperandId, QueryId, Reading, SourceId};
 use super::population::Population;
-use super::query::{Query, Subscription, Total};
+use super::query::{Query, Subscription, Test, Total};
 use super::shared::{Numbers, add_sorted, remove_sorted};
 use super::stream_sets::StreamSetId;
 use super::threshold_tree::{BlockBounds, Condition, NO_BOUNDS, Thresholds};
@@ -19,18 +21,30 @@ use std::sync::Arc;
 pub(crate) struct GroupingKey {
     pub(crate) source: SourceId,
     pub(crate) keys: SmallVec<[OperandId; 2]>,
+    /// [`Aggregate::Count`] if there are columns.
     pub(crate) aggregate: Aggregate,
     pub(crate) value: Option<OperandId>,
+    /// Those of totals with a [`Having`](super::having::Having).
+    pub(crate) columns: Option<Arc<Columns>>,
 }
 
 impl GroupingKey {
     pub(crate) fn new(source: SourceId, total: &Total) -> GroupingKey {
-        GroupingKey { source, keys: SmallVec::from_slice(&total.keys), aggregate: total.aggregate, value: total.value }
+        let (aggregate, value, columns) = match &total.test {
+            Test::Rises { aggregate, value, .. } => (*aggregate, *value, None),
+            Test::Holds(having) => (Aggregate::Count, None, Some(having.columns.clone())),
+        };
+        GroupingKey { source, keys: SmallVec::from_slice(&total.keys), aggregate, value, columns }
     }
 
-    /// The keys, then the value.
+    /// The columns after the first, each with what it adds up.
+    pub(crate) fn further_columns(&self) -> &[(Aggregate, OperandId)] {
+        self.columns.as_ref().map_or(&[], |columns| &columns.values)
+    }
+
+    /// The keys, then the values.
     pub(crate) fn operands(&self) -> impl Iterator<Item = OperandId> {
-        self.keys.iter().copied().chain(self.value)
+        self.keys.iter().copied().chain(self.value).chain(self.further_columns().iter().map(|(_, operand)| *operand))
     }
 
     /// The operand with the highest number, which tends to be the least shared.
@@ -46,6 +60,8 @@ pub(crate) struct Grouping {
     /// Sorted; there is at least one.
     pub(crate) queries: Numbers,
     pub(crate) thresholds: Thresholds,
+    /// If the key has columns, this is searched in place of the thresholds.
+    pub(crate) havings: Option<HavingTree>,
     pub(crate) stream_set: StreamSetId,
 }
 
@@ -53,6 +69,12 @@ impl Grouping {
     /// One of the queries. All of them need the same pattern nodes, and give out the same.
     pub(crate) fn query<'p>(&self, population: &'p Population) -> &'p Query {
         &population.queries()[self.queries[0]]
+    }
+
+    /// How far back from a due time its totals read a series.
+    pub(crate) fn history(&self) -> i64 {
+        let window = self.thresholds.longest_window();
+        if self.havings.is_some() { window.saturating_mul(2) } else { window }
     }
 
     /// Whether the block of its totals has thresholds.
@@ -84,8 +106,16 @@ pub(crate) fn block_bounds(population: &Population, query: &Query) -> BlockBound
 }
 
 fn condition(population: &Population, query: &Query, total: &Total, since: u64) -> Condition {
-    let least = Amount::least_above(&total.threshold, total.is_strict);
-    Condition { window: query.key.window, since, least, bounds: block_bounds(population, query) }
+    let (least, having) = match &total.test {
+        Test::Rises { threshold, is_strict, .. } => (Amount::least_above(threshold, *is_strict), 0),
+        Test::Holds(having) => (Amount::ZERO, having.digest),
+    };
+    Condition { window: query.key.window, since, least, bounds: block_bounds(population, query), having }
+}
+
+/// The entry of a condition in a [`HavingTree`], if its query has one.
+fn tree_entry(population: &Population, (condition, query): (Condition, QueryId)) -> Option<Entry> {
+    Some(Entry { condition, query, having: population.queries()[query].key.having()?.clone() })
 }
 
 /// The groupings that read one source, by their newest operands.
@@ -114,7 +144,9 @@ impl Groupings {
         queries.dedup();
         let (list, stream_set) =
             (self.0.entry(key.newest_operand()).or_default(), population.queries()[queries[0]].stream_set);
-        list.push(Arc::new(Grouping { key, queries, thresholds: Thresholds::new(conditions), stream_set }));
+        let entries = || conditions.iter().filter_map(|own| tree_entry(population, *own)).collect();
+        let havings = key.columns.is_some().then(|| HavingTree::new(entries()));
+        list.push(Arc::new(Grouping { key, queries, thresholds: Thresholds::new(conditions), havings, stream_set }));
     }
 
     /// Follows a total that has just got or lost a version of subscriptions.
@@ -132,6 +164,9 @@ impl Groupings {
         let list_query = if query.live_versions().next().is_some() { add_sorted } else { remove_sorted };
         list_query(&mut grouping.queries, id);
         if !grouping.queries.is_empty() {
+            if let Some((tree, entry)) = grouping.havings.as_mut().zip(tree_entry(population, entry)) {
+                tree.count(entry, is_added);
+            }
             return grouping.thresholds.count(entry, is_added);
         }
         list.remove(place);

@@ -26,7 +26,7 @@ pub(crate) fn meaning_with(names: &mut Names<'_>, population: &Population, subsc
         digest.update(names.query(*step));
         key.left.into_iter().chain([key.right]).for_each(|source| digest.update(names.source(source)));
     }
-    digest.update(format!("{:?}", (&subscription.total, &subscription.publish)));
+    digest.update(format!("{:?}", (&subscription.total, subscription.quiet_period, &subscription.publish)));
     if let Shape::Constructed { blocks, .. } = &subscription.shape
         && let Select::Construct { module, .. } = subscription.registration().parsed.select
     {

@@ -10,6 +10,8 @@ pub mod conditions;
 pub mod flows;
 pub mod forms;
 pub mod groupings;
+pub mod having;
+pub(crate) mod having_tree;
 pub mod joins;
 pub mod kd_tree;
 pub mod layout;

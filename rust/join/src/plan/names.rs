@@ -7,7 +7,8 @@ use super::compile::NO_PATH;
 use super::conditions::{Condition, Searched};
 use super::parts::{DefinitionId, EdgeId, OperandId, QueryId, Reading, SourceId, SourceKind};
 use super::population::Population;
-use super::query::{LATER, Total};
+use super::query::{LATER, Test, Total};
+
 use blake2::digest::consts::U32;
 use blake2::{Blake2b, Digest};
 use foldhash::fast::FixedState;
@@ -100,10 +101,18 @@ impl<'p> Names<'p> {
         digest([&left[..], &right])
     }
 
-    /// The name of what a total adds up, whatever its window and threshold are.
+    /// The name of the series of a total, whatever its thresholds are.
     pub fn series(&mut self, total: &Total) -> Name {
-        let operands: Vec<Name> = total.keys.iter().chain(&total.value).map(|id| self.operand(*id)).collect();
-        digest([format!("{:?}", total.aggregate).as_bytes(), &operands.concat()])
+        let (kind, values): (String, Vec<OperandId>) = match &total.test {
+            Test::Rises { aggregate, value, .. } => (format!("{aggregate:?}"), value.iter().copied().collect()),
+            Test::Holds(having) => {
+                let kinds: Vec<_> = having.columns.kinds().collect();
+                let values = having.columns.values.iter().map(|(_, operand)| *operand);
+                (format!("{kinds:?} {}", having.columns.window), values.collect())
+            }
+        };
+        let operands: Vec<Name> = total.keys.iter().chain(&values).map(|id| self.operand(*id)).collect();
+        digest([kind.as_bytes(), &operands.concat()])
     }
 
     fn condition(&mut self, condition: &Condition) -> Name {
@@ -144,12 +153,19 @@ impl<'p> Names<'p> {
             .collect();
         bounds.sort_unstable();
         let condition = key.condition.as_ref().map(|condition| self.condition(condition));
-        let total = key
-            .total
-            .as_ref()
-            .map(|total| digest([&self.series(total)[..], &[u8::from(total.is_strict)], total.threshold.as_bytes()]));
+        let total = key.total.as_ref().map(|total| match &total.test {
+            Test::Rises { is_strict, threshold, .. } => {
+                digest([&self.series(total)[..], &[u8::from(*is_strict)], threshold.as_bytes()])
+            }
+            Test::Holds(having) => digest([&self.series(total)[..], &having.digest.to_le_bytes()]),
+        });
+        let quiet = key.quiet.as_ref().map(|keys| {
+            let keys =
+                keys.iter().map(|own| digest([&(own.place as u64).to_le_bytes()[..], &self.operand(own.operand)]));
+            digest([b"quiet".as_slice(), &keys.collect::<Vec<Name>>().concat()])
+        });
         let (edges, outputs) = (edges.concat(), outputs.concat());
-        let optional = bounds.iter().chain(&condition).chain(&total);
+        let optional = bounds.iter().chain(&condition).chain(&total).chain(&quiet);
         digest([form.as_bytes(), &edges, &outputs].into_iter().chain(optional.map(|name| &name[..])))
     }
 }

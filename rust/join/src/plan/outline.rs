@@ -3,7 +3,7 @@
 use super::population::Population;
 use super::query::Subscription;
 use sardonyx_query::describe::outline::{self as words, Node, Piece, Root};
-use sardonyx_query::syntax::xscl::ast::{Block, NodeAt, Normal, OperatorKind, Select};
+use sardonyx_query::syntax::xscl::ast::{Aggregate, Block, NodeAt, Normal, OperatorKind, Select};
 
 /// The parts of a join.
 #[derive(Debug)]
@@ -26,8 +26,14 @@ pub struct Outline {
     pub condition: Vec<Piece>,
     /// Whether any operator has a `WHERE`.
     pub has_condition: bool,
-    /// The operand of `sum` or `count`.
-    pub aggregated: Option<Node>,
+    /// What a total computes, each with its operand.
+    pub aggregates: Vec<(Aggregate, Option<Node>)>,
+    /// The comparisons after `HAVING`: the place of the aggregate, the operator and the constant.
+    pub comparisons: Vec<(usize, &'static str, Box<str>)>,
+    /// Whether a comparison waits for a whole window, and so may hold because documents are missing.
+    pub needs_whole_window: bool,
+    /// Whether it has a quiet period.
+    pub is_quiet: bool,
     /// Whether `SELECT` has a constructor.
     pub has_constructor: bool,
 }
@@ -45,12 +51,17 @@ pub fn outline(population: &Population, subscription: &Subscription) -> Outline 
     let compared = compared.filter(|operand| operand.normal != Normal::Constant);
     let keys = compared.chain(total.into_iter().flat_map(|total| &total.keys).map(|key| key.operand));
     let condition = last.and_then(|operator| operator.condition.as_ref());
+    let aggregates = total.into_iter().flat_map(|total| &total.having.aggregates);
+    let comparisons = total.into_iter().flat_map(|total| &total.having.comparisons);
     Outline {
         roots: parsed.blocks.iter().map(words::root).collect(),
         keys: keys.map(|operand| node(operand.at)).collect(),
         condition: condition.map(|own| words::condition(&parsed, own)).unwrap_or_default(),
         has_condition: parsed.operators.iter().any(|operator| operator.condition.is_some()),
-        aggregated: total.and_then(|total| total.having.aggregates[0].value).map(|operand| node(operand.at)),
+        aggregates: aggregates.map(|own| (own.function, own.value.map(|operand| node(operand.at)))).collect(),
+        comparisons: comparisons.map(|own| (own.aggregate, own.operator(), own.threshold.clone())).collect(),
+        needs_whole_window: total.is_some_and(|total| total.having.needs_whole_window()),
+        is_quiet: parsed.quiet.is_some(),
         has_constructor: matches!(parsed.select, Select::Construct { .. }),
         blocks: parsed.blocks.iter().map(block).collect(),
         operators: parsed.operators.iter().map(|operator| operator.kind).collect(),

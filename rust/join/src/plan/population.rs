@@ -4,7 +4,7 @@
 //! the population that they began with.
 
 use super::changes::{Changed, Changes, Stamp};
-use super::compile::{Blocks, Compiled, NO_PATH, Prepared, found, pair, single, total, total_readings};
+use super::compile::{Blocks, Compiled, NO_PATH, Prepared, found, pair, quiet_readings, single, total, total_readings};
 use super::conditions::Forms;
 use super::meaning::is_spelling_of;
 use super::names::Name;
@@ -91,10 +91,12 @@ pub struct Population {
     forms: Forms,
     /// How many queries pair a left side with earlier tuples.
     pub(super) looking_back: usize,
-    /// How many queries need time to pass.
+    /// How many queries have timers.
     pub(super) timed: usize,
     /// No window of these is longer.
     pub(super) longest_timed: i64,
+    /// How many queries [mind late documents](QueryKey::minds_late_documents).
+    pub(crate) minding_late: usize,
     /// How many queries have bounds.
     pub(super) bounded: usize,
     /// The streams that subscriptions publish, and how many of them do.
@@ -162,6 +164,7 @@ impl Population {
             looking_back: 0,
             timed: 0,
             longest_timed: 0,
+            minding_late: 0,
             bounded: 0,
             published: SharedMap::default(),
             subscriptions: SharedSlab::default(),
@@ -249,6 +252,13 @@ impl Population {
         self.has_deadlines().then_some(self.longest_timed)
     }
 
+    /// At most how much earlier than a notification of a subscription the documents are that decide it.
+    pub(crate) fn memory_of(&self, subscription: &Subscription) -> i64 {
+        let keys = subscription.steps.iter().map(|step| &self.queries[*step].key);
+        keys.map(|key| key.history().saturating_add(key.look_back().unwrap_or(0)))
+            .fold(subscription.quiet_period, i64::saturating_add)
+    }
+
     /// Whether any block has a threshold.
     pub(crate) fn has_thresholds(&self) -> bool {
         self.bounded > 0
@@ -272,6 +282,11 @@ impl Population {
     /// A subscription by its id.
     pub fn find(&self, id: &str) -> Option<&Subscription> {
         self.ids.get(id).map(|number| &self.subscriptions[*number])
+    }
+
+    /// The number of the subscription with an id.
+    pub(crate) fn number_of(&self, id: &str) -> Option<SubscriptionId> {
+        self.ids.get(id).copied()
     }
 
     /// How many subscriptions are in an unselective group.
@@ -483,6 +498,10 @@ impl Population {
         };
         let total = parsed.total.map(|total| TotalNames {
             keys: total.keys.into_iter().map(|key| key.name).collect(),
+            aggregates: match &total.having.aggregates[..] {
+                [_] => Box::default(),
+                several => several.iter().map(|own| own.text.clone()).collect(),
+            },
             selected: total.selected.into(),
         });
         let has_condition = parsed.operators.iter().any(|operator| operator.condition.is_some());
@@ -504,15 +523,19 @@ impl Population {
             key_places,
             shape,
             total,
+            quiet_period: parsed.quiet.map_or(0, |quiet| quiet.period_us.unwrap_or(i64::MAX)),
             publish,
             since: self.version,
             reads: reads.into(),
             warning: None,
         };
+        if key.minds_late_documents() {
+            self.longest_timed = self.longest_timed.max(self.memory_of(&subscription));
+        }
         let number = self.subscriptions.insert(subscription);
         add_sorted(&mut self.queries[last].subscriptions, number);
         self.count_subscription(&steps, self.version, true);
-        if has_condition || self.paths.has_own_constants() {
+        if has_condition || self.has_own_series(&self.subscriptions[number]) || self.paths.has_own_constants() {
             self.added.push(number);
         }
         self.ids.insert_mut(id, number);
@@ -589,6 +612,7 @@ impl Population {
             (0..parsed.operators.len()).map(|number| Prepared::new(&blocks, number, &mut self.paths, &context));
         let operators = operators.collect::<Result<Vec<_>, _>>()?;
         let readings = parsed.total.as_ref().map(|own| total_readings(own, &mut self.paths, &context)).transpose()?;
+        let quiet = parsed.quiet.as_ref().map(|own| quiet_readings(own, &mut self.paths, &context)).transpose()?;
         let mut held: Vec<Held> = Vec::new();
         let mut tuples = Vec::new();
         for number in 0..parsed.blocks.len() {
@@ -607,10 +631,14 @@ impl Population {
         let (Some(mut left), Some(mut own)) = (tuples.next(), held.next()) else { return Ok(Vec::new()) };
         let mut steps = Vec::new();
         if parsed.operators.is_empty() {
-            let compiled = match parsed.total.as_ref().zip(readings) {
-                Some((asked, readings)) => total(asked, &readings, &left, &blocks.outputs(), &mut self.parts, own),
-                None => single(&left, &blocks.outputs(), &self.parts, own),
+            let given = blocks.outputs();
+            let mut compiled = match parsed.total.as_ref().zip(readings) {
+                Some((asked, readings)) => total(asked, &readings, &left, &given, &mut self.parts, own),
+                None => single(&left, &given, &self.parts, own),
             };
+            if let Some(readings) = &quiet {
+                compiled.add_quiet(readings, &given, &mut self.parts, &|_| Vec::new());
+            }
             each(&compiled.held);
             steps.push(self.step(compiled));
             return Ok(steps);
@@ -623,8 +651,11 @@ impl Population {
             own.operands.extend(more.operands);
             let queries = &self.queries;
             let outputs_of = |query: QueryId| -> Vec<Output> { queries[query].key.outputs.to_vec() };
-            let compiled =
+            let mut compiled =
                 pair(operator, &left, &right, &given, &mut self.parts, &outputs_of, std::mem::take(&mut own));
+            if let Some(readings) = quiet.as_ref().filter(|_| is_last) {
+                compiled.add_quiet(readings, &given, &mut self.parts, &outputs_of);
+            }
             each(&compiled.held);
             let query = self.step(compiled);
             steps.push(query);

@@ -2,13 +2,14 @@
 
 use super::bounds::Bound;
 use super::conditions::{Condition, FormId};
+use super::having::Having;
 use super::parts::{DefinitionId, EdgeId, OperandId, Parts, Reading, SourceId};
 use super::population::Registration;
 use super::shared::Numbers;
 use super::stream_sets::StreamSetId;
 use sardonyx_query::syntax::xpath::parser::QueryLimits;
 use sardonyx_query::syntax::xquery::parser::StaticContext;
-use sardonyx_query::syntax::xscl::ast::{Aggregate, OperatorKind, Selected};
+use sardonyx_query::syntax::xscl::ast::{Aggregate, Normal, OperatorKind, Selected};
 use sardonyx_query::syntax::xscl::parser::parse;
 use sardonyx_transform::program::Standalone;
 use smallvec::SmallVec;
@@ -45,21 +46,46 @@ pub struct QueryKey {
     pub condition: Option<Condition>,
     /// What it adds up over its window, if it is a total. A total has one block, and bounds only on its root.
     pub total: Option<Arc<Total>>,
+    /// The keys of its subscriptions' quiet periods, if they have any.
+    pub quiet: Option<Arc<[QuietOperand]>>,
 }
 
-/// The keys, aggregate and threshold of a total.
+/// The keys of a total, and what it asks.
 #[derive(Debug, PartialEq, Eq, Hash)]
 pub struct Total {
-    /// The keys, in the order of the text. They read whole values.
+    /// The keys, in the order of the text, or one constant if the text has none. They read whole values.
     pub keys: Box<[OperandId]>,
-    /// What is computed.
-    pub aggregate: Aggregate,
-    /// Of what; None for [`Aggregate::Count`]. That of a sum reads a whole value.
-    pub value: Option<OperandId>,
-    /// Whether the comparison is `>` rather than `>=`.
-    pub is_strict: bool,
-    /// The constant, as the shortest decimal of its value.
-    pub threshold: Box<str>,
+    /// What it asks.
+    pub test: Test,
+}
+
+/// What follows `HAVING`.
+#[derive(Debug, PartialEq, Eq, Hash)]
+pub enum Test {
+    /// One count or sum rises past a threshold. Such totals share their series across windows and thresholds in blocks.
+    Rises {
+        /// What is computed.
+        aggregate: Aggregate,
+        /// Of what; None for [`Aggregate::Count`]. That of a sum reads a whole value.
+        value: Option<OperandId>,
+        /// Whether the comparison is `>` rather than `>=`.
+        is_strict: bool,
+        /// The constant, as the shortest decimal of its value.
+        threshold: Box<str>,
+    },
+    /// Any other condition.
+    Holds(Arc<Having>),
+}
+
+/// A key of a quiet period.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct QuietOperand {
+    /// The place of its node among the outputs of its query. In a total, its place among the keys.
+    pub place: usize,
+    /// Reads a whole value.
+    pub operand: OperandId,
+    /// What is done to the string-value.
+    pub normal: Normal,
 }
 
 /// What the result of a total calls its parts.
@@ -67,6 +93,8 @@ pub struct Total {
 pub struct TotalNames {
     /// The names of the keys.
     pub keys: Box<[Box<str>]>,
+    /// The aggregates as they are written; empty if there is only one.
+    pub aggregates: Box<[Box<str>]>,
     /// What the variables of the constructor stand for, by slot.
     pub selected: Box<[Selected]>,
 }
@@ -75,6 +103,26 @@ impl QueryKey {
     /// Whether its answers are known only once time has passed.
     pub fn needs_time(&self) -> bool {
         self.total.is_some() || matches!(self.kind, OperatorKind::Next | OperatorKind::Absence)
+    }
+
+    /// The condition of a total, unless that only asks whether a count or sum rises.
+    pub(crate) fn having(&self) -> Option<&Arc<Having>> {
+        if let Test::Holds(having) = &self.total.as_ref()?.test { Some(having) } else { None }
+    }
+
+    /// Whether it has timers: for its operator, or for a quiet period.
+    pub fn has_timers(&self) -> bool {
+        self.needs_time() || self.quiet.is_some()
+    }
+
+    /// Whether a document that it has missed can make a later notification false, by a [`Having`] or a quiet period.
+    pub(crate) fn minds_late_documents(&self) -> bool {
+        self.quiet.is_some() || self.having().is_some()
+    }
+
+    /// How far back from a due time it reads documents. A [`Having`] asks whether a key was seen before the window.
+    pub(crate) fn history(&self) -> i64 {
+        if self.having().is_some() { self.window.saturating_mul(2) } else { self.window }
     }
 
     /// Its sources, each with whether it is left of the operator.
@@ -244,6 +292,8 @@ pub struct Subscription {
     pub shape: Shape,
     /// The names in the result of a total.
     pub total: Option<TotalNames>,
+    /// Its quiet period in microseconds, if its last step has the keys of one; `i64::MAX` has no end.
+    pub quiet_period: i64,
     /// The stream on which its results are published.
     pub publish: Option<Arc<str>>,
     /// The version since which it is there.

@@ -33,6 +33,8 @@ pub(crate) struct Condition {
     pub(crate) least: Amount,
     /// What a value's root must pass to count.
     pub(crate) bounds: BlockBounds,
+    /// The digest of a [`Having`](super::having::Having), which then stands in place of `least`; otherwise zero.
+    pub(crate) having: u64,
 }
 
 /// The conditions of one leaf: their window, version and bounds, and their ranks.

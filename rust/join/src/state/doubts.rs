@@ -1,14 +1,16 @@
 //! What the state may have missed because a document met a limit. An absence that such a document could have prevented is
-//! undecided. The same structure remembers late documents, which make a pair of `NEXT` uncertain.
+//! undecided. The same structure remembers late documents, which make a pair of `NEXT`, a condition on a
+//! window and a quiet period uncertain.
 
 use super::found::{Failure, Reason};
 use super::values::key_of;
 use super::{Arrived, Settings, State};
 use crate::plan::budget::{Budget, Excess};
-use crate::plan::flows::Read;
+use crate::plan::flows::{Read, patterns};
 use crate::plan::names::{Name, Names};
 use crate::plan::parts::Reading;
 use crate::plan::population::Population;
+use crate::plan::query::Subscription;
 use sardonyx_index::bytes;
 use sardonyx_index::bytes::{Reader, Writer};
 use sardonyx_query::syntax::xscl::ast::OperatorKind;
@@ -30,7 +32,8 @@ pub fn of_value(operand: &Name, key: &[u8]) -> u64 {
     xxh3_64_with_seed(key, xxh3_64_with_seed(operand, 1))
 }
 
-/// The subject of the late documents with one value of an operand, given by its key; or with any value.
+/// The subject of the late documents with one value of an operand, given by its key; or with any value. With the name
+/// of a source, those that have a tuple of that source.
 pub fn of_late(operand: &Name, key: Option<&[u8]>) -> u64 {
     let any = xxh3_64_with_seed(operand, 3);
     key.map_or(any, |key| xxh3_64_with_seed(key, any))
@@ -177,11 +180,25 @@ impl State {
         );
     }
 
-    /// Notes the keys with which a late document would have been a partner of `NEXT`.
+    /// Whether a late document may have prevented a notification at a time, if its subscription minds that.
+    pub(crate) fn has_missed(&self, population: &Population, subscription: &Subscription, time: i64) -> bool {
+        let (last, mut names) = (&population.queries()[subscription.last_step()].key, Names::new(population));
+        let times = time.saturating_sub(population.memory_of(subscription))..=time;
+        last.minds_late_documents()
+            && patterns(population, last.sides().map(|(_, source)| source))
+                .any(|(source, _)| self.doubts.find(of_late(&names.source(source), None), times.clone()).is_some())
+    }
+
+    /// Notes the keys with which a late document would have been a partner of `NEXT`, and its sources.
     pub(crate) fn doubt_late(&mut self, population: &Population, arrived: &Arrived<'_>) {
         let has_next = |source| population.timed_readers(source).is_some_and(|readers| readers.has_next());
         let is_key = |operand| population.parts().operands.get(operand).is_some_and(|own| !own.as_right.is_empty());
         let mut names = Names::new(population);
+        for run in arrived.tuples.chunk_by(|a, b| a.source == b.source).filter(|_| population.minding_late > 0) {
+            if population.parts().sources.get(run[0].source).is_some() {
+                self.doubt(population, of_late(&names.source(run[0].source), None), [arrived.time; 2], false);
+            }
+        }
         let values = arrived.tuples.iter().filter(|tuple| has_next(tuple.source)).flat_map(|tuple| &tuple.values);
         for value in values.filter(|value| is_key(value.operand)) {
             let key = (self.doubts.all.len() < PRECISE / 2).then(|| key_of(&value.value));

@@ -5,13 +5,15 @@ use super::crossing::Crossing;
 use super::tuple::Tuple;
 use crate::plan::budget::Excess;
 use crate::plan::parts::QueryId;
-use crate::plan::query::SubscriptionId;
+use crate::plan::query::{QueryKey, QuietOperand, SubscriptionId};
 use crate::plan::scratch::RootText;
+use crate::plan::whole::{whole_texts, whole_value};
 use blake2::digest::consts::U16;
 use blake2::{Blake2b, Digest};
 use sardonyx_document::NodeId;
 use sardonyx_transform::error::TransformError;
 use smallvec::SmallVec;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 /// A document of something found.
@@ -47,6 +49,7 @@ pub struct Found {
     /// What a total has found, in place of documents and nodes.
     pub crossing: Option<Arc<Crossing>>,
     /// For an absence, the values that the edges of its query compare. A value that is kept only as a hash is None.
+    /// The keys of a quiet period follow, except in a total.
     pub key: Box<[Option<Arc<str>>]>,
     /// Why it may be wrong.
     pub uncertainty: Option<Uncertainty>,
@@ -55,6 +58,35 @@ pub struct Found {
 }
 
 impl Found {
+    /// What a total has found at a time, for the subscriptions of some versions.
+    pub(crate) fn of_total(query: QueryId, versions: RangeInclusive<u64>, time: i64, crossing: Arc<Crossing>) -> Found {
+        Found {
+            query,
+            version: *versions.end(),
+            since: *versions.start(),
+            due: Some(time),
+            documents: SmallVec::new(),
+            nodes: SmallVec::new(),
+            crossing: Some(crossing),
+            key: Box::default(),
+            uncertainty: None,
+            only_for: None,
+        }
+    }
+
+    /// The values of its query's quiet keys, as one whole value.
+    pub(crate) fn quiet_values(&self, keys: &[QuietOperand]) -> String {
+        match &self.crossing {
+            Some(crossing) => whole_value(keys.iter().filter_map(|key| crossing.keys().nth(key.place))),
+            None => whole_value(self.key[self.key.len() - keys.len()..].iter().flatten().map(|value| &**value)),
+        }
+    }
+
+    /// Its due time, or else the latest timestamp of its documents.
+    pub(crate) fn time(&self) -> i64 {
+        self.due.or_else(|| self.documents.iter().map(|document| document.time).max()).unwrap_or_default()
+    }
+
     /// The documents that its notifications name.
     pub fn named_documents(&self) -> &[FoundDocument] {
         self.crossing.as_ref().map_or(&self.documents[..], |crossing| &crossing.documents[..])
@@ -177,6 +209,22 @@ impl State {
     #[inline]
     pub(crate) fn is_uncertain(&self, tuple: &Tuple) -> bool {
         !self.uncertain.is_empty() && self.uncertain.contains(&tuple.serial)
+    }
+
+    /// The values of the keys of a quiet period, for some nodes that its query gives out.
+    pub(crate) fn quiet_keys(
+        &self,
+        query: &QueryKey,
+        sides: [Option<&Tuple>; 2],
+        nodes: &Given,
+    ) -> Box<[Option<Arc<str>>]> {
+        let Some(keys) = &query.quiet else { return Box::default() };
+        let value = |key: &QuietOperand| {
+            let tuple = sides[usize::from(!query.outputs[key.place].is_left)]?;
+            let value = tuple.value_at(key.operand, nodes[key.place])?;
+            whole_texts(self.values.whole(value)).next().map(Arc::from)
+        };
+        keys.iter().map(value).collect()
     }
 
     /// Nodes of one or two tuples that satisfy a query, as a result for its subscriptions.

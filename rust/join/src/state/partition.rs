@@ -92,6 +92,15 @@ pub(crate) trait Partition: std::any::Any + std::fmt::Debug + Send + Sync {
     /// Whether a pair that is due becomes a tuple of a source for the first time.
     fn is_new_link(&mut self, source: SourceId, pair: &Found, set: StreamSetId, due: i64) -> bool;
 
+    /// Whether this bucket keeps the quiet period of a query with these keys, given as one whole value.
+    fn has_quiet_key(&self, query: QueryId, values: &str) -> bool;
+
+    /// The results that earlier batches have stored for the key of a quiet period; none if they were given before.
+    fn stored_results(&mut self, key: u64) -> Vec<Vec<u8>>;
+
+    /// Whether earlier batches have fired what is due at a time, or at least the notification with this id.
+    fn has_fired(&self, id: &[u8; 16], set: StreamSetId, due: i64) -> bool;
+
     /// Whether a tuple is below the floors of all its keys.
     fn is_settled(&self, tuple: &Tuple, values: &Values) -> bool;
 }

@@ -125,6 +125,16 @@ impl Tuple {
         self.cells[from..].iter().take_while(move |cell| cell.operand == operand)
     }
 
+    /// The value of a node as an operand.
+    pub(crate) fn value_at(&self, operand: OperandId, node: u32) -> Option<ValueId> {
+        let cells = &self.cells[self.cells.partition_point(|cell| cell.operand < operand)..];
+        let cells = &cells[..cells.partition_point(|cell| cell.operand == operand)];
+        let node_of = |cell: &Cell| self.bindings[cell.binding as usize].node;
+        // The nodes are in document order, unless their parents are nested.
+        let at = cells.binary_search_by_key(&node, node_of).ok();
+        at.or_else(|| cells.iter().position(|cell| node_of(cell) == node)).map(|at| cells[at].value)
+    }
+
     /// The value of a binding as an operand.
     pub fn value(&self, operand: OperandId, binding: u32) -> Option<ValueId> {
         self.cells_of(operand).find(|cell| cell.binding == binding).map(|cell| cell.value)

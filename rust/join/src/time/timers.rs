@@ -6,6 +6,8 @@ use std::collections::BTreeSet;
 
 /// The highest bit of [`Timer::order`] and of [`Timer::task`].
 const FLAG: u32 = 1 << 31;
+/// The [`Timer::order`] of [`Task::Quiet`], and of no other task.
+const LAST: u32 = u32::MAX;
 
 /// What a timer wakes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,6 +18,8 @@ pub enum Task {
     Absence(u32),
     /// A total.
     Total(u32),
+    /// All notifications that quiet periods hold at the due time. It fires after the other timers of that time.
+    Quiet,
 }
 
 /// A task and its due time. There may be millions, so a timer is packed into 16 bytes.
@@ -34,8 +38,9 @@ impl Timer {
     pub fn new(due: i64, task: Task, tie: u32) -> Timer {
         match task {
             Task::Next(number) => Timer { due, order: tie & !FLAG, task: number },
-            Task::Absence(number) => Timer { due, order: tie | FLAG, task: number },
-            Task::Total(number) => Timer { due, order: tie | FLAG, task: number | FLAG },
+            Task::Absence(number) => Timer { due, order: (tie | FLAG).min(LAST - 1), task: number },
+            Task::Total(number) => Timer { due, order: (tie | FLAG).min(LAST - 1), task: number | FLAG },
+            Task::Quiet => Timer { due, order: LAST, task: FLAG },
         }
     }
 
@@ -44,6 +49,7 @@ impl Timer {
         match (self.order & FLAG, self.task & FLAG) {
             (0, _) => Task::Next(self.task),
             (_, 0) => Task::Absence(self.task),
+            _ if self.order == LAST => Task::Quiet,
             _ => Task::Total(self.task & !FLAG),
         }
     }

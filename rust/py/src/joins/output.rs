@@ -101,7 +101,9 @@ fn notification_table(outcome: &Outcome) -> Result<RecordBatch, ArrowError> {
     let due: Int64Array = all().map(|one| (one.kind != Kind::Match).then_some(one.time)).collect();
     let mut values = ListBuilder::with_capacity(StringBuilder::with_capacity(0, 0), count);
     all().for_each(|one| {
-        values.append_option((one.kind != Kind::Match).then_some(one.key.iter().map(Option::as_deref)))
+        values.append_option(
+            (one.kind != Kind::Match || !one.key.is_empty()).then_some(one.key.iter().map(Option::as_deref)),
+        )
     });
     let uncertainties: StringArray = all().map(|one| one.uncertainty.map(Uncertainty::name)).collect();
     let columns: Vec<(&str, ArrayRef, bool)> = vec![

@@ -302,9 +302,11 @@ impl Watching<'_> {
                 }
             }
             _ => {
+                let quiet = self.state.quiet_keys(&query.key, sides, &nodes);
                 let found = self.state.found(member.query, sides, nodes);
                 let due = right.is_none().then_some(due);
-                let texts = key.iter().map(|value| text_of(self.state.values.key(*value)).map(Arc::from)).collect();
+                let texts = key.iter().map(|value| text_of(self.state.values.key(*value)).map(Arc::from));
+                let texts = texts.chain(quiet).collect();
                 fired.absent_keys.extend(due.map(|_| key.iter().map(|value| value_hash(self.state, *value)).collect()));
                 if query.key.reports_pauses() && self.state.tuples[left].parts.len() == 1 {
                     fired.silences.push(Silence { place: fired.found.len(), left, awaited, key });

@@ -483,10 +483,14 @@ impl Pairing<'_> {
         }
         if reports && !query.subscriptions.is_empty() {
             let publishes = |number: &u32| population.subscriptions()[*number].publish.is_some();
-            if run.joined.counts_only && !query.subscriptions.iter().any(publishes) {
+            if run.joined.counts_only && query.key.quiet.is_none() && !query.subscriptions.iter().any(publishes) {
                 run.joined.count += 1;
             } else {
-                run.joined.found.push(self.state.found(id, sides, nodes.clone()));
+                let mut found = self.state.found(id, sides, nodes.clone());
+                if query.key.quiet.is_some() {
+                    found.key = self.state.quiet_keys(&query.key, sides, &nodes);
+                }
+                run.joined.found.push(found);
             }
         }
         if let (Some(source), [Some(left), Some(right)]) = (found, sides) {

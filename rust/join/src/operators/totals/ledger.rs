@@ -1,14 +1,15 @@
 //! The series and moments of a state: how rows enter them, and when they leave.
 
-use super::crossings::Crossed;
 use super::moment::{MOMENT_BYTES, Moment, Row};
 use super::series::Series;
 use super::subjects::Subjects;
+use super::table::Table;
 use crate::plan::changes::{Changed, Stamp};
 use crate::plan::groupings::{Grouping, GroupingKey, Groupings};
 use crate::plan::parts::QueryId;
 use crate::plan::population::Population;
 use crate::plan::stream_sets::StreamSetId;
+use crate::plan::threshold_tree::Condition;
 use crate::state::slab::Slab;
 use crate::time::Queues;
 use crate::time::timers::{Task, Timer, Timers};
@@ -152,7 +153,7 @@ impl Ledger {
         if let Some(known) = table.find(hash, |id| &*entries[*id].key == key) {
             return *known;
         }
-        let series = Series::new(grouping.key.aggregate);
+        let series = Series::of(&grouping.key);
         let stream_set = grouping.stream_set;
         let id = entries.insert(Entry { group, key: key.into(), series, until: i64::MAX, stream_set });
         table.insert_unique(hash, id, |id| hasher.hash_one(&*entries[*id].key));
@@ -202,6 +203,17 @@ impl Ledger {
         self.add_to_moment(id, time, row, is_past, timers);
     }
 
+    /// Sees to it that a series has an open moment at one of some timestamps, and opens one at the last if it has none.
+    /// No moment from the first of them on is appended.
+    pub(super) fn wake(&mut self, id: SeriesId, times: RangeInclusive<i64>, timers: &mut Timers) {
+        let (first, last) = times.into_inner();
+        let suffices = |((_, time), moment): (&(SeriesId, i64), &Moment)| moment.is_open() || *time == last;
+        if first <= last && last < i64::MAX && !self.moments.range((id, first)..=(id, last)).any(suffices) {
+            self.entries[id].set_timer(id, last, timers);
+            self.insert(id, last, Moment::default());
+        }
+    }
+
     fn add_to_moment(&mut self, id: SeriesId, time: i64, row: Row, is_past: bool, timers: &mut Timers) {
         let Some(moment) = self.moments.get_mut(&(id, time)) else {
             if !is_past {
@@ -220,13 +232,23 @@ impl Ledger {
     /// judged of them is judged again.
     fn reopen(&mut self, id: SeriesId, from: i64, timers: &mut Timers) {
         let entry = &self.entries[id];
-        let Some(last) = entry.series.last_time().filter(|last| *last >= from) else { return };
+        // The moments of departures may be later than the last value.
+        let has_later_moment = || {
+            let mut later = self.moments.range((id, from)..=(id, i64::MAX));
+            entry.series.table().is_some() && later.next().is_some_and(|(_, moment)| moment.is_appended)
+        };
+        if entry.series.last_time() < Some(from) && !has_later_moment() {
+            return;
+        }
         let start = entry.series.start(from, 0..entry.series.len());
         // The watermark has passed the values that have no moment. Still it can be set back, and buckets load old tuples.
         let passed = entry.series.values_from(start).filter(|(time, ..)| !self.moments.contains_key(&(id, *time)));
         let passed: Vec<_> = passed.collect();
-        for ((_, time), moment) in self.moments.range_mut((id, from)..=(id, last)) {
-            if std::mem::take(&mut moment.is_appended) && moment.is_open() {
+        for ((_, time), moment) in self.moments.range_mut((id, from)..=(id, i64::MAX)) {
+            if !std::mem::take(&mut moment.is_appended) {
+                break;
+            }
+            if moment.is_open() {
                 entry.set_timer(id, *time, timers);
             }
         }
@@ -254,13 +276,24 @@ impl Ledger {
         Some(moment)
     }
 
-    /// Appends a moment that was judged to its series. Unless that `is_final`, the moment is kept with what it reported.
-    pub(super) fn close(&mut self, id: SeriesId, time: i64, mut moment: Moment, crossed: &[Crossed], is_final: bool) {
+    /// Appends the rows of a moment to its series.
+    pub(super) fn append(&mut self, id: SeriesId, time: i64, moment: &Moment) {
         self.edit(id, |series| moment.rows.iter().for_each(|row| series.push(time, row)));
         self.trim_when_expired(id);
+    }
+
+    /// Ends a moment that was judged and appended. Unless that `is_final`, the moment is kept with what it reported.
+    pub(super) fn close(
+        &mut self,
+        id: SeriesId,
+        time: i64,
+        mut moment: Moment,
+        crossed: impl IntoIterator<Item = Condition>,
+        is_final: bool,
+    ) {
         if !is_final {
             moment.is_appended = true;
-            moment.reported.extend(crossed.iter().map(|one| one.condition));
+            moment.reported.extend(crossed);
             moment.reported.sort_unstable();
             self.insert(id, time, moment);
         }
@@ -272,7 +305,8 @@ impl Ledger {
         let times: Vec<i64> = earlier.take_while(|(_, moment)| !moment.is_appended).map(|(key, _)| key.1).collect();
         for time in times.into_iter().rev() {
             let Some(moment) = self.take_moment(id, time) else { continue };
-            self.close(id, time, moment, &[], false);
+            self.append(id, time, &moment);
+            self.close(id, time, moment, [], false);
         }
     }
 
@@ -287,7 +321,7 @@ impl Ledger {
 
     /// Has a series trimmed once enough of its values have expired.
     fn trim_when_expired(&mut self, id: SeriesId) {
-        let (series, window) = (&self.entries[id].series, self.grouping(id).thresholds.longest_window());
+        let (series, window) = (&self.entries[id].series, self.grouping(id).history());
         if let Some(time) = series.time(series.len() / EXPIRED_SHARE).filter(|_| window < i64::MAX) {
             self.trim_after(id, time.saturating_add(window));
         }
@@ -311,15 +345,15 @@ impl Ledger {
             self.take_moment(id, time);
         }
         let (grouping, series) = (self.grouping(id), &self.entries[id].series);
-        let expired = series.start(floor.saturating_sub(grouping.thresholds.longest_window()), 0..series.len());
-        let (expired, aggregate) =
-            (expired.max(series.first_seen(grouping.thresholds.since())), grouping.key.aggregate);
+        let expired = series.start(floor.saturating_sub(grouping.history()), 0..series.len());
+        let expired = expired.max(series.first_seen(grouping.thresholds.since()));
         let next = self.first_moment(id);
         if expired == series.len() && next.is_none() {
             return self.remove(id, timers);
         }
         if expired * EXPIRED_SHARE >= series.len() {
-            self.edit(id, |series| *series = series.suffix(expired, aggregate));
+            let suffix = series.suffix(expired, &grouping.key);
+            self.edit(id, |series| *series = suffix);
         }
         self.trim_after(id, next.unwrap_or(i64::MAX));
         self.trim_when_expired(id);
@@ -327,6 +361,7 @@ impl Ledger {
 }
 
 /// At most what a row adds to a state, if it begins a series and a moment.
-pub(super) fn most_bytes(key: &str, row: &Row) -> usize {
-    SERIES_BYTES + key.len() + MOMENT_BYTES + 2 * row.memory_bytes()
+pub(super) fn most_bytes(grouping: &Grouping, key: &str, row: &Row) -> usize {
+    let table = if grouping.havings.is_some() { size_of::<Table>() + size_of::<Series>() + MOMENT_BYTES } else { 0 };
+    SERIES_BYTES + key.len() + MOMENT_BYTES + 2 * row.memory_bytes() + table
 }

@@ -1,12 +1,16 @@
-//! Totals: `GROUP{keys, T} HAVING aggregate > constant`.
+//! Totals: `GROUP{keys, T} HAVING condition`.
 //!
 //! Totals that differ only in windows and thresholds are one *grouping*, which has one *series* for each key. A document
 //! adds [`Rows`] to the *moment* of its key and timestamp, and the moment waits on a timer. When time has passed it, its
 //! rows are compared with the series for all windows and thresholds at once, and then appended. Totals keep no tuples:
 //! the [`Ledger`] has only timestamps, aggregated values, and which thresholds of the block these have passed.
+//!
+//! That describes totals that ask whether one count or sum rises. For any other condition, a series holds a `table` with a
+//! column for each operand, and values that leave the window have moments too (`transitions`).
 
 mod crossings;
 mod distinct;
+mod extremes;
 mod filtered;
 mod judge;
 mod ledger;
@@ -18,7 +22,10 @@ mod saved;
 mod series;
 mod step;
 mod subjects;
+mod summary;
 mod sums;
+mod table;
+mod transitions;
 mod upgrade;
 
 pub use judge::Judgement;

@@ -4,6 +4,7 @@ use super::distinct::spilled_bytes;
 use super::passed::Passed;
 use super::series::Value;
 use crate::plan::threshold_tree::{BlockBounds, Condition};
+use crate::state::found::FoundDocument;
 use sardonyx_document::NodeId;
 use std::sync::Arc;
 
@@ -15,15 +16,28 @@ pub(super) struct Origin {
     pub(super) node: NodeId,
 }
 
+impl Origin {
+    pub(super) fn spilled_bytes(&self) -> usize {
+        self.id.len() + 16
+    }
+
+    /// Its document, which has a timestamp.
+    pub(super) fn document(&self, time: i64) -> FoundDocument {
+        FoundDocument { stream: self.stream.clone(), id: self.id.clone(), time, root: 0, text: None }
+    }
+}
+
 /// A value that a document adds to a series.
 #[derive(Clone, Debug)]
 pub(super) struct Row {
     /// The version of the population by which the document was taken apart.
     pub(super) version: u64,
     pub(super) value: Value,
+    /// Its column in a [`Table`](super::table::Table); otherwise zero.
+    pub(super) column: u8,
     /// None if its block has no thresholds.
     pub(super) passed: Option<Box<Passed>>,
-    /// None if the row was taken back out of a series.
+    /// None if the row was taken back out of a series, unless it is a root of a table.
     pub(super) origin: Option<Origin>,
 }
 
@@ -36,7 +50,7 @@ impl Row {
     pub(super) fn memory_bytes(&self) -> usize {
         let text = if let Value::Text(text) = &self.value { spilled_bytes(text) } else { 0 };
         let passed = self.passed.as_ref().map_or(0, |passed| size_of::<Passed>() + passed.spilled_bytes());
-        size_of::<Row>() + text + passed + self.origin.as_ref().map_or(0, |origin| origin.id.len() + 16)
+        size_of::<Row>() + text + passed + self.origin.as_ref().map_or(0, Origin::spilled_bytes)
     }
 }
 
@@ -61,11 +75,11 @@ impl Moment {
         !self.is_appended && !self.is_past
     }
 
-    /// Sorts the rows by document, and keeps one for each node: nested roots can share the aggregated node.
+    /// Sorts the rows by document, and keeps one for each node and column: nested roots can share the aggregated node.
     pub(super) fn normalise(&mut self) {
-        self.rows.sort_by(|a, b| a.origin.cmp(&b.origin));
+        self.rows.sort_by(|a, b| (&a.origin, a.column).cmp(&(&b.origin, b.column)));
         self.rows.dedup_by(|next, kept| {
-            let is_same = next.origin.is_some() && next.origin == kept.origin;
+            let is_same = next.origin.is_some() && (&next.origin, next.column) == (&kept.origin, kept.column);
             if is_same && let Some((kept, next)) = kept.passed.as_mut().zip(next.passed.as_ref()) {
                 kept.extend(next);
             }

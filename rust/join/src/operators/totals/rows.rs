@@ -7,7 +7,7 @@ use super::moment::{Origin, Row};
 use super::passed::Passed;
 use super::series::Value;
 use crate::operators::node_choice::NodeChoice;
-use crate::plan::amount::NotDecimal;
+use crate::plan::amount::{Decimal, NotDecimal};
 use crate::plan::budget::{Budget, Payer, RemainingBudget};
 use crate::plan::groupings::{Grouping, Groupings, block_bounds};
 use crate::plan::parts::{OperandId, QueryId, Reading};
@@ -59,7 +59,7 @@ impl Rows {
 
     /// At most what the rows add to a state.
     pub(crate) fn most_bytes(&self) -> usize {
-        self.rows.iter().map(|(_, key, row)| most_bytes(key, row)).sum()
+        self.rows.iter().map(|(grouping, key, row)| most_bytes(grouping, key, row)).sum()
     }
 
     /// Adds the rows of one of the document's tuples.
@@ -79,9 +79,10 @@ impl Rows {
                 if !reaches(&measures, &grouping.thresholds.loosest()) {
                     continue;
                 }
+                let columns = 1 + grouping.key.further_columns().len() as u64;
                 for choice in choices(population, state, grouping, tuple, &mut budget.cost) {
                     let bytes: usize = choice.iter().map(|cell| state.values.key(cell.value).len()).sum();
-                    if !budget.cost.charge(Payer::Totals(first), ROW + (bytes / READ_BYTES) as u64) {
+                    if !budget.cost.charge(Payer::Totals(first), ROW * columns + (bytes / READ_BYTES) as u64) {
                         break;
                     }
                     self.push(state, grouping, tuple, measures, &choice);
@@ -98,36 +99,47 @@ impl Rows {
         measures: BlockBounds,
         choice: &[&Cell],
     ) {
-        let (keys, last) = (&choice[..grouping.key.keys.len()], choice[choice.len() - 1]);
-        let (binding, value) = match grouping.key.aggregate {
-            Aggregate::Count => (0, Value::Root),
-            Aggregate::CountDistinct => (last.binding, Value::Text(ValueKey::from_slice(state.values.key(last.value)))),
-            Aggregate::Sum | Aggregate::Avg | Aggregate::Min | Aggregate::Max => {
-                let text = whole_texts(state.values.whole(last.value)).next().unwrap_or_default();
-                match text.parse() {
-                    Ok(number) => (last.binding, Value::Number(number)),
-                    Err(why) => {
-                        let error = not_added(text, why);
-                        let other = self.unreadable.get(&(grouping.queries[0], measures));
-                        if other.is_none_or(|(_, other)| error.to_string() < other.to_string()) {
-                            self.unreadable.insert((grouping.queries[0], measures), (grouping.clone(), error));
-                        }
-                        return;
-                    }
+        let (keys, values) = choice.split_at(grouping.key.keys.len());
+        let mut key: String = keys.iter().map(|cell| state.values.whole(cell.value)).collect();
+        let is_own = state.partition.as_ref().is_none_or(|partition| partition.has_total(&key));
+        let (further, mut values) = (grouping.key.further_columns(), values.iter());
+        for (column, kind) in (0..).zip([grouping.key.aggregate].into_iter().chain(further.iter().map(|own| own.0))) {
+            let cell = if kind == Aggregate::Count { None } else { values.next() };
+            let value = match cell {
+                None => Value::Root,
+                Some(cell) if kind.reads_numbers() => {
+                    let text = whole_texts(state.values.whole(cell.value)).next().unwrap_or_default();
+                    let Some(number) = self.number(text, grouping, measures) else { continue };
+                    Value::Number(number)
                 }
+                Some(cell) => Value::Text(ValueKey::from_slice(state.values.key(cell.value))),
+            };
+            if !is_own {
+                continue;
             }
-        };
-        let (document, node) = (&state.documents[tuple.parts[0].document], tuple.bindings[binding as usize].node);
-        let origin = Some(Origin { id: document.id.clone(), stream: document.stream.clone(), node });
-        let key: String = keys.iter().map(|cell| state.values.whole(cell.value)).collect();
-        if state.partition.as_ref().is_some_and(|partition| !partition.has_total(&key)) {
-            return;
+            let document = &state.documents[tuple.parts[0].document];
+            let node = tuple.bindings[cell.map_or(0, |cell| cell.binding as usize)].node;
+            let origin = Some(Origin { id: document.id.clone(), stream: document.stream.clone(), node });
+            let passed = grouping.has_bounds().then(|| {
+                let is_upgraded = state.partition.as_ref().is_some_and(|partition| partition.is_upgraded(tuple));
+                Box::new(if is_upgraded { Passed::only(measures) } else { Passed::up_to(measures) })
+            });
+            let key = if usize::from(column) == further.len() { std::mem::take(&mut key) } else { key.clone() };
+            self.rows.push((grouping.clone(), key, Row { version: tuple.version, value, column, passed, origin }));
         }
-        let passed = grouping.has_bounds().then(|| {
-            let is_upgraded = state.partition.as_ref().is_some_and(|partition| partition.is_upgraded(tuple));
-            Box::new(if is_upgraded { Passed::only(measures) } else { Passed::up_to(measures) })
-        });
-        self.rows.push((grouping.clone(), key, Row { version: tuple.version, value, passed, origin }));
+    }
+
+    /// The number in a text of a root with some measures. Any other text is noted as unreadable.
+    fn number(&mut self, text: &str, grouping: &Arc<Grouping>, measures: BlockBounds) -> Option<Decimal> {
+        let error = match text.parse() {
+            Ok(number) => return Some(number),
+            Err(why) => not_added(if grouping.havings.is_some() { "HAVING" } else { "sum()" }, text, why),
+        };
+        let other = self.unreadable.get(&(grouping.queries[0], measures));
+        if other.is_none_or(|(_, other)| error.to_string() < other.to_string()) {
+            self.unreadable.insert((grouping.queries[0], measures), (grouping.clone(), error));
+        }
+        None
     }
 }
 
@@ -142,11 +154,11 @@ fn measures_of(population: &Population, state: &State, tuple: &Tuple) -> BlockBo
     measures
 }
 
-fn not_added(text: &str, why: NotDecimal) -> TransformError {
+fn not_added(reader: &str, text: &str, why: NotDecimal) -> TransformError {
     let shown: String = text.chars().take(SHOWN_CHARACTERS).collect();
     let code = if why == NotDecimal::Syntax { "FORG0001" } else { "FOCA0001" };
     let message = format!(
-        "sum() leaves out the value {shown:?}, which {why}. Exclude such values by a condition in the block, or \
+        "{reader} leaves out the value {shown:?}, which {why}. Exclude such values by a condition in the block, or \
          clean them in a join of one block and add up the stream that it publishes, as in: SELECT <p card=\"{{$c}}\" \
          amount=\"{{translate($v, ',', '')}}\"/> FROM /payment[card->c][amount->v] PUBLISH clean"
     );
@@ -186,9 +198,14 @@ impl Counting<'_> {
         let Rows { time, version, rows, unreadable, left_out } = rows;
         self.totals.renew(population, &mut self.state.timers);
         for (grouping, key, row) in rows {
-            let is_past = time < self.state.watermarks.of(grouping.stream_set);
+            let watermark = self.state.watermarks.of(grouping.stream_set);
+            let is_past = time < watermark;
             let series = self.totals.series(&grouping, &key);
             self.totals.add(series, time, row, is_past, &mut self.state.timers);
+            if let Some(columns) = grouping.key.columns.as_ref().filter(|_| is_past) {
+                // The row is not judged, but its departure may be.
+                self.totals.wake(series, watermark..=time.saturating_add(columns.window), &mut self.state.timers);
+            }
         }
         for grouping in left_out.values() {
             self.state.doubt(population, grouping.subject(population), [time; 2], false);

@@ -8,6 +8,7 @@ use super::series::Value;
 use super::upgrade::EarlierSeries;
 use crate::plan::amount::{Amount, Decimal};
 use crate::plan::groupings::{Grouping, Groupings};
+use crate::plan::having::Columns;
 use crate::plan::names::Name;
 use crate::plan::population::Population;
 use crate::plan::threshold_tree::{Condition, NO_BOUNDS};
@@ -23,22 +24,28 @@ const DISORDER: Malformed = Malformed("the values of a total are out of order");
 
 /// What the layout of a series depends on.
 #[derive(Clone, Copy)]
-pub(super) struct Layout {
+pub(super) struct Layout<'c> {
     pub(super) aggregate: Aggregate,
     pub(super) has_bounds: bool,
+    pub(super) columns: Option<&'c Columns>,
 }
 
 /// The key of a series, its values and its moments, each with its timestamp.
 pub(super) type SavedSeries<'r> = (&'r str, Vec<(i64, Row)>, Vec<(i64, Moment)>);
 
-impl Layout {
-    fn of(grouping: &Grouping) -> Layout {
-        Layout { aggregate: grouping.key.aggregate, has_bounds: grouping.has_bounds() }
+impl Layout<'_> {
+    fn of(grouping: &Grouping) -> Layout<'_> {
+        Layout {
+            aggregate: grouping.key.aggregate,
+            has_bounds: grouping.has_bounds(),
+            columns: grouping.key.columns.as_deref(),
+        }
     }
 
     /// Writes a row without its origin.
     fn write_value(self, writer: &mut Writer, row: &Row) {
         writer.write_u64(row.version);
+        writer.bytes.extend(self.columns.map(|_| row.column));
         match &row.value {
             Value::Root => {}
             Value::Text(text) => writer.block(text),
@@ -51,13 +58,20 @@ impl Layout {
 
     fn read_value(self, reader: &mut Reader<'_>) -> Read<Row> {
         let version = reader.read_u64()?;
-        let value = match self.aggregate {
+        let (column, aggregate) = match self.columns {
+            None => (0, self.aggregate),
+            Some(columns) => {
+                let column = reader.take(1)?[0];
+                (column, columns.kinds().nth(column.into()).ok_or(Malformed("a value of a total is in no column"))?)
+            }
+        };
+        let value = match aggregate {
             Aggregate::Count => Value::Root,
             Aggregate::CountDistinct => Value::Text(ValueKey::from_slice(reader.block()?)),
             Aggregate::Sum | Aggregate::Avg | Aggregate::Min | Aggregate::Max => Value::Number(Decimal::read(reader)?),
         };
         let passed = self.has_bounds.then(|| Passed::read(reader).map(Box::new)).transpose()?;
-        Ok(Row { version, value, passed, origin: None })
+        Ok(Row { version, value, column, passed, origin: None })
     }
 
     fn write_moment(self, writer: &mut Writer, moment: &Moment) {
@@ -65,11 +79,7 @@ impl Layout {
         writer.length(moment.rows.len());
         for row in &moment.rows {
             self.write_value(writer, row);
-            writer.option(row.origin.as_ref(), |writer, origin| {
-                writer.block(origin.id.as_bytes());
-                writer.option(origin.stream.as_deref().map(str::as_bytes), Writer::block);
-                writer.write_u32(origin.node);
-            });
+            writer.option(row.origin.as_ref(), write_origin);
         }
         writer.length(moment.reported.len());
         for condition in &moment.reported {
@@ -79,6 +89,9 @@ impl Layout {
             if self.has_bounds {
                 write_bounds(writer, &condition.bounds);
             }
+            if self.columns.is_some() {
+                writer.write_u64(condition.having);
+            }
         }
     }
 
@@ -86,11 +99,7 @@ impl Layout {
         let flags = reader.take(1)?[0];
         let rows = reader.list(|reader| {
             let row = self.read_value(reader)?;
-            let origin = reader.option(|reader| {
-                let (id, stream) = (reader.text()?.into(), reader.option(Reader::text)?.map(Arc::from));
-                Ok(Origin { id, stream, node: reader.read_u32()? })
-            })?;
-            Ok(Row { origin, ..row })
+            Ok(Row { origin: reader.option(read_origin)?, ..row })
         })?;
         let reported = reader.list(|reader| {
             let (window, since, least) = (reader.read_i64()?, reader.read_u64()?, Amount::read(reader)?);
@@ -99,15 +108,31 @@ impl Layout {
                 since,
                 least,
                 bounds: if self.has_bounds { read_bounds(reader)? } else { NO_BOUNDS },
+                having: if self.columns.is_some() { reader.read_u64()? } else { 0 },
             })
         })?;
         Ok(Moment { rows, reported, is_appended: flags & APPENDED != 0, is_past: flags & PAST != 0 })
     }
 
     pub(super) fn read_series<'r>(self, reader: &mut Reader<'r>) -> Read<SavedSeries<'r>> {
-        let (key, values) = (reader.text()?, reader.list(|reader| Ok((reader.read_i64()?, self.read_value(reader)?)))?);
+        let key = reader.text()?;
+        let values = reader.list(|reader| {
+            let (time, row) = (reader.read_i64()?, self.read_value(reader)?);
+            Ok((time, Row { origin: if self.columns.is_some() { reader.option(read_origin)? } else { None }, ..row }))
+        })?;
         Ok((key, values, reader.list(|reader| Ok((reader.read_i64()?, self.read_moment(reader)?)))?))
     }
+}
+
+fn write_origin(writer: &mut Writer, origin: &Origin) {
+    writer.block(origin.id.as_bytes());
+    writer.option(origin.stream.as_deref().map(str::as_bytes), Writer::block);
+    writer.write_u32(origin.node);
+}
+
+fn read_origin(reader: &mut Reader<'_>) -> Read<Origin> {
+    let (id, stream) = (reader.text()?.into(), reader.option(Reader::text)?.map(Arc::from));
+    Ok(Origin { id, stream, node: reader.read_u32()? })
 }
 
 impl Ledger {
@@ -134,6 +159,9 @@ impl Ledger {
         for (time, row) in entry.series.values_from(0) {
             writer.write_i64(time);
             layout.write_value(writer, &row);
+            if layout.columns.is_some() {
+                writer.option(row.origin.as_ref(), write_origin);
+            }
         }
         writer.length(self.moments.range(moments_of(id)).count());
         for ((_, time), moment) in self.moments.range(moments_of(id)) {

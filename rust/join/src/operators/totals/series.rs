@@ -9,7 +9,9 @@ use super::moment::Row;
 use super::outlook::Outlook;
 use super::passed::Passed;
 use super::sums::Sums;
+use super::table::Table;
 use crate::plan::amount::{Amount, Decimal};
+use crate::plan::groupings::GroupingKey;
 use crate::plan::threshold_tree::{BlockBounds, MOST_BOUNDS, lower_of, reaches};
 use sardonyx_query::syntax::xscl::ast::Aggregate;
 use std::ops::Range;
@@ -87,6 +89,8 @@ pub(super) struct Series {
     stragglers: Vec<(u64, usize)>,
     column: Column,
     filter: Option<Box<Filter>>,
+    /// If its grouping has columns, this has the values in place of `column`.
+    table: Option<Box<Table>>,
     /// Saves searches, and is not saved. It has fewer nodes than the series has values.
     pub(super) outlook: Option<Box<Outlook>>,
 }
@@ -98,8 +102,18 @@ impl Series {
             stragglers: Vec::new(),
             column: Column::new(aggregate),
             filter: None,
+            table: None,
             outlook: None,
         }
+    }
+
+    /// An empty series of a grouping.
+    pub(super) fn of(key: &GroupingKey) -> Series {
+        Series { table: key.columns.as_ref().map(|own| Box::new(Table::new(own))), ..Series::new(key.aggregate) }
+    }
+
+    pub(super) fn table(&self) -> Option<&Table> {
+        self.table.as_deref()
     }
 
     pub(super) fn len(&self) -> usize {
@@ -137,21 +151,28 @@ impl Series {
         self.filter.iter_mut().for_each(|filter| std::mem::swap(&mut filter.totals, totals));
     }
 
+    /// The value at a position.
+    pub(super) fn row(&self, at: usize) -> Row {
+        if let Some(table) = &self.table {
+            return table.row(at);
+        }
+        let value = match &self.column {
+            Column::Roots => Value::Root,
+            Column::Texts(texts) => Value::Text(texts.value(at).clone()),
+            Column::Numbers(sums) => Value::Number(sums.value(at)),
+        };
+        let passed = self.passed(at).cloned().map(Box::new);
+        Row { version: self.stamps[at].version, value, column: 0, passed, origin: None }
+    }
+
     /// The values from a position on, each with its timestamp.
     pub(super) fn values_from(&self, start: usize) -> impl Iterator<Item = (i64, Row)> {
-        (start..self.len()).map(|at| {
-            let value = match &self.column {
-                Column::Roots => Value::Root,
-                Column::Texts(texts) => Value::Text(texts.value(at).clone()),
-                Column::Numbers(sums) => Value::Number(sums.value(at)),
-            };
-            let passed = self.passed(at).cloned().map(Box::new);
-            (self.stamps[at].time, Row { version: self.stamps[at].version, value, passed, origin: None })
-        })
+        (start..self.len()).map(|at| (self.stamps[at].time, self.row(at)))
     }
 
     /// Appends a value of the series' aggregate, whose timestamp is not before the last one.
-    pub(super) fn push(&mut self, time: i64, &Row { version, ref value, ref passed, .. }: &Row) {
+    pub(super) fn push(&mut self, time: i64, row: &Row) {
+        let &Row { version, ref value, ref passed, .. } = row;
         if let Some(passed) = passed {
             let (weakest, totals) = ([i64::MAX; MOST_BOUNDS], SlidingTotals::default());
             let new = || Box::new(Filter { passed: Vec::new(), spilled_bytes: 0, weakest, totals });
@@ -164,6 +185,9 @@ impl Series {
         if version < newest {
             self.stragglers.truncate(self.stragglers.partition_point(|(older, _)| *older < version));
             self.stragglers.push((version, self.stamps.len()));
+        }
+        if let Some(table) = &mut self.table {
+            return table.push(time, row);
         }
         match (&mut self.column, value) {
             (Column::Roots, Value::Root) => {}
@@ -188,6 +212,7 @@ impl Series {
             filter.totals = totals;
         }
         self.stamps.truncate(length);
+        self.table.iter_mut().for_each(|table| table.truncate(length));
         self.stragglers.iter_mut().for_each(|(_, end)| *end = length.min(*end));
         match &mut self.column {
             Column::Roots => {}
@@ -197,8 +222,8 @@ impl Series {
     }
 
     /// A copy without the values before a position.
-    pub(super) fn suffix(&self, start: usize, aggregate: Aggregate) -> Series {
-        let mut suffix = Series::new(aggregate);
+    pub(super) fn suffix(&self, start: usize, key: &GroupingKey) -> Series {
+        let mut suffix = Series::of(key);
         self.values_from(start).for_each(|(time, row)| suffix.push(time, &row));
         suffix
     }
@@ -253,6 +278,7 @@ impl Series {
         });
         column
             + filter
+            + self.table.as_deref().map_or(0, Table::memory_bytes)
             + self.stamps.capacity() * size_of::<Stamp>()
             + self.stragglers.capacity() * size_of::<(u64, usize)>()
     }

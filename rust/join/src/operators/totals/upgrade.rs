@@ -52,7 +52,7 @@ impl<'p> EarlierSeries<'p> {
     /// Reads the series that were saved under a name, unless no total needs them.
     pub(super) fn read(&mut self, name: &[u8], reader: &mut Reader<'_>) -> Read<()> {
         let Some(&(grouping, bounds)) = self.targets.get(name) else { return Ok(()) };
-        let layout = Layout { aggregate: grouping.key.aggregate, has_bounds: false };
+        let layout = Layout { aggregate: grouping.key.aggregate, has_bounds: false, columns: None };
         let (_, all) = self.merged.entry(&grouping.key).or_insert_with(|| (grouping, BTreeMap::new()));
         let bounded = |row: Row| Row { passed: Some(Box::new(Passed::only(bounds))), ..row };
         while !reader.is_empty() {

@@ -178,6 +178,11 @@ pub struct Having {
 }
 
 impl Having {
+    /// Whether any comparison [waits for a whole window](Aggregate::needs_whole_window).
+    pub fn needs_whole_window(&self) -> bool {
+        self.comparisons.iter().any(|own| self.aggregates[own.aggregate].function.needs_whole_window(own.is_below))
+    }
+
     /// The comparison, if all that is asked is whether one count or sum rises past a threshold.
     pub fn rising_total(&self) -> Option<&Comparison> {
         let ([aggregated], [comparison]) = (&self.aggregates[..], &self.comparisons[..]) else { return None };
@@ -207,6 +212,13 @@ pub struct Comparison {
     pub is_strict: bool,
     /// The constant, as the shortest decimal of its value.
     pub threshold: Box<str>,
+}
+
+impl Comparison {
+    /// Its operator.
+    pub fn operator(&self) -> &'static str {
+        [[">=", ">"], ["<=", "<"]][usize::from(self.is_below)][usize::from(self.is_strict)]
+    }
 }
 
 /// Comparisons that are joined by `and` and `or`.
@@ -269,14 +281,19 @@ pub enum Aggregate {
 impl Aggregate {
     /// The function with a name.
     pub(super) fn named(name: &str) -> Option<Aggregate> {
-        Some(match name {
-            "count" => Aggregate::Count,
-            "sum" => Aggregate::Sum,
-            "avg" => Aggregate::Avg,
-            "min" => Aggregate::Min,
-            "max" => Aggregate::Max,
-            _ => return None,
-        })
+        let all = [Aggregate::Count, Aggregate::Sum, Aggregate::Avg, Aggregate::Min, Aggregate::Max];
+        all.into_iter().find(|own| own.name() == name)
+    }
+
+    /// The name of its function.
+    pub fn name(self) -> &'static str {
+        match self {
+            Aggregate::Count | Aggregate::CountDistinct => "count",
+            Aggregate::Sum => "sum",
+            Aggregate::Avg => "avg",
+            Aggregate::Min => "min",
+            Aggregate::Max => "max",
+        }
     }
 
     /// Whether its operand is read as a number.

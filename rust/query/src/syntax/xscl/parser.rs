@@ -98,13 +98,13 @@ pub fn parse_observed<'t>(
     }
     let operators = parser.resolve(operators, &mut made)?;
     let quiet = parser.keyword("QUIET").then(|| parser.quiet(&operators, total.as_ref(), &mut made)).transpose()?;
-    let publish = if parser.keyword("PUBLISH") { Some(parser.stream_name()?) } else { None };
+    let is_published = parser.keyword("PUBLISH");
+    if is_published && quiet.is_some() {
+        parser.read_word_as_name();
+    }
+    let publish = is_published.then(|| parser.stream_name()).transpose()?;
     if parser.kind() != Kind::End {
         return Err(parser.unexpected(if publish.is_some() { "the end" } else { "PUBLISH or the end" }));
-    }
-    if quiet.is_some() || total.as_ref().is_some_and(|own| own.keys.is_empty() || own.having.rising_total().is_none()) {
-        let message = "QUIET is not supported, and a total has keys and compares one count or sum by > or >=";
-        return error(XsclErrorKind::Unsupported, message.to_owned(), 0);
     }
     let select = match constructor {
         Some(constructor) if total.is_some() => {

@@ -1,0 +1,232 @@
+"""Averages, extremes, "fewer than", operators without a key, and quiet periods, by example and by their work."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+
+import pytest
+
+from sardonyx import Broker, BrokerSettings, Document, JoinSettings, Notification
+from sardonyx.joins.progress import InputProgress
+from sardonyx.model import to_microseconds
+
+START = datetime(2026, 5, 4, tzinfo=UTC)
+READING = "/r[@host->h][@v->v]"
+HOT = "/r[@v > 100][@host->a] NOT FOLLOWED BY{a = b, 10 min} /r[@v <= 100][@host->b]"
+
+
+def at(second: float) -> datetime:
+    return START + timedelta(seconds=second)
+
+
+def reading(second: float, value: object = 1, host: str = "A", name: str = "") -> Document:
+    return Document(name or f"{host}{second}", f'<r host="{host}" v="{value}"/>', timestamp=at(second))
+
+
+def broker_with(*queries: str, lateness: float = 0) -> Broker:
+    broker = Broker(BrokerSettings(joins=JoinSettings(lateness=timedelta(seconds=lateness)), threads=1))
+    assert not broker.register_many((f"q{number}", query, "xscl") for number, query in enumerate(queries)).refused
+    return broker
+
+
+def notified(query: str, documents: Iterable[Document], until: float = 10**6) -> list[Notification]:
+    broker = broker_with(query)
+    return [*broker.publish_many(documents), *broker.advance(at(until))]
+
+
+def dues(found: Iterable[Notification]) -> list[float]:
+    return [(each.due - START).total_seconds() for each in found if each.due]
+
+
+def work(broker: Broker) -> int:
+    return broker.stats()["join_threshold_searches"]
+
+
+@pytest.mark.parametrize(
+    ("having", "values", "total"),
+    [
+        ("avg(v) > 1", (1, 1, 2), "1.333333"),
+        ("avg(v) < 1", (1, 1, 0), "0.666667"),
+        ("avg(v) >= 0.15", ("0.10", "0.2"), "0.15"),
+        ("avg(v) < 0", (1, -2), "-0.5"),
+        (f"avg(v) > 0.{'3' * 36}", (0, 0, 1), "0.333333"),
+        ("max(v) > 5", ("1.50", 7), "7.00"),
+        ("min(v) <= -1", (3, -1), "-1"),
+    ],
+)
+def test_aggregates_are_exact(having: str, values: tuple[object, ...], total: str) -> None:
+    (found,) = notified(f"{READING} GROUP{{h, INF}} HAVING {having}", map(reading, range(9), values))
+    assert found.result == f'<result><key name="h">A</key><total>{total}</total></result>'
+    assert (found.key, found.documents) == (("A",), (f"A{len(values) - 1}",))
+
+
+def test_an_average_that_rises_as_a_value_leaves_names_that_document() -> None:
+    (found,) = notified(f"{READING} GROUP{{h, 10 s}} HAVING avg(v) > 100", [reading(0, 0), reading(4, 150)])
+    assert (dues([found]), found.documents, found.kind) == ([10], ("A0",), "total")
+
+
+def test_a_result_has_each_aggregate_and_select_may_ask_for_more() -> None:
+    total, documents = f"{READING} GROUP{{1 min}} HAVING avg(v) > 2 and count() >= 2", [reading(0, 1), reading(1, 4)]
+    (found,) = notified(total, documents)
+    assert found.result == '<result><total name="avg(v)">2.5</total><total name="count()">2</total></result>'
+    assert found.key == ()
+    (found,) = notified(f"SELECT <r>{{$total, $count, $sum, $avg, $min, $max}}</r> FROM {total}", documents)
+    assert found.result == "<r>2.5 2 5 2.5 1 4</r>"
+
+
+def test_a_key_may_have_the_name_of_an_aggregate() -> None:
+    (found,) = notified("SELECT <r>{$max}</r> FROM /r[@host->max] GROUP{max, 1} HAVING count() > 0", [reading(0)])
+    assert found.result == "<r>A</r>"
+
+
+def test_fewer_than_waits_for_a_whole_window_and_fires_without_a_document() -> None:
+    broker = broker_with("/r GROUP{5 min} HAVING count() < 300")
+    assert not [*broker.publish_many(map(reading, range(1000))), *broker.advance(at(1000))]
+    (found,) = broker.advance(at(10**6))
+    assert (dues([found]), found.result) == ([1000], "<result><total>299</total></result>")
+    assert dues(notified("/r GROUP{5 min} HAVING count() < 300", map(reading, range(0, 1000, 2)))) == [300]
+
+
+def test_a_key_whose_window_has_emptied_is_forgotten() -> None:
+    broker = broker_with(f"{READING} GROUP{{h, 10 s}} HAVING count() < 1 QUIET{{h, 5 s}}")
+    found = broker.publish_many([reading(0), reading(5), reading(100), Document("end", "<e/>", timestamp=at(200))])
+    assert dues(found) == [15, 110]
+    stats = broker.stats()
+    assert [stats[f"join_{name}"] for name in ("state_series", "state_quiet_periods", "deadlines")] == [0, 0, 0]
+
+
+def test_always_above_needs_a_whole_window_too() -> None:
+    query = f"{READING} GROUP{{h, 10 min}} HAVING min(v) > 100"
+    assert dues(notified(query, (reading(n, 150) for n in range(0, 3600, 10)))) == [600]
+    assert dues(notified(query, (reading(n, 150 if n % 500 else 90) for n in range(0, 3600, 10)), until=3600)) == []
+
+
+@pytest.mark.parametrize("query", ["/r GROUP{10 s} HAVING count() < 2", "/r QUIET{10 s}"])
+def test_rules_wait_for_a_backlog_and_are_uncertain_past_an_unread_input(query: str) -> None:
+    broker, read_us = broker_with(query), to_microseconds(at(-5))
+    broker.joins.report_progress([InputProgress(None, read_us)])
+    assert not [*broker.publish(reading(0)), *broker.advance(at(100))]
+    broker.joins.report_progress([InputProgress(None, read_us, holds=False)])
+    assert [each.uncertainty for each in broker.advance(at(100))] == ["unread_input"]
+
+
+@pytest.mark.parametrize("query", ["/r GROUP{10 s} HAVING count() < 1", "/r QUIET{10 s}"])
+def test_a_late_document_makes_uncertain_what_it_might_have_prevented(query: str) -> None:
+    broker = broker_with(query)
+    broker.joins.use_clock()
+    broker.publish(Document("ahead", "<e/>", timestamp=at(5)))
+    assert [each.kind for each in broker.publish(reading(4)).dead_letters] == ["late_document"]
+    found = [*broker.publish_many([reading(6), reading(100)]), *broker.advance(at(200))]
+    assert [each.uncertainty for each in found] == ["unread_input", None]
+
+
+def test_silence_without_a_key_is_one_notification_for_each_pause() -> None:
+    documents = [reading(0), reading(5, host="B"), reading(5, host="C"), reading(100)]
+    found = notified("/r NOT FOLLOWED BY{10 s} /r", documents)
+    assert (dues(found), [each.key for each in found]) == ([15, 110], [(), ()])
+
+
+def test_the_way_round_a_missing_predecessor() -> None:
+    query = "/r[@v = 2][@host->a] NOT FOLLOWED BY{a = b, -1 h TO 0 s} /r[@v = 1][@host->b]"
+    assert [each.key for each in notified(query, [reading(0, 1), reading(9, 2), reading(9, 2, "B")])] == [("B",)]
+
+
+def test_one_hot_hour_is_one_alert() -> None:
+    documents = [reading(n, 150 if n % 7200 <= 3600 else 50) for n in range(0, 14_400, 10)]
+    assert len(notified(HOT, documents)) == 2 * 301
+    assert dues(notified(f"{HOT} QUIET{{a, 30 min}}", documents)) == [600, 7800]
+
+
+def test_a_total_that_keeps_crossing_is_one_alert() -> None:
+    query, documents = f"{READING} GROUP{{h, 1 min}} HAVING count() >= 5", list(map(reading, range(0, 1300, 13)))
+    every = notified(query, documents)
+    (first,) = notified(f"{query} QUIET{{h, 1 min}}", documents)
+    assert (len(every), first) == (96, every[0])
+
+
+def test_a_quiet_period_follows_event_time_and_ties_go_to_the_smallest_id(tmp_path: Path) -> None:
+    tied = [reading(1, name=name) for name in "xyz"]
+    documents = [reading(22), reading(11), *tied, reading(3, host="B")]
+    smallest = min(notified(f"{READING} QUIET{{h, 10 s}}", [each])[0].notification_id for each in tied)
+    for order in (documents, documents[::-1]):
+        broker = broker_with(f"{READING} QUIET{{h, 10 s}}", lateness=60)
+        for document in order:
+            assert not broker.publish(document)
+            broker.save_state(tmp_path / "state")
+            broker.restore_state(tmp_path / "state")
+        assert broker.joins.pending("q0", 0)[0] == 3
+        first, *others = broker.advance(at(100))
+        assert (first.notification_id, first.kind, first.key) == (smallest, "match", ("A",))
+        assert [each.document_id for each in others] == ["B3", "A22"]
+
+
+def test_only_what_is_notified_is_published() -> None:
+    broker = broker_with(f"{READING} QUIET{{10 s}} PUBLISH first", "first/result GROUP{INF} HAVING count() >= 2")
+    found = broker.publish_many([reading(0), reading(1, host="B"), reading(50), reading(99, name="end")])
+    assert [(each.subscription_id, each.due) for each in found] == [("q0", None), ("q0", None), ("q1", at(50))]
+
+
+def test_an_edit_keeps_a_quiet_period_only_with_its_meaning() -> None:
+    broker = broker_with(f"{READING} QUIET{{h, INF}}")
+    assert len(broker.publish_many([reading(0), reading(1)])) == 1
+    broker.register("q0", f"{READING}  quiet{{$h, INF}}", language="xscl", keep_state=True)
+    assert not broker.publish_many([reading(2), reading(3)])
+    broker.register("q0", f"{READING} QUIET{{h, 1 d}}", language="xscl", keep_state=True)
+    assert [each.document_id for each in broker.publish_many([reading(4), reading(5)])] == ["A4"]
+    assert broker.stats()["join_state_quiet_periods"] == 1
+
+
+def test_a_burst_takes_no_more_state_than_one_result() -> None:
+    broker, sizes = broker_with(f"{READING} QUIET{{h, 1 d}}"), set()
+    for second in range(1000, 1500):
+        broker.publish(reading(second))
+        sizes.add(broker.stats()["join_state_bytes"])
+    assert len(sizes) <= 2
+
+
+@pytest.mark.parametrize("having", ["avg(v) > 1", "count() < ", "count() >= 1 and max(v) > 1"])
+def test_thresholds_share_one_series_and_are_searched(having: str) -> None:
+    broker = broker_with(*(f"{READING} GROUP{{h, 20 s}} HAVING {having}{n}" for n in range(100, 2100)))
+    broker.publish_many(reading(n, n % 7) for n in range(50))
+    searched = work(broker)
+    assert not broker.publish_many(reading(n, n % 7) for n in range(50, 150))
+    assert broker.stats()["join_state_series"] == 1
+    assert work(broker) - searched < 100 * 50
+
+
+def test_single_edits_reach_the_index() -> None:
+    total = f"{READING} GROUP{{h, 1 s}} HAVING max(v) > "
+    broker, live = broker_with(*(f"{total}{n}" for n in range(100))), set(range(100))
+    for step in range(60):
+        assert {
+            each.subscription_id for each in broker.publish_many([reading(9 * step, 500), reading(9 * step + 5, -1)])
+        } == {f"q{n}" for n in live}
+        broker.unregister(f"q{step}")
+        broker.register(f"q{100 + step}", f"{total}{step // 2}", language="xscl")
+        live ^= {step, 100 + step}
+
+
+def test_extremes_of_a_long_window_equal_a_scan() -> None:
+    values = [(n * 7919) % 1009 for n in range(1500)]
+    query = f"SELECT <r>{{$min, $max}}</r> FROM {READING} GROUP{{h, 299 s}} HAVING count() < 300 and max(v) >= 0"
+    found = notified(query, map(reading, range(1500), values), until=1499)
+    # Each second, the count falls to 299 as the oldest value leaves.
+    windows = (values[end - 298 : end + 1] for end in range(299, 1499))
+    assert [each.result for each in found] == [f"<r>{min(own)} {max(own)}</r>" for own in windows]
+
+
+@pytest.mark.parametrize("form", ["/r GROUP{{{} s}} HAVING count() < 5", "/r[@v > {}] GROUP{{1 s}} HAVING count() < 5"])
+def test_registration_warns_of_many_totals_that_share_no_series(form: str) -> None:
+    assert Broker().register_many((f"q{n}", form.format(n), "xscl") for n in range(200)).warnings
+    shared = "/r[@v > 1] GROUP{{1 s}} HAVING count() < {}"
+    assert not Broker().register_many((f"q{n}", shared.format(n), "xscl") for n in range(200)).warnings
+
+
+def test_explain_shows_what_leaves_the_window_and_the_quiet_period() -> None:
+    broker = broker_with(f"{READING} GROUP{{10 s}} HAVING count() < 2 and avg(v) > 0 QUIET{{1 h}}")
+    text = str(broker.explain("q0", reading(0, 1), reading(4, 3)))
+    assert "no whole window has been seen yet" in text
+    assert 'count(), avg(v) go from 2, 2 to 1, 3 without "A0": it crosses' in text
+    assert "QUIET for 1 h" in text
