@@ -44,14 +44,15 @@ def choose(random, features):
         Query("ids", "<copy>{/ship[sum > 2]/id}</copy>", "xquery", "depot"),
         *(Query(name, text) for name, text in joins.items()),
     ]
-    if "rules" in features:
-        queries += (Query(name, text) for name, text in _rules(joins, window).items())
     if "tenants" in features:
         queries = [_with_owner(query, random) for query in queries]
     if "unnamed_streams" in features:
         queries += _unnamed(joins, features)
     if "derived_streams" in features:
         queries += _derived(joins, window)
+    if "rules" in features:
+        rules = [Query(name, text) for name, text in _rules(joins, window).items()]
+        queries += [_with_owner(query, random) for query in rules] if "tenants" in features else rules
     return tuple(queries)
 
 

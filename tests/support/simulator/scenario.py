@@ -5,7 +5,8 @@ from dataclasses import dataclass
 from tests.support.simulator import disturbances, world
 from tests.support.simulator.model import World
 
-SWITCHES = (*world.FEATURES, *disturbances.DISTURBANCES)
+SWITCHES = (*(each for each in world.FEATURES if each != "rules"), *disturbances.DISTURBANCES, "rules")
+"""A mix draws them in this order, so a new one at the end keeps the mixes of known seeds."""
 SIZE = 50
 
 
