@@ -2,10 +2,11 @@
 
 from collections import Counter
 from pathlib import Path
+from xml.etree import ElementTree
 
 import pytest
 
-from sardonyx import Broker, BrokerSettings, Subscription, _core, errors
+from sardonyx import Broker, BrokerSettings, Limits, Subscription, _core, errors
 from sardonyx.routing.interests import filters_of
 from sardonyx.settings import MatcherName
 from tests.property.answers import compare
@@ -269,3 +270,36 @@ def _failures(query: str, units_per_record: int, strategy: str) -> dict[str, str
 def test_cost_is_linear_and_charged(query: str, strategy: str) -> None:
     assert _failures(query, 300, strategy) == {}
     assert _failures(query, 10, strategy) == {"q": "cost_limit"}
+
+
+def _result(query: str, xml: str, **limits: int) -> str:
+    broker = Broker(BrokerSettings(limits=Limits(**limits)))
+    broker.register("q", query, language="xquery")
+    report = broker.publish(xml)
+    return "".join([*(str(each.result) for each in report), *(each.message for each in report.dead_letters)])
+
+
+def test_a_constructor_in_a_loop_is_written_at_once() -> None:
+    query = "for $o in /o return <r>{for $l in //l return <a><b>{$l/c/text()}</b><d>{$l/x/text()}</d></a>}</r>"
+    result = _result(query, f"<o>{'<l><c>1</c><x>2</x></l>' * 500}</o>", cost_limit=100_000)
+    assert result == f"<r>{'<a><b>1</b><d>2</d></a>' * 500}</r>"
+
+
+@pytest.mark.parametrize("start", ["p:a", "a p:b='2'"])
+def test_a_copied_attribute_rebinds_no_prefix_of_its_start_tag(start: str) -> None:
+    name = start.split()[0]
+    result = _result(f"<r xmlns:p='urn:1'><{start}>{{//n/@*}}</{name}></r>", "<o xmlns:p='urn:p'><n p:c='1'/></o>")
+    (element,) = ElementTree.fromstring(result)
+    assert {element.tag, *element.attrib} - {"a"} == {"{urn:1}a" if name == "p:a" else "{urn:1}b", "{urn:p}c"}
+
+
+def test_the_computed_namespaces_of_an_element_are_limited() -> None:
+    query = "<r>{for $f in //f return attribute {$f/@n} {1}}</r>"
+    many, one = ("".join(f"<f n='Q{{u{n % count}}}a{n}'/>" for n in range(300)) for count in (300, 1))
+    assert "more than 256 times" in _result(query, f"<o>{many}</o>")
+    assert len(ElementTree.fromstring(_result(query, f"<o>{one}</o>")).attrib) == 300
+
+
+def test_a_bounded_integer_type_is_routed_like_an_integer() -> None:
+    routed = [announced(Subscription("s", f"//l[xs:{to}(q) > 5]", "xpath3"))["query"] for to in ("int", "integer")]
+    assert routed[0] == routed[1]

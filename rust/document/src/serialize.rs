@@ -133,16 +133,21 @@ impl<'a> Serializer<'a> {
         if uri.is_empty() {
             return Cow::Borrowed("");
         }
-        if !prefix.is_empty() {
-            let own = self.open.last().map_or(0, |(_, _, before)| *before);
-            let declared_here = self.scope[own..].iter().any(|(known, _)| known == prefix);
-            if !declared_here || self.bound(prefix) == Some(uri) {
-                self.declare(Cow::Borrowed(prefix), uri);
-                return Cow::Borrowed(prefix);
+        let (element, own) = self.open.last().map_or(("", 0), |(prefix, _, before)| (*prefix, *before));
+        let is_taken = |prefix: &str| prefix == element || self.scope[own..].iter().any(|(known, _)| known == prefix);
+        let known = if !prefix.is_empty() && (!is_taken(prefix) || self.bound(prefix) == Some(uri)) {
+            Some(Cow::Borrowed(prefix))
+        } else {
+            let known = self.scope.iter().rev().filter(|(known, own)| *own == uri && !known.is_empty());
+            known.map(|(known, _)| known.clone()).find(|known| self.bound(known) == Some(uri))
+        };
+        if let Some(known) = known {
+            if self.bound(&known) != Some(uri) {
+                self.declare(known.clone(), uri);
+            } else if !is_taken(&known) && known != "xml" {
+                // The prefix is inherited, and no later attribute of this element may bind it again.
+                self.scope.push((known.clone(), uri));
             }
-        }
-        let known = self.scope.iter().map(|(known, _)| known.clone());
-        if let Some(known) = known.rev().find(|known| !known.is_empty() && self.bound(known) == Some(uri)) {
             return known;
         }
         let made: Cow<'a, str> = loop {

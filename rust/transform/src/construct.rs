@@ -14,6 +14,8 @@ use std::rc::Rc;
 
 /// Attributes that are compared one by one.
 const FEW: usize = 16;
+/// Finding the prefix of an attribute takes time for each namespace of its element.
+const MOST_COMPUTED_NAMESPACES: usize = 256;
 
 /// An element under construction.
 #[derive(Debug)]
@@ -21,6 +23,8 @@ struct Open<'a> {
     attributes: Vec<AttributeName<'a>>,
     /// The places of the attributes by their local parts and URIs, once there are many.
     places: HashTable<usize>,
+    /// How many attributes have a computed namespace.
+    computed_namespaces: usize,
     /// Whether anything but attributes was added.
     has_content: bool,
 }
@@ -94,7 +98,12 @@ impl<'a> Builder<'a> {
     pub fn start(&mut self, name: ElementName<'a>, namespaces: &'a [(Box<str>, Box<str>)]) {
         self.boundary();
         self.content(Event::Start(name, namespaces));
-        self.open.push(Open { attributes: Vec::new(), places: HashTable::new(), has_content: false });
+        self.open.push(Open {
+            attributes: Vec::new(),
+            places: HashTable::new(),
+            computed_namespaces: 0,
+            has_content: false,
+        });
     }
 
     /// Closes the innermost element.
@@ -129,6 +138,20 @@ impl<'a> Builder<'a> {
             }
             if open.has_attribute(local, uri, document) {
                 return Err(DynamicError::new("XQDY0025", format!("two attributes are named {local}")));
+            }
+            let is_new = |other: &AttributeName<'a>| other.parts(document).2 != uri;
+            if matches!(name, AttributeName::Computed(_))
+                && !uri.is_empty()
+                && open.attributes.last().is_none_or(is_new)
+            {
+                open.computed_namespaces += 1;
+                if open.computed_namespaces > MOST_COMPUTED_NAMESPACES {
+                    let message = format!(
+                        "the computed attributes of one element change their namespace more than \
+                         {MOST_COMPUTED_NAMESPACES} times: make elements of them"
+                    );
+                    return Err(DynamicError::new("XPDY0130", message));
+                }
             }
             open.attributes.push(name.clone());
         }

@@ -182,6 +182,13 @@ impl Standalone {
     }
 }
 
+/// Whether an expression has a constructor.
+fn constructs(expr: &Expr) -> bool {
+    use Expr::{Comment, ComputedAttribute, ComputedText, Element, ProcessingInstruction};
+    matches!(expr, Element(_) | ComputedAttribute(..) | ComputedText(_) | Comment(_) | ProcessingInstruction(..))
+        || expr.operands_ref().into_iter().any(|(operand, _)| constructs(operand))
+}
+
 struct Compiler<'l, 'e> {
     lowering: Lowering<'l, 'e>,
     /// A slot that no variable has.
@@ -204,8 +211,10 @@ impl<'e> Compiler<'_, 'e> {
                 Operation::If(self.lowering.expr(condition), Box::new([self.operation(yes), self.operation(no)]))
             }
             Expr::Switch(switch) => Operation::Switch(Box::new(self.switch(switch))),
-            // As cells it is computed once.
-            Expr::Flwor(_) if self.in_loop && expr.is_closed() => Operation::Cells(self.lowering.expr(expr), true),
+            // As cells it is computed once. Constructed nodes would then be built and copied, instead of written at once.
+            Expr::Flwor(_) if self.in_loop && expr.is_closed() && !constructs(expr) => {
+                Operation::Cells(self.lowering.expr(expr), true)
+            }
             Expr::Flwor(flwor) => Operation::Flwor(Box::new(self.flwor(flwor))),
             Expr::Path(path) => self.path(path, 0),
             Expr::Element(element) => Operation::Element(Box::new(self.element(element))),

@@ -174,7 +174,10 @@ impl Estimate<'_> {
             },
             Expr::Cast(AtomicType::Decimal | AtomicType::Double, _, a) => self.typed_number(a, true)?,
             // A number would be cut, but a text must be a whole number.
-            Expr::Cast(AtomicType::Integer, _, a) if matches!(query.expr(a), Expr::Variable(_)) => {
+            Expr::Cast(to, _, a)
+                if (to == AtomicType::Integer || to.bounds().is_some())
+                    && matches!(query.expr(a), Expr::Variable(_)) =>
+            {
                 self.typed_number(a, true)?
             }
             Expr::Calculate(op, a, b) => {

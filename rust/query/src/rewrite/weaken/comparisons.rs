@@ -76,6 +76,7 @@ impl Weakener<'_> {
     fn numeric(&mut self, op: CompareOp, a: ExprId, bound: f64) -> Option<Truth> {
         let (inner, is_decimal) = match self.resolved(a) {
             Expr::Cast(AtomicType::Decimal | AtomicType::Integer, _, inner) => (inner, true),
+            Expr::Cast(to, _, inner) if to.bounds().is_some() => (inner, true),
             Expr::Cast(AtomicType::Double, _, inner) => (inner, false),
             // Without a node it is NaN, which differs from everything.
             Expr::Apply(Function::Number, list) if op != CompareOp::NotEqual => (self.query.list(list).next()?, false),
