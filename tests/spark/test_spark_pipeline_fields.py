@@ -89,6 +89,14 @@ def test_a_field_that_no_document_has_gets_a_warning(spark, tmp_path, caplog, is
     assert not [name for name in reports[0].counts if name.startswith("sardonyx")]
 
 
+def test_a_misleading_field_and_transformation_get_one_warning_each(spark, tmp_path):
+    drop(tmp_path / "in", "one", "<order><paid>true</paid></order>")
+    drop(tmp_path, "s.jsonl", '{"id": "t", "language": "xquery", "query": "/order[paid = true]"}\n')
+    with pytest.warns(UserWarning, match="paid = 'true'") as told:
+        run_pipeline(settings(tmp_path, fields={"paid": "/order/paid = true()"}), None, spark)
+    assert len([each for each in told if "paid = 'true'" in str(each.message)]) == 2
+
+
 def test_a_field_that_is_named_twice_gets_a_warning(tmp_path, capsys):
     drop(tmp_path, "p.yaml", "fields:\n  a: {path: /a}\n  b: {path: /b}\n  a: /c\n")
     assert read_yaml(tmp_path / "p.yaml")["fields"]["a"] == "/c"

@@ -6,6 +6,7 @@ import asyncio
 import html
 from pathlib import Path
 
+import pytest
 from fastapi.testclient import TestClient
 
 from sardonyx import Subscription
@@ -50,12 +51,21 @@ def test_the_time_in_an_alert_is_not_now(client: TestClient, service: Service) -
     assert published.json()["subscriptions"] == ["other"]
 
 
-def test_a_misleading_query_is_told_of(client: TestClient) -> None:
-    query = "/a[b = true()]"
-    (warning,) = client.put("/v1/subscriptions/s", json={"query": query}).json()["warnings"]
+@pytest.mark.parametrize(
+    ("language", "query"),
+    [
+        ("xpath", "/a[b = true()]"),
+        ("xpath", "/a[b = 1234567890123456789]"),
+        ("xquery", "for $a in /a where $a/b = true return $a"),
+        ("xscl", "/a[b = true()][k->x] JOIN{x = y, 1 h} /c[k->y]"),
+    ],
+)
+def test_a_misleading_query_is_told_of(client: TestClient, language: str, query: str) -> None:
+    draft = {"query": query, "language": language}
+    (warning,) = client.put("/v1/subscriptions/s", json=draft).json()["warnings"]
     reason = warning.removeprefix("subscription 's' is registered, but note: ")
     assert reason != warning
-    for page in (client.get("/subscriptions/s"), client.get("/try", params={"query": query})):
+    for page in (client.get("/subscriptions/s"), client.get("/try", params=draft)):
         assert reason in html.unescape(page.text)
 
 

@@ -74,11 +74,11 @@ def alone(queries: Queries, draft: Subscription, settings: BrokerSettings | None
     )
 
 
-def cautions(broker: Broker | Alone, subscription_id: str) -> list[str]:
-    """Why a subscription of a broker can never match, or may mislead."""
+def cautions(broker: Broker | Alone, subscription_id: str, query: str) -> list[str]:
+    """Why a subscription of a broker, which was written as `query`, can never match, or may mislead."""
     ids = pa.array([subscription_id])
     never = [f"It can never match: {reason}" for _, reason in broker.index.never_matching(ids)]
-    return [*never, *(f"Note: {reason}" for _, reason in broker.index.warnings(ids))]
+    return [*never, *(f"Note: {reason}" for _, reason in broker.index.warnings(ids, pa.array([query])))]
 
 
 def backtest(

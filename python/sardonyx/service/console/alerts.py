@@ -242,7 +242,8 @@ class Form:
             with account.metered():
                 found = answer.backtest = account.backtest(draft, area=area, payloads=False)
                 answer.previews = list(previews(account, found.documents[:_SHOWN], alert.words))
-                notes = [*cautions(alone(account, draft), "draft"), *ignored, why_none(account, draft, area, found)]
+                misleading = cautions(alone(account, draft), "draft", draft.query)
+                notes = [*misleading, *ignored, why_none(account, draft, area, found)]
             answer.hints = surprises(alert.words) + [
                 _XPATH_ADVICE.sub(lambda said: "." if said[0][0] in ":;" else "the search", each)
                 for each in notes

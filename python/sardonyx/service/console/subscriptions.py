@@ -116,7 +116,8 @@ def router(service: Service, pages: Pages) -> APIRouter:
         try:
             if known.subscription.language == "xscl":
                 question = joins.ask(account, known.subscription, request.query_params.getlist("document"))
-            notes = cautions(service.broker if is_shared else alone(account, known.subscription), subscription_id)
+            broker = service.broker if is_shared else alone(account, known.subscription)
+            notes = cautions(broker, subscription_id, known.subscription.query)
             notes += (f"Note: {reason}" for reason in account.unindexed_reasons(subscription_id))
             notes += [f"Note: {TIE}"] if known.subscription.language == "xscl" and has_tie(account, known) else []
             backtest, hint = _backtest(account, known)

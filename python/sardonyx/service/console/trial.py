@@ -356,7 +356,7 @@ class Trial:
                 answer.backtest = self._account.backtest(draft, area=area, payloads=False)
                 answer.offer = offer_of(draft, answer.backtest.matched > 0)
                 by_itself = alone(self._account, self._account.complete(draft))
-                answer.cautions = [*cautions(by_itself, draft.subscription_id), *ignored]
+                answer.cautions = [*cautions(by_itself, draft.subscription_id, draft.query), *ignored]
                 answer.hint = why_none(self._account, draft, area, answer.backtest)
         except SubscriptionError as error:
             answer.error = error

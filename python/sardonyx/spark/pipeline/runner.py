@@ -127,6 +127,7 @@ def run_pipeline(
     is not set.
     """
     _defaults(settings)  # refuses an unknown profile before the JVM starts
+    settings.typed_fields(warns=True)
     state_store = STATE_STORE if settings.checkpoint is not None and settings.joins_on == "executors" else {}
     require_classic("a pipeline", spark)
     session = spark or local_session(settings.cores, settings=state_store | settings.spark)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import warnings
 from contextlib import suppress
 from datetime import datetime
 from typing import Annotated, Any, Literal
@@ -282,8 +283,11 @@ class PipelineSettings(Settings, frozen=True):
         default={}, description="Spark configuration, if the pipeline starts the session."
     )
 
-    def typed_fields(self) -> Fields | None:
-        """The compiled `fields`, if there are any; raises `SettingsError`, which names the field."""
+    def typed_fields(self, *, warns: bool = False) -> Fields | None:
+        """The compiled `fields`, if there are any; raises `SettingsError`, which names the field.
+
+        With `warns`, a misleading path gets a Python warning.
+        """
         if not self.fields:
             return None
         columns = _RESULT_COLUMNS.union(UNCERTAINTY.names if self.with_uncertainty else ())
@@ -294,7 +298,10 @@ class PipelineSettings(Settings, frozen=True):
             **({} if profile is None else Profile.load(profile).prefixes(options.language)),
             **options.namespaces,
         }
-        return Fields(self.fields, namespaces or None, options.ignore_namespaces, options.language)
+        with warnings.catch_warnings():
+            if not warns:
+                warnings.filterwarnings("ignore", "field ")
+            return Fields(self.fields, namespaces or None, options.ignore_namespaces, options.language)
 
     @field_validator("fields", mode="before")
     @classmethod
