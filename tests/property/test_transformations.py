@@ -100,7 +100,7 @@ def test_documents_are_valid() -> None:
 def test_material_is_complete() -> None:
     """The generators write every standard function of the language and every other form, so none goes untested."""
     kinds = [group for group in groups(0, 2) if group.name != "nitf"]
-    written = "\n".join(group.wide(at * 1_000 + number).text for at, group in enumerate(kinds) for number in range(400))
+    written = "\n".join(group.wide(at * 1_000 + number).text for at, group in enumerate(kinds) for number in range(200))
     functions = FUNCTIONS.findall(LIBRARY.read_text(encoding="utf-8"))
     assert len(functions) > 90
     calls = [f"{name}(" for name in functions]

@@ -47,7 +47,7 @@ ITEMS = (
     "(format-number(number({E}), '#,##0.00'), format-number({I} div 8, '0.#%;(0.#%)'))",
     "(format-dateTime({D}, '[FNn,*-3], [D1o] [MNn] [Y] [h]:[m] [P] [Z]'), format-time(xs:time({D}), '[H01][m][s]'))",
     "format-date(xs:date({D}), '[D01].[M01].[Y0001], week [W]')",
-    "(xs:int({I}), {I} castable as xs:unsignedByte, {S} castable as xs:positiveInteger)",
+    "(xs:int(-count({N})), {I} castable as xs:unsignedByte, {S} castable as xs:positiveInteger)",
 )
 """Each gives any items but attributes."""
 
