@@ -26,6 +26,9 @@ pub(super) const ALL_DEFERRED: u64 = 0xdefe_44ed_defe_44ed;
 /// Under this it lists the copies of partners.
 const COPIES: u64 = 0xc0b1_e5c0_b1e5_c0b1;
 
+/// The record of a partner, the watermark until which it is held, and the index keys of its copy.
+type HeldRecord<'s> = (&'s [u8], i64, SmallVec<[u64; 4]>);
+
 /// What one batch knows of the deferred tuples in its segments.
 #[derive(Debug)]
 pub(super) struct Chains {
@@ -135,8 +138,7 @@ impl Shard {
     /// Adds a copy of each stored tuple under some index keys that would expire while a chain may use its pairs.
     pub(super) fn hold_partners(&self, state: &State, keys: &[u64], builder: &mut Builder) {
         let population = self.plan.population();
-        // By the hash of the tuple: its record, how long that is needed, and its index keys.
-        let mut copies: Map<u128, (&[u8], i64, SmallVec<[u64; 4]>)> = Map::default();
+        let mut copies: Map<u128, HeldRecord<'_>> = Map::default();
         for key in keys.iter().copied() {
             let (mut expiring, mut held) = (Vec::new(), Set::default());
             for record in self.tuple_records(key) {

@@ -9,6 +9,9 @@ use super::parser::Parser;
 /// The variable by which `SELECT` reads the first aggregate of `HAVING`.
 const TOTAL: &str = "total";
 
+/// Keys, each with its place in the text.
+type PlacedKeys = Vec<(Key, usize)>;
+
 impl Parser<'_> {
     /// What follows the keyword `GROUP`; `selected` are the variables of the query's constructor, with their places.
     pub(super) fn total(&mut self, selected: &[(Box<str>, usize)], made: &mut MadeNodes) -> Outcome<Total> {
@@ -28,7 +31,7 @@ impl Parser<'_> {
         &mut self,
         keyword: &str,
         made: &mut MadeNodes,
-    ) -> Outcome<(Vec<(Key, usize)>, Option<i64>)> {
+    ) -> Outcome<(PlacedKeys, Option<i64>)> {
         let mut keys: Vec<(Key, usize)> = Vec::new();
         self.expect(Kind::OpenBrace, "{")?;
         while self.token(self.item_end(self.at)).kind == Kind::Comma {
