@@ -97,3 +97,9 @@ def test_a_value_that_where_cannot_read_is_warned_of():
     Path("s.yaml").write_text(f'- {{id: q, language: xscl, query: "{query}"}}')
     Path("b.xml").write_text("<order at='0'><id>1</id><sum>1,200</sum></order>")
     assert 'b.xml: "1,200" at /order/sum is not a number' in match().stderr
+
+
+def test_a_quiet_period_releases_its_results_and_a_count_falls_at_the_end():
+    rules = {"quiet": "/order[id->a] QUIET{a, 9 s}", "few": "/order GROUP{10 s} HAVING count() < 2"}
+    Path("s.yaml").write_text("\n".join(f'- {{id: {name}, language: xscl, query: "{rules[name]}"}}' for name in rules))
+    assert found(match("--json")) == [("few", "b"), ("few", "c"), ("quiet", "b"), ("quiet", "c"), ("quiet", "d")]

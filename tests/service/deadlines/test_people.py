@@ -76,6 +76,10 @@ def test_a_backtest_runs_to_the_end_of_the_data(rig, tenant):
     assert (found.tried, [each.document_id for each in found.documents], found.open_deadlines) == (5, ["p1"], 0)
     found = rig.account.backtest(Subscription("draft", UNSHIPPED.replace("NOT ", ""), "xscl"))
     assert ([each.document_id for each in found.documents], found.open_deadlines) == (["s2"], None)
+    found = rig.account.backtest(Subscription("draft", "shop/* QUIET{25 s}", "xscl"))
+    assert ([each.document_id for each in found.documents], found.open_deadlines) == (["p1", "o4", "o1"], 0)
+    found = rig.account.backtest(Subscription("draft", "shop/* GROUP{25 s} HAVING count() < 1", "xscl"))
+    assert [each.document_id for each in found.documents] == ["o4", "o3"]
 
 
 @pytest.mark.parametrize("is_tenant", [False, True])
