@@ -16,7 +16,12 @@ from tests.support.simulator.model import GRACE
 _US = 1_000_000
 _FOREVER_US = 10**18
 _COPY = re.compile(r"<copy>\{(.*)\}</copy>")
-_read = cache(join_reader.read)
+
+
+@cache
+def _read(text):
+    """The definition knows only XPath 1.0. Amounts are small whole numbers, which doubles hold exactly."""
+    return join_reader.read(text.replace("xs:decimal(", "number("))
 
 
 class Answer(NamedTuple):

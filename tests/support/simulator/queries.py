@@ -86,6 +86,10 @@ def _rules(joins, window):
         "quiet-shipped": f"{by_order} {joins['shipped']} QUIET{{a, {window()}}}",
         "quiet-changed": f"{by_order} {joins['changed']} QUIET{{a, {window()}}}",
         "quiet-unshipped": f"{by_order} {joins['unshipped']} QUIET{{a, {window()}}}",
+        "much-underpaid": joins["underpaid"].replace("v < s", "xs:decimal(v) < xs:decimal(s) * 0.5"),
+        "large-unpaid": joins["unpaid"]
+        .replace("v >= s", "xs:decimal(v) - xs:decimal(s) >= 0")
+        .replace("[sum->s]", "[sum->s][xs:decimal(sum) > 2]"),
     }
 
 
