@@ -51,9 +51,15 @@ CASES = [
     ("v = 1 or 2 or 3 or 4 or 5", "v = 1 or v = 2 or v = 3 or v = 4 or v = 5", "5", "6", ALL),
     ("v = ('net' or 'dns')", '(v = "net" or v = "dns")', "dns", "disk", ALL),
     ("v != 'net' and 'dns'", 'v != "net" and v != "dns"', "disk", "dns", ALL),
+    ("v != 'net' or 'dns'", 'v != "net" and v != "dns"', "disk", "dns", ALL),
+    ("v != ('net' or 'dns')", '(v != "net" and v != "dns")', "disk", "net", ALL),
+    ("v != 'x' and v = 'net' or 'dns'", 'v != "x" and (v = "net" or v = "dns")', "dns", "disk", ALL),
+    ("v = 'net' or 'dns' and v != 'net'", '(v = "net" or v = "dns") and v != "net"', "dns", "net", ALL),
     ("contains(v, 'a') and 'b'", 'contains(v, "a") and contains(v, "b")', "ab", "a", ALL),
     ("contains(v, 'a' or 'b')", '(contains(v, "a") or contains(v, "b"))', "b", "c", OLD),
     ("10 < v < 20", "v > 10 and v < 20", "15", "50", OLD),
+    ("0 < v > 5", "v > 0 and v > 5", "6", "3", OLD),
+    ("9 > v < 5", "v < 9 and v < 5", "3", "6", OLD),
     ("20 >= v > 10", "v <= 20 and v > 10", "15", "5", OLD),
     (f"v = {LONG}", f"'{LONG}'", LONG, LONG[:-1] + "8", ALL),
     (f"v = -{LONG}", f"'-{LONG}'", f"-{LONG}", f"-{LONG[:-1]}8", OLD),
@@ -63,6 +69,12 @@ CASES = [
     search('"red fox", owl', '"red fox" OR owl', "A red fox", "A fox"),
     search('"red fox",owl', '"red fox" OR owl', "An owl", "A fox"),
     search("fox, owl, or hare", "fox OR owl, OR hare", "A hare", "A cat"),
+    search("fox, owl -red", "(fox OR owl) -red", "A fox", "A red fox"),
+    search("-red fox, owl", "-red (fox OR owl)", "An owl", "A red owl"),
+    search('fox, "barn owl" not red', '(fox OR "barn owl") NOT red', "A fox", "A red fox"),
+    search("fox, owl AND red", "(fox OR owl) AND red", "A red fox", "A fox"),
+    search("den (fox, owl -(red OR grey))", "den ((fox OR owl) -(red OR grey))", "A fox den", "A red fox den"),
+    search("den (fox, owl) -red", "den (fox OR owl) -red", "A fox den", "A red fox den"),
     search("fox|owl", "fox OR owl", "A fox", "A cat"),
     search("red -fox|owl", "red -(fox OR owl)", "A red cat", "A red owl"),
     search("東京、大阪", "東京 OR 大阪", "大阪", "京都"),
@@ -162,6 +174,56 @@ def test_a_warning_has_the_names_of_variables():
     query = "for $order in /o, $line in $order/l where $line/late = true return $order/id"
     (warning,) = Broker().register_many([("q", query, "xquery")]).warnings
     assert "write `$line/late = 'true'`" in warning
+
+
+def warnings_of(query, language):
+    report = Broker().register_many([("q", query, language)])
+    assert not report.refused
+    return list(report.warnings)
+
+
+def test_a_string_that_looks_like_a_variable_stays():
+    (warning,) = warnings_of("for $e in /e where $e/v = '$v1' or '$v0' return $e", "xquery")
+    assert 'write `$e/v = "$v1" or $e/v = "$v0"`' in warning
+
+
+def test_a_variable_may_be_named_like_a_value():
+    join = "/a->x[k->null][{}] JOIN{{null = q WHERE {}, 1 h}} /b[k->q]"
+    assert warnings_of(join.format("v", "q = null"), "xscl") == []
+    assert "write `not(v)`" in warnings_of(join.format("v = null", "q = null"), "xscl")[0]
+
+
+@pytest.mark.parametrize(
+    ("remainder", "is_rounded"),
+    [
+        ("$i/xs:integer(n) ! (. mod 97)", False),
+        ("xs:integer($i/n)[. mod 97 = 1]", False),
+        ("xs:integer($i/n) ! <r>{. mod 97}</r>", False),
+        ("$i/n ! (. mod 97)", True),
+        ("$i/number(n) ! (. mod 97)", True),
+        ("$i/n[. mod 97 = 1]", True),
+        ("$i/n mod 97", True),
+    ],
+)
+def test_check_digits_get_a_warning_only_where_they_are_rounded(remainder, is_rounded):
+    assert len(warnings_of(f"for $i in /a/i return {remainder}", "xquery")) == is_rounded
+
+
+@pytest.mark.parametrize("place", ["block", "where", "total"])
+def test_nodes_that_an_operand_of_a_join_compares_as_strings_get_a_warning(place):
+    condition, values = "sum(v[{}]/xs:decimal(m)) = 9", ["<m>9</m><n>10</n>", "<m>9</m><n>8</n>"]
+    (warning,), holds = outcome(place, condition.format("m < n"), values)
+    assert "write `number(m) < number(n)`" in warning
+    assert holds == [False, False]
+    assert outcome(place, condition.format("number(m) < number(n)"), values) == ([], [True, False])
+    assert outcome(place, "v[m < n] and xs:decimal(v/m) = 9", values) == ([], [True, False])
+
+
+def test_a_fault_behind_many_operands_in_xpath3_has_its_place():
+    operands = " or\n".join(f"xs:decimal(v) > {number}" for number in range(100))
+    query = PLACES["block"][1].replace("CONDITION", f"{operands} or\n  v ≠ 1")
+    (letter,) = Broker().register_many([("q", query, "xscl")]).refused
+    assert (letter.line, letter.column) == (101, 5)
 
 
 @pytest.mark.parametrize("language", ["xpath", "xpath3"])

@@ -1,5 +1,6 @@
 """`sx:search` finds what a reader sees, with the syntax of a search box, in every language and way to match."""
 
+import json
 import random
 from xml.sax.saxutils import escape
 
@@ -62,6 +63,12 @@ CASES = [
     ("<t><body><time>noon</time><template>Welcome</template></body></t>", "noon welcome", True),
     ("<t><article><style>p {}</style><p>Shirt</p></article></t>", "shirt -p", True),
     ("<t><html><head><style>p {}</style></head></html>Shirt</t>", "shirt -p", True),
+    ("<t><body><script>var red=1</script><main><p>Hi</p></main></body></t>", "hi -red", True),
+    ("<t><body><script>var red=1</script><table><tr><td>Hi</td></tr></table></body></t>", "hi -red", True),
+    ("<t><article><style>.red {}</style><section><p>Hi</p></section></article></t>", "hi -red", True),
+    ("<t><figure><script>red()</script><img src='x'/></figure></t>", "red", False),
+    ("<t><data><style>.red {}</style><code>E1</code><label>Storm</label><p>Hi</p></data></t>", "storm -red", True),
+    ("<t><article><style>Casual</style><notes><p>Hi</p></notes></article></t>", "casual hi", True),
     ("<t>In <label><code>Py</code><small>thon</small></label></t>", "python", True),
     ("<t><label><bold>Py</bold><italic>thon</italic></label></t>", "python", True),
     ("<t>machine</t><d>learning</d>", "machine learning", True),
@@ -276,6 +283,61 @@ def test_constructed_nodes_and_json_are_searched():
     broker.register("fields", f"<n>{{sx:search({fields}, 'e1 storm python')}}</n>", language="xquery")
     assert broker.transform("<a/>")["fields"] == "<n>true</n>"
     assert "json" in broker.match('{"b": "<p>one", "i": "two"}')
+
+
+PAGE = "<html><head><title>Hi</title><style>.red {}</style></head>"
+PAGE += "<body><script>red</script><main>Hi</main></body></html>"
+
+
+@pytest.mark.parametrize("nodes", ["/", "/html", "/html/*", "/html/head", "//body"])
+def test_no_part_of_a_page_shows_its_scripts(nodes):
+    broker = Broker()
+    broker.register("s", f"sx:search({nodes}, 'hi -red')")
+    assert broker.match(PAGE) == ["s"]
+
+
+@pytest.mark.parametrize(
+    ("element", "is_found"),
+    [
+        ("<p>In <label><code>Py</code><small>thon</small></label></p>", True),
+        ("<article><p>x</p><code>Py</code><small>thon</small></article>", True),
+        ("<div><code><var>Py</var><var>thon</var></code></div>", True),
+        ("<data><code>Py</code><label>thon</label></data>", False),
+        ("<data><style>Python</style></data>", True),
+        ("<body><script>python()</script><main><p>x</p></main></body>", False),
+    ],
+)
+def test_constructed_nodes_are_read_like_those_of_a_document(element, is_found):
+    name = etree.fromstring(element).tag
+    broker, forms = Broker(), ["/*", element, f"<{name}>{{/*/node()}}</{name}>", "<r>{/*}</r>"]
+    broker.register_many((nodes, f"<n>{{sx:search({nodes}, 'python')}}</n>", "xquery") for nodes in forms)
+    assert broker.transform(element) == dict.fromkeys(forms, f"<n>{str(is_found).lower()}</n>")
+
+
+@pytest.mark.parametrize(
+    ("query", "language"),
+    [
+        ("/f/item[sx:search(., 'storm -calm')]", "xpath"),
+        ("/f/item[sx:search(., 'storm -calm')]", "xpath3"),
+        ("/f/item[sx:search(., 'storm -calm')][k->a] JOIN{a = b, 1 h} /j[k->b]", "xscl"),
+        ("/f/item[sx:search(., 'storm -calm') and xs:integer(k) > 0][k->a] JOIN{a = b, 1 h} /j[k->b]", "xscl"),
+        ("for $i in /f/item where sx:search($i, 'storm -calm') return $i/k", "xquery"),
+        ("for $i in /f/item[sx:search(., 'storm -calm')] return <r>{sx:search($i/data, 'e1')}</r>", "xquery"),
+    ],
+)
+def test_other_sites_get_searches_only_in_a_spelling_that_release_0_3_refuses(query, language):
+    queries = conditions(tabular.table_of([Subscription("s", query, language)]))
+    (row,) = queries.to_pylist()
+    told = f"{json.loads(row['sharper'])['query']} {row['needs']}"
+    assert told.count("sx:search(") == told.count(', "")') > 0
+    assert "search" not in row["query"]
+    assert row["steps"] is None
+    item = "<f><item><k>1</k><data><code>E1</code><label>Storm</label></data>{}</item></f>"
+    for table, is_sharp in zip(filters_of(queries), [False, True], strict=True):
+        site = Broker()
+        assert not site.register_many(table).refused
+        assert site.match(item.format("")) == ["s"]
+        assert not (is_sharp and site.match(item.format("<t>calm</t>")))
 
 
 def test_a_saved_index_searches(tmp_path):

@@ -228,6 +228,23 @@ pub struct Segment {
 impl Segment {
     /// A segment of these transformations; a later one of the same id replaces an earlier one.
     pub fn new(compiling: Compiling, registrations: impl IntoIterator<Item = Registration>) -> Segment {
+        let mut linter = Linter::default();
+        let linted = registrations.into_iter().map(|given| {
+            let warning = linter.transformation(&given.module, &given.query, &given.namespaces);
+            (given, warning.map(Box::from))
+        });
+        Segment::with_warnings(compiling, linted)
+    }
+
+    /// The same for transformations that were registered before, and whose authors have had their warnings.
+    pub fn restored(compiling: Compiling, registrations: impl IntoIterator<Item = Registration>) -> Segment {
+        Segment::with_warnings(compiling, registrations.into_iter().map(|given| (given, None)))
+    }
+
+    fn with_warnings(
+        compiling: Compiling,
+        registrations: impl Iterator<Item = (Registration, Option<Box<str>>)>,
+    ) -> Segment {
         let mut made = Segment {
             number: NEXT_NUMBER.fetch_add(1, Ordering::Relaxed),
             // Queries that are evaluated as they are have nothing from it.
@@ -252,8 +269,7 @@ impl Segment {
             for_others: OnceLock::new(),
             groups: OnceLock::new(),
         };
-        let mut linter = Linter::default();
-        registrations.into_iter().for_each(|registration| made.add(registration, &mut linter));
+        registrations.for_each(|(registration, warning)| made.add(registration, warning));
         made.finish();
         made
     }
@@ -273,7 +289,7 @@ impl Segment {
     pub(super) fn for_others(&self) -> &Arc<Segment> {
         self.for_others.get_or_init(|| {
             let compiling = Compiling { schema: None, ..self.compiling.clone() };
-            Arc::new(Segment::new(compiling, self.subscribers.iter().map(Subscriber::registration)))
+            Arc::new(Segment::restored(compiling, self.subscribers.iter().map(Subscriber::registration)))
         })
     }
 
@@ -372,16 +388,15 @@ impl Segment {
         self.constants.get(text).copied()
     }
 
-    fn add(&mut self, registration: Registration, linter: &mut Linter) {
+    fn add(&mut self, registration: Registration, warning: Option<Box<str>>) {
         let Registration { id, query, namespaces, stream, notify_empty, module } = registration;
         let (namespaces, stream) = self.shared(namespaces, stream);
         let compiled = compile(&module, &mut self.operators);
         let plan = self.plan_of(compiled, &module);
-        let warning = linter.transformation(&module, &query, &namespaces);
         let subscriber = Subscriber { id, query, namespaces, stream, notify_empty, plan };
         let number = self.place(subscriber);
         match warning {
-            Some(warning) => self.warnings.insert(number, warning.into()),
+            Some(warning) => self.warnings.insert(number, warning),
             None => self.warnings.remove(&number),
         };
         let plan_entry = &mut self.plans[plan as usize];
@@ -520,8 +535,11 @@ impl population::Segment for Segment {
     /// Compiles the queries again: what plans are made of takes less memory than parsed queries would.
     fn merge(parts: &[SnapshotSegment<Segment>]) -> Result<Segment, CapacityError> {
         let compiling = parts.first().map_or_else(Compiling::default, |part| part.segment.compiling.clone());
-        let live = parts.iter().flat_map(|part| part.live().map(|number| part.segment.subscriber(number)));
-        let merged = Segment::new(compiling, live.map(|subscriber| subscriber.registration()));
+        let live = parts.iter().flat_map(|part| part.live().map(move |number| (&part.segment, number)));
+        let registrations = live.map(|(segment, number)| {
+            (segment.subscriber(number).registration(), segment.warnings.get(&number).cloned())
+        });
+        let merged = Segment::with_warnings(compiling, registrations);
         // Where such documents came before, others will, and nobody waits for a merge.
         if merged.operators.relied_on().is_some() && parts.iter().any(|part| part.segment.for_others.get().is_some()) {
             merged.for_others();

@@ -2,6 +2,7 @@
 
 use super::misleading::{Subject, Usage, pitfalls};
 use super::never::Judge;
+use super::plain::is_plain;
 use crate::ir::cells::{self, Constant, ConstantRef, ExprId, NONE, QueryBuilder};
 use crate::ir::display::Printer;
 use crate::ir::symbols::Symbols;
@@ -79,6 +80,15 @@ impl Linter {
         if module.has_unchecked_pattern {
             return Some(UNCHECKED_PATTERN.to_owned());
         }
+        if is_plain(&module.body) {
+            debug_assert_eq!(self.lowered(module, written, prefixes), None, "{written} is not plain");
+            return None;
+        }
+        self.lowered(module, written, prefixes)
+    }
+
+    /// The warning about the cells of a module.
+    fn lowered(&mut self, module: &Module, written: &str, prefixes: &[(&str, &str)]) -> Option<String> {
         self.builder.clear();
         self.roots.clear();
         let mut lowering = Lowering::new(&mut self.builder, &mut self.symbols);

@@ -2,8 +2,11 @@
 
 mod absolute;
 mod comparisons;
+mod focus;
 mod operands;
 mod variables;
+
+pub(super) use comparisons::value_named;
 
 use super::mistyped::type_error;
 use super::never::Judge;
@@ -15,6 +18,7 @@ use crate::ir::symbols::SymbolTable;
 use crate::library::ArithmeticOp;
 use crate::library::search::Search;
 use crate::library::text::{lower_case, upper_case};
+use focus::Focus;
 use std::cell::LazyCell;
 
 /// A part of an expression that may mislead; found from the form alone, so once for all filters of a signature.
@@ -32,6 +36,8 @@ pub enum Pitfall {
     Chain(ExprId),
     /// An order comparison of XPath 1.0 with a string.
     OrderOfText(ExprId),
+    /// An order comparison of XPath 3.1 between two node-sets.
+    OrderOfNodes(ExprId),
     /// Text that must equal a number, and the slot of that number.
     LongNumber(ExprId, u32),
     /// `and` or `or` with a literal as an operand.
@@ -151,9 +157,15 @@ impl Subject<'_> {
             Pitfall::OtherCase(call, text) => other_case(printer, call, printer.string(text)?),
             Pitfall::Existence(id, nodes, truth) => Some(comparisons::existence(self, id, nodes, truth)),
             Pitfall::Untyped(id, nodes) => Some(comparisons::untyped(printer, id, nodes)),
+            // Outside of predicates, the names in a `WHERE` are variables.
+            Pitfall::Keyword(id, ..) if self.usage == Usage::Join && focus::of(printer.query, id) == Focus::Outer => {
+                None
+            }
             Pitfall::Keyword(id, name, other) => comparisons::name_for_value(printer, id, name, other),
             Pitfall::Chain(id) => comparisons::chain(printer, id),
             Pitfall::OrderOfText(id) => self.order_of_text(id),
+            // Only in a join does the same spelling compare numbers in one operand, and strings in the next.
+            Pitfall::OrderOfNodes(id) if self.usage == Usage::Join => comparisons::order_of_nodes(printer, id),
             Pitfall::LongNumber(text, slot) => comparisons::long_number(self, text, slot),
             Pitfall::LiteralOperand(id) => operands::warning(printer, id),
             // Elsewhere, the values that are rounded are reported when they occur.
@@ -161,7 +173,7 @@ impl Subject<'_> {
             Pitfall::Phrase(text, phrase) => searches::phrase_warning(printer, text, printer.string(phrase)?),
             Pitfall::Search(call) => searches::warning(printer, call),
             Pitfall::Always if self.usage == Usage::Filter => always(printer),
-            Pitfall::CheckDigits(..) | Pitfall::Always => None,
+            Pitfall::OrderOfNodes(_) | Pitfall::CheckDigits(..) | Pitfall::Always => None,
             Pitfall::Absolute(path) => absolute::warning(printer, path),
             Pitfall::Mistyped(id) => {
                 Some(format!("`{}` is always an error: {}", printer.text(id), type_error(printer.query, id)?))
@@ -194,10 +206,23 @@ fn other_case(printer: Printer<'_>, call: ExprId, text: &str) -> Option<String> 
     (changed != text).then(|| format!("`{}` never has {text:?}: write {changed:?}", printer.text(call)))
 }
 
+/// Whether the context item of an expression is known to be a node, or the `number` of one.
+fn is_at_text(query: Query<'_>, id: ExprId) -> bool {
+    match focus::of(query, id) {
+        Focus::Outer => false,
+        Focus::Step => true,
+        Focus::Items(items) => {
+            let last = if let Expr::Each(_, each) | Expr::Map(_, each) = query.expr(items) { each } else { items };
+            query.facts(last).kind() == Type::NodeSet || query.call(last) == Some(Function::Number)
+        }
+    }
+}
+
 /// `iban mod 97`, as ISO 7064 checks digits.
 fn check_digits(printer: Printer<'_>, dividend: ExprId, divisor: ExprId) -> Option<String> {
     let slot = printer.query.cells[divisor as usize].slot()?;
-    (printer.constants[slot as usize] == ConstantRef::String("97")).then(|| {
+    let is_rounded = || printer.query.expr(dividend) != Expr::ContextItem || is_at_text(printer.query, dividend);
+    (printer.constants[slot as usize] == ConstantRef::String("97") && is_rounded()).then(|| {
         let inner = match printer.query.expr(dividend) {
             Expr::Apply(Function::Number, list) => printer.query.list(list).next(),
             _ => None,

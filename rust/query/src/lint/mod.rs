@@ -12,6 +12,7 @@ mod linter;
 pub mod misleading;
 pub mod mistyped;
 pub mod never;
+mod plain;
 pub mod searches;
 pub(crate) mod suggestions;
 

@@ -5,6 +5,8 @@ use crate::ir::cells::{Expr, ExprId, NONE, PathStart};
 use crate::ir::display::Printer;
 use crate::library::search::{PREFIXES, QUOTES, Search, Term, stem};
 use crate::library::text::{lost_symbols, words};
+use std::mem::{replace, take};
+use std::ops::Range;
 
 const SEPARATORS: [char; 6] = [',', ';', '|', '，', '；', '、'];
 const MINUS_SIGNS: [char; 4] = ['!', '–', '—', '−'];
@@ -112,7 +114,7 @@ fn literal(text: &str) -> String {
 }
 
 /// Whether a search has only words and operators that work, as nearly all have. It allocates nothing.
-fn is_plain(text: &str, has_prefixes: bool) -> bool {
+pub(super) fn is_plain(text: &str, has_prefixes: bool) -> bool {
     text.split([' ', '"', '(', ')']).all(|word| {
         let letters = if has_prefixes { word.strip_suffix('*').unwrap_or(word) } else { word };
         letters.chars().all(|found| found.is_alphabetic() || found.is_ascii_digit() || found == '-')
@@ -130,12 +132,86 @@ fn operator(word: &str) -> Option<&'static str> {
 /// without any of them. `search` was parsed from `text`.
 pub fn habit(text: &str, search: &Search<'_>) -> Option<(&'static str, String)> {
     let terms = search.terms();
-    let mut respelling =
-        Respelling { text, terms: &terms, meant: String::new(), cause: None, end: 0, is_in_phrase: false };
+    let mut respelling = Respelling {
+        text,
+        terms: &terms,
+        meant: String::new(),
+        commas: Vec::new(),
+        cause: None,
+        end: 0,
+        is_in_phrase: false,
+    };
     (0..terms.len()).for_each(|number| respelling.term(number));
-    let Respelling { meant, cause, end, .. } = respelling;
-    let meant = format!("{meant}{}", &text[end..]).split_whitespace().collect::<Vec<_>>().join(" ");
+    let Respelling { meant, commas, cause, end, .. } = respelling;
+    let meant = grouped(&format!("{meant}{}", &text[end..]), &commas).split_whitespace().collect::<Vec<_>>().join(" ");
     cause.filter(|_| Search::parse(&meant).is_ok()).map(|cause| (cause, meant))
+}
+
+/// Terms and their `OR`s, up to an exclusion, an `AND` or the parenthesis around them.
+#[derive(Default)]
+struct Run {
+    /// Its bytes, once it has a term.
+    span: Option<Range<usize>>,
+    has_comma: bool,
+    /// Whether an exclusion or `AND` stands beside it.
+    is_restricted: bool,
+    /// Whether the next term is excluded, and so no part of it.
+    skips_term: bool,
+}
+
+impl Run {
+    fn add(&mut self, term: Range<usize>) {
+        if !take(&mut self.skips_term) {
+            self.span.get_or_insert(term.clone()).end = term.end;
+        }
+    }
+
+    /// The places of the parentheses that it needs.
+    fn parentheses(self) -> impl Iterator<Item = (usize, char)> {
+        let span = self.span.filter(|_| self.has_comma && self.is_restricted);
+        span.into_iter().flat_map(|span| [(span.start, '('), (span.end, ')')])
+    }
+}
+
+/// A search with parentheses around each list that an exclusion or `AND` restricts, since `OR` binds less tightly than
+/// these. `commas` are the places of the `OR`s of lists.
+fn grouped(search: &str, commas: &[usize]) -> String {
+    let (mut run, mut around, mut marks, mut at) = (Run::default(), Vec::new(), Vec::new(), 0);
+    while let Some(first) = search[at..].chars().next() {
+        let (start, rest) = (at, &search[at + first.len_utf8()..]);
+        let after = match first {
+            _ if matches!(first, '(' | ')' | '-') || first.is_whitespace() => rest,
+            _ if QUOTES.contains(&first) => rest.split_once(QUOTES).map_or("", |(_, after)| after),
+            _ => rest.trim_start_matches(|next: char| {
+                !(next.is_whitespace() || matches!(next, '(' | ')') || QUOTES.contains(&next))
+            }),
+        };
+        at = search.len() - after.len();
+        match &search[start..at] {
+            "(" => around.push((take(&mut run), start)),
+            ")" => {
+                let Some((outer, opened)) = around.pop() else { continue };
+                marks.extend(replace(&mut run, outer).parentheses());
+                run.add(opened..at);
+            }
+            "OR" if run.span.is_none() => run = Run::default(),
+            "OR" => run.has_comma |= commas.binary_search(&start).is_ok(),
+            bound @ ("AND" | "NOT" | "-") => {
+                let next = Run { is_restricted: true, skips_term: bound != "AND", ..Run::default() };
+                marks.extend(Run { is_restricted: true, ..replace(&mut run, next) }.parentheses());
+            }
+            _ if first.is_whitespace() => {}
+            _ => run.add(start..at),
+        }
+    }
+    marks.extend(run.parentheses());
+    marks.sort_unstable();
+    let (mut grouped, mut copied) = (String::new(), 0);
+    for (at, mark) in marks {
+        grouped.push_str(&search[replace(&mut copied, at)..at]);
+        grouped.push(mark);
+    }
+    grouped + &search[copied..]
 }
 
 /// A search that is written anew, term by term.
@@ -143,6 +219,8 @@ struct Respelling<'r> {
     text: &'r str,
     terms: &'r [&'r Term<'r>],
     meant: String,
+    /// Where it has an `OR` for a comma, in bytes; ascending.
+    commas: Vec<usize>,
     /// The first habit that was found.
     cause: Option<&'static str>,
     /// How much of the text is done.
@@ -183,6 +261,7 @@ impl<'r> Respelling<'r> {
             && is_alike
             && !(has_operator || is_before_operator || self.is_in_phrase || gap.contains('-'))
         {
+            self.commas.push(self.meant.len() + before.len() + 1);
             self.push(LIST, &format!("{before} OR {}", after.replace(SEPARATORS, "")));
         } else {
             self.meant.push_str(gap);

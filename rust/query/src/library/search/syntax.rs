@@ -89,9 +89,12 @@ impl<'s> Search<'s> {
     }
 
     /// The search for nothing but the term with this pattern, if there is one, and the option that it needs.
-    pub fn of_pattern(wanted: &str) -> Option<(String, Option<&'static str>)> {
+    pub fn of_pattern(wanted: &str) -> Option<(String, &'static str)> {
         let is_prefix = [false, true].into_iter().find(|it| pattern(wanted, *it).as_deref() == Some(wanted))?;
-        Some((format!("\"{}{}\"", wanted.trim(), if is_prefix { "*" } else { "" }), is_prefix.then_some(PREFIXES)))
+        Some((
+            format!("\"{}{}\"", wanted.trim(), if is_prefix { "*" } else { "" }),
+            if is_prefix { PREFIXES } else { "" },
+        ))
     }
 
     /// A search without an option, written so that it means the same with [`PREFIXES`]: no `*` ends its terms.

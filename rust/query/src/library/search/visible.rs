@@ -5,6 +5,8 @@
 use super::html::{Layout, layout, push_text};
 use crate::library::{Environment, Event, Fragment, Outcome};
 use sardonyx_document::{Document, NodeId, NodeKind};
+use smallvec::SmallVec;
+use std::iter::successors;
 
 /// Stands between blocks and between fields. XML has no such character.
 pub(super) const BREAK: &str = "\u{1}";
@@ -42,7 +44,7 @@ fn known_layout(name: &str) -> Option<Layout> {
 
 /// Whether a name of HTML is an ordinary word, and so as likely that of a record or of one of its fields.
 fn is_ordinary_word(name: &str) -> bool {
-    const MARKUP: [&str; 18] = [
+    const MARKUP: [&str; 25] = [
         "bdi",
         "bdo",
         "blockquote",
@@ -54,13 +56,20 @@ fn is_ordinary_word(name: &str) -> bool {
         "figcaption",
         "hgroup",
         "html",
+        "iframe",
+        "img",
         "kbd",
+        "nav",
         "nobr",
         "noscript",
         "pre",
         "ruby",
         "samp",
         "svg",
+        "tbody",
+        "textarea",
+        "tfoot",
+        "thead",
     ];
     name.len() > 2
         && layout(name).is_some_and(|own| own != Layout::Formatting)
@@ -72,105 +81,155 @@ fn is_markup(name: &str) -> bool {
     known_layout(name).is_some() && !is_ordinary_word(name)
 }
 
-/// Whether a child makes its parent a part of an HTML page, as a paragraph or a heading does.
-fn is_page_block(name: &str) -> bool {
-    layout(name) == Some(Layout::Block) && !is_ordinary_word(name)
+/// Whether an element is inside of markup, with only names of HTML in between.
+///
+/// Only the names of its ancestors count, since a projection keeps no more of them.
+fn is_in_markup(document: &Document, id: NodeId) -> bool {
+    // The document node has no name, so the walk ends there at the latest.
+    let upwards = successors(Some(id), |id| Some(document.node(*id).parent)).map(|id| &*document.name(id).local);
+    upwards.take_while(|name| known_layout(name).is_some()).any(is_markup)
+}
+
+/// What decides how an element of a document or of a constructor is read.
+#[derive(Clone, Copy)]
+struct Element {
+    /// The layout of its name, if that is one of HTML.
+    layout: Option<Layout>,
+    /// Whether its name [is markup](is_markup).
+    is_markup: bool,
+    is_xhtml: bool,
+    is_json: bool,
+    /// Whether it has text of its own.
+    has_text: bool,
+    /// Whether there is markup below it, with only names of HTML in between.
+    has_markup: bool,
+}
+
+impl Element {
+    fn new(name: &str, uri: &str, is_json: bool) -> Element {
+        let layout = known_layout(name);
+        let is_markup = layout.is_some() && !is_ordinary_word(name);
+        Element { layout, is_markup, is_xhtml: uri == XHTML, is_json, has_text: false, has_markup: false }
+    }
 }
 
 /// An element that is being read.
 struct Open {
-    last: NodeId,
-    /// What stands for its end.
-    end: &'static str,
-    /// Whether it has text of its own.
-    has_text: bool,
-    /// Whether its name is one of HTML.
-    is_html: bool,
+    element: Element,
+    /// How it stands in its parent.
+    layout: Layout,
     /// Whether it has nothing of HTML but perhaps its name, as `article` or `data` with fields in it.
     is_record: bool,
 }
 
 impl Open {
-    fn new(document: &Document, id: NodeId, end: &'static str, is_in_markup: bool) -> Open {
-        let is_text = |child: NodeId| {
-            document.node(child).kind == NodeKind::Text && !document.string_value(child).trim_ascii_start().is_empty()
-        };
-        let is_block = |child: NodeId| {
-            document.node(child).kind == NodeKind::Element && is_page_block(&document.name(child).local)
-        };
-        let (name, has_text) = (&document.name(id).local, document.children(id).any(is_text));
-        let is_html = known_layout(name).is_some();
-        let is_record =
-            !has_text && (!is_html || !(is_in_markup || is_markup(name) || document.children(id).any(is_block)));
-        Open { last: document.node(id).last, end, has_text, is_html, is_record }
+    fn new(element: Element, layout: Layout, is_in_markup: bool) -> Open {
+        let is_part_of_page = element.has_markup && element.layout == Some(Layout::Block);
+        let is_html = element.layout.is_some() && (is_in_markup || element.is_markup || is_part_of_page);
+        Open { element, layout, is_record: !element.has_text && !is_html }
     }
 
-    fn layout_of(&self, document: &Document, child: NodeId) -> Layout {
-        let name = document.name(child);
-        let is_in_text = !self.is_record || &*name.uri == XHTML || (self.is_html && !is_ordinary_word(&name.local));
-        match known_layout(&name.local) {
-            _ if document.is_json() => Layout::Block,
+    fn child(&self, child: Element) -> Open {
+        let Element { has_text, has_markup, .. } = self.element;
+        let is_html = self.element.layout.is_some();
+        let is_in_text = !self.is_record || child.is_xhtml || (is_html && child.is_markup);
+        let layout = match child.layout {
+            _ if self.layout == Layout::Hidden => Layout::Hidden,
+            _ if child.is_json => Layout::Block,
+            Some(Layout::Hidden) if is_html && has_markup => Layout::Hidden,
             Some(own) if is_in_text || own == Layout::Formatting => own,
-            None if self.has_text => Layout::Space,
+            None if has_text => Layout::Space,
             _ => Layout::Block,
+        };
+        Open::new(child, layout, !self.is_record && (is_html || layout != Layout::Block))
+    }
+}
+
+enum Piece<'t> {
+    Start(Element),
+    Text(&'t str),
+    End,
+}
+
+/// The elements and texts of a node. They are gathered first, since how an element is read depends on its content.
+#[derive(Default)]
+struct Content<'t> {
+    pieces: Vec<Piece<'t>>,
+    /// The elements that have not ended yet, each with the place of its start.
+    open: SmallVec<[(usize, Element); 8]>,
+}
+
+impl<'t> Content<'t> {
+    fn start(&mut self, element: Element) {
+        self.open.push((self.pieces.len(), element));
+        self.pieces.push(Piece::Start(element));
+    }
+
+    fn text(&mut self, text: &'t str) {
+        if let Some((_, parent)) = self.open.last_mut() {
+            parent.has_text = parent.has_text || !text.trim_ascii_start().is_empty();
+        }
+        self.pieces.push(Piece::Text(text));
+    }
+
+    fn end(&mut self) {
+        let Some((start, element)) = self.open.pop() else { return };
+        if let Some((_, parent)) = self.open.last_mut() {
+            parent.has_markup |= element.is_markup || (element.has_markup && element.layout.is_some());
+        }
+        self.pieces[start] = Piece::Start(element);
+        self.pieces.push(Piece::End);
+    }
+
+    /// Adds a node of a document with all that is in it.
+    fn copy(&mut self, document: &'t Document, id: NodeId) {
+        let mut lasts = SmallVec::<[NodeId; 8]>::new();
+        for at in id..=document.node(id).last {
+            let node = document.node(at);
+            match node.kind {
+                NodeKind::Text => self.text(document.string_value(at)),
+                NodeKind::Root | NodeKind::Element => {
+                    let name = document.name(at);
+                    self.start(Element::new(&name.local, &name.uri, document.is_json()));
+                    lasts.push(node.last);
+                }
+                _ => {}
+            }
+            while lasts.last() == Some(&at) {
+                lasts.pop();
+                self.end();
+            }
+        }
+    }
+
+    /// Appends what a reader sees of it.
+    fn push(&self, is_in_markup: bool, seen: &mut String) {
+        let mut open = SmallVec::<[Open; 8]>::new();
+        for piece in &self.pieces {
+            match (piece, open.last()) {
+                (Piece::Start(element), None) => open.push(Open::new(*element, Layout::Inline, is_in_markup)),
+                (Piece::Start(element), Some(parent)) => {
+                    let child = parent.child(*element);
+                    seen.push_str(child.layout.text());
+                    open.push(child);
+                }
+                (Piece::Text(_), Some(Open { layout: Layout::Hidden, .. })) => {}
+                (Piece::Text(text), _) => push_text(text, seen),
+                (Piece::End, _) => seen.extend(open.pop().map(|ended| ended.layout.text())),
+            }
         }
     }
 }
 
 /// Appends what a reader sees of a node.
 pub(super) fn push_node(document: &Document, id: NodeId, seen: &mut String) {
-    let node = document.node(id);
-    let inner = &document.nodes()[id as usize..=node.last as usize][1..];
+    let inner = &document.nodes()[id as usize..=document.node(id).last as usize][1..];
     if inner.iter().all(|node| matches!(node.kind, NodeKind::Text | NodeKind::Attribute)) {
         return push_text(document.string_value(id), seen);
     }
-    let (mut open, mut at) = (vec![Open::new(document, id, "", false)], id + 1);
-    while let Some(parent) = open.last() {
-        if at > parent.last {
-            seen.push_str(parent.end);
-            open.pop();
-            continue;
-        }
-        match document.node(at).kind {
-            NodeKind::Text => push_text(document.string_value(at), seen),
-            NodeKind::Element => {
-                let layout = parent.layout_of(document, at);
-                let is_in_markup = !parent.is_record && (parent.is_html || layout != Layout::Block);
-                seen.push_str(layout.text());
-                match layout {
-                    Layout::Hidden => at = document.node(at).last,
-                    _ => open.push(Open::new(document, at, layout.text(), is_in_markup)),
-                }
-            }
-            _ => {}
-        }
-        at += 1;
-    }
-}
-
-/// For each constructed element, in the order of their starts, whether it has neither text nor the name of markup.
-fn records(fragment: &Fragment<'_>, document: &Document) -> Vec<bool> {
-    let (mut records, mut open) = (Vec::new(), Vec::new());
-    for event in fragment.events() {
-        let text: &str = match event {
-            Event::Start(name, _) => {
-                open.push(records.len());
-                records.push(!is_markup(&name.0.local));
-                continue;
-            }
-            Event::End => {
-                open.pop();
-                continue;
-            }
-            Event::Text(text) => text,
-            Event::Copy(id) if document.node(*id).kind == NodeKind::Text => document.string_value(*id),
-            _ => continue,
-        };
-        if let Some(parent) = open.last() {
-            records[*parent] &= text.trim_ascii_start().is_empty();
-        }
-    }
-    records
+    let mut content = Content { pieces: Vec::with_capacity(2 * inner.len() + 2), ..Content::default() };
+    content.copy(document, id);
+    content.push(is_in_markup(document, id), seen);
 }
 
 /// Appends what a reader sees of a constructed node.
@@ -179,34 +238,19 @@ pub(super) fn push_fragment<'d>(
     environment: &mut Environment<'d, '_>,
     seen: &mut String,
 ) -> Outcome<()> {
-    let document = environment.document;
-    let mut records = records(fragment, document).into_iter();
-    // What stands for the end of each open element, and whether that is a record.
-    let mut open: Vec<(&str, bool)> = Vec::new();
+    let (document, mut content) = (environment.document, Content::default());
     for event in fragment.events() {
-        let is_field = open.last().is_some_and(|(_, is_record)| *is_record);
-        let around = |name: &str| match known_layout(name) {
-            Some(own) if !(is_field && is_ordinary_word(name)) => own.text(),
-            _ => BREAK,
-        };
         match event {
-            Event::Start(name, _) => {
-                open.push((around(&name.0.local), records.next() == Some(true)));
-                seen.push_str(around(&name.0.local));
-            }
-            Event::End => seen.push_str(open.pop().unwrap_or_default().0),
+            Event::Start(name, _) => content.start(Element::new(&name.0.local, &name.0.uri, false)),
+            Event::End => content.end(),
             Event::Copy(id) if matches!(document.node(*id).kind, NodeKind::Element | NodeKind::Text) => {
                 environment.meter.charge(u64::from(document.node(*id).last - id))?;
                 environment.meter.charge_made(document.string_value(*id).len())?;
-                let is_text = document.node(*id).kind == NodeKind::Text;
-                let edge = if is_text { "" } else { around(&document.name(*id).local) };
-                seen.push_str(edge);
-                push_node(document, *id, seen);
-                seen.push_str(edge);
+                content.copy(document, *id);
             }
             Event::Text(text) => {
                 environment.meter.charge_made(text.len())?;
-                push_text(text, seen);
+                content.text(text);
             }
             // An attribute or a comment counts only on its own.
             _ if fragment.events().len() == 1 => {
@@ -217,5 +261,6 @@ pub(super) fn push_fragment<'d>(
             _ => {}
         }
     }
+    content.push(false, seen);
     environment.meter.charge(fragment.events().len() as u64)
 }

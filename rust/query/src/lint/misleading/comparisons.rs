@@ -39,6 +39,11 @@ pub(super) fn pitfalls(
                 each(Pitfall::Chain(id));
             }
         }
+        (Expr::General(_, first, _), _) if !is_equality(op) && is_nodes && own == first => {
+            if query.facts(other).kind() == Type::NodeSet {
+                each(Pitfall::OrderOfNodes(id));
+            }
+        }
         _ if !is_equality(op) => {}
         (Expr::Compare(..), Expr::Call(truth @ (Function::True | Function::False), _)) if is_nodes => {
             each(Pitfall::Existence(id, own, truth));
@@ -70,7 +75,12 @@ pub(super) fn keyword(query: Query<'_>, symbols: &dyn SymbolTable, id: ExprId) -
     let Step { axis: Axis::Child, test: NodeTest::Name(symbol), predicates: NONE, next: NONE } = step else {
         return None;
     };
-    match parts(symbols.resolve(symbol)).1 {
+    value_named(parts(symbols.resolve(symbol)).1)
+}
+
+/// The same for a name.
+pub(in crate::lint) fn value_named(name: &str) -> Option<&'static str> {
+    match name {
         "true" | "True" | "TRUE" => Some("true"),
         "false" | "False" | "FALSE" => Some("false"),
         "null" | "None" | "NULL" => Some("null"),
@@ -116,15 +126,25 @@ pub(super) fn untyped(printer: Printer<'_>, comparison: ExprId, nodes: ExprId) -
     )
 }
 
+/// `low < high` in an operand of a join that is in `xpath3`.
+pub(super) fn order_of_nodes(printer: Printer<'_>, comparison: ExprId) -> Option<String> {
+    let Expr::General(op, a, b) = printer.query.expr(comparison) else { return None };
+    let ([comparison, a, b], sign) = ([comparison, a, b].map(|id| printer.text(id)), compare_sign(op));
+    Some(format!(
+        "`{comparison}` is part of an operand in xpath3, where two nodes compare as strings and 10 is less than 9: write \
+         `number({a}){sign}number({b})`, or cast both to another type"
+    ))
+}
+
 /// `10 < n < 20` in XPath 1.0.
 pub(super) fn chain(printer: Printer<'_>, comparison: ExprId) -> Option<String> {
     let query = printer.query;
     let Expr::Compare(op, first, last) = query.expr(comparison) else { return None };
     let Expr::Compare(inner, a, b) = query.expr(first) else { return None };
-    // The parser has moved a literal to the right.
-    let middle = if is_literal(query, b) { a } else { b };
+    // The parser has moved a literal to the right, so `5 < n` is `n > 5`. Only in `low < 5 < high` is it the middle.
     let is_ascending = |op| matches!(op, CompareOp::Less | CompareOp::LessEqual);
-    let middle = if is_ascending(op) == is_ascending(inner) { b } else { middle };
+    let is_between = is_ascending(op) == is_ascending(inner) && (is_literal(query, a) || !is_literal(query, last));
+    let middle = if is_literal(query, b) && !is_between { a } else { b };
     let [first, middle, last] = [first, middle, last].map(|id| printer.text(id));
     let sign = compare_sign(op);
     Some(format!(

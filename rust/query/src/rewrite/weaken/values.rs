@@ -163,8 +163,7 @@ impl Weakener<'_> {
         {
             let (search, option) = crate::library::search::Search::of_pattern(pattern)?;
             let text = self.same(text)?;
-            let mut arguments = vec![text.id, self.string(&search)?];
-            arguments.extend(option.map(|option| self.out.string(option)));
+            let arguments = [text.id, self.string(&search)?, self.out.string(option)];
             return Some(Same { id: self.out.call(Search, &arguments), ..text });
         }
         let has_constants = matches!(function, Matches | Replace | ContainsWords | Search);
@@ -172,7 +171,10 @@ impl Weakener<'_> {
             return None;
         }
         let arguments = given.iter().map(|id| self.same(*id)).collect::<Option<Vec<Same>>>()?;
-        let ids: Vec<ExprId> = arguments.iter().map(|argument| argument.id).collect();
+        let mut ids: Vec<ExprId> = arguments.iter().map(|argument| argument.id).collect();
+        if function == Search && ids.len() == 2 {
+            ids.push(self.out.string(""));
+        }
         let all = |test: fn(Type) -> bool| ids.iter().all(|id| test(self.kind(*id)));
         let agrees = match function {
             Exists | Empty => all(|kind| kind == Type::NodeSet),

@@ -60,8 +60,18 @@ pub struct XPathError {
 impl XPathError {
     /// A fault at a byte offset of `text`.
     pub(crate) fn new(kind: XPathErrorKind, message: impl Into<String>, text: &str, offset: usize) -> Self {
-        let (offset, line, column) = place(text, offset);
-        XPathError { kind, message: message.into(), offset, line, column }
+        XPathError::unplaced(kind, message, offset).placed(text)
+    }
+
+    /// A fault without line and column. To find them takes a scan of the text, and the parser discards many faults.
+    pub(super) fn unplaced(kind: XPathErrorKind, message: impl Into<String>, offset: usize) -> Self {
+        XPathError { kind, message: message.into(), offset, line: 0, column: 0 }
+    }
+
+    /// The same fault with its line and column in `text`.
+    pub(super) fn placed(self, text: &str) -> Self {
+        let (offset, line, column) = place(text, self.offset);
+        XPathError { offset, line, column, ..self }
     }
 }
 

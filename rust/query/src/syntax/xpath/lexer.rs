@@ -145,7 +145,7 @@ impl<'t> Lexer<'t> {
     }
 
     fn error(&self, kind: XPathErrorKind, message: impl Into<String>, offset: usize) -> XPathError {
-        XPathError::new(kind, message, self.text, offset)
+        XPathError::unplaced(kind, message, offset.min(self.text.len()))
     }
 
     fn byte(&self, at: usize) -> u8 {

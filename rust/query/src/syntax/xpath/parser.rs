@@ -122,6 +122,17 @@ impl Parser {
             );
             return Err(XPathError::new(XPathErrorKind::Limit, message, text, context.limits.length_bytes));
         }
+        let root = self.read(text, context, symbols).map_err(|error| error.placed(text))?;
+        Ok(ParsedQuery { builder: &self.builder, root })
+    }
+
+    /// Adds the cells of an expression, and gives its root. An error has no line and column yet.
+    fn read(
+        &mut self,
+        text: &str,
+        context: &StaticContext<'_>,
+        symbols: &mut dyn SymbolTable,
+    ) -> Result<ExprId, XPathError> {
         let mut lexer = Lexer::new(text);
         let (token, at) = lexer.next()?;
         let mut run = Parsing { parser: self, text, context, symbols, lexer, token, at, depth: 0, divisors: 0 };
@@ -133,7 +144,7 @@ impl Parser {
             return Err(run.unexpected("an operator or the end"));
         }
         run.check_cells()?;
-        Ok(ParsedQuery { builder: &self.builder, root: root.id })
+        Ok(root.id)
     }
 }
 
@@ -211,11 +222,11 @@ fn operator(token: Token<'_>) -> Option<(u8, Operator)> {
 
 impl<'r> Parsing<'r> {
     fn error(&self, kind: XPathErrorKind, message: impl Into<String>) -> XPathError {
-        XPathError::new(kind, message, self.text, self.at)
+        self.error_at(kind, message, self.at)
     }
 
     fn error_at(&self, kind: XPathErrorKind, message: impl Into<String>, at: usize) -> XPathError {
-        XPathError::new(kind, message, self.text, at)
+        XPathError::unplaced(kind, message, at.min(self.text.len()))
     }
 
     fn unexpected(&self, expected: &str) -> XPathError {

@@ -30,8 +30,10 @@ pub(crate) fn parse_operand(
     symbols: &mut dyn SymbolTable,
     builder: &mut QueryBuilder,
 ) -> Result<Operand, XPathError> {
-    let mut parser =
-        Parser::new(text, &parser::StaticContext { namespaces: context.namespaces, limits: context.limits });
+    let mut parser = Parser::without_constructors(
+        text,
+        &parser::StaticContext { namespaces: context.namespaces, limits: context.limits },
+    );
     (parser.dialect, parser.ignore_namespaces) = (Dialect::XPath3, context.ignore_namespaces);
     (parser.at, parser.depth, parser.reach) = (start, depth, depth);
     let word = parser.peek_name();

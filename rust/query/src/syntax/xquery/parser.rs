@@ -124,6 +124,11 @@ pub(super) struct Parser<'t> {
 
 impl<'t> Parser<'t> {
     pub(super) fn new(text: &'t str, context: &StaticContext<'t>) -> Parser<'t> {
+        Parser { has_declarations: text.contains("xmlns"), ..Parser::without_constructors(text, context) }
+    }
+
+    /// A parser for a text that has no constructors. It takes no scan of the text, so each operand can have its own.
+    pub(super) fn without_constructors(text: &'t str, context: &StaticContext<'t>) -> Parser<'t> {
         let given = PREDECLARED.iter().chain(context.namespaces);
         Parser {
             text,
@@ -145,7 +150,7 @@ impl<'t> Parser<'t> {
             preserve_space: false,
             empty_greatest: false,
             has_switch_or_grouping: false,
-            has_declarations: text.contains("xmlns"),
+            has_declarations: false,
             is_scout: false,
             in_join: false,
             has_focus: false,
