@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from datetime import UTC, datetime, timedelta
+from itertools import permutations
 from pathlib import Path
 
 import pytest
 
-from sardonyx import Broker, BrokerSettings, Document, JoinSettings, Notification
+from sardonyx import Broker, BrokerSettings, Document, JoinSettings, Limits, Notification
 from sardonyx.joins.progress import InputProgress
 from sardonyx.model import to_microseconds
 
@@ -230,3 +231,134 @@ def test_explain_shows_what_leaves_the_window_and_the_quiet_period() -> None:
     assert "no whole window has been seen yet" in text
     assert 'count(), avg(v) go from 2, 2 to 1, 3 without "A0": it crosses' in text
     assert "QUIET for 1 h" in text
+
+
+def after_late(queries: Iterable[str], late: Iterable[Document]) -> Broker:
+    """A broker with a clock, for which some documents before second 10,000 have come too late."""
+    broker = broker_with(*queries)
+    broker.joins.use_clock()
+    broker.publish(Document("ahead", "<e/>", timestamp=at(10_000)))
+    assert {each.kind for each in broker.publish_many(late).dead_letters} == {"late_document"}
+    return broker
+
+
+@pytest.mark.parametrize(
+    "query",
+    [
+        f"{READING} QUIET{{h, INF}}",
+        f"{READING} QUIET{{v, h, 1 h}}",
+        f"{READING} GROUP{{h, 1 h}} HAVING max(v) > 0",
+        f"{READING} GROUP{{v, h, INF}} HAVING max(v) > 0",
+        f"{READING} GROUP{{v, h, 1 h}} HAVING count() > 0 QUIET{{h, 1 h}}",
+        "/r[@host->a] NOT FOLLOWED BY{a = b, 1 s} /s[@host->b] QUIET{a, 1 h}",
+        "/r[@host->a] JOIN{a = b, 1 s} /t[@host->b] QUIET{b, 1 h}",
+    ],
+)
+def test_a_late_document_makes_only_its_own_key_uncertain(query: str, tmp_path: Path) -> None:
+    broker = after_late([query], [reading(9_999, host="Z")])
+    partners = [Document(host, f'<t host="{host}"/>', timestamp=at(10_001)) for host in "BZ"]
+    assert not broker.publish_many([reading(10_001, host="B"), reading(10_001, host="Z"), *partners])
+    broker.save_state(tmp_path / "state")
+    broker.restore_state(tmp_path / "state")
+    found = {"Z" in each.key: each.uncertainty for each in broker.advance(at(10_100))}
+    assert found == {True: "unread_input", False: None}
+
+
+def test_late_documents_are_remembered_only_for_the_rules_that_read_them_and_as_long() -> None:
+    def sizes(late: int, *queries: str) -> list[int]:
+        broker = after_late(["/other QUIET{INF}", *queries], [reading(n, host=f"h{n % 50}") for n in range(late)])
+        before = broker.stats()["join_state_bytes"]
+        broker.publish(Document("end", "<e/>", timestamp=at(10**6)))
+        return [before, broker.stats()["join_state_bytes"]]
+
+    plain, hourly = "/r[@host->a] JOIN{a = b, 1 s} /s[@host->b]", f"{READING} QUIET{{h, 3 h}}"
+    assert sizes(1, plain) == sizes(200, plain)
+    few, many = sizes(1, hourly), sizes(200, hourly)
+    assert (few[0] < many[0], few[1]) == (True, many[1])
+    assert sizes(50, f"{READING} QUIET{{h, INF}}") == sizes(200, f"{READING} QUIET{{h, INF}}")
+
+
+def test_late_documents_take_a_small_share_of_the_state() -> None:
+    broker = Broker(BrokerSettings(joins=JoinSettings(state_bytes=1 << 20, lateness=timedelta(0)), threads=1))
+    broker.register("q", f"{READING} QUIET{{h, 1 d}}", language="xscl")
+    broker.joins.use_clock()
+    broker.publish_many([Document("ahead", "<e/>", timestamp=at(10_000))])
+    broker.publish_many(reading(n, host=f"h{n}") for n in range(3000))
+    assert broker.stats()["join_state_bytes"] < 1 << 18
+    found = [*broker.publish(reading(10_001, host="h2999")), *broker.advance(at(10_100))]
+    assert [each.uncertainty for each in found] == ["unread_input"]
+
+
+def test_a_result_that_cannot_be_made_suppresses_nothing_and_is_always_reported() -> None:
+    for order in permutations([reading(0, "x"), reading(1, 1), reading(2, "y"), reading(3, 2)]):
+        broker = broker_with(f"SELECT <r>{{xs:integer($v)}}</r> FROM {READING} QUIET{{h, 1 h}}", lateness=10)
+        reports = [*map(broker.publish, order), broker.advance(at(100))]
+        assert [each.result for report in reports for each in report] == ["<r>1</r>"]
+        assert sorted(each.document_id for report in reports for each in report.dead_letters) == ["A0", "A2"]
+
+
+def test_a_quiet_period_warns_if_another_stream_is_ahead(caplog: pytest.LogCaptureFixture) -> None:
+    def warnings(query: str) -> list[str]:
+        broker = broker_with(query, "B/x->a JOIN{a = b, 1} B/y->b", lateness=60)
+        caplog.clear()
+        broker.publish(Document("ahead", "<x/>", stream="B", timestamp=at(1000)))
+        broker.publish(Document("behind", "<r/>", stream="A", timestamp=at(10)))
+        return caplog.messages
+
+    assert warnings("A/r QUIET{1 h}") == warnings("A/r GROUP{1 h} HAVING count() > 0") != warnings("A/r")
+
+
+@pytest.mark.parametrize(
+    ("query", "seconds"),
+    [
+        ("/r GROUP{10 s} HAVING count() > 1", 10),
+        ("/r->a JOIN{a = b, 10 s} /s->b FOLLOWED BY{b = c, 5 s} /t->c", 10),
+        ("/r GROUP{10 s} HAVING count() < 1", 20),
+        ("/r->a FOLLOWED BY{a = b, 10 s} /s->b QUIET{5 s}", 15),
+    ],
+)
+def test_the_extent_of_a_rule_is_all_that_it_remembers(query: str, seconds: int) -> None:
+    assert broker_with(query).index.join_extent("q0") == ([], seconds * 10**6)
+
+
+def limited(query: str, cost_limit: int) -> Broker:
+    joins = JoinSettings(lateness=timedelta(0))
+    broker = Broker(BrokerSettings(joins=joins, limits=Limits(cost_limit=cost_limit), threads=1))
+    broker.register("q", query, language="xscl")
+    return broker
+
+
+@pytest.mark.parametrize(
+    ("block", "content"),
+    [
+        ("[l/q->q][l/p->p]", "<l><q>1</q><p>2</p></l>" * 600),
+        ("[l[q->q][p->p]]", f"<l>{'<q>1</q><p>2</p>' * 600}</l>"),
+    ],
+    ids=["apart", "below one node"],
+)
+def test_conditions_on_several_variables_form_no_cross_product(block: str, content: str) -> None:
+    broker = limited(f"/o[@c->c]{block} GROUP{{c, 1 h}} HAVING sum(q) > 1 or sum(p) > 1 or count() > 1", 500_000)
+    assert not broker.publish(Document("d", f'<o c="1">{content}</o>', timestamp=at(0))).dead_letters
+    (found,) = broker.advance(at(5))
+    totals = '<total name="sum(q)">600</total><total name="sum(p)">1200</total><total name="count()">1</total>'
+    assert found.result == f'<result><key name="c">1</key>{totals}</result>'
+
+
+def test_unrelated_edits_add_no_work_to_a_total() -> None:
+    broker = broker_with(f"{READING} GROUP{{h, 1 d}} HAVING avg(v) > 5")
+    for second in range(30):
+        broker.register("other", f"/x->a JOIN{{a = b, {second + 1} s}} /y->b", language="xscl")
+        broker.publish(reading(second))
+    broker.register("new", f"{READING} GROUP{{h, 1 d}} HAVING avg(v) > 6", language="xscl")
+    searched = work(broker)
+    broker.publish_many(map(reading, range(100, 200)))
+    assert work(broker) - searched <= 100 * 4
+
+
+def test_departures_that_are_judged_again_count_towards_the_cost_limit() -> None:
+    broker, failures = limited(f"{READING} GROUP{{h, 1 h}} HAVING avg(v) > 5", 20_000), []
+    for second in range(200):
+        failures += broker.publish(reading(second)).dead_letters
+        broker.advance(at(10**5 + second))
+    assert {each.kind for each in failures} == {"cost_limit"}
+    assert work(broker) < 2000

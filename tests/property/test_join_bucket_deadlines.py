@@ -335,6 +335,21 @@ def test_a_quiet_period_is_spread_if_its_keys_determine_the_bucket(tmp_path):
     assert {name for name, _ in both.cluster.plan.serial} == {MONITORING[6], *others}
 
 
+def test_the_state_of_a_burst_does_not_grow_with_its_results(tmp_path):
+    both, sizes, total = Both(tmp_path, "S/order[id->a] QUIET{a, 1 d}", settings=JoinSettings(), buckets=1), [], 0
+    for first in range(0, 1200, 20):
+        total += both.publish([documents("order", [0], second)[0] for second in range(first, first + 20)]).total()
+        sizes.append(both.cluster.counts["join_state_bytes"])
+    assert total == 1
+    assert max(sizes[30:]) <= 1.2 * max(sizes[:30])
+
+
+def test_a_result_that_cannot_be_made_suppresses_nothing(tmp_path):
+    both = Both(tmp_path, "SELECT <r>{xs:integer($v)}</r> FROM S/order[id->a][n->v] QUIET{a, 1 h}")
+    found = [both.publish(documents("order", [0], second, f"<n>{value}</n>")) for second, value in enumerate("x1y2")]
+    assert sum([*found, both.advance(at(100))], Counter()).total() == 3
+
+
 def test_the_settled_history_of_a_key_is_not_loaded(tmp_path):
     both, loaded = Both(tmp_path, CHANGED.replace("1 min", "1 d"), settings=JoinSettings(), buckets=1), [0]
     for first in range(0, 100, 10):

@@ -351,8 +351,7 @@ impl Index {
         work(py, || {
             let view = self.subscriptions.view();
             Ok(view.joins.find(subscription_id).map(|join| {
-                let keys = join.steps.iter().map(|step| &view.joins.queries()[*step].key);
-                let window = keys.map(|key| key.reach()).fold(join.quiet_period, i64::max);
+                let window = view.joins.extent_of(join);
                 (join.reads.iter().map(ToString::to_string).collect(), (window != i64::MAX).then_some(window))
             }))
         })

@@ -347,7 +347,8 @@ impl Bucket {
                 }
             }
             if let Some(results) = self.engine.quiet.unstored.as_mut().filter(|results| !results.is_empty()) {
-                shard_of(&mut self.engine.state.partition).store_results(results.drain(..));
+                let batch = self.summary.fired.as_ref().map_or(0, |fired| fired.mark);
+                shard_of(&mut self.engine.state.partition).store_results(results.drain(..), batch);
             }
         }
         self.shard().cached_keys.clear();

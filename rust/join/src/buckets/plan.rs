@@ -2,7 +2,7 @@
 
 use super::floors::Components;
 use super::group::Group;
-use super::quiet::stays_in_bucket;
+use super::quiet::{SettledResults, stays_in_bucket};
 use super::record::{self, PartNames, short};
 use super::retention::Retention;
 use super::segment::{Builder, Segment};
@@ -306,14 +306,17 @@ impl Plan {
     /// Merges segments of one bucket, without what has expired, has lost its subscriptions or has a `void` mark; `None`
     /// if nothing is left.
     pub fn merge(&self, is_serial: bool, retention: &Retention, void: &[u64], segments: &[Segment]) -> Option<Vec<u8>> {
-        let mut builder = Builder::default();
+        let (mut builder, mut results) = (Builder::default(), SettledResults::default());
         for segment in segments {
             for (record, keys) in segment.records(void) {
-                if record::is_live(self, is_serial, retention.of(self, record, &keys), record) {
+                if record::is_live(self, is_serial, retention.of(self, record, &keys), record)
+                    && !results.take(retention, record)
+                {
                     builder.add(keys, record);
                 }
             }
         }
+        results.flush(&mut builder);
         builder.finish()
     }
 

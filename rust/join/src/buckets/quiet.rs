@@ -3,6 +3,7 @@
 //! All results of one key must meet in one bucket, so the keys of a quiet period must determine the partition key. A
 //! segment has a note of each result, with the marks of its documents, because any of them may turn out void. A second
 //! note has its notification, and is dropped once that is due. Alarms load the notes of a key, as they load its tuples.
+//! After their batch, results cannot turn out void any more, so merging segments leaves one note of each burst.
 
 use super::Set;
 use super::alarms::{Key, alarm};
@@ -73,6 +74,45 @@ pub(super) fn carry(note: &[u8], keys: &[u64], moved: &Set<&str>, watermark: i64
     }
 }
 
+/// The last watermark that needs the note of a burst. One that ends at the largest time would outlast its subscription.
+fn last_watermark(burst: &Burst) -> i64 {
+    burst.until().min(i64::MAX - 1)
+}
+
+/// The results in some segments that cannot turn out void any more.
+#[derive(Debug, Default)]
+pub(super) struct SettledResults(Vec<Burst>);
+
+impl SettledResults {
+    /// Takes a record if it is the note of such a result, without a notification. Gives whether it has.
+    pub(super) fn take(&mut self, retention: &Retention, note: &[u8]) -> bool {
+        let Some(latest) = retention.latest_batch().filter(|_| record::kind(note) == Some(Kind::Result)) else {
+            return false;
+        };
+        let mut reader = Reader::new(record::content(note));
+        let burst = Burst::read(&mut reader).expect("a record of a verified segment");
+        let is_settled = burst.held.is_none() && reader.read_u64().ok() != Some(latest);
+        self.0.extend(is_settled.then_some(burst));
+        is_settled
+    }
+
+    /// Adds one note for each burst.
+    pub(super) fn flush(mut self, builder: &mut Builder) {
+        self.0.sort_unstable_by_key(|own| (own.key, own.start, own.id));
+        self.0.dedup_by(|next, kept| {
+            let continues = next.key == kept.key && next.start <= kept.until();
+            if continues {
+                kept.end = kept.end.max(next.end);
+            }
+            continues
+        });
+        for burst in self.0 {
+            let note = record::note(Kind::Result, last_watermark(&burst), |writer| burst.write(writer, false));
+            builder.add([index_key(Some(burst.key as u64), RESULTS)], &note);
+        }
+    }
+}
+
 /// What one batch knows of the results in its bucket.
 #[derive(Debug, Default)]
 pub(super) struct Results {
@@ -101,15 +141,16 @@ impl Shard {
             .collect()
     }
 
-    /// Makes notes of new results.
-    pub(super) fn store_results(&mut self, results: impl Iterator<Item = Unstored>) {
+    /// Makes notes of new results. Each ends with the tentative mark of its `batch`.
+    pub(super) fn store_results(&mut self, results: impl Iterator<Item = Unstored>, batch: u64) {
         for (result, documents) in results {
             let mut marks = self.origins.marks(documents.iter().map(|id| &**id));
             marks.extend(self.alarms.tentative.map(|(mark, _)| mark));
-            // A note that ends at the largest time would outlast its subscription.
-            let ends = [(false, result.until().min(i64::MAX - 1)), (true, result.start)];
-            for (is_held, until) in ends.into_iter().take(1 + usize::from(result.held.is_some())) {
-                let note = record::note(Kind::Result, until, |writer| result.write(writer, is_held));
+            for (is_held, until) in [(false, last_watermark(&result)), (true, result.start)] {
+                let note = record::note(Kind::Result, until, |writer| {
+                    result.write(writer, is_held);
+                    writer.write_u64(batch);
+                });
                 self.results.new.push((result.key as u64, marks.clone(), note));
             }
         }

@@ -57,6 +57,11 @@ impl Retention {
         Retention { needed_from, lowest, highest, by_set, by_stream, starts, unread, fired, rung }
     }
 
+    /// The tentative mark of the latest batch, if that had deadlines.
+    pub(super) fn latest_batch(&self) -> Option<u64> {
+        self.fired.map(|(_, mark)| mark)
+    }
+
     fn of_stream(&self, stream: Option<&str>) -> Option<i64> {
         self.by_stream.get(&stream_id(stream)).copied()
     }

@@ -50,11 +50,13 @@ impl Engine {
                 self.quiet.expire(set, self.judged_until(watermark), &mut self.state.timers);
             }
         }
-        if !self.state.doubts.is_empty()
+        if !(self.state.doubts.is_empty() && self.state.missed.is_empty())
             && !moved.sets.is_empty()
             && let Some(watermark) = self.state.watermarks.lowest()
         {
-            self.state.doubts.expire(self.judged_until(watermark));
+            let judged = self.judged_until(watermark);
+            self.state.doubts.expire(judged);
+            self.state.expire_missed(population, judged);
         }
     }
 

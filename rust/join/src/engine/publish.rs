@@ -17,6 +17,7 @@ use crate::plan::population::Population;
 use crate::plan::query::{Shape, Subscription, SubscriptionId};
 use crate::state::admission::{Admission, Lateness, UNKNOWN_CONTENT, sources_of};
 use crate::state::found::{Failure, Found, Reason, Uncertainty, notification_id};
+use crate::state::missed::{ALL_KEYS, KeyDigest, key_digest};
 use crate::state::values::{TupleId, ValueId};
 use crate::state::{Arrived, Settings, StateFull, stamped};
 use crate::time::MOMENTS;
@@ -347,6 +348,7 @@ pub(crate) fn tell_released(
     population: &Population,
     engine: &mut Engine,
     notification: &Notification,
+    key: KeyDigest,
     passing: &Passing<'_>,
 ) -> Outcome {
     let Passing { number, now, wanted, .. } = *passing;
@@ -354,7 +356,7 @@ pub(crate) fn tell_released(
     let occasion = Occasion { number, time: notification.time, now, wanted, allowance: 0 };
     let mut outcome = within_budget(population, engine, occasion, Vec::new(), &|hearing| {
         if !hearing.budget.is_left_out(&hearing.payer(asker)) {
-            hearing.emit(asker, notification.clone());
+            hearing.emit(asker, notification.clone(), || key);
         }
         true
     });
@@ -601,6 +603,7 @@ impl Hearing<'_> {
             // Only a runner with a clock ends holds by their timeout, and a bucket ends none.
             if self.engine.state.settings.has_clock && self.engine.state.partition.is_none() {
                 self.engine.state.doubt_late(population, arrived);
+                self.engine.state.note_missed(population, arrived);
             }
             self.outcome.refused.push((self.number, Refusal::late(arrived.time, lateness, is_derived)));
         }
@@ -735,7 +738,9 @@ impl Hearing<'_> {
             return self.hold(asker, subscription, found, &found.quiet_values(keys));
         }
         if let Some(notification) = self.notification(asker, found).filter(|own| !self.was_told(&own.notification_id)) {
-            self.emit(asker.number, notification);
+            self.emit(asker.number, notification, || {
+                found.crossing.as_ref().map_or(ALL_KEYS, |own| key_digest(&own.key))
+            });
         }
     }
 
@@ -751,12 +756,12 @@ impl Hearing<'_> {
             return;
         }
         let (key, time) = (quiet_key(subscription, values), found.time());
-        // In a bucket, the result that suppresses this one may turn out void.
-        let is_suppressed = partition.is_none() && self.engine.quiet.suppresses(key, time);
-        let held = if is_suppressed { None } else { self.notification(asker, found).map(Box::new) };
+        // Only a result that can be made is one. So it is made even if it is suppressed, whatever has come first.
+        let Some(notification) = self.notification(asker, found) else { return };
+        let (digest, held) = (key_digest(values), Some(Box::new(notification)));
         let (owner, documents) =
             (Owner::of(self.population, subscription), found.documents.iter().map(|own| own.id.clone()));
-        self.quieted.push((Burst { owner, key, start: time, end: time, id, held }, documents.collect()));
+        self.quieted.push((Burst { owner, key, digest, start: time, end: time, id, held }, documents.collect()));
     }
 
     /// A notification, with its result if that is wanted or published; None if the result cannot be made.
@@ -788,9 +793,9 @@ impl Hearing<'_> {
     }
 
     /// Adds a notification to the outcome, and publishes its result if its subscription asks for that.
-    fn emit(&mut self, number: SubscriptionId, mut notification: Notification) {
+    fn emit(&mut self, number: SubscriptionId, mut notification: Notification, key: impl FnOnce() -> KeyDigest) {
         let (subscription, state) = (&self.population.subscriptions()[number], &self.engine.state);
-        if !state.doubts.is_empty() && state.has_missed(self.population, subscription, notification.time) {
+        if !state.missed.is_empty() && state.has_missed(self.population, subscription, key(), notification.time) {
             notification.uncertainty = Some(Uncertainty::UnreadInput);
         }
         if let (Some(stream), Some(text)) = (&subscription.publish, &notification.result) {

@@ -10,6 +10,7 @@ use crate::plan::population::Population;
 use crate::plan::query::Subscription;
 use crate::plan::stream_sets::{StreamSetId, count};
 use crate::state::found::{Pending, Uncertainty};
+use crate::state::missed::KeyDigest;
 use crate::time::Queues;
 use crate::time::timers::{Task, Timer, Timers};
 use sardonyx_index::bytes::{Malformed, Read, Reader, Writer};
@@ -60,6 +61,8 @@ impl Owner {
 pub(crate) struct Burst {
     pub(crate) owner: Owner,
     pub(crate) key: QuietKey,
+    /// Of the values alone.
+    pub(crate) digest: KeyDigest,
     /// The timestamps of the first and the last result.
     pub(crate) start: i64,
     pub(crate) end: i64,
@@ -91,6 +94,7 @@ impl Burst {
         writer.write_i64(self.owner.period);
         writer.write_u64(self.owner.set);
         writer.bytes.extend(self.key.to_le_bytes().iter().chain(&self.id));
+        writer.write_u64(self.digest);
         [self.start, self.end].into_iter().for_each(|time| writer.write_i64(time));
         writer.option(self.held.as_deref().filter(|_| is_held), |writer, held| {
             let kind = KINDS.iter().position(|own| *own == held.kind);
@@ -114,7 +118,7 @@ impl Burst {
         let (name, since, period, set) = (text(reader)?, reader.read_u64()?, reader.read_i64()?, reader.read_u64()?);
         let mut hash = || <[u8; 16]>::try_from(reader.take(16)?).map_err(|_| DAMAGED);
         let (key, id) = (QuietKey::from_le_bytes(hash()?), hash()?);
-        let (start, end) = (reader.read_i64()?, reader.read_i64()?);
+        let (digest, start, end) = (reader.read_u64()?, reader.read_i64()?, reader.read_i64()?);
         if end < start || period < 0 {
             return Err(DAMAGED);
         }
@@ -132,7 +136,7 @@ impl Burst {
                 result: reader.option(text)?,
             }))
         })?;
-        Ok(Burst { owner: Owner { id: name, since, period, set }, key, start, end, id, held })
+        Ok(Burst { owner: Owner { id: name, since, period, set }, key, digest, start, end, id, held })
     }
 }
 
@@ -181,11 +185,6 @@ impl QuietPeriods {
         self.bursts.range((key, i64::MIN)..=(key, time)).next_back().map(|(_, burst)| burst)
     }
 
-    /// Whether a result is suppressed, whatever else comes.
-    pub(crate) fn suppresses(&self, key: QuietKey, time: i64) -> bool {
-        self.latest(key, time).is_some_and(|burst| burst.start < time && time <= burst.until())
-    }
-
     /// The first key that holds a notification at a time.
     fn first_held(&self, set: StreamSetId, time: i64) -> Option<QuietKey> {
         self.held.of(set)?.range((time, 0)..=(time, QuietKey::MAX)).next().map(|(_, key)| *key)
@@ -229,13 +228,20 @@ impl QuietPeriods {
     }
 
     /// Takes the notifications that are held at a time, in the order of their subscriptions and ids.
-    pub(crate) fn release(&mut self, set: StreamSetId, time: i64, timers: &mut Timers) -> Vec<Notification> {
+    pub(crate) fn release(
+        &mut self,
+        set: StreamSetId,
+        time: i64,
+        timers: &mut Timers,
+    ) -> Vec<(Notification, KeyDigest)> {
         let mut released = Vec::new();
         while let Some(mut burst) = self.first_held(set, time).and_then(|key| self.remove(key, time, timers)) {
-            released.extend(burst.held.take().map(|held| *held));
+            released.extend(burst.held.take().map(|held| (*held, burst.digest)));
             self.insert(Burst { id: RELEASED, ..burst }, timers);
         }
-        released.sort_by(|a, b| (&a.subscription_id, a.notification_id).cmp(&(&b.subscription_id, b.notification_id)));
+        released.sort_by(|(a, _), (b, _)| {
+            (&a.subscription_id, a.notification_id).cmp(&(&b.subscription_id, b.notification_id))
+        });
         released
     }
 

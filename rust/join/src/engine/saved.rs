@@ -57,6 +57,8 @@ const UNCERTAIN: u32 = 9;
 const REPORTED_SILENCES: u32 = 10;
 const REPORTED_ABSENCES: u32 = 11;
 const QUIET_PERIODS: u32 = 12;
+/// The late documents that quiet periods and conditions on windows have missed.
+const MISSED: u32 = 13;
 /// What follows the witnesses of a document, except in those of release 0.3.0 and earlier.
 const DIGEST_BYTES: usize = 8;
 
@@ -265,6 +267,8 @@ pub fn save(engine: &Engine, population: &Population) -> Vec<u8> {
         deferred.write_u32(number);
         deferred.write_i64(until);
     }
+    let mut missed = Writer::default();
+    engine.state.missed.iter().for_each(|doubt| doubt.write(&mut missed));
     let further = [
         (SINCE, since),
         (PAUSES, engine.deadlines.pauses.save()),
@@ -272,6 +276,7 @@ pub fn save(engine: &Engine, population: &Population) -> Vec<u8> {
         (LATE_DOCUMENTS, late),
         (DEFERRED, deferred),
         (UNCERTAIN, uncertain),
+        (MISSED, missed),
         (REPORTED_SILENCES, engine.deadlines.watches.silences.save()),
         (REPORTED_ABSENCES, engine.deadlines.reported.save(population)),
         (QUIET_PERIODS, engine.quiet.save(population)),
@@ -515,6 +520,11 @@ pub fn restore(engine: &mut Engine, population: &mut Population, bytes: &[u8]) -
             DOUBTS => {
                 while !section.is_empty() {
                     engine.state.doubts.insert(Doubt::read(section)?);
+                }
+            }
+            MISSED => {
+                while !section.is_empty() {
+                    engine.state.missed.insert(Doubt::read(section)?);
                 }
             }
             LATE_DOCUMENTS => {

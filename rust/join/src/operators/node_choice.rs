@@ -86,6 +86,9 @@ pub struct NodeChoice<'u> {
     chosen: Vec<u32>,
     /// The place of each variable in the order in which they are chosen.
     ranks: Vec<usize>,
+    /// For each variable whether it is given out or above one that is. These are chosen first, and one choice of the others
+    /// will do. Empty, except for a total with columns, which asks for one column at a time.
+    leads: Vec<bool>,
 }
 
 impl<'u> NodeChoice<'u> {
@@ -127,6 +130,7 @@ impl<'u> NodeChoice<'u> {
             inputs: Vec::new(),
             chosen: Vec::new(),
             ranks: Vec::new(),
+            leads: Vec::new(),
         };
         let results = node_choice.results(question, parts);
         let is_paid = remaining.charge(payer.clone(), node_choice.cost);
@@ -148,6 +152,14 @@ impl<'u> NodeChoice<'u> {
         }
         self.chosen = vec![0; self.variables.len()];
         self.ranks = vec![0; self.variables.len()];
+        if question.query.key.having().is_some() {
+            self.leads = self.variables.iter().map(|variable| variable.output.is_some()).collect();
+            for (at, variable) in self.variables.iter().enumerate().rev() {
+                if let Some(parent) = variable.parent.filter(|_| self.leads[at]) {
+                    self.leads[parent] = true;
+                }
+            }
+        }
         // Variables that neither hang together nor are compared are chosen on their own.
         let mut results: Vec<Given> = vec![self.roots(question.outputs, parts)];
         for component in self.components() {
@@ -338,7 +350,7 @@ impl<'u> NodeChoice<'u> {
                 let variable = &self.variables[at];
                 let compared = variable.equal.iter().filter(|equality| equality.other.is_none_or(is_chosen));
                 let hangs = usize::from(variable.parent.is_some());
-                (compared.count() + hangs, std::cmp::Reverse(variable.candidates.len()))
+                (self.leads.get(at).copied(), compared.count() + hangs, std::cmp::Reverse(variable.candidates.len()))
             };
             let next = (0..rest.len()).filter(|place| ready(&rest[*place])).max_by_key(|place| ties(rest[*place]));
             // Parents come before children, so that there is always one that is ready.
@@ -384,6 +396,9 @@ impl<'u> NodeChoice<'u> {
             found.insert(given.map(node).collect());
             if any {
                 break;
+            }
+            if !self.leads.is_empty() {
+                open.truncate(order.partition_point(|at| self.leads[*at]));
             }
         }
         Some(found)

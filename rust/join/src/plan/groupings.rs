@@ -42,6 +42,12 @@ impl GroupingKey {
         self.columns.as_ref().map_or(&[], |columns| &columns.values)
     }
 
+    /// All columns, each with what it adds up, and of which operand.
+    pub(crate) fn all_columns(&self) -> impl Iterator<Item = (Aggregate, Option<OperandId>)> {
+        let further = self.further_columns().iter().map(|(kind, operand)| (*kind, Some(*operand)));
+        [(self.aggregate, self.value)].into_iter().chain(further)
+    }
+
     /// The keys, then the values.
     pub(crate) fn operands(&self) -> impl Iterator<Item = OperandId> {
         self.keys.iter().copied().chain(self.value).chain(self.further_columns().iter().map(|(_, operand)| *operand))

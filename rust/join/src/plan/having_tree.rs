@@ -43,6 +43,8 @@ struct Forest {
     entries: Vec<Entry>,
     nodes: Vec<Node>,
     roots: Vec<usize>,
+    /// The versions of the entries, sorted.
+    versions: Vec<u64>,
 }
 
 /// The values of a form's comparisons before and after a change; None where a comparison cannot hold.
@@ -57,7 +59,10 @@ impl Forest {
             forest.roots.push(root);
             start += run.len();
         }
-        Forest { entries, ..forest }
+        let mut versions: Vec<u64> = entries.iter().map(|own| own.condition.since).collect();
+        versions.sort_unstable();
+        versions.dedup();
+        Forest { entries, versions, ..forest }
     }
 
     /// Adds the node of some entries of one form, which begin at `start`, after the nodes below it; gives its number.
@@ -131,21 +136,17 @@ pub(crate) struct HavingTree {
     /// The entries of the base that are gone, sorted.
     removed: Vec<(QueryId, u64)>,
     added: Arc<Forest>,
-    /// No condition has a larger version.
-    pub(crate) newest: u64,
 }
 
 impl HavingTree {
     pub(crate) fn new(entries: Vec<Entry>) -> HavingTree {
-        let newest = entries.iter().map(|own| own.condition.since).max().unwrap_or(0);
-        HavingTree { base: Arc::new(Forest::new(entries)), removed: Vec::new(), added: Arc::default(), newest }
+        HavingTree { base: Arc::new(Forest::new(entries)), removed: Vec::new(), added: Arc::default() }
     }
 
     /// Adds or removes a condition. The base is built again when the changes are about the square root of its size.
     pub(crate) fn count(&mut self, entry: Entry, is_added: bool) {
         let mut added = self.added.entries.clone();
         if is_added {
-            self.newest = self.newest.max(entry.condition.since);
             added.push(entry);
         } else if let Some(at) = added.iter().position(|own| own.name() == entry.name()) {
             added.remove(at);
@@ -158,6 +159,12 @@ impl HavingTree {
         } else {
             self.added = Arc::new(Forest::new(added));
         }
+    }
+
+    /// The smallest version from `from` on that a condition has, or had before it was removed from the base.
+    pub(crate) fn first_version(&self, from: u64) -> Option<u64> {
+        let first = |forest: &Forest| forest.versions.get(forest.versions.partition_point(|own| *own < from)).copied();
+        first(&self.base).into_iter().chain(first(&self.added)).min()
     }
 
     fn is_kept(&self, entry: &Entry) -> bool {

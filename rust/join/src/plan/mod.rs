@@ -14,6 +14,7 @@ pub mod having;
 pub(crate) mod having_tree;
 pub mod joins;
 pub mod kd_tree;
+pub(crate) mod late_readers;
 pub mod layout;
 pub mod loosest;
 pub mod meaning;

@@ -6,6 +6,7 @@
 use super::changes::{Changed, Changes, Stamp};
 use super::compile::{Blocks, Compiled, NO_PATH, Prepared, found, pair, quiet_readings, single, total, total_readings};
 use super::conditions::Forms;
+use super::late_readers::LateReaders;
 use super::meaning::is_spelling_of;
 use super::names::Name;
 use super::parts::{DefinitionId, OperandId, Parts, QueryId, SourceKind};
@@ -95,8 +96,7 @@ pub struct Population {
     pub(super) timed: usize,
     /// No window of these is longer.
     pub(super) longest_timed: i64,
-    /// How many queries [mind late documents](QueryKey::minds_late_documents).
-    pub(crate) minding_late: usize,
+    pub(crate) late_readers: LateReaders,
     /// How many queries have bounds.
     pub(super) bounded: usize,
     /// The streams that subscriptions publish, and how many of them do.
@@ -164,7 +164,7 @@ impl Population {
             looking_back: 0,
             timed: 0,
             longest_timed: 0,
-            minding_late: 0,
+            late_readers: LateReaders::default(),
             bounded: 0,
             published: SharedMap::default(),
             subscriptions: SharedSlab::default(),
@@ -257,6 +257,14 @@ impl Population {
         let keys = subscription.steps.iter().map(|step| &self.queries[*step].key);
         keys.map(|key| key.history().saturating_add(key.look_back().unwrap_or(0)))
             .fold(subscription.quiet_period, i64::saturating_add)
+    }
+
+    /// How long a subscription needs a document: its longest window, or all its memory if it minds late documents.
+    pub fn extent_of(&self, subscription: &Subscription) -> i64 {
+        if self.queries[subscription.last_step()].key.minds_late_documents() {
+            return self.memory_of(subscription);
+        }
+        subscription.steps.iter().map(|step| self.queries[*step].key.reach()).fold(0, i64::max)
     }
 
     /// Whether any block has a threshold.
@@ -529,9 +537,7 @@ impl Population {
             reads: reads.into(),
             warning: None,
         };
-        if key.minds_late_documents() {
-            self.longest_timed = self.longest_timed.max(self.memory_of(&subscription));
-        }
+        self.count_late_readers(&subscription, true);
         let number = self.subscriptions.insert(subscription);
         add_sorted(&mut self.queries[last].subscriptions, number);
         self.count_subscription(&steps, self.version, true);
@@ -778,6 +784,7 @@ impl Population {
             self.stream_sets.count_publisher(self.queries[subscription.last_step()].stream_set, publish, false);
         }
         remove_sorted(&mut self.queries[subscription.last_step()].subscriptions, number);
+        self.count_late_readers(&subscription, false);
         self.count_subscription(&subscription.steps, subscription.since, false);
         for query in subscription.steps.iter().rev() {
             self.drop_query(*query);

@@ -168,13 +168,11 @@ impl Population {
         let looks_back = key.look_back().is_some() && !key.needs_time();
         self.looking_back = self.looking_back.wrapping_add_signed(isize::from(looks_back) * change as isize);
         if is_added && key.has_timers() {
-            let span = key.window.saturating_add(key.look_back().unwrap_or(0));
+            let span = if key.needs_time() { key.window.saturating_add(key.look_back().unwrap_or(0)) } else { 0 };
             self.longest_timed = if self.timed == 0 { span } else { self.longest_timed.max(span) };
         }
         let is_watched = key.left.is_some() && key.needs_time();
         self.timed = self.timed.wrapping_add_signed(isize::from(key.has_timers()) * change as isize);
-        self.minding_late =
-            self.minding_late.wrapping_add_signed(isize::from(key.minds_late_documents()) * change as isize);
         self.bounded = self.bounded.wrapping_add_signed(isize::from(!key.bounds.is_empty()) * change as isize);
         for (is_left, source) in key.sides() {
             let source: &mut Source = &mut self.parts.sources[source];

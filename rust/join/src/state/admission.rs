@@ -129,11 +129,14 @@ impl State {
 
     /// Whether the documents of other streams may fire the deadlines of a document before its partners have come.
     #[inline]
-    pub(crate) fn lags(&self, population: &Population, time: i64, sources: impl Iterator<Item = SourceId>) -> bool {
+    pub(crate) fn lags(&self, population: &Population, time: i64, mut sources: impl Iterator<Item = SourceId>) -> bool {
         !self.settings.has_clock
             && population.has_deadlines()
             && self.watermarks.has_passed(time)
-            && sources.filter_map(|id| population.parts().sources.get(id)).any(|source| source.needs_time())
+            && sources.any(|id| {
+                population.parts().sources.get(id).is_some_and(|source| source.needs_time())
+                    || population.late_readers.contains_key(&id)
+            })
     }
 
     /// Whether a document of a tuple was late for a stream set. The joins of that stream set ignore the tuple.

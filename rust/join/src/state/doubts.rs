@@ -1,16 +1,14 @@
 //! What the state may have missed because a document met a limit. An absence that such a document could have prevented is
-//! undecided. The same structure remembers late documents, which make a pair of `NEXT`, a condition on a
-//! window and a quiet period uncertain.
+//! undecided. The same structure remembers late documents, which make a pair of `NEXT` uncertain.
 
 use super::found::{Failure, Reason};
 use super::values::key_of;
 use super::{Arrived, Settings, State};
 use crate::plan::budget::{Budget, Excess};
-use crate::plan::flows::{Read, patterns};
+use crate::plan::flows::Read;
 use crate::plan::names::{Name, Names};
 use crate::plan::parts::Reading;
 use crate::plan::population::Population;
-use crate::plan::query::Subscription;
 use sardonyx_index::bytes;
 use sardonyx_index::bytes::{Reader, Writer};
 use sardonyx_query::syntax::xscl::ast::OperatorKind;
@@ -20,7 +18,7 @@ use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// Beyond so many doubts, new ones name no values and extend the latest doubt of their subject.
-const PRECISE: usize = 65_536;
+pub(super) const PRECISE: usize = 65_536;
 
 /// The subject of the nodes of a pattern node, whatever their values.
 pub fn of_definition(definition: &Name) -> u64 {
@@ -32,8 +30,7 @@ pub fn of_value(operand: &Name, key: &[u8]) -> u64 {
     xxh3_64_with_seed(key, xxh3_64_with_seed(operand, 1))
 }
 
-/// The subject of the late documents with one value of an operand, given by its key; or with any value. With the name
-/// of a source, those that have a tuple of that source.
+/// The subject of the late documents with one value of an operand, given by its key; or with any value.
 pub fn of_late(operand: &Name, key: Option<&[u8]>) -> u64 {
     let any = xxh3_64_with_seed(operand, 3);
     key.map_or(any, |key| xxh3_64_with_seed(key, any))
@@ -98,6 +95,11 @@ impl Doubts {
         self.all.is_empty()
     }
 
+    #[inline]
+    pub(super) fn len(&self) -> usize {
+        self.all.len()
+    }
+
     /// All doubts.
     pub fn iter(&self) -> impl Iterator<Item = Doubt> {
         self.all.values().copied()
@@ -110,11 +112,16 @@ impl Doubts {
     }
 
     /// Adds a doubt.
-    pub fn insert(&mut self, mut doubt: Doubt) {
-        if self.all.is_empty() {
+    pub fn insert(&mut self, doubt: Doubt) {
+        self.insert_within(doubt, PRECISE);
+    }
+
+    /// Adds a doubt. Beyond `limit` doubts, it extends the latest doubt of its subject.
+    pub(super) fn insert_within(&mut self, mut doubt: Doubt, limit: usize) {
+        if self.all.is_empty() || self.sweep == i64::MAX {
             self.sweep = doubt.until;
         }
-        if self.all.len() >= PRECISE
+        if self.all.len() >= limit
             && let Some((_, before)) =
                 self.all.range((doubt.subject, i64::MIN)..(doubt.subject, doubt.from)).next_back()
         {
@@ -133,7 +140,7 @@ impl Doubts {
         if !self.all.is_empty() && self.sweep < watermark {
             self.all.retain(|_, doubt| doubt.until >= watermark);
             let finite = self.all.values().map(|doubt| doubt.until).filter(|until| *until < i64::MAX);
-            self.sweep = finite.max().unwrap_or(watermark);
+            self.sweep = finite.max().unwrap_or(i64::MAX);
         }
     }
 }
@@ -180,25 +187,11 @@ impl State {
         );
     }
 
-    /// Whether a late document may have prevented a notification at a time, if its subscription minds that.
-    pub(crate) fn has_missed(&self, population: &Population, subscription: &Subscription, time: i64) -> bool {
-        let (last, mut names) = (&population.queries()[subscription.last_step()].key, Names::new(population));
-        let times = time.saturating_sub(population.memory_of(subscription))..=time;
-        last.minds_late_documents()
-            && patterns(population, last.sides().map(|(_, source)| source))
-                .any(|(source, _)| self.doubts.find(of_late(&names.source(source), None), times.clone()).is_some())
-    }
-
-    /// Notes the keys with which a late document would have been a partner of `NEXT`, and its sources.
+    /// Notes the keys with which a late document would have been a partner of `NEXT`.
     pub(crate) fn doubt_late(&mut self, population: &Population, arrived: &Arrived<'_>) {
         let has_next = |source| population.timed_readers(source).is_some_and(|readers| readers.has_next());
         let is_key = |operand| population.parts().operands.get(operand).is_some_and(|own| !own.as_right.is_empty());
         let mut names = Names::new(population);
-        for run in arrived.tuples.chunk_by(|a, b| a.source == b.source).filter(|_| population.minding_late > 0) {
-            if population.parts().sources.get(run[0].source).is_some() {
-                self.doubt(population, of_late(&names.source(run[0].source), None), [arrived.time; 2], false);
-            }
-        }
         let values = arrived.tuples.iter().filter(|tuple| has_next(tuple.source)).flat_map(|tuple| &tuple.values);
         for value in values.filter(|value| is_key(value.operand)) {
             let key = (self.doubts.all.len() < PRECISE / 2).then(|| key_of(&value.value));

@@ -11,6 +11,7 @@ pub mod found;
 pub mod frequent;
 pub mod key_index;
 pub mod measures;
+pub(crate) mod missed;
 pub mod partition;
 pub mod reported;
 pub mod slab;
@@ -160,6 +161,8 @@ pub struct State {
     /// The serials of the tuples that [are uncertain](State::is_uncertain).
     pub(crate) uncertain: HashSet<u64, FixedState>,
     pub(crate) doubts: Doubts,
+    /// The late documents that make quiet periods and conditions on windows uncertain.
+    pub(crate) missed: Doubts,
     pub(crate) ties: Ties,
     pub(crate) dates: MisreadDates,
     pub(crate) watermarks: Watermarks,
@@ -211,6 +214,7 @@ impl State {
             deferred: Deferred::default(),
             uncertain: HashSet::default(),
             doubts: Doubts::default(),
+            missed: Doubts::default(),
             ties: Ties::default(),
             dates: MisreadDates::default(),
             expiry: Expiry::default(),
@@ -242,7 +246,7 @@ impl State {
 
     /// What the tuples and the timers take, in bytes.
     pub fn memory_bytes(&self) -> usize {
-        self.tuple_bytes() + self.timers.memory_bytes()
+        self.tuple_bytes() + self.timers.memory_bytes() + self.missed_bytes()
     }
 
     /// What the tuples take with their documents and values.

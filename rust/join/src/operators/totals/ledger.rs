@@ -142,6 +142,18 @@ impl Ledger {
         }
     }
 
+    /// The series of a grouping and key.
+    pub(super) fn find(&self, grouping: &Grouping, key: &str) -> Option<SeriesId> {
+        let table = &self.groups[*self.group_ids.get(&grouping.key)?].series;
+        table.find(self.hasher.hash_one(key), |id| &*self.entries[*id].key == key).copied()
+    }
+
+    /// The moments that a row with a timestamp has judged again.
+    pub(super) fn judged_from(&self, id: SeriesId, time: i64) -> impl Iterator<Item = &Moment> {
+        let later = self.moments.range((id, time)..=(id, i64::MAX)).map(|(_, moment)| moment);
+        later.take_while(|moment| moment.is_appended)
+    }
+
     /// The series of a grouping and key, which is made if there is none.
     pub(super) fn series(&mut self, grouping: &Arc<Grouping>, key: &str) -> SeriesId {
         let Ledger { groups, group_ids, entries, hasher, .. } = self;

@@ -2,16 +2,17 @@
 
 use super::Counting;
 use super::distinct::ValueKey;
-use super::ledger::most_bytes;
+use super::ledger::{Ledger, SeriesId, most_bytes};
 use super::moment::{Origin, Row};
 use super::passed::Passed;
 use super::series::Value;
-use crate::operators::node_choice::NodeChoice;
+use crate::operators::node_choice::{Checks, NodeChoice, Question};
 use crate::plan::amount::{Decimal, NotDecimal};
 use crate::plan::budget::{Budget, Payer, RemainingBudget};
 use crate::plan::groupings::{Grouping, Groupings, block_bounds};
 use crate::plan::parts::{OperandId, QueryId, Reading};
 use crate::plan::population::Population;
+use crate::plan::query::Output;
 use crate::plan::threshold_tree::{BlockBounds, NO_BOUNDS, reaches};
 use crate::plan::whole::whole_texts;
 use crate::state::State;
@@ -24,16 +25,18 @@ use sardonyx_document::NodeId;
 use sardonyx_query::syntax::xscl::ast::Aggregate;
 use sardonyx_transform::error::TransformError;
 use smallvec::SmallVec;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// What a row costs, and how many bytes of its key and value are read for one more unit.
 const ROW: u64 = 60;
 const READ_BYTES: usize = 4;
+/// What it costs to judge a moment again.
+const REOPENED: u64 = 400;
 /// How much of a text that is no number an error repeats.
 const SHOWN_CHARACTERS: usize = 60;
 
-/// One cell for each operand of a grouping.
+/// One cell for each key of a grouping, and one for the value of a column if that has one.
 type Choice<'t> = SmallVec<[&'t Cell; 3]>;
 
 /// What one document adds to totals.
@@ -49,6 +52,8 @@ pub struct Rows {
     unreadable: BTreeMap<(QueryId, BlockBounds), (Arc<Grouping>, TransformError)>,
     /// The groupings that the budget has left out, by their first queries.
     left_out: BTreeMap<QueryId, Arc<Grouping>>,
+    /// The series for whose moments the budget has been charged.
+    reopened: BTreeSet<SeriesId>,
 }
 
 impl Rows {
@@ -63,7 +68,13 @@ impl Rows {
     }
 
     /// Adds the rows of one of the document's tuples.
-    pub(crate) fn read(&mut self, population: &Population, state: &State, tuple: &Tuple, budget: &mut Budget) {
+    pub(crate) fn read(
+        &mut self,
+        population: &Population,
+        (state, ledger): (&State, &Ledger),
+        tuple: &Tuple,
+        budget: &mut Budget,
+    ) {
         let Some(groupings) = Groupings::of(population, tuple.source) else { return };
         (self.time, self.version) = (tuple.time, tuple.version);
         let operands = tuple.cells.chunk_by(|a, b| a.operand == b.operand).map(|cells| cells[0].operand);
@@ -79,14 +90,31 @@ impl Rows {
                 if !reaches(&measures, &grouping.thresholds.loosest()) {
                     continue;
                 }
-                let columns = 1 + grouping.key.further_columns().len() as u64;
-                for choice in choices(population, state, grouping, tuple, &mut budget.cost) {
-                    let bytes: usize = choice.iter().map(|cell| state.values.key(cell.value).len()).sum();
-                    if !budget.cost.charge(Payer::Totals(first), ROW * columns + (bytes / READ_BYTES) as u64) {
-                        break;
+                let (payer, start) = (Payer::Totals(first), self.rows.len());
+                'columns: for (column, (kind, value)) in (0..).zip(grouping.key.all_columns()) {
+                    for choice in choices(population, state, (grouping, value), tuple, &mut budget.cost) {
+                        let bytes: usize = choice.iter().map(|cell| state.values.key(cell.value).len()).sum();
+                        if !budget.cost.charge(payer.clone(), ROW + (bytes / READ_BYTES) as u64) {
+                            break 'columns;
+                        }
+                        self.push(state, (grouping, column, kind), tuple, measures, &choice);
                     }
-                    self.push(state, grouping, tuple, measures, &choice);
                 }
+                if grouping.havings.is_some() {
+                    self.charge_reopened(ledger, start, budget);
+                }
+            }
+        }
+    }
+
+    /// Charges for the moments that the rows from `start` on cause to be judged again, once for each series. If time has
+    /// run ahead of the documents, these are the departures of a whole window.
+    fn charge_reopened(&mut self, ledger: &Ledger, start: usize, budget: &mut Budget) {
+        for (grouping, key, _) in self.rows[start..].iter().filter(|(.., row)| row.column == 0) {
+            let Some(series) = ledger.find(grouping, key) else { continue };
+            let mut judged = ledger.judged_from(series, self.time).peekable();
+            if judged.peek().is_some() && self.reopened.insert(series) {
+                budget.cost.charge(Payer::Totals(grouping.queries[0]), REOPENED * judged.count() as u64);
             }
         }
     }
@@ -94,39 +122,33 @@ impl Rows {
     fn push(
         &mut self,
         state: &State,
-        grouping: &Arc<Grouping>,
+        (grouping, column, kind): (&Arc<Grouping>, u8, Aggregate),
         tuple: &Tuple,
         measures: BlockBounds,
         choice: &[&Cell],
     ) {
-        let (keys, values) = choice.split_at(grouping.key.keys.len());
-        let mut key: String = keys.iter().map(|cell| state.values.whole(cell.value)).collect();
-        let is_own = state.partition.as_ref().is_none_or(|partition| partition.has_total(&key));
-        let (further, mut values) = (grouping.key.further_columns(), values.iter());
-        for (column, kind) in (0..).zip([grouping.key.aggregate].into_iter().chain(further.iter().map(|own| own.0))) {
-            let cell = if kind == Aggregate::Count { None } else { values.next() };
-            let value = match cell {
-                None => Value::Root,
-                Some(cell) if kind.reads_numbers() => {
-                    let text = whole_texts(state.values.whole(cell.value)).next().unwrap_or_default();
-                    let Some(number) = self.number(text, grouping, measures) else { continue };
-                    Value::Number(number)
-                }
-                Some(cell) => Value::Text(ValueKey::from_slice(state.values.key(cell.value))),
-            };
-            if !is_own {
-                continue;
+        let (keys, cell) = (&choice[..grouping.key.keys.len()], choice.get(grouping.key.keys.len()));
+        let key: String = keys.iter().map(|cell| state.values.whole(cell.value)).collect();
+        let value = match cell {
+            None => Value::Root,
+            Some(cell) if kind.reads_numbers() => {
+                let text = whole_texts(state.values.whole(cell.value)).next().unwrap_or_default();
+                let Some(number) = self.number(text, grouping, measures) else { return };
+                Value::Number(number)
             }
-            let document = &state.documents[tuple.parts[0].document];
-            let node = tuple.bindings[cell.map_or(0, |cell| cell.binding as usize)].node;
-            let origin = Some(Origin { id: document.id.clone(), stream: document.stream.clone(), node });
-            let passed = grouping.has_bounds().then(|| {
-                let is_upgraded = state.partition.as_ref().is_some_and(|partition| partition.is_upgraded(tuple));
-                Box::new(if is_upgraded { Passed::only(measures) } else { Passed::up_to(measures) })
-            });
-            let key = if usize::from(column) == further.len() { std::mem::take(&mut key) } else { key.clone() };
-            self.rows.push((grouping.clone(), key, Row { version: tuple.version, value, column, passed, origin }));
+            Some(cell) => Value::Text(ValueKey::from_slice(state.values.key(cell.value))),
+        };
+        if state.partition.as_ref().is_some_and(|partition| !partition.has_total(&key)) {
+            return;
         }
+        let document = &state.documents[tuple.parts[0].document];
+        let node = tuple.bindings[cell.map_or(0, |cell| cell.binding as usize)].node;
+        let origin = Some(Origin { id: document.id.clone(), stream: document.stream.clone(), node });
+        let passed = grouping.has_bounds().then(|| {
+            let is_upgraded = state.partition.as_ref().is_some_and(|partition| partition.is_upgraded(tuple));
+            Box::new(if is_upgraded { Passed::only(measures) } else { Passed::up_to(measures) })
+        });
+        self.rows.push((grouping.clone(), key, Row { version: tuple.version, value, column, passed, origin }));
     }
 
     /// The number in a text of a root with some measures. Any other text is noted as unreadable.
@@ -165,29 +187,33 @@ fn not_added(reader: &str, text: &str, why: NotDecimal) -> TransformError {
     TransformError::dynamic(code, message)
 }
 
-/// The choices of nodes for the keys and the value of a grouping in a tuple; none if they cost too much.
+/// The choices of nodes for the keys of a grouping and the value of one column in a tuple; none if they cost too much.
 fn choices<'t>(
     population: &Population,
     state: &State,
-    grouping: &Grouping,
+    (grouping, value): (&Grouping, Option<OperandId>),
     tuple: &'t Tuple,
     remaining: &mut RemainingBudget,
 ) -> SmallVec<[Choice<'t>; 1]> {
     let (query, parts) = (grouping.query(population), population.parts());
+    let operands = || grouping.key.keys.iter().copied().chain(value);
     if query.right.nodes.iter().all(|definition| tuple.places(*definition).len() == 1) {
-        let only: Option<Choice<'t>> = grouping.key.operands().map(|operand| tuple.cells_of(operand).next()).collect();
+        let only: Option<Choice<'t>> = operands().map(|operand| tuple.cells_of(operand).next()).collect();
         return only.into_iter().collect();
     }
     let payer = Payer::Totals(grouping.queries[0]);
-    let chosen = NodeChoice::run(query, parts, &state.values, None, tuple, remaining, payer).unwrap_or_default();
-    let own = grouping.key.operands().filter(|_| !chosen.is_empty()).flat_map(|operand| tuple.cells_of(operand));
+    let is_read = |output: &Output| operands().any(|operand| parts.operands[operand].definition == output.definition);
+    let outputs: SmallVec<[Output; 3]> = query.key.outputs.iter().copied().filter(is_read).collect();
+    let question = Question { query, outputs: &outputs, checks: Checks::All };
+    let chosen = NodeChoice::ask(question, parts, &state.values, None, tuple, remaining, payer).unwrap_or_default();
+    let own = operands().filter(|_| !chosen.is_empty()).flat_map(|operand| tuple.cells_of(operand));
     let cells: HashMap<(OperandId, NodeId), &Cell, FixedState> =
         own.map(|cell| ((cell.operand, tuple.bindings[cell.binding as usize].node), cell)).collect();
     let cell = |nodes: &[NodeId], operand: OperandId| {
-        let place = query.key.outputs.iter().position(|own| own.definition == parts.operands[operand].definition)?;
+        let place = outputs.iter().position(|own| own.definition == parts.operands[operand].definition)?;
         cells.get(&(operand, nodes[place])).copied()
     };
-    let choice = |nodes: &[NodeId]| grouping.key.operands().map(|operand| cell(nodes, operand)).collect();
+    let choice = |nodes: &[NodeId]| operands().map(|operand| cell(nodes, operand)).collect();
     chosen.iter().filter_map(|nodes| -> Option<Choice<'t>> { choice(nodes) }).collect()
 }
 
@@ -195,7 +221,7 @@ impl Counting<'_> {
     /// Enters the rows of a document. Gives the subscriptions for which it has a value that cannot be added, as failures
     /// of the document with this number. Rows before the watermark count for later totals, but are not judged.
     pub(crate) fn count(&mut self, population: &Population, rows: Rows, number: u32) -> Vec<Failure> {
-        let Rows { time, version, rows, unreadable, left_out } = rows;
+        let Rows { time, version, rows, unreadable, left_out, .. } = rows;
         self.totals.renew(population, &mut self.state.timers);
         for (grouping, key, row) in rows {
             let watermark = self.state.watermarks.of(grouping.stream_set);

@@ -53,9 +53,9 @@ impl Ledger {
         let (window, table) = (self.grouping(id).thresholds.longest_window(), self.table(id));
         let from = time.saturating_sub(window);
         let mut versions: Vec<u64> = moment.rows.iter().map(|row| row.version).collect();
-        let newest_row = versions.iter().copied().max();
-        versions.extend(&table.versions);
-        let cohorts: Vec<_> = cohorts(self.grouping(id), versions)
+        versions.sort_unstable();
+        let newest_row = versions.last().copied();
+        let cohorts: Vec<_> = cohorts(self.grouping(id), [&versions, &table.versions])
             .map(|since| ((newest_row >= Some(*since.end())).then(|| table.summary(from, *since.end(), window)), since))
             .collect();
         self.append(id, time, moment);
@@ -122,12 +122,13 @@ impl Ledger {
     }
 }
 
-/// The ranges of versions whose subscriptions see the same values, given the versions of these values.
-fn cohorts(grouping: &Grouping, mut versions: Vec<u64>) -> impl Iterator<Item = RangeInclusive<u64>> {
-    let (mut first, newest) = (grouping.thresholds.since(), grouping.havings.as_ref().map_or(0, |tree| tree.newest));
-    versions.retain(|version| *version >= first);
-    versions.sort_unstable();
-    versions.dedup();
-    let all = versions.into_iter().map(move |last| std::mem::replace(&mut first, last + 1)..=last);
-    all.take_while(move |since| *since.start() <= newest)
+/// The ranges of versions that have subscriptions, and whose subscriptions see the same values, given the sorted versions
+/// of these values.
+fn cohorts(grouping: &Grouping, versions: [&[u64]; 2]) -> impl Iterator<Item = RangeInclusive<u64>> {
+    let cohort = move |from: u64| {
+        let first = grouping.havings.as_ref()?.first_version(from)?;
+        let last = versions.iter().filter_map(|all| all.get(all.partition_point(|own| *own < first))).min()?;
+        Some(first..=*last)
+    };
+    std::iter::successors(cohort(grouping.thresholds.since()), move |since| cohort(since.end().checked_add(1)?))
 }
