@@ -66,6 +66,8 @@ CASES = [
     ("<t><body><script>var red=1</script><main><p>Hi</p></main></body></t>", "hi -red", True),
     ("<t><body><script>var red=1</script><table><tr><td>Hi</td></tr></table></body></t>", "hi -red", True),
     ("<t><article><style>.red {}</style><section><p>Hi</p></section></article></t>", "hi -red", True),
+    ("<t><body><script>var red=1</script><main>Hi</main></body></t>", "hi -red", True),
+    ("<t><section><style>.red{}</style><header>Hi</header></section></t>", "hi -red", True),
     ("<t><figure><script>red()</script><img src='x'/></figure></t>", "red", False),
     ("<t><data><style>.red {}</style><code>E1</code><label>Storm</label><p>Hi</p></data></t>", "storm -red", True),
     ("<t><article><style>Casual</style><notes><p>Hi</p></notes></article></t>", "casual hi", True),
@@ -297,21 +299,19 @@ def test_no_part_of_a_page_shows_its_scripts(nodes):
 
 
 @pytest.mark.parametrize(
-    ("element", "is_found"),
+    ("nodes", "search", "document", "is_found"),
     [
-        ("<p>In <label><code>Py</code><small>thon</small></label></p>", True),
-        ("<article><p>x</p><code>Py</code><small>thon</small></article>", True),
-        ("<div><code><var>Py</var><var>thon</var></code></div>", True),
-        ("<data><code>Py</code><label>thon</label></data>", False),
-        ("<data><style>Python</style></data>", True),
-        ("<body><script>python()</script><main><p>x</p></main></body>", False),
+        ("<p>In <label><code>Py</code><small>thon</small></label></p>", "python", "<e/>", True),
+        ("<r>Note: {/e/*}</r>", "casual", "<e><style>Casual</style></e>", True),
+        ("<r>{/p/node()}</r>", '"red fox"', "<p><a>red</a> <a>fox</a></p>", True),
+        ("<r>{/e/a/text(), /e/x}</r>", '"red fox"', "<e><a>red</a><x>fox</x></e>", False),
+        ("<r>{/html/head}</r>", "red", PAGE, False),
     ],
 )
-def test_constructed_nodes_are_read_like_those_of_a_document(element, is_found):
-    name = etree.fromstring(element).tag
-    broker, forms = Broker(), ["/*", element, f"<{name}>{{/*/node()}}</{name}>", "<r>{/*}</r>"]
-    broker.register_many((nodes, f"<n>{{sx:search({nodes}, 'python')}}</n>", "xquery") for nodes in forms)
-    assert broker.transform(element) == dict.fromkeys(forms, f"<n>{str(is_found).lower()}</n>")
+def test_constructed_nodes_keep_their_released_answers(nodes, search, document, is_found):
+    broker = Broker()
+    broker.register("s", f"<n>{{sx:search({nodes}, '{search}')}}</n>", language="xquery")
+    assert broker.transform(document) == {"s": f"<n>{str(is_found).lower()}</n>"}
 
 
 @pytest.mark.parametrize(

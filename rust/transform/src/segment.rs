@@ -21,6 +21,7 @@ use sardonyx_query::lint::Linter;
 use sardonyx_query::syntax::xpath::parser::QueryLimits;
 use sardonyx_query::syntax::xquery::ast::{CompareOp, Module};
 use sardonyx_query::syntax::xquery::parser::{StaticContext, parse};
+use sardonyx_query::syntax::xquery::patterns::UNCHECKED_PATTERN;
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
 use std::hash::BuildHasher;
@@ -237,8 +238,13 @@ impl Segment {
     }
 
     /// The same for transformations that were registered before, and whose authors have had their warnings.
+    /// Only the warning that costs nothing is kept.
     pub fn restored(compiling: Compiling, registrations: impl IntoIterator<Item = Registration>) -> Segment {
-        Segment::with_warnings(compiling, registrations.into_iter().map(|given| (given, None)))
+        let warned = registrations.into_iter().map(|given| {
+            let warning = given.module.has_unchecked_pattern.then(|| UNCHECKED_PATTERN.into());
+            (given, warning)
+        });
+        Segment::with_warnings(compiling, warned)
     }
 
     fn with_warnings(

@@ -111,7 +111,9 @@ def router(service: Service, pages: Pages) -> APIRouter:
         documents = {each.number: each for each in account.documents(numbers=list(filter(None, numbers)))}
         pages.load_titles(documents.values())
         area = None if known.area is None else read_area(known.area)
-        is_shared = account is service and subscription_id in service.broker
+        # A saved index has the warnings of filters only.
+        is_filter = known.subscription.language in ("xpath", "xpath3")
+        is_shared = is_filter and account is service and subscription_id in service.broker
         question = None
         try:
             if known.subscription.language == "xscl":

@@ -90,7 +90,7 @@ fn is_in_markup(document: &Document, id: NodeId) -> bool {
     upwards.take_while(|name| known_layout(name).is_some()).any(is_markup)
 }
 
-/// What decides how an element of a document or of a constructor is read.
+/// What decides how an element is read.
 #[derive(Clone, Copy)]
 struct Element {
     /// The layout of its name, if that is one of HTML.
@@ -103,13 +103,16 @@ struct Element {
     has_text: bool,
     /// Whether there is markup below it, with only names of HTML in between.
     has_markup: bool,
+    /// Whether it is a script, or has the braces of a style sheet.
+    is_code: bool,
 }
 
 impl Element {
     fn new(name: &str, uri: &str, is_json: bool) -> Element {
         let layout = known_layout(name);
         let is_markup = layout.is_some() && !is_ordinary_word(name);
-        Element { layout, is_markup, is_xhtml: uri == XHTML, is_json, has_text: false, has_markup: false }
+        let is_code = name.eq_ignore_ascii_case("script");
+        Element { layout, is_markup, is_xhtml: uri == XHTML, is_json, has_text: false, has_markup: false, is_code }
     }
 }
 
@@ -136,7 +139,7 @@ impl Open {
         let layout = match child.layout {
             _ if self.layout == Layout::Hidden => Layout::Hidden,
             _ if child.is_json => Layout::Block,
-            Some(Layout::Hidden) if is_html && has_markup => Layout::Hidden,
+            Some(Layout::Hidden) if is_html && (has_markup || child.is_code) => Layout::Hidden,
             Some(own) if is_in_text || own == Layout::Formatting => own,
             None if has_text => Layout::Space,
             _ => Layout::Block,
@@ -168,6 +171,7 @@ impl<'t> Content<'t> {
     fn text(&mut self, text: &'t str) {
         if let Some((_, parent)) = self.open.last_mut() {
             parent.has_text = parent.has_text || !text.trim_ascii_start().is_empty();
+            parent.is_code |= parent.layout == Some(Layout::Hidden) && text.contains('{');
         }
         self.pieces.push(Piece::Text(text));
     }
@@ -238,19 +242,27 @@ pub(super) fn push_fragment<'d>(
     environment: &mut Environment<'d, '_>,
     seen: &mut String,
 ) -> Outcome<()> {
-    let (document, mut content) = (environment.document, Content::default());
+    let (document, mut ends) = (environment.document, Vec::new());
+    let around = |name: &str| known_layout(name).map_or(BREAK, Layout::text);
     for event in fragment.events() {
         match event {
-            Event::Start(name, _) => content.start(Element::new(&name.0.local, &name.0.uri, false)),
-            Event::End => content.end(),
+            Event::Start(name, _) => {
+                ends.push(around(&name.0.local));
+                seen.push_str(around(&name.0.local));
+            }
+            Event::End => seen.push_str(ends.pop().unwrap_or_default()),
             Event::Copy(id) if matches!(document.node(*id).kind, NodeKind::Element | NodeKind::Text) => {
                 environment.meter.charge(u64::from(document.node(*id).last - id))?;
                 environment.meter.charge_made(document.string_value(*id).len())?;
-                content.copy(document, *id);
+                let is_text = document.node(*id).kind == NodeKind::Text;
+                let edge = if is_text { "" } else { around(&document.name(*id).local) };
+                seen.push_str(edge);
+                push_node(document, *id, seen);
+                seen.push_str(edge);
             }
             Event::Text(text) => {
                 environment.meter.charge_made(text.len())?;
-                content.text(text);
+                push_text(text, seen);
             }
             // An attribute or a comment counts only on its own.
             _ if fragment.events().len() == 1 => {
@@ -261,6 +273,5 @@ pub(super) fn push_fragment<'d>(
             _ => {}
         }
     }
-    content.push(false, seen);
     environment.meter.charge(fragment.events().len() as u64)
 }

@@ -34,17 +34,17 @@ pub(super) fn pitfalls(
     match (query.expr(id), query.expr(other)) {
         (Expr::Value(..), Expr::Literal(..)) if is_nodes => each(Pitfall::Untyped(id, own)),
         (Expr::Compare(..), Expr::StringConstant(_)) if !is_equality(op) => each(Pitfall::OrderOfText(id)),
-        (Expr::Compare(..), Expr::Compare(inner, ..)) if !is_equality(op) => {
-            if !is_equality(inner) && kind != Type::Boolean {
+        _ if !is_equality(op) => match (query.expr(id), query.expr(other)) {
+            (Expr::Compare(..), Expr::Compare(inner, ..)) if !is_equality(inner) && kind != Type::Boolean => {
                 each(Pitfall::Chain(id));
             }
-        }
-        (Expr::General(_, first, _), _) if !is_equality(op) && is_nodes && own == first => {
-            if query.facts(other).kind() == Type::NodeSet {
+            (Expr::General(_, first, _), _)
+                if is_nodes && own == first && query.facts(other).kind() == Type::NodeSet =>
+            {
                 each(Pitfall::OrderOfNodes(id));
             }
-        }
-        _ if !is_equality(op) => {}
+            _ => {}
+        },
         (Expr::Compare(..), Expr::Call(truth @ (Function::True | Function::False), _)) if is_nodes => {
             each(Pitfall::Existence(id, own, truth));
         }
