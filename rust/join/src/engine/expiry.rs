@@ -50,7 +50,8 @@ impl Engine {
                 self.quiet.expire(set, self.judged_until(watermark), &mut self.state.timers);
             }
         }
-        if !(self.state.doubts.is_empty() && self.state.missed.is_empty())
+        let has_doubts = !self.state.doubts.is_empty() || !self.state.missed.is_empty();
+        if has_doubts
             && !moved.sets.is_empty()
             && let Some(watermark) = self.state.watermarks.lowest()
         {
