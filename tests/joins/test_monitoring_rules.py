@@ -278,12 +278,14 @@ def test_late_documents_are_remembered_only_for_the_rules_that_read_them_and_as_
     assert sizes(50, f"{READING} QUIET{{h, INF}}") == sizes(200, f"{READING} QUIET{{h, INF}}")
 
 
-def test_late_documents_take_a_small_share_of_the_state() -> None:
+@pytest.mark.parametrize("order", [1, -1])
+def test_late_documents_take_a_small_share_of_the_state(order: int) -> None:
     broker = Broker(BrokerSettings(joins=JoinSettings(state_bytes=1 << 20, lateness=timedelta(0)), threads=1))
     broker.register("q", f"{READING} QUIET{{h, 1 d}}", language="xscl")
     broker.joins.use_clock()
     broker.publish_many([Document("ahead", "<e/>", timestamp=at(10_000))])
-    broker.publish_many(reading(n, host=f"h{n}") for n in range(3000))
+    for n in range(3000)[::order]:
+        broker.publish(reading(n, host=f"h{n}"))
     assert broker.stats()["join_state_bytes"] < 1 << 18
     found = [*broker.publish(reading(10_001, host="h2999")), *broker.advance(at(10_100))]
     assert [each.uncertainty for each in found] == ["unread_input"]

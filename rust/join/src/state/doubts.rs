@@ -116,16 +116,18 @@ impl Doubts {
         self.insert_within(doubt, PRECISE);
     }
 
-    /// Adds a doubt. Beyond `limit` doubts, it extends the latest doubt of its subject.
+    /// Adds a doubt. Beyond `limit` doubts, it extends the previous doubt of its subject, or else the next.
     pub(super) fn insert_within(&mut self, mut doubt: Doubt, limit: usize) {
         if self.all.is_empty() || self.sweep == i64::MAX {
             self.sweep = doubt.until;
         }
-        if self.all.len() >= limit
-            && let Some((_, before)) =
-                self.all.range((doubt.subject, i64::MIN)..(doubt.subject, doubt.from)).next_back()
-        {
-            doubt.from = before.to;
+        if self.all.len() >= limit {
+            let before = self.all.range((doubt.subject, i64::MIN)..(doubt.subject, doubt.from)).next_back();
+            match (before, self.find(doubt.subject, doubt.from..=i64::MAX)) {
+                (Some((_, before)), _) => doubt.from = before.to,
+                (None, Some(after)) => doubt.to = doubt.to.max(after.from),
+                (None, None) => {}
+            }
         }
         while let Some(other) = self.find(doubt.subject, doubt.from..=doubt.to) {
             self.all.remove(&(other.subject, other.to));
