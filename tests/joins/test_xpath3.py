@@ -203,3 +203,26 @@ def test_the_values_that_a_condition_cannot_cast_are_counted(condition):
     tally = UnreadableTally(joining(PAIR.format(condition)).index)
     tally.add([event("order", 0, "1,50"), event("other", 1, "2,50")])
     assert {example.value for each in tally.found for example in each.examples} == {"1,50"}
+
+
+@pytest.mark.parametrize(
+    ("condition", "good", "bad"),
+    [
+        ("xs:decimal(p) < xs:decimal(q)", "0.10", "0,10"),
+        ("p < q", "-0.10", "0,10"),
+        ("round(p) = 3", "3", "1,200"),
+        ("xs:date(q) <= xs:date(p)", "2026-11-02", "02.11.2026"),
+        ("p <= xs:date(q)", "2026-11-02", "20261102"),
+        ("sx:parse-dateTime(p) < sx:parse-dateTime(q)", "02.11.2026", "soon"),
+        ("abs(p - q) > 5", "1e3", "n/a"),
+        ("sum(o/v/xs:decimal(.)) > 1", "1", "1,5"),
+    ],
+)
+def test_a_value_that_a_condition_cannot_read_is_warned_of_once_an_hour(condition, good, bad, caplog):
+    broker = joining(PAIR.format(condition))
+    broker.register("text", PAIR.format("p != q"), language="xscl")
+    broker.register("guarded", PAIR.format("p castable as xs:time and xs:time(p) < xs:time(q)"), language="xscl")
+    for second, value, count in ((0, good, 0), (1, bad, 1), (2, bad, 1), (3601, good, 1), (3602, bad, 2)):
+        assert not broker.publish(event("order", second, value)).dead_letters
+        assert sum("cannot read" in each for each in caplog.messages) == count
+    assert broker.joins.for_owners == {("unreadable_value", "j")}

@@ -213,7 +213,9 @@ class JoinEngine:
         if output.warnings:
             self._warnings.add(Counter(output.warnings))
             self.for_owners.update(
-                each for each in output.warnings if each.kind in ("tie", "belated_reply", "date_as_number")
+                each
+                for each in output.warnings
+                if each.kind in ("tie", "belated_reply", "date_as_number", "unreadable_value")
             )
         return output
 

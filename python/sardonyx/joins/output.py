@@ -20,6 +20,7 @@ from sardonyx.model import DeadLetter, Document, Notification, from_microseconds
 __all__ = [
     "DATE_AS_NUMBER",
     "JOIN_ERRORS",
+    "UNREADABLE_VALUE",
     "JoinOutput",
     "JoinWarning",
     "Joined",
@@ -34,6 +35,10 @@ JOIN_ERRORS = ("late_document", "future_timestamp", "state_limit", "timestamp")
 DATE_AS_NUMBER = (
     "Its WHERE has compared a date or a time as a number, which is always false. Cast both sides, as in "
     "xs:date(day) <= xs:date(due), or with xs:dateTime, xs:time or sx:parse-dateTime"
+)
+UNREADABLE_VALUE = (
+    "A document has a value that its WHERE cannot read as a number or a date, so that the comparison did not hold. A "
+    "backtest or `sardonyx match` shows such values"
 )
 _WARNINGS = {
     "belated_reply": (
@@ -60,6 +65,7 @@ _WARNINGS = {
         "window needs a later partner; FOLLOWED BY admits an equal timestamp with a window such as 0 s TO 1 h, unless "
         "both documents match the left block. This is logged once for each join"
     ),
+    "unreadable_value": f"joins that may have given a wrong answer: %s, such as %r. {UNREADABLE_VALUE}",
     "uncertain_tie": (
         "notifications of joins that equal or nearly equal timestamps have decided: %s, such as %r. For a reply that "
         "may come with its request or just before, write a window such as -10 s TO 1 h"
@@ -76,7 +82,15 @@ class JoinWarning(NamedTuple):
     """Something that the user should know, although the answers follow the rules."""
 
     kind: Literal[
-        "belated_reply", "conflict", "date_as_number", "lagging", "nearly_full", "tie", "uncertain", "uncertain_tie"
+        "belated_reply",
+        "conflict",
+        "date_as_number",
+        "lagging",
+        "nearly_full",
+        "tie",
+        "uncertain",
+        "uncertain_tie",
+        "unreadable_value",
     ]
     subject: str
     """The id of the document, subscription or notification that it is about."""

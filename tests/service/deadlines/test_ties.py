@@ -98,3 +98,15 @@ def test_a_reply_after_its_absence_gives_one_notice(past, tenant):
     payload = past.account.document(notice.number).payload
     assert b'<notice kind="subscription-belated-reply" subscription="watch"' in payload
     assert (len(past.told()), past.account.dead_letters()) == (2, [])
+
+
+@for_both_owners
+def test_a_value_that_where_cannot_read_gives_one_notice(past, tenant):
+    past.start()
+    past.become(tenant)
+    past.subscribe(UNSHIPPED.replace("a = b", "a = b WHERE xs:date(a) <= xs:date(b)"))
+    for number in (1, 2):
+        past.publish(order(number), ship(number, 1))
+        past.run(past.service.stages.publishing.report_warnings())
+    (notice,) = past.account.documents(stream="notices")
+    assert b'kind="subscription-unreadable-value" subscription="watch"' in past.account.document(notice.number).payload

@@ -9,7 +9,7 @@ from dataclasses import replace
 from datetime import datetime
 from xml.sax.saxutils import escape, quoteattr
 
-from sardonyx.joins.output import DATE_AS_NUMBER, JoinWarning
+from sardonyx.joins.output import DATE_AS_NUMBER, UNREADABLE_VALUE, JoinWarning
 from sardonyx.model import Document, notification_id
 from sardonyx.service.clock import Clock
 from sardonyx.service.tenants.registry import Owner, Tenants
@@ -31,6 +31,16 @@ TIE = (
     "Equal timestamps have prevented a pair, or decided a step of NEXT: a plain window needs a later partner. "
     "FOLLOWED BY admits an equal timestamp with a window such as 0 s TO 1 h."
 )
+
+_ABOUT_JOINS = {
+    "belated_reply": (
+        "An absence of the subscription {} may be false: a document with its key and a timestamp in its window came "
+        "only after it was reported. Raise joins.grace to the delay of that document's publisher."
+    ),
+    "date_as_number": f"The subscription {{}} may give wrong answers. {DATE_AS_NUMBER}.",
+    "tie": f"The subscription {{}} may miss documents. {TIE}",
+    "unreadable_value": f"The subscription {{}} may have given a wrong answer. {UNREADABLE_VALUE}.",
+}
 
 
 class Notices:
@@ -61,32 +71,16 @@ class Notices:
 
     async def about_join(self, warning: JoinWarning, timestamp: datetime | None) -> None:
         """Report a warning about a join to its owner. The notice is no notification of that join."""
-        if warning.kind == "belated_reply":
-            await self._about_belated_reply(warning.subject, timestamp)
-            return
         owner = self._tenants.owner_of(warning.subject)
         name = owner.scope.shown(warning.subject)
-        if warning.kind == "tie":
-            about, text = _about_tie(name), f"The subscription {name} may miss documents. {TIE}"
-        else:
-            about = {"kind": "subscription-date-as-number", "subscription": name}
-            text = f"The subscription {name} may give wrong answers. {DATE_AS_NUMBER}."
-        if (known := await asyncio.to_thread(Queries(self._store, scope=owner.scope).subscription, name)) is not None:
+        about = {"kind": f"subscription-{warning.kind.replace('_', '-')}", "subscription": name}
+        text = _ABOUT_JOINS[warning.kind].format(name)
+        if warning.kind in ("belated_reply", "unreadable_value"):
+            day = self._clock.now().replace(hour=0, minute=0, second=0, microsecond=0)
+            await self._say(owner, about, day, text, [], timestamp)
+        elif (known := await asyncio.to_thread(Queries(self._store, scope=owner.scope).subscription, name)) is not None:
             # The time of the registration names the notice, so each registration gets only one.
             await self._say(owner, about, known.changed_at, text, [], timestamp)
-
-    async def _about_belated_reply(self, subscription_id: str, timestamp: datetime | None) -> None:
-        """Report that a reply came after its absence, once a day for a join."""
-        owner = self._tenants.owner_of(subscription_id)
-        name, day = (
-            owner.scope.shown(subscription_id),
-            self._clock.now().replace(hour=0, minute=0, second=0, microsecond=0),
-        )
-        text = (
-            f"An absence of the subscription {name} may be false: a document with its key and a timestamp in its "
-            "window came only after it was reported. Raise joins.grace to the delay of that document's publisher."
-        )
-        await self._say(owner, {"kind": "subscription-belated-reply", "subscription": name}, day, text, [], timestamp)
 
     async def about_stalled_sources(self, outages: Sequence[Outage]) -> None:
         """Report the sources that joins have stopped waiting for, once for each outage."""

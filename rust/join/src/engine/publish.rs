@@ -18,6 +18,7 @@ use crate::plan::query::{Shape, Subscription, SubscriptionId};
 use crate::state::admission::{Admission, Lateness, UNKNOWN_CONTENT, sources_of};
 use crate::state::found::{Failure, Found, Reason, Uncertainty, notification_id};
 use crate::state::missed::{ALL_KEYS, KeyDigest, key_digest};
+use crate::state::unreadable::Misreading;
 use crate::state::values::{TupleId, ValueId};
 use crate::state::{Arrived, Settings, StateFull, stamped};
 use crate::time::MOMENTS;
@@ -111,6 +112,8 @@ pub enum Warning {
     BelatedReply(Arc<str>),
     /// The `WHERE` of the subscription with this id has read a date or a time as a number.
     DateAsNumber(Arc<str>),
+    /// A document has a value that the `WHERE` of the subscription with this id cannot convert.
+    UnreadableValue(Arc<str>),
     /// From the document with this id on, the state is too full to keep the replies that mark absences as ties.
     NearlyFull(Arc<str>),
 }
@@ -465,8 +468,13 @@ fn attempt_all(
             }
             engine.commit(population);
             outcome.warnings.extend(engine.state.ties.take(population).into_iter().map(Warning::Tie));
-            if !engine.state.dates.new.is_empty() {
-                outcome.warnings.extend(engine.state.dates.new.drain(..).map(Warning::DateAsNumber));
+            if !engine.state.unreadable.new.is_empty() {
+                outcome.warnings.extend(engine.state.unreadable.new.drain(..).map(
+                    |(misreading, id)| match misreading {
+                        Misreading::DateAsNumber => Warning::DateAsNumber(id),
+                        Misreading::Unreadable => Warning::UnreadableValue(id),
+                    },
+                ));
             }
             if !engine.deadlines.reported.belated.is_empty() {
                 outcome.warnings.extend(engine.deadlines.reported.belated.drain(..).map(Warning::BelatedReply));

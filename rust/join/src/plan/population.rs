@@ -212,6 +212,11 @@ impl Population {
         Population { limits, ..self }
     }
 
+    /// The forms of all conditions.
+    pub(crate) fn forms(&self) -> &Forms {
+        &self.forms
+    }
+
     /// What patterns and queries are made of.
     pub fn parts(&self) -> &Parts {
         &self.parts

@@ -3,7 +3,6 @@
 pub mod admission;
 pub mod classes;
 pub mod crossing;
-pub mod dates;
 pub mod deferred;
 pub mod doubts;
 pub mod expiry;
@@ -18,6 +17,7 @@ pub mod slab;
 pub mod ties;
 pub mod tuple;
 pub mod twins;
+pub mod unreadable;
 pub mod values;
 
 use crate::extract::witnesses::{Binding, UnitWitness, Witness};
@@ -26,11 +26,11 @@ use crate::plan::flows::{Flows, last_stream};
 use crate::plan::parts::SourceId;
 use crate::plan::population::Population;
 use crate::plan::stream_sets::StreamSetId;
+use crate::plan::whole::WHOLE;
 use crate::time::timers::Timers;
 use crate::time::watermarks::{StreamSlot, Watermarks};
 use admission::{Identity, Lateness, Seen};
 use classes::Classes;
-use dates::{MisreadDates, is_date};
 use deferred::Deferred;
 use doubts::Doubts;
 use expiry::Expiry;
@@ -45,6 +45,7 @@ use std::hash::BuildHasher;
 use std::sync::Arc;
 use ties::Ties;
 use tuple::{Cell, DocumentEntry, DocumentId, Head, NOT_POSTED, Part, Tuple};
+use unreadable::UnreadableValues;
 use values::{Posting, TupleId, ValueId, Values};
 
 /// Settings of a state.
@@ -164,7 +165,7 @@ pub struct State {
     /// The late documents that make quiet periods and conditions on windows uncertain.
     pub(crate) missed: Doubts,
     pub(crate) ties: Ties,
-    pub(crate) dates: MisreadDates,
+    pub(crate) unreadable: UnreadableValues,
     pub(crate) watermarks: Watermarks,
     pub(crate) expiry: Expiry,
     pub(crate) seen: Seen,
@@ -216,7 +217,7 @@ impl State {
             doubts: Doubts::default(),
             missed: Doubts::default(),
             ties: Ties::default(),
-            dates: MisreadDates::default(),
+            unreadable: UnreadableValues::default(),
             expiry: Expiry::default(),
             seen: Seen::default(),
             late_documents: HashMap::default(),
@@ -330,8 +331,8 @@ impl State {
         };
         let mut cells = Vec::with_capacity(witness.values.len());
         for Witness { operand, binding, value } in witness.values.iter().filter(&mut is_paid) {
-            if is_date(value) {
-                self.dates.note(population, *operand);
+            if value.starts_with(WHOLE) {
+                self.unreadable.check(population, *operand, value, arrived.time);
             }
             let value = self.values.acquire(value);
             cells.push(Cell { operand: *operand, binding: *binding, value, place: NOT_POSTED });

@@ -61,6 +61,7 @@ pub(crate) fn outcome_dict(py: Python<'_>, tables: Tables) -> PyResult<Bound<'_,
         Warning::Lagging(document_id) => ("lagging", &**document_id),
         Warning::NearlyFull(document_id) => ("nearly_full", &**document_id),
         Warning::DateAsNumber(subscription_id) => ("date_as_number", &**subscription_id),
+        Warning::UnreadableValue(subscription_id) => ("unreadable_value", &**subscription_id),
         Warning::BelatedReply(subscription_id) => ("belated_reply", &**subscription_id),
         Warning::Tie(subscription_id) => ("tie", &**subscription_id),
     });

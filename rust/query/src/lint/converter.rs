@@ -36,7 +36,7 @@ pub struct Fault {
 
 impl Converter {
     /// How a function of XPath 3.1 converts a node that is its first argument.
-    pub(super) fn of_function(function: Function) -> Option<Converter> {
+    pub fn of_function(function: Function) -> Option<Converter> {
         use Function as F;
         let wanted = match function {
             F::Number => return Some(Converter::Number),

@@ -4,6 +4,7 @@
 //! count, or all string-values where a comparison asks whether any node passes. An operand in `xpath3` gets the
 //! values of its references as variables (`xpath3`).
 
+mod conversions;
 mod xpath3;
 
 use super::typed::TypedTest;
@@ -11,9 +12,7 @@ use crate::plan::whole::{whole_items, whole_texts};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use sardonyx_query::eval::{Evaluator, NodeRef, Value};
-use sardonyx_query::ir::cells::{
-    Cell, CompareOp, Constant, ConstantRef, Expr, ExprId, Function, Query, QueryBuilder, Type,
-};
+use sardonyx_query::ir::cells::{Cell, Constant, ConstantRef, Expr, ExprId, Function, Query, QueryBuilder, Type};
 use sardonyx_query::ir::display::query_text;
 use sardonyx_query::ir::symbols::{SymbolTable, Symbols, parts};
 use sardonyx_query::library::xpath1_number::to_number;
@@ -147,16 +146,6 @@ impl Expression {
     /// The input whose untyped values a variable takes.
     pub(super) fn untyped_input(&self, slot: u32) -> Option<usize> {
         self.variables.iter().find(|own| own.slot == slot && !own.is_typed).map(|own| own.input)
-    }
-
-    /// The inputs whose texts XPath 1.0 reads as numbers.
-    pub(super) fn numeric_inputs(&self) -> impl Iterator<Item = usize> {
-        let operands = (0..self.cells.len() as u32).filter_map(|id| match self.query().as_expr(id)? {
-            Expr::Compare(CompareOp::Equal | CompareOp::NotEqual, ..) => None,
-            Expr::Compare(_, a, b) | Expr::Arithmetic(_, a, b) => Some([a, b]),
-            _ => None,
-        });
-        operands.flatten().filter_map(|id| Some(self.input_at(self.cells[id as usize].slot()?)?.0))
     }
 
     /// The comparison of node-sets whose result fills a slot.

@@ -16,6 +16,7 @@ use super::parts::OperandId;
 use super::shared::SharedMap;
 use comparisons::Test;
 use sardonyx_query::ir::cells::{Cell, Constant, ExprId};
+use sardonyx_query::lint::converter::Converter;
 use smallvec::SmallVec;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
@@ -87,9 +88,9 @@ impl Form {
         Some(Some(measures))
     }
 
-    /// The operands whose texts XPath 1.0 reads as numbers.
-    pub(crate) fn numeric_operands(&self) -> impl Iterator<Item = OperandId> {
-        self.expression.numeric_inputs().map(|input| self.inputs[input].operand)
+    /// The operands whose texts it converts, each with the converter; None for an operand that is typed already.
+    pub(crate) fn conversions(&self) -> impl Iterator<Item = (OperandId, Option<Converter>)> {
+        self.expression.conversions().into_iter().map(|(input, converter)| (self.inputs[input].operand, converter))
     }
 
     /// Whether it has constants that are not searched.
@@ -111,6 +112,14 @@ pub(crate) struct Forms {
 }
 
 impl Forms {
+    pub(crate) fn len(&self) -> usize {
+        self.known.size()
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Form> {
+        self.known.keys().map(|form| &**form)
+    }
+
     /// The number of a condition's form, one more user counted. The condition shares the form from now on.
     pub(crate) fn acquire(&mut self, condition: &mut Condition) -> FormId {
         let (id, users) = match self.known.get_key_value(&condition.form) {

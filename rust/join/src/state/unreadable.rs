@@ -1,0 +1,136 @@
+//! Values that a `WHERE` cannot read. A comparison with such a value does not hold, so its subscription is warned.
+
+use crate::plan::conditions::Form;
+use crate::plan::parts::{OperandId, QueryId, SourceKind};
+use crate::plan::population::Population;
+use crate::plan::whole::{UNKNOWN, whole_texts};
+use foldhash::fast::FixedState;
+use hashbrown::HashMap;
+use sardonyx_query::eval::Evaluator;
+use sardonyx_query::lint::converter::Converter;
+use smallvec::SmallVec;
+use std::sync::Arc;
+
+/// After an edit, there must have been one value for so many forms before the forms are read again.
+const FORMS_OF_A_VALUE: usize = 16;
+/// After a warning, the same conversion gives no other for so long, by the timestamps of the documents.
+const PAUSE_US: i64 = 3_600_000_000;
+/// After an edit, there must have been one unreadable value for so many subscriptions before that pause ends early.
+const SUBSCRIPTIONS_OF_A_VALUE: usize = 16;
+
+/// How a condition converts the texts of an operand; None if the operand is typed, and so was converted with its document.
+pub(crate) type Conversion = (OperandId, Option<Converter>);
+
+/// What is wrong with a value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Misreading {
+    /// XPath 1.0 reads a date or a time as a number, so the query is at fault.
+    DateAsNumber,
+    /// Any other text that a conversion cannot read.
+    Unreadable,
+}
+
+/// The last warning about one conversion.
+#[derive(Debug)]
+struct Warned {
+    time: i64,
+    version: u64,
+    /// How many unreadable values have come since.
+    values: usize,
+}
+
+/// Finds the subscriptions that are warned of such values.
+#[derive(Debug, Default)]
+pub(crate) struct UnreadableValues {
+    /// The conversions of all conditions, by the operand of a block that they read.
+    conversions: HashMap<OperandId, SmallVec<[Option<Converter>; 1]>, FixedState>,
+    /// The version of the population that these are of.
+    version: Option<u64>,
+    /// The values since then.
+    values: usize,
+    warned: HashMap<(Conversion, Misreading), Warned, FixedState>,
+    /// The subscriptions that have yet to be warned.
+    pub(crate) new: Vec<(Misreading, Arc<str>)>,
+}
+
+/// Whether a text begins like `2026-05` or `13:30`.
+fn is_date(text: &str) -> bool {
+    let digits = |bytes: &[&u8]| bytes.iter().all(|byte| byte.is_ascii_digit());
+    match text.trim_start().as_bytes() {
+        [a, b, c, d, b'-', e, f, ..] => digits(&[a, b, c, d, e, f]),
+        [a, b, b':', c, d, ..] => digits(&[a, b, c, d]),
+        _ => false,
+    }
+}
+
+fn misreading(converter: Option<Converter>, text: &str) -> Option<Misreading> {
+    let is_unreadable = match converter {
+        None => text == UNKNOWN,
+        Some(Converter::XPath1) if text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'.')) => false,
+        Some(Converter::XPath1) if is_date(text) => return Some(Misreading::DateAsNumber),
+        Some(converter) => converter.fault(text, Evaluator::without_document(0).document()).is_some(),
+    };
+    is_unreadable.then_some(Misreading::Unreadable)
+}
+
+/// The conversions of a form. If a chain has passed a node on, they name the operand of that node's block.
+fn conversions_of(population: &Population, form: &Form) -> impl Iterator<Item = Conversion> {
+    let parts = population.parts();
+    form.conversions().filter_map(move |(operand, converter)| {
+        let (mut definition, reading) = (parts.operands[operand].definition, parts.operands[operand].reading);
+        while let SourceKind::Found(query) = parts.sources[parts.definitions[definition].key.source].kind {
+            let place = parts.definitions[definition].key.path as usize;
+            definition = population.queries()[query].key.outputs[place].definition;
+        }
+        let mut operands = parts.definitions[definition].operands.iter().copied();
+        Some((operands.find(|own| parts.operands[*own].reading == reading)?, converter))
+    })
+}
+
+impl UnreadableValues {
+    /// Checks a [whole](crate::plan::whole) value of a document with a timestamp.
+    pub(super) fn check(&mut self, population: &Population, operand: OperandId, value: &str, time: i64) {
+        self.values += 1;
+        if self.version != Some(population.version()) {
+            self.follow(population);
+        }
+        let Some(converters) = self.conversions.get(&operand) else { return };
+        let found = converters.iter().filter_map(|own| {
+            whole_texts(value).find_map(|text| misreading(*own, text)).map(|misreading| (*own, misreading))
+        });
+        for (converter, misreading) in found.collect::<Vec<_>>() {
+            self.warn(population, (operand, converter), misreading, time);
+        }
+    }
+
+    fn follow(&mut self, population: &Population) {
+        if self.version.is_some() && self.values < population.forms().len() / FORMS_OF_A_VALUE {
+            return;
+        }
+        (self.version, self.values) = (Some(population.version()), 0);
+        self.conversions.clear();
+        for (operand, converter) in population.forms().iter().flat_map(|form| conversions_of(population, form)) {
+            let known = self.conversions.entry(operand).or_default();
+            known.extend((!known.contains(&converter)).then_some(converter));
+        }
+        self.warned.retain(|((operand, _), _), _| self.conversions.contains_key(operand));
+    }
+
+    fn warn(&mut self, population: &Population, conversion: Conversion, misreading: Misreading, time: i64) {
+        if let Some(last) = self.warned.get_mut(&(conversion, misreading)) {
+            last.values += 1;
+            let has_new =
+                last.version != population.version() && last.values >= population.len() / SUBSCRIPTIONS_OF_A_VALUE;
+            if !has_new && time < last.time.saturating_add(PAUSE_US) {
+                return;
+            }
+        }
+        self.warned.insert((conversion, misreading), Warned { time, version: population.version(), values: 0 });
+        let converts = |id: &QueryId| {
+            let condition = population.queries()[*id].key.condition.as_ref();
+            condition.is_some_and(|own| conversions_of(population, &own.form).any(|own| own == conversion))
+        };
+        let affected = population.subscriptions().iter().filter(|(_, own)| own.steps.iter().any(converts));
+        self.new.extend(affected.map(|(_, own)| (misreading, own.id.clone())));
+    }
+}
