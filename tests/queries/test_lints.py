@@ -219,6 +219,73 @@ def test_nodes_that_an_operand_of_a_join_compares_as_strings_get_a_warning(place
     assert outcome(place, "v[m < n] and xs:decimal(v/m) = 9", values) == ([], [True, False])
 
 
+def underpaid(condition):
+    """The warnings of a condition, and the payments that it reports for an invoice of 0.10 + 0.20."""
+    query = f"/invoice->i[id->a] FOLLOWED BY{{a = b WHERE {condition}, 1 d}} /payment[@ref->b][@sum->p]"
+    broker = Broker()
+    report = broker.register_many([("q", query, "xscl")])
+    assert not report.refused
+    lines = "".join(f"<line><price>{price}</price><qty>1</qty></line>" for price in ("0.10", "0.20"))
+    documents = [Document("i", f"<invoice><id>1</id>{lines}</invoice>", timestamp=NOON - timedelta(hours=1))]
+    documents += [Document(paid, f'<payment ref="1" sum="{paid}"/>', timestamp=NOON) for paid in ("0.30", "0.29")]
+    return list(report.warnings), sorted(each.document_id for each in broker.publish_many(documents))
+
+
+@pytest.mark.parametrize(
+    "form",
+    ["xs:decimal(p) < {}", "{} gt xs:decimal(p) * 1", "xs:decimal(p) < xs:decimal({})", "{} - xs:decimal(p) > 0"],
+)
+@pytest.mark.parametrize(
+    ("written", "meant"),
+    [
+        ("sum(i/line/price)", "sum(i/line/xs:decimal(price))"),
+        ("sum(i//price)", "sum(i//price/xs:decimal(.))"),
+        ("sum(i/line/price | i/fee)", "sum((i/line/price | i/fee)/xs:decimal(.))"),
+        ("sum(i/line/(price * qty))", "sum(i/line/(xs:decimal(price) * xs:decimal(qty)))"),
+    ],
+)
+def test_a_sum_of_doubles_beside_a_decimal_gets_a_warning_in_a_join(form, written, meant):
+    (warning,), reported = underpaid(form.format(written))
+    assert f"write `{meant}`" in warning
+    assert reported == ["0.29", "0.30"]
+    assert underpaid(form.format(meant)) == ([], ["0.29"])
+
+
+def test_other_sums_get_none():
+    assert underpaid("p < sum(i/line/price)")[0] == []
+    assert underpaid("xs:decimal(p) < sum(i/line/price) - 0.005") == ([], ["0.29"])
+    for language in ("xpath3", "xquery"):
+        assert warnings_of("/i[xs:decimal(p) < sum(line/price)]", language) == []
+
+
+@pytest.mark.parametrize("place", ["xpath3", "xquery", "block", "select", "xpath3 field"])
+@pytest.mark.parametrize(
+    ("function", "written", "meant", "value", "text"),
+    [
+        ("date", "dd.MM.yyyy", "[D01].[M01].[Y0001]", "2026-03-04", "04.03.2026"),
+        ("date", "YYYY-mm-DD", "[Y0001]-[M01]-[D01]", "2026-03-04", "2026-03-04"),
+        ("date", "%d %B %Y", "[D01] [MNn] [Y0001]", "2026-03-04", "04 March 2026"),
+        ("date", "long", "[D01].[M01].[Y0001]", "2026-03-04", "04.03.2026"),
+        ("time", "HH:MM", "[H01]:[m01]", "15:06:07", "15:06"),
+        ("dateTime", "MM/dd HH:mm:ss", "[M01]/[D01] [H01]:[m01]:[s01]", "2026-03-04T15:06:07", "03/04 15:06:07"),
+        ("number", "%.2f", "0.00", "12.5", "12.50"),
+        ("number", "EUR %06.1f", "EUR 0000.0", "12.5", "EUR 0012.5"),
+        ("number", "%03d", "000", "12", "012"),
+    ],
+)
+def test_a_picture_of_another_language_gets_a_warning(place, function, written, meant, value, text):
+    condition = f"format-{function}(v, '{{}}') = '{text}'"
+    (warning,), holds = outcome(place, condition.format(written), [value])
+    assert f'"{meant}"' in warning
+    assert holds == [False]
+    assert outcome(place, condition.format(meant), [value]) == ([], [True])
+
+
+@pytest.mark.parametrize("picture", ["0.0%", "%0.0", "0% off", "#,##0.00"])
+def test_a_picture_of_a_percentage_gets_none(picture):
+    assert warnings_of(f"/e[format-number(v, '{picture}') = '1']", "xpath3") == []
+
+
 def test_a_fault_behind_many_operands_in_xpath3_has_its_place():
     operands = " or\n".join(f"xs:decimal(v) > {number}" for number in range(100))
     query = PLACES["block"][1].replace("CONDITION", f"{operands} or\n  v ≠ 1")

@@ -4,6 +4,8 @@ mod absolute;
 mod comparisons;
 mod focus;
 mod operands;
+mod pictures;
+mod sums;
 mod variables;
 
 pub(super) use comparisons::value_named;
@@ -44,6 +46,10 @@ pub enum Pitfall {
     LiteralOperand(ExprId),
     /// The dividend of a remainder, which is text or a double, and its literal divisor.
     CheckDigits(ExprId, ExprId),
+    /// The argument of a sum of doubles that meets a decimal.
+    RoundedSum(ExprId),
+    /// A formatting function, and its literal picture.
+    Picture(Function, ExprId),
     /// The first argument of `sx:contains-words`, and a phrase.
     Phrase(ExprId, ExprId),
     /// A call of `sx:search`.
@@ -114,6 +120,10 @@ pub fn pitfalls(query: Query<'_>, symbols: &dyn SymbolTable, id: u32, each: &mut
                     query.list(list).for_each(|phrase| each(Pitfall::Phrase(text, phrase)));
                 }
                 (Function::ContainsWords, Expr::StringConstant(_)) => each(Pitfall::Phrase(text, sought)),
+                (
+                    Function::FormatNumber | Function::FormatDate | Function::FormatTime | Function::FormatDateTime,
+                    Expr::StringConstant(_),
+                ) => each(Pitfall::Picture(function, sought)),
                 (Function::Search, _) => each(Pitfall::Search(id)),
                 (Function::Contains | Function::StartsWith | Function::EndsWith, Expr::StringConstant(_))
                     if changes_case(query, text) =>
@@ -125,6 +135,9 @@ pub fn pitfalls(query: Query<'_>, symbols: &dyn SymbolTable, id: u32, each: &mut
         }
         Expr::Path(..) if absolute::has_conditions(query, id) => each(Pitfall::Absolute(id)),
         _ => {}
+    }
+    if let Some(pitfall) = sums::pitfall(query, expr) {
+        each(pitfall);
     }
     if type_error(query, id).is_some() {
         each(Pitfall::Mistyped(id));
@@ -170,10 +183,12 @@ impl Subject<'_> {
             Pitfall::LiteralOperand(id) => operands::warning(printer, id),
             // Elsewhere, the values that are rounded are reported when they occur.
             Pitfall::CheckDigits(a, b) if self.usage == Usage::Result => check_digits(printer, a, b),
+            Pitfall::RoundedSum(summands) if self.usage == Usage::Join => Some(sums::warning(printer, summands)),
+            Pitfall::Picture(function, picture) => pictures::warning(function, printer.string(picture)?),
             Pitfall::Phrase(text, phrase) => searches::phrase_warning(printer, text, printer.string(phrase)?),
             Pitfall::Search(call) => searches::warning(printer, call),
             Pitfall::Always if self.usage == Usage::Filter => always(printer),
-            Pitfall::OrderOfNodes(_) | Pitfall::CheckDigits(..) | Pitfall::Always => None,
+            Pitfall::OrderOfNodes(_) | Pitfall::CheckDigits(..) | Pitfall::RoundedSum(_) | Pitfall::Always => None,
             Pitfall::Absolute(path) => absolute::warning(printer, path),
             Pitfall::Mistyped(id) => {
                 Some(format!("`{}` is always an error: {}", printer.text(id), type_error(printer.query, id)?))
