@@ -62,6 +62,21 @@ def test_the_new_words_are_still_names(word: str) -> None:
         (where("x/$p"), QuerySyntaxError, "$p", "a variable cannot follow a /"),
         (where("(x/n | y/n) > 1"), UnsupportedError, "y/n", "unites nodes of one variable"),
         (where("x/n->v"), UnsupportedError, "->v", "WHERE binds no variables"),
+        (
+            where("sum(for $l in x/line return xs:decimal($l/price)) > 1"),
+            UnsupportedError,
+            "/price",
+            r"only the value of \$l.* sum\(i/line/\(xs:decimal\(price\) \* xs:decimal\(qty\)\)\)",
+        ),
+        *(
+            (f"{LEFT} NOT FOLLOWED BY{{a = b, {window}}} {RIGHT}", QuerySyntaxError, place, "a window is a constant")
+            for window, place in [("s", "s}"), ("$s", "$s"), ("UNTIL s", "UNTIL"), ("0 s TO s", "s}")]
+        ),
+        (f"{LEFT} FOR 10 min", UnsupportedError, "FOR", r"GROUP\{s, 10 min\} HAVING min\(c\) > 100"),
+        (f"{LEFT} GROUP BY a HAVING avg(s) > 80", QuerySyntaxError, "BY", r"as in GROUP\{s, 10 min\}"),
+        (f"{LEFT} GROUP{{a, 1 h}} HAVING max(s) - min(s) > 20", UnsupportedError, "- min", r"WHERE abs\(p - q\) > 20"),
+        (f"{LEFT} GROUP{{a, 1 h}} HAVING AVG(s) > 80", QuerySyntaxError, "AVG", "write avg, not AVG"),
+        ("a_mon NOT FOLLOWED BY{10 min} a_mon", QuerySyntaxError, "NOT", r"write a_mon/\*"),
         (f"{LEFT} NOT{{a = b, 1}} {RIGHT}", QuerySyntaxError, "{", "where FOLLOWED BY is expected"),
         (f"{LEFT} NOT FOLLOWED BY{{a = b, INF}} {RIGHT}", UnsupportedError, "INF", "give a finite window"),
         (

@@ -348,6 +348,7 @@ fn windows_are_exact() {
         ("PTé", Kind::Syntax, form),
         ("7days", Kind::Syntax, "\"days\" is no unit of time"),
         ("forever", Kind::Syntax, form),
+        ("a", Kind::Syntax, "a window is a constant"),
         ("'7 d'", Kind::Syntax, "where a window"),
         ("7 d 2 h", Kind::Syntax, "where } is expected"),
     ] {

@@ -57,6 +57,17 @@ impl<'t> Parser<'t> {
                 self.at = end;
                 continue;
             }
+            if matches!(self.kind(), Kind::Slash | Kind::SlashSlash)
+                && self.token(self.at - 2).kind == Kind::Dollar
+                && own_names.contains(&(self.at - 1))
+            {
+                let message = format!(
+                    "WHERE has only the value of ${}, so no path starts from it: calculate in the last step, as in \
+                     sum(i/line/(xs:decimal(price) * xs:decimal(qty))), or test in a predicate, as in i/line[qty > 5]",
+                    self.text_of(self.at - 1)
+                );
+                return Err(self.error(XsclErrorKind::Unsupported, message, self.offset()));
+            }
             if !is_own && self.reads_context() {
                 return Err(self.context_error());
             }

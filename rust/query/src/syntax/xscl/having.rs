@@ -67,7 +67,10 @@ impl<'t> Parser<'t> {
 
     fn aggregate(&mut self) -> Outcome<(Aggregate, Option<OpenOperand<'t>>)> {
         let Some(function) = Aggregate::named(self.text()).filter(|_| self.kind_after() == Kind::Open) else {
-            return Err(self.unexpected(AGGREGATES));
+            let small = Aggregate::named(&self.text().to_ascii_lowercase()).filter(|_| self.kind_after() == Kind::Open);
+            let Some(meant) = small else { return Err(self.unexpected(AGGREGATES)) };
+            let message = format!("functions have small letters: write {}, not {}", meant.name(), self.text());
+            return Err(self.error(XsclErrorKind::Syntax, message, self.offset()));
         };
         self.at += 2;
         let aggregate = if function != Aggregate::Count {
@@ -91,6 +94,11 @@ impl<'t> Parser<'t> {
         if matches!(self.text(), "=" | "!") {
             let message = "HAVING compares by <, <=, > or >=: write count() < 1 for none, and count() >= 5 and \
                            count() <= 5 for exactly five";
+            return Err(self.error(XsclErrorKind::Unsupported, message, self.offset()));
+        }
+        if matches!(self.text(), "+" | "-" | "*" | "/" | "div") {
+            let message = "HAVING compares each aggregate with a number, and does not calculate: for values that are more \
+                           than 20 apart, pair the documents, as in FOLLOWED BY{a = b WHERE abs(p - q) > 20, 5 min}";
             return Err(self.error(XsclErrorKind::Unsupported, message, self.offset()));
         }
         if !matches!(self.text(), "<" | ">") {

@@ -90,6 +90,11 @@ pub fn parse_observed<'t>(
         None
     };
     parser.refuse_operator(total.is_some())?;
+    if parser.is_at("FOR") {
+        let message = "there is no FOR: for a value that stays above 100, bind it without that condition, and write \
+                       /reading[@sensor->s][@celsius->c] GROUP{s, 10 min} HAVING min(c) > 100";
+        return error(XsclErrorKind::Unsupported, message.to_owned(), parser.offset());
+    }
     if parser.kind() != Kind::End && !parser.is_at("QUIET") && !parser.is_at("PUBLISH") {
         return Err(parser.unexpected(match total {
             None => "JOIN, FOLLOWED BY, NEXT, NOT FOLLOWED BY, GROUP, QUIET, PUBLISH or the end",

@@ -70,7 +70,11 @@ impl<'t> Parser<'t> {
             return self.add_node(0, None, "/*".to_owned(), None, offset).map(|_| ());
         }
         if !matches!(self.kind(), Kind::Slash | Kind::SlashSlash) {
-            return Err(self.unexpected("/ or // after the name of a stream"));
+            let mut error = self.unexpected("/ or // after the name of a stream");
+            if matches!(self.kind(), Kind::Word | Kind::End) {
+                error.message += &format!("; for each of its documents, write {}/*", self.text_of(self.at - 1));
+            }
+            return Err(error);
         }
         let text = self.text().to_owned();
         self.at += 1;

@@ -15,6 +15,10 @@ type PlacedKeys = Vec<(Key, usize)>;
 impl Parser<'_> {
     /// What follows the keyword `GROUP`; `selected` are the variables of the query's constructor, with their places.
     pub(super) fn total(&mut self, selected: &[(Box<str>, usize)], made: &mut MadeNodes) -> Outcome<Total> {
+        if self.is_at("BY") {
+            let message = "GROUP has no BY: write its keys and a window in braces, as in GROUP{s, 10 min}";
+            return Err(self.error(XsclErrorKind::Syntax, message, self.offset()));
+        }
         let (keys, window_us) = self.keys_and_window("GROUP", made)?;
         if !self.keyword("HAVING") {
             return Err(self.unexpected("HAVING with a threshold, as in HAVING count() >= 5,"));

@@ -27,6 +27,9 @@ const MOST_DECIMALS: usize = 13;
 const TOO_LONG: i128 = i64::MAX as i128 + 1;
 
 const NEGATIVE: &str = "a window can not be negative";
+const NOT_CONSTANT: &str = "a window is a constant, and cannot end at a value of a document: give one that is longer \
+                            than any due date, and compare the dates, as in {a = b WHERE xs:date(day) <= xs:date(due), \
+                            30 d}";
 const TOO_FINE: &str = "this window is finer than a microsecond";
 
 /// Microseconds of a decimal number of units.
@@ -154,8 +157,10 @@ impl Parser<'_> {
                 if is_keyword(text, "INF") {
                     return Ok(None);
                 }
-                duration(text)
+                let is_value = is_keyword(text, "UNTIL") || self.variables.contains_key(text);
+                duration(text).map_err(|fault| if is_value { NOT_CONSTANT } else { fault })
             }
+            Kind::Dollar => Err(NOT_CONSTANT),
             _ => return Err(self.unexpected("a window such as 7 d or INF")),
         };
         let micros = micros.map_err(|message| self.error(XsclErrorKind::Syntax, message, start))?;
