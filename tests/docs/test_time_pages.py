@@ -17,7 +17,7 @@ from tests.support.shared_data import DATA, needs_data
     ("heading", "examples"),
     [
         ("Get notified when a value changes", 4),
-        ("Get notified when a sender falls silent", 2),
+        ("Get notified when a sender falls silent", 3),
         ("Get notified when a count or sum is too high", 4),
     ],
 )
