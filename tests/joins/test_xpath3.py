@@ -222,6 +222,7 @@ def test_a_value_that_a_condition_cannot_read_is_warned_of_once_an_hour(conditio
     broker = joining(PAIR.format(condition))
     broker.register("text", PAIR.format("p != q"), language="xscl")
     broker.register("guarded", PAIR.format("p castable as xs:time and xs:time(p) < xs:time(q)"), language="xscl")
+    broker.register("spelled", PAIR.format("p != 'n/a' and xs:decimal(p) < xs:decimal(q)"), language="xscl")
     for second, value, count in ((0, good, 0), (1, bad, 1), (2, bad, 1), (3601, good, 1), (3602, bad, 2)):
         assert not broker.publish(event("order", second, value)).dead_letters
         assert sum("cannot read" in each for each in caplog.messages) == count

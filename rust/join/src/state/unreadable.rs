@@ -15,7 +15,7 @@ use std::sync::Arc;
 const FORMS_OF_A_VALUE: usize = 16;
 /// After a warning, the same conversion gives no other for so long, by the timestamps of the documents.
 const PAUSE_US: i64 = 3_600_000_000;
-/// After an edit, there must have been one unreadable value for so many subscriptions before that pause ends early.
+/// Finding the subscriptions reads all of them, so between two warnings there must have been one value for so many.
 const SUBSCRIPTIONS_OF_A_VALUE: usize = 16;
 
 /// How a condition converts the texts of an operand; None if the operand is typed, and so was converted with its document.
@@ -35,7 +35,7 @@ pub(crate) enum Misreading {
 struct Warned {
     time: i64,
     version: u64,
-    /// How many unreadable values have come since.
+    /// [`UnreadableValues::values`] at that time.
     values: usize,
 }
 
@@ -46,8 +46,9 @@ pub(crate) struct UnreadableValues {
     conversions: HashMap<OperandId, SmallVec<[Option<Converter>; 1]>, FixedState>,
     /// The version of the population that these are of.
     version: Option<u64>,
-    /// The values since then.
+    /// How many values have been checked: in all, and before that version was read.
     values: usize,
+    followed_at: usize,
     warned: HashMap<(Conversion, Misreading), Warned, FixedState>,
     /// The subscriptions that have yet to be warned.
     pub(crate) new: Vec<(Misreading, Arc<str>)>,
@@ -104,10 +105,10 @@ impl UnreadableValues {
     }
 
     fn follow(&mut self, population: &Population) {
-        if self.version.is_some() && self.values < population.forms().len() / FORMS_OF_A_VALUE {
+        if self.version.is_some() && self.values - self.followed_at < population.forms().len() / FORMS_OF_A_VALUE {
             return;
         }
-        (self.version, self.values) = (Some(population.version()), 0);
+        (self.version, self.followed_at) = (Some(population.version()), self.values);
         self.conversions.clear();
         for (operand, converter) in population.forms().iter().flat_map(|form| conversions_of(population, form)) {
             let known = self.conversions.entry(operand).or_default();
@@ -117,15 +118,15 @@ impl UnreadableValues {
     }
 
     fn warn(&mut self, population: &Population, conversion: Conversion, misreading: Misreading, time: i64) {
-        if let Some(last) = self.warned.get_mut(&(conversion, misreading)) {
-            last.values += 1;
-            let has_new =
-                last.version != population.version() && last.values >= population.len() / SUBSCRIPTIONS_OF_A_VALUE;
-            if !has_new && time < last.time.saturating_add(PAUSE_US) {
+        if let Some(last) = self.warned.get(&(conversion, misreading)) {
+            let is_due = misreading == Misreading::Unreadable && time >= last.time.saturating_add(PAUSE_US);
+            let is_paid = self.values - last.values >= population.len() / SUBSCRIPTIONS_OF_A_VALUE;
+            if !is_paid || (!is_due && last.version == population.version()) {
                 return;
             }
         }
-        self.warned.insert((conversion, misreading), Warned { time, version: population.version(), values: 0 });
+        let warned = Warned { time, version: population.version(), values: self.values };
+        self.warned.insert((conversion, misreading), warned);
         let converts = |id: &QueryId| {
             let condition = population.queries()[*id].key.condition.as_ref();
             condition.is_some_and(|own| conversions_of(population, &own.form).any(|own| own == conversion))

@@ -53,14 +53,18 @@ fn from_letters(function: Function, picture: &str) -> Option<String> {
     let (mut meant, mut rest, mut is_after_hour) = (String::new(), picture, false);
     while let Some(sign) = rest.chars().next() {
         // People write `mm` and `MM` for both months and minutes.
-        let (first, second) = if is_after_hour { (time, date) } else { (date, time) };
+        let is_before_second = rest.get(2..).is_some_and(|after| after.starts_with(":s"));
+        let (first, second) = if is_after_hour || is_before_second { (time, date) } else { (date, time) };
         let field = first.iter().chain(second).find_map(|(spellings, component)| {
             spellings.iter().find_map(|spelling| Some((rest.strip_prefix(spelling)?, *component)))
         });
         if let Some((after, component)) = field {
+            if sign != '%' && after.starts_with(sign) {
+                return None;
+            }
             meant.push_str(component);
             (rest, is_after_hour) = (after, component.starts_with("[H"));
-        } else if sign.is_alphabetic() && sign != 'T' {
+        } else if sign == '%' || (sign.is_alphabetic() && sign != 'T') {
             return None;
         } else {
             meant.extend((sign != '\'').then_some(sign));

@@ -9,7 +9,7 @@ const TO_DOUBLE: Converter = Converter::Cast(AtomicType::Double);
 
 impl Expression {
     /// Each input that is converted, with its converter; None for a typed input. An input that the condition tests with
-    /// `castable` is left out, since its author expects other texts.
+    /// `castable` or against a string is left out, since its author expects other texts.
     pub(crate) fn conversions(&self) -> Vec<(usize, Option<Converter>)> {
         let query = self.query();
         let variable =
@@ -26,6 +26,13 @@ impl Expression {
         let is_number = |id: ExprId| query.facts(id).kind() == Type::Number;
         let (mut found, mut tested) = (Vec::new(), Vec::new());
         for expr in (0..self.cells.len() as u32).filter_map(|id| query.as_expr(id)) {
+            if let Expr::Compare(CompareOp::Equal | CompareOp::NotEqual, a, b)
+            | Expr::General(CompareOp::Equal | CompareOp::NotEqual, a, b) = expr
+            {
+                let is_string = |id| matches!(query.expr(id), Expr::StringConstant(_)) && self.literal(id).is_some();
+                let own = [(a, b), (b, a)].into_iter().filter(|(_, other)| is_string(*other));
+                tested.extend(own.filter_map(|(own, _)| text(own).or_else(|| variable(own))));
+            }
             let mut add = |input: Option<usize>, converter: Option<Converter>| found.extend(input.zip(converter));
             match expr {
                 Expr::Compare(CompareOp::Equal | CompareOp::NotEqual, a, b) if !is_number(a) && !is_number(b) => {}
