@@ -73,3 +73,8 @@ def test_only_the_links_that_a_browser_reads_are_feeds():
 
     page = f"<!-- {link('old')} --><script>write(\"{link('code')}\")</script><base href='/blog/'>{link('feed')}"
     assert list(advertised_feeds(page)) == [("/blog/feed", "a > b")]
+
+
+def test_what_only_looks_like_markup_is_displayed():
+    text = "<!DOCTYPE html><p>Hi <!channel>, #include </etc/hosts> in <?php x ?><br/>now</p>"
+    assert _core.displayed_text(text) == "Hi <!channel>, #include </etc/hosts> in <?php x ?>\nnow"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 from contextlib import suppress
 from datetime import datetime
 from itertools import islice
@@ -34,10 +34,15 @@ class LikelyCauses:
             self._documents.append(document)
             self._bytes_left -= size
 
-    def hints(self, broker: Broker, now: datetime) -> Iterator[str]:
-        """A few different causes, each with a subscription and a document that show it."""
+    def hints(self, broker: Broker, now: datetime, explained: Container[str]) -> Iterator[str]:
+        """A few different causes, each with a subscription and a document that show it.
+
+        The subscriptions that are `explained` have had a warning with their cause already.
+        """
         told: set[str] = set()
-        for name in islice(broker, _SUBSCRIPTIONS if self._documents else 0):
+        for name in islice(
+            (name for name in broker if name not in explained), _SUBSCRIPTIONS if self._documents else 0
+        ):
             for document, cause in self._causes(broker, broker[name], now):
                 if cause not in told:
                     told.add(cause)

@@ -209,7 +209,8 @@ def match(
         for warning in () if joiner is None else filter(None, (joiner.made_up_times(), joiner.still_open())):
             common.warn(warning)
         _warn_of(unreadable)
-        for hint in () if found else causes.hints(population.broker, now):
+        explained = {name for each in unreadable.found for name in each.subscription_ids}
+        for hint in () if found else causes.hints(population.broker, now, explained):
             click.echo(printable(f"hint: {hint}"), err=True)
         for warning in streams.warnings(dict(population.broker.index.input_streams()), is_complete=True):
             common.warn(warning)

@@ -93,13 +93,14 @@ impl Tag<'_> {
 
 /// Appends what a reader sees of a text, in linear time.
 pub(super) fn push_text(text: &str, seen: &mut String) {
-    read(text, seen, |tag, seen| seen.push_str(tag.text()));
+    read(text, false, seen, |tag, seen| seen.push_str(tag.text()));
 }
 
 /// Appends the characters of a text, and calls `on_tag` for each tag that is not hidden, where it stands among them.
-fn read<'t>(text: &'t str, seen: &mut String, mut on_tag: impl FnMut(Tag<'t>, &mut String)) {
+/// If the text `is_displayed`, what only looks like markup stays, such as `<!channel>` or `</etc/hosts>`.
+fn read<'t>(text: &'t str, is_displayed: bool, seen: &mut String, mut on_tag: impl FnMut(Tag<'t>, &mut String)) {
     let last = memchr::memrchr(b'>', text.as_bytes());
-    let mut reader = Reader { seen, text, has_end_tags: None, unclosed: Vec::new(), is_cut_short: None };
+    let mut reader = Reader { seen, text, is_displayed, has_end_tags: None, unclosed: Vec::new(), is_cut_short: None };
     let mut at = 0;
     while let Some(skipped) = memchr2(b'<', b'&', &text.as_bytes()[at..]) {
         reader.seen.push_str(&text[at..at + skipped]);
@@ -144,6 +145,7 @@ fn reference(text: &str, seen: &mut String) -> Option<usize> {
 struct Reader<'t, 's> {
     seen: &'s mut String,
     text: &'t str,
+    is_displayed: bool,
     /// Whether the text has an end tag, and so is surely HTML.
     has_end_tags: Option<bool>,
     /// The hidden elements, and `!--` for comments, of which the text has no further end.
@@ -179,9 +181,14 @@ impl<'t> Reader<'t, '_> {
             return self.end_of("!--", || memmem::find(&text.as_bytes()[2..], b"-->").map(|at| at + 5));
         }
         if text.starts_with("<!") || text.starts_with("<?") {
-            return text.find('>').map(|at| at + 1);
+            let begins = |start: &str| text.get(..start.len()).is_some_and(|own| own.eq_ignore_ascii_case(start));
+            let is_markup = !self.is_displayed || ["<!doctype", "<![", "<?xml"].into_iter().any(begins);
+            return is_markup.then(|| text.find('>'))?.map(|at| at + 1);
         }
         let (name, start) = tag_name(text)?;
+        if self.is_displayed && text[start..].starts_with('/') && !text[start + 1..].trim_start().starts_with('>') {
+            return None;
+        }
         let (known, is_end) = (layout(name), text.starts_with("</"));
         let Some(end) = tag_end(text.as_bytes(), start, known.is_some()) else {
             // A quotation that never ends.

@@ -18,7 +18,7 @@ pub fn displayed_text(text: &str, display: Display) -> String {
     let mut seen = String::new();
     // The address of the open link, and where its text begins.
     let mut link: Option<(String, usize)> = None;
-    read(text, &mut seen, |tag, seen| {
+    read(text, true, &mut seen, |tag, seen| {
         let name = tag.name.rsplit(':').next().unwrap_or(tag.name);
         if display.links && name.eq_ignore_ascii_case("a") {
             if let Some((address, start)) = link.take() {

@@ -26,7 +26,7 @@ pub fn has_markup(text: &str, is_expected: bool) -> bool {
 /// The name and the source of each start tag with one of some names, outside comments and scripts.
 pub fn start_tags<'t>(page: &'t str, names: &[String]) -> Vec<(&'t str, &'t str)> {
     let mut found = Vec::new();
-    read(page, &mut String::new(), |tag, seen| {
+    read(page, false, &mut String::new(), |tag, seen| {
         seen.clear();
         if !tag.is_end() && names.iter().any(|name| name.eq_ignore_ascii_case(tag.name)) {
             found.push((tag.name, tag.source));
