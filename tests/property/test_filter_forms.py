@@ -96,7 +96,7 @@ def test_registered_in_bulk(count: int) -> None:
 
 @rounds(3, 40)
 def test_registered_one_by_one_then_compacted_saved_and_loaded(count: int, tmp_path: Path) -> None:
-    for number, made in enumerate(make_rounds(100_000, count)):
+    for number, made in enumerate(make_rounds(120_000, count)):
         broker = Broker()
         for subscription in made.subscriptions.values():
             broker.register(subscription)

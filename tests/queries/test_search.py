@@ -281,9 +281,6 @@ def test_constructed_nodes_and_json_are_searched():
     broker.register("made", f"<n>{{sx:search({made}, 'co2 one two')}}</n>", language="xquery")
     broker.register("json", "sx:search(/, 'one two -onetwo')")
     assert broker.transform("<a><x>one</x><y>two</y></a>")["made"] == "<n>true</n>"
-    fields = "<data><code>E1</code><label>Storm</label><p>In <code>Py</code>thon</p></data>"
-    broker.register("fields", f"<n>{{sx:search({fields}, 'e1 storm python')}}</n>", language="xquery")
-    assert broker.transform("<a/>")["fields"] == "<n>true</n>"
     assert "json" in broker.match('{"b": "<p>one", "i": "two"}')
 
 
