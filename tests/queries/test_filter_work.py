@@ -58,7 +58,6 @@ def test_translate_with_the_letters_of_each_word_is_looked_up():
         ("//a[k = ('u{n}', 'v{n}')]", "xpath3"),
         ("//a[some $k in k satisfies $k = 'v{n}']", "xpath3"),
         ("//a[sx:contains-words(k, ('u{n}', 'v{n}'))]", "xpath3"),
-        ("//a[id = 1{n:03}000000000000123]", "xpath3"),
         ("//a[tokenize(t, ' ') = '{n}.']", "xpath3"),
     ],
 )
@@ -69,6 +68,14 @@ def test_no_spelling_hides_a_condition(form, language):
     ) == [7]
     assert broker.stats()["candidate_rows"] <= 2
     assert warnings == ()
+
+
+def test_a_long_number_hides_no_condition_and_is_warned_of_as_rounded():
+    broker, warnings = registered("//a[id = 1{n:03}000000000000123]", 1000, "xpath3")
+    assert matches(broker, "<r>" + "<a/>" * 50 + "<a><id>1007000000000000123</id></a></r>") == [7]
+    assert broker.stats()["candidate_rows"] <= 2
+    assert all("more than 15 digits" in each for each in warnings[:-1])
+    assert warnings[-1].startswith("980 more warnings")
 
 
 def test_a_condition_without_constants_is_decided_once_for_its_group():

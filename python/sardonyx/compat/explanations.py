@@ -65,7 +65,7 @@ def field(explanation: Explanation, name: str) -> Any:
 
 def json_keys(explanation: Explanation) -> dict[str, Any]:
     """The old fields, for `sardonyx explain --json`."""
-    values = {name: field(explanation, name) for name in details_of(explanation)}
+    values = {name: field(explanation, name) for name in details_of(explanation) if name != "causes"}
     return {name: [asdict(part) for part in value] if name in _PARTS else value for name, value in values.items()}
 
 
