@@ -73,7 +73,7 @@ class Notices:
         """Report a warning about a join to its owner. The notice is no notification of that join."""
         owner = self._tenants.owner_of(warning.subject)
         name = owner.scope.shown(warning.subject)
-        about = {"kind": f"subscription-{warning.kind.replace('_', '-')}", "subscription": name}
+        about = _about_warning(warning.kind, name)
         text = _ABOUT_JOINS[warning.kind].format(name)
         if warning.kind in ("belated_reply", "unreadable_value"):
             day = self._clock.now().replace(hour=0, minute=0, second=0, microsecond=0)
@@ -160,12 +160,12 @@ class Notices:
 
 def has_tie(queries: Queries, known: StoredSubscription) -> bool:
     """Whether an account has the notice of a tie for one of its subscriptions. It blocks."""
-    name = _document_id(queries.scope, _about_tie(known.subscription.subscription_id), known.changed_at)
+    name = _document_id(queries.scope, _about_warning("tie", known.subscription.subscription_id), known.changed_at)
     return queries.document_number(NOTICES, name) is not None
 
 
-def _about_tie(name: str) -> dict[str, str]:
-    return {"kind": "subscription-tie", "subscription": name}
+def _about_warning(kind: str, name: str) -> dict[str, str]:
+    return {"kind": f"subscription-{kind.replace('_', '-')}", "subscription": name}
 
 
 def _document_id(scope: Scope, about: Mapping[str, str], since: datetime) -> str:
