@@ -15,7 +15,8 @@ from tests.support.cases.join_cases import Case, Row, Step
 from tests.support.drivers import join_runs
 from tests.support.oracles.join_queries import Subscription
 from tests.support.oracles.join_reader import read
-from tests.support.oracles.joins import Definition, canonical
+from tests.support.oracles.join_results import canonical
+from tests.support.oracles.joins import Definition
 from tests.support.shared_data import needs_cases
 
 CASES = join_cases.load()

@@ -23,7 +23,8 @@ from tests.support.oracles.join_queries import (
     variables_of,
 )
 from tests.support.oracles.join_reader import read
-from tests.support.oracles.joins import Definition, RefusedError, canonical
+from tests.support.oracles.join_results import canonical
+from tests.support.oracles.joins import Definition, RefusedError
 
 S = 1_000_000
 

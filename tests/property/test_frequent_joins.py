@@ -25,7 +25,7 @@ from tests.support.oracles.join_queries import (
     Step,
     Subscription,
 )
-from tests.support.oracles.joins import Material
+from tests.support.oracles.join_witnesses import Material
 
 pytestmark = pytest.mark.slow
 

@@ -14,7 +14,9 @@ from sardonyx.settings import BrokerSettings, JoinSettings
 from tests.support.generators.joins import Action, Scenario, reduced
 from tests.support.oracles import join_queries
 from tests.support.oracles.join_queries import Message
-from tests.support.oracles.joins import Definition, Material, RefusedError, TooManyError, canonical
+from tests.support.oracles.join_results import canonical
+from tests.support.oracles.join_witnesses import Material
+from tests.support.oracles.joins import Definition, RefusedError, TooManyError
 
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 

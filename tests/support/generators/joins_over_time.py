@@ -26,7 +26,7 @@ from tests.support.oracles.join_queries import (
     variables_of,
 )
 from tests.support.oracles.join_reader import read
-from tests.support.oracles.joins import Plan
+from tests.support.oracles.join_witnesses import Plan
 
 NUMBERS = (("1", "2"), ("1", "2", "3"), ("1", "1.0", "2.50", "-1"), ("2", " 2 ", "x", ""))
 AMOUNTS = ("1", "1", "2", "3", "0.1", "0.20", "-1", "-2.5", "0", "+2", " 1 ", "1e1", "5e-1", "2.", ".5", "n/a", "")

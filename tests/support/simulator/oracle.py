@@ -10,7 +10,8 @@ from lxml import etree
 
 from tests.support.oracles import join_reader
 from tests.support.oracles.join_queries import Message, Subscription
-from tests.support.oracles.joins import Definition, Reading, canonical
+from tests.support.oracles.join_results import canonical
+from tests.support.oracles.joins import Definition, Reading
 from tests.support.simulator.model import GRACE
 
 _US = 1_000_000

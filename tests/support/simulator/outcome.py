@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 from datetime import datetime
 
-from tests.support.oracles.joins import canonical
+from tests.support.oracles.join_results import canonical
 from tests.support.simulator.model import START
 from tests.support.simulator.oracle import Answer, names_no_documents
 
