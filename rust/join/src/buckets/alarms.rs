@@ -22,7 +22,7 @@ use super::segment::{Builder, Segment};
 use super::shard::{Shard, TIMED, index_key};
 use super::{Map, Set};
 use crate::engine::Engine;
-use crate::engine::publish::Outcome;
+use crate::engine::outcome::Outcome;
 use crate::plan::parts::SourceId;
 use crate::plan::population::Population;
 use crate::plan::stream_sets::StreamSetId;

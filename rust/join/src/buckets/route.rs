@@ -3,7 +3,8 @@
 use super::bucket_of;
 use super::plan::Plan;
 use super::record::{Identity, read_identity, write_identity};
-use crate::engine::publish::{Message, Refusal, unbelievable};
+use crate::engine::outcome::Refusal;
+use crate::engine::publish::{Message, unbelievable};
 use crate::engine::saved::write_witnesses;
 use crate::extract::witnesses::{UnitWitness, Witnesses};
 use crate::plan::parts::SourceId;

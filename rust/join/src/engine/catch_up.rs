@@ -1,7 +1,8 @@
 //! Forms the pairs of [deferred](crate::state::deferred) tuples.
 
 use super::Engine;
-use super::publish::{Occasion, Outcome, within_budget};
+use super::attempts::{Occasion, within_budget};
+use super::outcome::Outcome;
 use crate::plan::population::Population;
 use foldhash::fast::FixedState;
 use hashbrown::HashSet;

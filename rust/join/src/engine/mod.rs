@@ -1,8 +1,10 @@
 //! The engine takes documents and time through the operators, and makes notifications of what these find.
 
+pub(crate) mod attempts;
 mod catch_up;
 mod expiry;
 mod joining;
+pub mod outcome;
 pub mod passing;
 mod prefetch;
 pub mod publish;

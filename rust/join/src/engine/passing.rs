@@ -1,7 +1,9 @@
 //! Passing time: fires the timers that are due, in order, and makes notifications of what they find.
 
 use super::Engine;
-use super::publish::{Outcome, Wanted, tell_fired, tell_released};
+use super::attempts::{tell_fired, tell_released};
+use super::outcome::Outcome;
+use super::publish::Wanted;
 use crate::operators::deadlines::{Outages, Silences};
 use crate::operators::fired::Fired;
 use crate::plan::population::Population;

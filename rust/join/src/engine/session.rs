@@ -1,9 +1,10 @@
 //! Documents on their way through the joins of a broker: many threads take them apart, one after the other joins them.
 
 use super::Engine;
+use super::outcome::Outcome;
 use super::passing::{Passing, Reach, pass};
 use super::prefetch::{AHEAD, prefetch};
-use super::publish::{Message, Outcome, Wanted, publish};
+use super::publish::{Message, Wanted, publish};
 use super::saved::{Dropped, RestoreError, restore, save};
 use crate::extract::alike::SharedWitnesses;
 use crate::extract::witnesses::{Published, Witnesses, witnesses};

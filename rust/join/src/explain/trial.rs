@@ -3,8 +3,9 @@
 use super::totals::crosses;
 use super::{GivenDocument, needed, taken_apart};
 use crate::engine::Engine;
+use crate::engine::outcome::Outcome;
 use crate::engine::passing::{Passing, Reach, pass};
-use crate::engine::publish::{Message, Outcome, Wanted, publish};
+use crate::engine::publish::{Message, Wanted, publish};
 use crate::operators::totals::Judgement;
 use crate::plan::population::Population;
 use crate::plan::query::Subscription;

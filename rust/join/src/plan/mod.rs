@@ -29,6 +29,7 @@ pub mod reduce;
 pub mod scratch;
 pub mod shapes;
 pub mod shared;
+mod steps;
 pub mod stream_sets;
 pub mod threshold_tree;
 pub mod thresholds;

@@ -11,7 +11,7 @@ use arrow_schema::ArrowError;
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
 use pyo3::types::PyDict;
-use sardonyx_join::engine::publish::{Outcome, Warning};
+use sardonyx_join::engine::outcome::{Outcome, Warning};
 use sardonyx_join::engine::results::{Kind, hexadecimal};
 use sardonyx_join::state::found::Uncertainty;
 use std::collections::HashMap;
