@@ -12,7 +12,7 @@ from sardonyx import Document, JoinSettings, Subscription
 from tests.property.profiles import SEED, rounds
 from tests.support.drivers import join_runs
 from tests.support.drivers.join_buckets import Cluster, Oracle
-from tests.support.generators.busy_chains import SECOND_US, chain, message
+from tests.support.generators.busy_chains import SECOND_US, chain, chain_with_changing_keys, message
 
 CHAIN = "S/t[k->a] FOLLOWED BY{a = b, 1 h} S/t[k->b] FOLLOWED BY{a = c, 1 h} S/z[k->c]"
 PUBLISHER = "T/draft PUBLISH S"
@@ -49,17 +49,18 @@ def readings(numbers, name="t"):
     ]
 
 
-def queries_of(random):
+def queries_of(random, chain=chain):
     templates = [chain(random) for _ in range(random.choice((1, 1, 2)))]
     return sorted({each.replace("#", str(n)) for each in templates for n in random.sample(range(7), 2)})
 
 
+@pytest.mark.parametrize("chain", [chain, chain_with_changing_keys])
 @rounds(12, 400)
-def test_random_streams(tmp_path, count):
+def test_random_streams(tmp_path, count, chain):
     met = Counter()
     for seed in range(SEED, SEED + count):
         random = Random(seed)
-        queries, lateness = queries_of(random), random.choice((0, 0, 2, 20))
+        queries, lateness = queries_of(random, chain), random.choice((0, 0, 2, 20))
         queries += ["S/x PUBLISH D"] * any("D//" in each for each in queries)
         both = Both(tmp_path / str(seed), *queries, lateness=lateness, buckets=random.choice((1, 2, 5)))
         documents = [join_runs.document(message(random, number, lateness)) for number in range(90)]
@@ -78,7 +79,7 @@ def test_random_streams(tmp_path, count):
                 raise
             assert first in (None, both.cluster.stores), "a retry writes the same state"
     assert met["rows"] > 20 * count
-    assert met["moved"]
+    assert met["moved"] or chain is chain_with_changing_keys
 
 
 @rounds(4, 100)
@@ -157,3 +158,41 @@ def test_each_last_step_that_lacks_pairs_gets_a_dead_letter(tmp_path):
     assert {row[:3] for row in rows if row[2] == "state_limit"} == {
         (f"z{n}", "chain", "state_limit") for n in (300, 301)
     }
+
+
+def parcels(name, numbers, fields):
+    """Documents with some fields, in which `{n}` is the number of the document."""
+    xml = "".join(f"<{field}>{value}</{field}>" for field, value in fields.items())
+    return [
+        replace(each, payload=f"<{name}>{xml}</{name}>".format(n=n)) for n in numbers for each in readings([n], name)
+    ]
+
+
+SHIPPED = "S/order[k->a] FOLLOWED BY{a = b, 1 h} S/ship[k->b][parcel->c] FOLLOWED BY{c = d, 1 h} "
+
+
+def test_a_busy_chain_whose_key_changes_stores_documents_and_not_pairs(tmp_path):
+    both = Both(tmp_path, SHIPPED + "S/z[parcel->d]")
+    both.publish(parcels("order", range(100), {"k": "A"}))
+    for start in range(100, 400, 100):
+        assert both.publish(parcels("ship", range(start, start + 100), {"k": "A", "parcel": "{n}"})) == 0
+    assert both.stored < 1000
+    assert both.publish(parcels("z", [400, 401], {"parcel": 150})) == 2 * 100
+    assert both.publish(parcels("z", [402], {"parcel": 399})) == 100
+    assert both.stored < 1000
+
+
+def test_a_last_step_finds_the_deferred_documents_of_all_earlier_keys(tmp_path):
+    both = Both(tmp_path, SHIPPED + "S/load[parcel->d][van->e] FOLLOWED BY{e = f, 1 h} S/z[van->f]")
+    both.publish(parcels("order", range(30), {"k": "A"}))
+    both.publish(parcels("ship", range(30, 60), {"k": "A", "parcel": "P"}))
+    both.publish(parcels("load", range(60, 90), {"parcel": "P", "van": "{n}"}))
+    assert both.stored < 200
+    assert both.publish(parcels("z", [90], {"van": 70}) + parcels("z", [91], {"van": 71})) == 2 * 30 * 30
+    assert both.publish(parcels("z", [92], {"van": 72})) == 30 * 30
+
+
+def test_a_last_step_with_another_key_that_came_early_gets_its_pairs(tmp_path):
+    both = Both(tmp_path, SHIPPED + "S/z[parcel->d]", lateness=100)
+    both.publish(parcels("order", range(30), {"k": "A"}) + parcels("z", [90], {"parcel": 45}))
+    assert both.publish(parcels("ship", range(30, 60), {"k": "A", "parcel": "{n}"})) == 30

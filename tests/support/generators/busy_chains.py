@@ -5,8 +5,9 @@ from tests.support.oracles.join_queries import Message
 SECOND_US = 1_000_000
 
 
-def chain(random):
-    """Three or four steps, of which only the last is rare."""
+def chain(random, keys=None, longer=0):
+    """Three or four steps, of which only the last is rare. `keys` gives the equalities of a step, and the windows are
+    `longer` by some seconds."""
     count, threshold = random.choice((3, 3, 3, 4)), random.choice(("", "", "[v > #]"))
     names = [f"S/{random.choice('mmn')}" for _ in range(count - 1)] + [random.choice(("S/z", "S/z", "S/z", "D//x"))]
     blocks = [f"{name}[id->k{n}][@c->c{n}][v->v{n}]" for n, name in enumerate(names)]
@@ -17,11 +18,24 @@ def chain(random):
         kinds = ["FOLLOWED BY"] * 6 + ["JOIN"] * 2 + ["NEXT"] + ["NOT FOLLOWED BY"] * (step == count - 1)
         kind, earlier = random.choice(kinds), random.randrange(step)
         key = random.choice([f"k{earlier} = k{step}"] * 5 + [f"c{earlier} = c{step}"])
+        key = keys(step) if keys else key
         where = random.choice(("", "", f" WHERE v{step} > v{earlier} + #"))
         lower = random.choice(("", "", "", "0 s TO ", "-3 s TO ")) if kind == "FOLLOWED BY" and step == 1 else ""
-        window = random.choice((2, 5, 12) if count == 4 or kind == "JOIN" else (3, 8, 25))
+        window = longer + random.choice((2, 5, 12) if count == 4 or kind == "JOIN" else (3, 8, 25))
         text += f" {kind}{{{key}{where}, {lower}{window} s}} {blocks[step]}"
     return text
+
+
+def chain_with_changing_keys(random):
+    """Each step compares other values than the step before, and mostly those of the block before."""
+    names = random.choice(("kcv", "kck", "kvc", "ckv"))
+
+    def keys(step):
+        name, earlier = names[step - 1], random.choice([step - 1] * 5 + [0])
+        more = [""] * 4 + [f" AND k{random.randrange(step)} = k{step}"] * (name != "k")
+        return f"{name}{earlier} = {name}{step}{random.choice(more)}"
+
+    return chain(random, keys, longer=12)
 
 
 def message(random, number, lateness):

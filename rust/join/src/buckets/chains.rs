@@ -1,7 +1,7 @@
 //! The [deferred](crate::state::deferred) tuples of chains in the segments of a stream.
 //!
-//! A segment lists such a tuple once more, in the role [`DEFERRED`], and has none of its pairs. All steps of a chain have
-//! the same key, so a later step finds the tuple by its own key.
+//! A segment lists such a tuple once more, in the role [`DEFERRED`], and has none of its pairs. It is listed under its
+//! own keys, and under the keys of the chain's next step. These differ only in the serial bucket.
 //!
 //! The partners of a deferred tuple must stay for as long as the chain may use their pairs. Segments do not change, so a
 //! batch writes a copy of each stored partner that would expire before that. Only one copy of a tuple is loaded.
@@ -59,17 +59,41 @@ impl Shard {
         own.filter(|(_, role)| *role != TIMED).collect::<SmallVec<[_; 4]>>().into_iter()
     }
 
+    /// The keys by which the next step of a chain finds the pairs of a tuple.
+    fn next_keys(&self, tuple: &(&Tuple, &Values)) -> SmallVec<[Key; 4]> {
+        if !self.is_serial() {
+            return self.pair_keys(tuple).map(|(key, _)| key).collect();
+        }
+        let mut all = SmallVec::new();
+        for side in self.plan.group(true).sides_of(tuple).filter(|side| side.is_next_key) {
+            match side.keys(tuple) {
+                Some(keys) => all.extend(keys.into_iter().map(Some)),
+                None => all.push(None),
+            }
+        }
+        all
+    }
+
+    /// The own keys of a tuple and those of its next steps, each once.
+    fn chain_keys(&self, tuple: &(&Tuple, &Values)) -> SmallVec<[Key; 4]> {
+        let mut keys = self.next_keys(tuple);
+        keys.extend(self.pair_keys(tuple).map(|(key, _)| key));
+        keys.sort_unstable();
+        keys.dedup();
+        keys
+    }
+
     /// Whether a later step would find a tuple by its key.
     pub(super) fn has_chain_keys(&self, tuple: &(&Tuple, &Values)) -> bool {
-        !self.plan.group(self.is_serial()).changing_keys.contains(&tuple.0.source)
-            && self.pair_keys(tuple).all(|(key, _)| key.is_some())
+        !self.plan.group(self.is_serial()).without_next_key.contains(&tuple.0.source)
+            && self.chain_keys(tuple).iter().all(Option::is_some)
     }
 
     /// Under what a segment lists a deferred tuple besides its other roles. Only [`carry`](super::carry) brings deferred
     /// tuples that no key finds; all later steps load those.
     pub(super) fn deferred_keys(&self, tuple: &(&Tuple, &Values)) -> impl Iterator<Item = u64> + use<> {
         let is_found = self.has_chain_keys(tuple);
-        let keys = self.pair_keys(tuple).map(move |(key, _)| index_key(key.filter(|_| is_found), DEFERRED));
+        let keys = self.chain_keys(tuple).into_iter().map(move |key| index_key(key.filter(|_| is_found), DEFERRED));
         keys.chain([ALL_DEFERRED])
     }
 
@@ -81,7 +105,7 @@ impl Shard {
         tuple: &Tuple,
         room: usize,
     ) -> Result<Vec<TupleId>, StateFull> {
-        let keys = self.pair_keys(&(tuple, &state.values)).map(|(key, _)| key).chain(self.has_wide[1].then_some(None));
+        let keys = self.next_keys(&(tuple, &state.values)).into_iter().chain(self.has_wide[1].then_some(None));
         self.load(population, state, keys.map(|key| index_key(key, 1)).collect(), false, room)
     }
 

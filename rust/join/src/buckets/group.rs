@@ -4,6 +4,7 @@ use super::keys::{Keyed, Side};
 use super::quiet::key_places;
 use super::shard::TIMED;
 use super::{Map, Set};
+use crate::plan::chains::determining;
 use crate::plan::parts::{EdgeId, OperandId, Parts, QueryId, SourceId};
 use crate::plan::population::Population;
 use crate::plan::query::{QueryKey, Subscription};
@@ -32,8 +33,8 @@ pub(super) struct Group {
     pub(super) singles: Set<SourceId>,
     /// Sources of queries for which different tuples can give the same result.
     pub(super) repeating: Set<SourceId>,
-    /// Sources of chains whose steps have different keys. A last step would not find their deferred tuples by its key.
-    pub(super) changing_keys: Set<SourceId>,
+    /// Sources whose tuples do not determine the whole key of a chain's next step, which would not find them if deferred.
+    pub(super) without_next_key: Set<SourceId>,
     /// The left and right side of the key of each last step.
     pub(super) owners: Map<QueryId, [usize; 2]>,
     /// For each source of queries with deadlines, their longest history.
@@ -131,6 +132,20 @@ impl Group {
                 if *step == last {
                     self.owners.insert(last, sides);
                     self.quiet_places.extend(key_places(population, query, edges).map(|places| (last, places)));
+                }
+            }
+        }
+    }
+
+    /// Notes which values of each block are the key of a chain's next step, in the serial bucket.
+    pub(super) fn add_next_keys(&mut self, population: &Population, chain: &Subscription) {
+        let (parts, steps) = (population.parts(), chain.steps.iter().map(|step| &population.queries()[*step].key));
+        for (step, next) in steps.clone().zip(steps.skip(1)).filter(|(step, _)| !step.needs_time()) {
+            for (is_left, source) in step.sides() {
+                let wanted = operands(parts, &next.edges, 0).into_iter();
+                match wanted.map(|operand| determining(parts, step, is_left, operand)).collect() {
+                    Some(own) => self.side(parts, own).is_next_key = true,
+                    None => _ = self.without_next_key.insert(source),
                 }
             }
         }

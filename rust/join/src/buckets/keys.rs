@@ -117,6 +117,8 @@ pub(super) struct Side {
     pub(super) roles: [bool; 3],
     /// Whether a query that has it left needs the [twins](crate::state::twins) of its partners.
     pub(super) needs_twins: bool,
+    /// Whether the next step of a chain in the serial bucket finds the pairs of a tuple by these values.
+    pub(super) is_next_key: bool,
     root: Node,
 }
 
@@ -145,7 +147,7 @@ impl Side {
             }
             node.operands.push(index);
         }
-        Side { operands, is_routed: false, roles: [false; 3], needs_twins: false, root }
+        Side { operands, is_routed: false, roles: [false; 3], needs_twins: false, is_next_key: false, root }
     }
 
     /// One key for each choice of nodes that the pattern allows: `line[sku][count]` has one for each line.

@@ -237,13 +237,10 @@ impl Plan {
                 vec![edges]
             } else {
                 let all = subscription.steps.iter().map(|step| population.queries()[*step].key.edges.to_vec());
-                let all: Vec<Vec<EdgeId>> = all.collect();
-                let is_whole = |keys: &Vec<Vec<EdgeId>>| keys.iter().map(Vec::len).eq(all.iter().map(Vec::len));
-                if is_serial && all.len() > 1 && !chain.as_ref().is_some_and(is_whole) {
-                    let steps = subscription.steps.iter().map(|step| &population.queries()[*step].key);
-                    group.changing_keys.extend(steps.flat_map(|step| step.sides().map(|(_, source)| source)));
+                if is_serial {
+                    group.add_next_keys(&population, subscription);
                 }
-                chain.filter(|_| !is_serial).unwrap_or(all)
+                chain.filter(|_| !is_serial).unwrap_or_else(|| all.collect())
             };
             let since = since.unwrap_or(version);
             group.add(&population, subscription, since, &keys);

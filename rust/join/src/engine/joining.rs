@@ -10,6 +10,7 @@ use crate::state::partition::Fetch;
 use crate::state::tuple::Tuple;
 use crate::state::values::{TupleId, ValueId};
 use crate::state::{Arrived, StateFull};
+use std::collections::BTreeSet;
 
 /// Why a document was not joined. Nothing of it was kept.
 #[derive(Debug)]
@@ -78,7 +79,9 @@ impl Engine {
     fn choose_deferred(&mut self, run: &mut Joining<'_>, may_defer: bool) -> Result<(), NotJoined> {
         let may_defer = may_defer && !self.is_half_full();
         let continued = if self.state.deferred.unstored.is_some() {
-            self.choose_deferred_in_stream(run, may_defer).map_err(NotJoined::Full)?
+            let continued = self.choose_deferred_in_stream(run, may_defer).map_err(NotJoined::Full)?;
+            self.fetch_earlier_steps(run.population, &continued).map_err(NotJoined::Full)?;
+            continued
         } else {
             self.pairing().choose_deferred(run, may_defer)
         };
@@ -106,6 +109,25 @@ impl Engine {
             return Ok(continued);
         }
         Ok(self.pairing().choose_deferred(run, has_room))
+    }
+
+    /// Loads the deferred tuples whose pairs the deferred tuples with some values continue, back to the first step. Where
+    /// the key changes along a chain, the document's own key has not found them.
+    fn fetch_earlier_steps(&mut self, population: &Population, values: &[ValueId]) -> Result<(), StateFull> {
+        let mut seen = BTreeSet::new();
+        while !values.is_empty() {
+            let (serials, before) = (self.state.deferred_with(population, values.to_vec()), self.state.deferred.len());
+            for id in serials.difference(&seen).filter_map(|own| self.state.deferred.get(*own)).collect::<Vec<_>>() {
+                if continues(population, &self.state.tuples[id]).is_some() {
+                    self.fetch(population, &self.state.tuples[id].clone(), Fetch::Deferred)?;
+                }
+            }
+            if self.state.deferred.len() == before {
+                break;
+            }
+            seen = serials;
+        }
+        Ok(())
     }
 
     #[inline]

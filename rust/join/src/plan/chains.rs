@@ -1,6 +1,6 @@
 //! What must be known of chains to [defer](crate::state::deferred) their partial matches.
 
-use super::parts::{EdgeId, OperandId, Parts};
+use super::parts::{OperandId, Parts};
 use super::population::Population;
 use super::query::QueryKey;
 use super::shared::Durations;
@@ -32,15 +32,18 @@ pub(crate) struct Continuations {
     pub(crate) ends: u32,
 }
 
-/// Whether a value of one side's tuple is the value that the pairs of a step have as an operand.
-fn determines(parts: &Parts, step: &QueryKey, is_left: bool, operand: OperandId) -> bool {
+/// If one side's tuple determines an operand of a step's pairs: the operand of that tuple which has the value.
+pub(crate) fn determining(parts: &Parts, step: &QueryKey, is_left: bool, operand: OperandId) -> Option<OperandId> {
     let operand = &parts.operands[operand];
     let output = step.outputs[parts.definitions[operand.definition].key.path as usize];
-    let is_compared = |edge: &EdgeId| {
-        let own = &parts.operands[if output.is_left { parts.edges[*edge].left } else { parts.edges[*edge].right }];
-        (own.definition, own.reading) == (output.definition, operand.reading)
-    };
-    output.is_left == is_left || step.edges.iter().any(is_compared)
+    let mut origins = parts.definitions[output.definition].operands.iter().copied();
+    let origin = origins.find(|own| parts.operands[*own].reading == operand.reading)?;
+    if output.is_left == is_left {
+        return Some(origin);
+    }
+    let edges = step.edges.iter().map(|edge| &parts.edges[*edge]);
+    let mut ends = edges.map(|edge| if is_left { (edge.left, edge.right) } else { (edge.right, edge.left) });
+    ends.find(|(_, other)| *other == origin).map(|(own, _)| own)
 }
 
 impl Population {
@@ -56,7 +59,7 @@ impl Population {
             for (is_left, source) in step.sides() {
                 let mut edges = next.edges.iter().map(|edge| &parts.edges[*edge]).filter(|_| !next.needs_time());
                 if let Some(operand) =
-                    edges.find(|edge| determines(parts, step, is_left, edge.left)).map(|edge| edge.right)
+                    edges.find(|edge| determining(parts, step, is_left, edge.left).is_some()).map(|edge| edge.right)
                 {
                     let continuations = &mut parts.operands[operand].continuations;
                     // A tie matters only at the last step, which is never deferred, and so would not be probed later.

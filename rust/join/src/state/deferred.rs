@@ -173,10 +173,15 @@ impl Deferred {
         self.tuples.values().filter_map(|(id, until)| Some(((*id)?, *until)))
     }
 
+    /// The kept tuple with a serial, if it is deferred.
+    pub(crate) fn get(&self, serial: u64) -> Option<TupleId> {
+        self.tuples.get(&serial)?.0
+    }
+
     /// The values by which a tuple may continue the pairs of deferred tuples, each with whether that ends a chain.
     ///
     /// A bucket of a stream has loaded only the deferred tuples of some keys, and so cannot follow values from step to step.
-    /// There all values count, among them the key that all steps share.
+    /// There all values count, among them the key by which the tuple is paired.
     pub(crate) fn continued_by(&self, population: &Population, tuple: &Tuple) -> impl Iterator<Item = (ValueId, bool)> {
         let for_all = self.unstored.as_ref().and_then(|_| continues(population, tuple));
         let cells = tuple.cells.iter().filter(|cell| self.by_value.contains_key(&cell.value));
