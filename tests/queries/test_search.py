@@ -85,6 +85,7 @@ CASES = [
     ("<t>Rust를 배우자</t>", "rust", True),
     ("<t>초현대</t>", "현대", False),
     ("<t>東京で</t>", "東京", True),
+    ("<t>関東、京都</t>", "東京", True),
     # Syntax
     ("<t>rust snake</t>", 'python "machine learning" -snake OR rust', True),
     ("<t>python machine learning</t>", 'python "machine learning" -snake OR rust', True),
@@ -115,6 +116,15 @@ PREFIXES = [
     ("<t>Python</t><d>snakes</d>", "pyth* -snake*", False),
     ("<t>Python</t><d>cats</d>", "(pyth* OR ru*) -snake*", True),
     ("<t>東京で 현대가</t>", "東京* 현*", True),
+    *((f"<t>関東{mark}京都</t>", "東京 OR 東京*", False) for mark in ("、", "。", ", ", "・", "」「", "→", "!?")),
+    ("<t>関東、京都</t>", "関東 京都 -東京", True),
+    ("<t>関東、京都、東京。</t>", "東京", True),
+    ("<t>関東、京都、東京。</t>", "京都 -東京", False),
+    ("<t>東\n京と<b>大</b>阪</t>", "東京 大阪", True),
+    ("<t>関東, 京都</t>", '"関東、京都"', True),
+    ("<t>関東京都</t>", '"関東、京都"', False),
+    ("<t>ニュー・ヨーク、ﾊﾟﾘ｡ﾛｰﾏ</t>", "ニューヨーク パリ -リロ", True),
+    ("<t>東京、Café-au-lait: 5 m², Ca²⁺ ㈱山</t>", '"東京 cafe au lait 5 m2" 株', True),
     ("<d>https://example.org/python</d>", "pyth*", False),
 ]
 
@@ -282,6 +292,38 @@ def test_constructed_nodes_and_json_are_searched():
     broker.register("json", "sx:search(/, 'one two -onetwo')")
     assert broker.transform("<a><x>one</x><y>two</y></a>")["made"] == "<n>true</n>"
     assert "json" in broker.match('{"b": "<p>one", "i": "two"}')
+
+
+@pytest.mark.parametrize(
+    ("made", "search", "without_option"),
+    [
+        ("<data><code>E1</code><label>Storm</label><p>In <code>Py</code>thon</p></data>", "e1 storm python", False),
+        ("<data>{/a/*}</data>", 'e1 storm -"e1 storm"', False),
+        ("<div><style>red</style><p>CO<sub>2</sub></p></div>", "co2 -red", False),
+        ("<t>関東、京都</t>", "-東京", False),
+        ("attribute k {'storm'}", "storm", True),
+        ("text {'storm'}", "storm", True),
+    ],
+)
+def test_the_option_reads_constructed_nodes_like_those_of_a_document(made, search, without_option):
+    broker = Broker()
+    calls = f"sx:search({made}, '{search}', 'prefixes'), sx:search({made}, '{search}')"
+    broker.register("made", f"<n>{{{calls}}}</n>", language="xquery")
+    result = broker.transform("<a><code>E1</code><label>Storm</label></a>")["made"]
+    assert result == f"<n>true {json.dumps(without_option)}</n>"
+
+
+@pytest.mark.parametrize("language", ["xpath", "xpath3"])
+def test_terms_that_heed_punctuation_are_looked_up_and_routed(language):
+    queries = {f"{n}": f"/i[sx:search(t | d, '東{chr(0x4EAC + n)}', 'prefixes')]" for n in range(500)}
+    subscriptions = [Subscription(name, query, language) for name, query in queries.items()]
+    broker = Broker()
+    assert broker.register_many(subscriptions).warnings == ()
+    assert [broker.match(f"<i><t>{text}</t></i>") for text in ("関東、京都", "東京都")] == [[], ["0"]]
+    assert broker.stats()["signatures"] == 1
+    assert broker.stats()["candidate_rows"] <= 2
+    _plain, site = announced(subscriptions[:1])
+    assert [site.match(f"<i><t>{text}</t></i>") for text in ("関東、京都", "東京都")] == [[], ["0"]]
 
 
 PAGE = "<html><head><title>Hi</title><style>.red {}</style></head>"

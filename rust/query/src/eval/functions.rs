@@ -3,6 +3,7 @@
 use super::value::{NodeList, NodeRef};
 use super::{Context, Evaluation};
 use crate::ir::cells::{ExprId, Function, ListId, Type};
+use crate::library::search::Reading;
 use crate::library::xpath1_number::round;
 use crate::library::{Atomic, Environment, Item, Outcome, Sequence, Text, regex, search, single, text};
 use hashbrown::HashMap;
@@ -72,9 +73,9 @@ impl<'d> Evaluation<'_, 'd> {
                 false
             }
             Function::Search => {
-                let words = self.searched_words(self.argument(arguments, 0), context)?;
                 let wanted = self.text(arguments, 1, context)?;
                 let option = self.flags(arguments, 2, context)?;
+                let words = self.searched_words(self.argument(arguments, 0), Reading::of_option(&option), context)?;
                 search::satisfies(&words, &wanted, &option, &mut self.evaluator.meter)?
             }
             Function::Lang => {
@@ -86,7 +87,7 @@ impl<'d> Evaluation<'_, 'd> {
     }
 
     /// The words that `sx:search` sees in the value of an expression of any type.
-    fn searched_words(&mut self, expr: ExprId, context: Context) -> Outcome<Text<'d>> {
+    fn searched_words(&mut self, expr: ExprId, reading: Reading, context: Context) -> Outcome<Text<'d>> {
         let mut items = Sequence::new();
         match self.type_of(expr) {
             Type::NodeSet => {
@@ -101,9 +102,11 @@ impl<'d> Evaluation<'_, 'd> {
             _ => items = single(Atomic::String(self.string(expr, context)?)),
         }
         let (document, evaluator) = (self.document, &mut *self.evaluator);
-        evaluator
-            .searched
-            .words(&items, &mut Environment { document, meter: &mut evaluator.meter, now: document.now() })
+        evaluator.searched.words(
+            &items,
+            reading,
+            &mut Environment { document, meter: &mut evaluator.meter, now: document.now() },
+        )
     }
 
     fn find(&mut self, text: &str, part: &str) -> Outcome<Option<usize>> {
@@ -177,7 +180,12 @@ impl<'d> Evaluation<'_, 'd> {
                 };
                 return node.map_or(Ok(Text::Borrowed("")), |node| self.name_of(function, node));
             }
-            Function::SearchedWords => return self.searched_words(self.argument(arguments, 0), context),
+            Function::SearchedWords => {
+                return self.searched_words(self.argument(arguments, 0), Reading::Loose, context);
+            }
+            Function::StrictlySearchedWords => {
+                return self.searched_words(self.argument(arguments, 0), Reading::Strict, context);
+            }
             Function::Concat => {
                 let mut joined = String::new();
                 for argument in self.query.list(arguments) {

@@ -167,6 +167,7 @@ functions! {
     FormatDate = "format-date", 2..=2, NotNumeric;
     FormatTime = "format-time", 2..=2, NotNumeric;
     FormatDateTime = "format-dateTime", 2..=2, NotNumeric;
+    StrictlySearchedWords = "sx:strictly-searched-words", 1..=1, String, INTERNAL;
 }
 
 impl Function {

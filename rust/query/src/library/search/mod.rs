@@ -12,10 +12,10 @@ mod visible;
 
 pub(crate) use syntax::QUOTES;
 pub use syntax::{PREFIXES, Search, Term};
-pub(crate) use tokens::stem;
+pub(crate) use tokens::{loose_pattern, stem};
 pub use visible::{visible_text, visible_text_of};
 
-use super::{Environment, Failure, Item, Meter, Outcome, Text, atomize};
+use super::{Environment, Failure, Function, Item, Meter, Outcome, Text, atomize};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use sardonyx_document::NodeId;
@@ -23,10 +23,40 @@ use sardonyx_document::NodeId;
 /// The words that are kept for one document take no more bytes than this.
 const KEPT_BYTES: usize = 32 << 20;
 
+/// How a search reads its text.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Reading {
+    /// Without an option. Punctuation ends no phrase, and a constructed element is HTML if it has a name of HTML.
+    Loose,
+    /// With [`PREFIXES`]. Punctuation parts the letters of scripts without spaces, and constructed elements are read as
+    /// those of a document are.
+    Strict,
+}
+
+impl Reading {
+    /// The reading that the third argument of `sx:search` asks for.
+    pub fn of_option(option: &str) -> Reading {
+        if option == PREFIXES { Reading::Strict } else { Reading::Loose }
+    }
+
+    /// The internal function that gives the words of a text in this reading.
+    pub fn function(self) -> Function {
+        match self {
+            Reading::Loose => Function::SearchedWords,
+            Reading::Strict => Function::StrictlySearchedWords,
+        }
+    }
+
+    /// The reading whose words a function gives, if it gives any.
+    pub fn of_function(function: Function) -> Option<Reading> {
+        [Reading::Loose, Reading::Strict].into_iter().find(|reading| reading.function() == function)
+    }
+}
+
 /// The words of the nodes of one document that have been searched.
 #[derive(Debug, Default)]
 pub struct SearchedNodes {
-    words: HashMap<NodeId, Text<'static>, FixedState>,
+    words: HashMap<(NodeId, Reading), Text<'static>, FixedState>,
     bytes: usize,
 }
 
@@ -35,49 +65,59 @@ impl SearchedNodes {
     ///
     /// # Errors
     /// More cost than the limit.
-    pub fn words<'d>(&mut self, items: &[Item<'d>], environment: &mut Environment<'d, '_>) -> Outcome<Text<'d>> {
+    pub fn words<'d>(
+        &mut self,
+        items: &[Item<'d>],
+        reading: Reading,
+        environment: &mut Environment<'d, '_>,
+    ) -> Outcome<Text<'d>> {
         if let [only] = items {
-            return self.words_of(only, environment);
+            return self.words_of(only, reading, environment);
         }
         let mut all = String::new();
         for item in items {
-            let words = self.words_of(item, environment)?;
+            let words = self.words_of(item, reading, environment)?;
             environment.meter.charge(1 + words.len() as u64 / 8)?;
             all.push_str(&words);
         }
         Ok(all.into())
     }
 
-    fn words_of<'d>(&mut self, item: &Item<'d>, environment: &mut Environment<'d, '_>) -> Outcome<Text<'d>> {
+    fn words_of<'d>(
+        &mut self,
+        item: &Item<'d>,
+        reading: Reading,
+        environment: &mut Environment<'d, '_>,
+    ) -> Outcome<Text<'d>> {
         let (document, mut seen) = (environment.document, String::new());
         match item {
             Item::Node(id) => {
-                if let Some(words) = self.words.get(id) {
+                if let Some(words) = self.words.get(&(*id, reading)) {
                     return Ok(words.clone());
                 }
                 environment.meter.charge(u64::from(document.node(*id).last.saturating_sub(*id)))?;
                 environment.meter.charge_made(document.string_value(*id).len())?;
                 visible::push_node(document, *id, &mut seen);
             }
-            Item::Constructed(fragment) => visible::push_fragment(fragment, environment, &mut seen)?,
+            Item::Constructed(fragment) => visible::push_fragment(fragment, reading, environment, &mut seen)?,
             Item::Atomic(_) => {
                 let text = atomize(item, environment)?.to_text();
                 environment.meter.charge_made(text.len())?;
                 html::push_text(&text, &mut seen);
             }
         }
-        let words: Text<'static> = Text::from(tokens::searched_words(&seen));
+        let words: Text<'static> = Text::from(tokens::searched_words(&seen, reading));
         if let Item::Node(id) = item
             && self.bytes < KEPT_BYTES
         {
             self.bytes += 64 + words.len();
-            self.words.insert(*id, words.clone());
+            self.words.insert((*id, reading), words.clone());
         }
         Ok(words)
     }
 }
 
-/// Whether [words](SearchedNodes::words) satisfy a search with an [option](Search::parse_with).
+/// Whether [words](SearchedNodes::words) satisfy a search with an [option](Search::parse_with), whose reading they are in.
 ///
 /// # Errors
 /// More cost than the limit. `FORG0001` for a malformed search, which parsers do not let through.

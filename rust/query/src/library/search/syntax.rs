@@ -3,7 +3,8 @@
 //! Terms side by side are all needed, and `OR` binds less tightly. As in a search box, an unclosed quotation ends with
 //! the search, and punctuation that stands alone is ignored. With the option [`PREFIXES`], `pyth*` is a prefix.
 
-use super::tokens::{first_address, located_words, pattern, searched_words, stem};
+use super::Reading;
+use super::tokens::{depends_on_reading, first_address, located_words, loose_pattern, pattern, searched_words, stem};
 use super::visible::BREAK;
 use memchr::memmem;
 use std::iter::Peekable;
@@ -12,7 +13,8 @@ use std::ops::Range;
 const MOST_DEPTH: usize = 16;
 pub(crate) const QUOTES: [char; 6] = ['"', '“', '”', '„', '«', '»'];
 
-/// The option of `sx:search` with which a term that ends in `*` finds every word that begins so.
+/// The option of `sx:search` with which a term that ends in `*` finds every word that begins so. It also
+/// chooses the [strict](Reading::Strict) reading.
 pub const PREFIXES: &str = "prefixes";
 
 /// A word or a phrase.
@@ -24,6 +26,8 @@ pub struct Term<'s> {
     pub is_quoted: bool,
     /// What the words of a text contain if the text has the term.
     pub pattern: String,
+    /// The reading of these words; loose wherever both agree, so that the words are shared.
+    pub reading: Reading,
     /// Whether the term has to be there; else it is excluded.
     pub is_wanted: bool,
 }
@@ -89,15 +93,16 @@ impl<'s> Search<'s> {
     }
 
     /// The search for nothing but the term with this pattern, if there is one, and the option that it needs.
-    pub fn of_pattern(wanted: &str) -> Option<(String, &'static str)> {
-        let is_prefix = [false, true].into_iter().find(|it| pattern(wanted, *it).as_deref() == Some(wanted))?;
+    pub fn of_pattern(wanted: &str, reading: Reading) -> Option<(String, &'static str)> {
+        let is_prefix =
+            [false, true].into_iter().find(|it| pattern(wanted, *it, reading).as_deref() == Some(wanted))?;
         Some((
             format!("\"{}{}\"", wanted.trim(), if is_prefix { "*" } else { "" }),
-            if is_prefix { PREFIXES } else { "" },
+            if is_prefix || reading == Reading::Strict { PREFIXES } else { "" },
         ))
     }
 
-    /// A search without an option, written so that it means the same with [`PREFIXES`]: no `*` ends its terms.
+    /// A search without an option, written so that it has the same [spans](Self::spans) with [`PREFIXES`]: no `*` ends its terms.
     pub fn without_stars(text: &str) -> String {
         let Ok(search) = Search::parse(text) else { return text.to_owned() };
         let (mut same, mut end) = (String::new(), 0);
@@ -131,16 +136,19 @@ impl<'s> Search<'s> {
 
     /// The terms that a [visible text](super::visible_text) lacks, or has although they are excluded.
     pub fn unmet(&self, text: &str) -> Vec<&Term<'s>> {
-        let words = searched_words(&text.replace('\n', BREAK));
-        self.terms().into_iter().filter(|term| words.contains(&term.pattern) != term.is_wanted).collect()
+        let (text, terms) = (text.replace('\n', BREAK), self.terms());
+        let is_strict = terms.iter().any(|term| term.reading == Reading::Strict);
+        let words = searched_words(&text, if is_strict { Reading::Strict } else { Reading::Loose });
+        terms.into_iter().filter(|term| words.contains(&term.pattern) != term.is_wanted).collect()
     }
 
-    /// The bytes of a [visible text](super::visible_text) that are wanted terms, ascending and apart.
+    /// The bytes of a [visible text](super::visible_text) that are wanted terms in the loose reading, ascending and apart.
     pub fn spans(&self, text: &str) -> Vec<Range<usize>> {
         let (words, places) = located_words(&text.replace('\n', BREAK));
         let place = |at: usize| &places[places.partition_point(|(start, _)| *start <= at) - 1].1;
         let mut spans = Vec::new();
         for Term { pattern, .. } in self.terms().into_iter().filter(|term| term.is_wanted) {
+            let pattern = &loose_pattern(pattern);
             // Neighbours share the space between them, so that one is not part of what is looked for.
             let (sought, length) = (pattern.trim_end(), pattern.trim_end().len());
             let found = memmem::find_iter(words.as_bytes(), sought).filter(|at| words[*at..].starts_with(pattern));
@@ -224,8 +232,11 @@ fn term(written: &str, is_quoted: bool, has_prefixes: bool) -> Result<Option<Tok
         let address: String = written[address].chars().take(60).collect();
         return Err(format!("the search has the address {address:?}, but addresses are not searched; use contains()"));
     }
-    let pattern = pattern(written, has_prefixes && stem(written).is_some());
-    Ok(pattern.map(|pattern| Token::Term(Term { written, is_quoted, pattern, is_wanted: true })))
+    let asked = if has_prefixes { Reading::Strict } else { Reading::Loose };
+    Ok(pattern(written, has_prefixes && stem(written).is_some(), asked).map(|pattern| {
+        let reading = if has_prefixes && depends_on_reading(&pattern) { Reading::Strict } else { Reading::Loose };
+        Token::Term(Term { written, is_quoted, pattern, reading, is_wanted: true })
+    }))
 }
 
 /// Terms with `OR` between them, up to a `)` or the end. Where they are not `wanted`, gives the opposite.

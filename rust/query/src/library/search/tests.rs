@@ -25,6 +25,6 @@ fn located_words_are_those_that_are_searched() {
     let mut random = Random(4);
     for _ in 0..5000 {
         let text = random.text("aZ1 -é\u{301}\u{ad}’東삼ßø₂", 12);
-        assert_eq!(located_words(&text).0.trim(), searched_words(&text).trim(), "{text:?}");
+        assert_eq!(located_words(&text).0.trim(), searched_words(&text, Reading::Loose).trim(), "{text:?}");
     }
 }

@@ -2,11 +2,19 @@
 //!
 //! Korean joins particles to the word before them. So Hangul is parted from other letters, and a term that ends in
 //! Hangul may go on in the text.
+//!
+//! Each letter of a script without spaces is a word, so `東京` is a phrase. In the [strict](Reading::Strict) reading,
+//! punctuation between two such letters is a word too, so that `関東、京都` does not have that phrase.
 
+use super::Reading;
 use super::visible::BREAK;
 use crate::library::words::{Role, role, words};
+use std::iter::once;
 use std::ops::Range;
 use unicode_normalization::UnicodeNormalization;
+
+/// The word that stands for any punctuation between two letters of a script without spaces.
+const PUNCTUATION: &str = "、";
 
 fn is_hangul(letter: char) -> bool {
     matches!(letter, '\u{1100}'..='\u{11ff}' | '\u{3131}'..='\u{318e}' | '\u{ac00}'..='\u{d7ff}')
@@ -55,6 +63,51 @@ fn push_words(text: &str, found: &mut String) {
     found.push(' ');
 }
 
+/// Whether a word is a letter of a script without spaces.
+fn is_unspaced(word: &str) -> bool {
+    word.starts_with(|first| role(first) == Role::Alone)
+}
+
+/// Whether a character is visible, and part of no word. A middle dot behind Katakana is optional within a foreign name.
+fn is_punctuation(before: char, found: char) -> bool {
+    match found {
+        _ if found.is_ascii() => found.is_ascii_punctuation(),
+        '・' | '･' => !matches!(before, 'ァ'..='ヾ' | 'ｦ'..='ﾟ'),
+        _ if found == '\u{200b}' || found.is_whitespace() || role(found) != Role::Separator => false,
+        _ => once(found).nfkc().all(|normal| role(normal) == Role::Separator),
+    }
+}
+
+/// As [`push_words`], in a reading.
+fn push_words_in(reading: Reading, text: &str, found: &mut String) {
+    if reading == Reading::Loose || text.is_ascii() {
+        return push_words(text, found);
+    }
+    let (start, mut before, mut words) = (found.len(), ' ', String::new());
+    for piece in text.split_inclusive(|last| is_punctuation(std::mem::replace(&mut before, last), last)) {
+        words.clear();
+        push_words(piece, &mut words);
+        let Some(own) = words.strip_prefix(' ') else { continue };
+        match found[start..].split_ascii_whitespace().next_back() {
+            None => found.push(' '),
+            Some(last) if is_unspaced(last) && is_unspaced(own) => found.extend([PUNCTUATION, " "]),
+            Some(_) => {}
+        }
+        found.push_str(own);
+    }
+}
+
+/// Whether the readings can disagree about the term that has this strict pattern.
+pub(super) fn depends_on_reading(pattern: &str) -> bool {
+    let words = || pattern.split_ascii_whitespace();
+    words().zip(words().skip(1)).any(|(word, next)| is_unspaced(word) && (is_unspaced(next) || next == PUNCTUATION))
+}
+
+/// The pattern of the same term in the loose reading, which finds all that the strict one does.
+pub(crate) fn loose_pattern(pattern: &str) -> String {
+    pattern.split_inclusive(' ').filter(|word| word.trim_end() != PUNCTUATION).collect()
+}
+
 /// What stands before the `*`, if one directly follows the last word of a term.
 pub(crate) fn stem(term: &str) -> Option<&str> {
     let stem = term.trim_end_matches(|last| role(last) == Role::Separator);
@@ -63,9 +116,9 @@ pub(crate) fn stem(term: &str) -> Option<&str> {
 
 /// What the [words](searched_words) of a text contain if it has this word or phrase; none if that has no word. The last
 /// word of a prefix may go on in the text.
-pub(super) fn pattern(term: &str, is_prefix: bool) -> Option<String> {
+pub(super) fn pattern(term: &str, is_prefix: bool, reading: Reading) -> Option<String> {
     let mut found = String::new();
-    push_words(term, &mut found);
+    push_words_in(reading, term, &mut found);
     if is_hangul(found.trim_end().chars().next_back()?) || is_prefix {
         found.pop();
     }
@@ -122,13 +175,13 @@ fn parts(text: &str, mut read: impl FnMut(usize, &str)) {
 }
 
 /// The words of a text with a space around each, and two spaces where no phrase goes on.
-pub(super) fn searched_words(text: &str) -> String {
+pub(super) fn searched_words(text: &str, reading: Reading) -> String {
     let mut found = String::with_capacity(text.len() + 2);
-    parts(text, |_, part| push_words(part, &mut found));
+    parts(text, |_, part| push_words_in(reading, part, &mut found));
     found
 }
 
-/// The same, and where words begin among them, each with its bytes in the text.
+/// The same in the loose reading, and where words begin among them, each with its bytes in the text.
 pub(super) fn located_words(text: &str) -> (String, Vec<(usize, Range<usize>)>) {
     let (mut found, mut places, mut words) = (String::new(), Vec::new(), String::new());
     parts(text, |offset, part| {

@@ -2,6 +2,7 @@
 //!
 //! Elements are fields of their own, unless they are inline markup. Each text among them may be [HTML](super::html).
 
+use super::Reading;
 use super::html::{Layout, layout, push_text};
 use crate::library::{Environment, Event, Fragment, Outcome};
 use sardonyx_document::{Document, NodeId, NodeKind};
@@ -239,33 +240,22 @@ pub(super) fn push_node(document: &Document, id: NodeId, seen: &mut String) {
 /// Appends what a reader sees of a constructed node.
 pub(super) fn push_fragment<'d>(
     fragment: &Fragment<'d>,
+    reading: Reading,
     environment: &mut Environment<'d, '_>,
     seen: &mut String,
 ) -> Outcome<()> {
-    let (document, mut ends) = (environment.document, Vec::new());
-    let around = |name: &str| known_layout(name).map_or(BREAK, Layout::text);
-    for event in fragment.events() {
+    let (document, events) = (environment.document, fragment.events());
+    environment.meter.charge(events.len() as u64)?;
+    for event in events {
         match event {
-            Event::Start(name, _) => {
-                ends.push(around(&name.0.local));
-                seen.push_str(around(&name.0.local));
-            }
-            Event::End => seen.push_str(ends.pop().unwrap_or_default()),
-            Event::Copy(id) if matches!(document.node(*id).kind, NodeKind::Element | NodeKind::Text) => {
+            Event::Copy(id) if has_visible_text(document, *id) => {
                 environment.meter.charge(u64::from(document.node(*id).last - id))?;
                 environment.meter.charge_made(document.string_value(*id).len())?;
-                let is_text = document.node(*id).kind == NodeKind::Text;
-                let edge = if is_text { "" } else { around(&document.name(*id).local) };
-                seen.push_str(edge);
-                push_node(document, *id, seen);
-                seen.push_str(edge);
             }
-            Event::Text(text) => {
-                environment.meter.charge_made(text.len())?;
-                push_text(text, seen);
-            }
+            Event::Text(text) => environment.meter.charge_made(text.len())?,
+            Event::Start(..) | Event::End => {}
             // An attribute or a comment counts only on its own.
-            _ if fragment.events().len() == 1 => {
+            _ if events.len() == 1 => {
                 let text = fragment.text(document);
                 environment.meter.charge_made(text.len())?;
                 push_text(&text, seen);
@@ -273,5 +263,52 @@ pub(super) fn push_fragment<'d>(
             _ => {}
         }
     }
-    environment.meter.charge(fragment.events().len() as u64)
+    match reading {
+        Reading::Loose => push_by_names(document, events, seen),
+        Reading::Strict => push_as_document(document, events, seen),
+    }
+    Ok(())
+}
+
+fn has_visible_text(document: &Document, id: NodeId) -> bool {
+    matches!(document.node(id).kind, NodeKind::Element | NodeKind::Text)
+}
+
+/// Appends constructed content, in which the name of an element alone decides how it stands in its parent.
+fn push_by_names(document: &Document, events: &[Event<'_>], seen: &mut String) {
+    let mut ends = Vec::new();
+    let around = |name: &str| known_layout(name).map_or(BREAK, Layout::text);
+    for event in events {
+        match event {
+            Event::Start(name, _) => {
+                ends.push(around(&name.0.local));
+                seen.push_str(around(&name.0.local));
+            }
+            Event::End => seen.push_str(ends.pop().unwrap_or_default()),
+            Event::Copy(id) if has_visible_text(document, *id) => {
+                let is_text = document.node(*id).kind == NodeKind::Text;
+                let edge = if is_text { "" } else { around(&document.name(*id).local) };
+                seen.push_str(edge);
+                push_node(document, *id, seen);
+                seen.push_str(edge);
+            }
+            Event::Text(text) => push_text(text, seen),
+            _ => {}
+        }
+    }
+}
+
+/// Appends constructed content as if it stood in a document.
+fn push_as_document(document: &Document, events: &[Event<'_>], seen: &mut String) {
+    let mut content = Content::default();
+    for event in events {
+        match event {
+            Event::Start(name, _) => content.start(Element::new(&name.0.local, &name.0.uri, false)),
+            Event::End => content.end(),
+            Event::Copy(id) if has_visible_text(document, *id) => content.copy(document, *id),
+            Event::Text(text) => content.text(text),
+            _ => {}
+        }
+    }
+    content.push(false, seen);
 }

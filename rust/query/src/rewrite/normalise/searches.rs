@@ -3,12 +3,14 @@
 use super::conditions::Junction;
 use super::{Ids, Normaliser, Truth};
 use crate::ir::cells::{Expr, ExprId, Function, Type};
-use crate::library::search::Search;
+use crate::library::search::{Reading, Search};
 
 /// Where a term is looked for.
 #[derive(Clone, Copy)]
 struct Subject {
-    /// A call that gives words.
+    /// What is read.
+    read: ExprId,
+    /// The call that gives its words in the loose reading.
     words: ExprId,
     /// The nodes at each of which it is made; none if it reads all nodes at once.
     at: Option<ExprId>,
@@ -45,7 +47,7 @@ impl Normaliser<'_> {
         let facts = self.query().facts(id);
         let at = (facts.kind() == Type::NodeSet && (facts.has_constants() || facts.is_closed())).then_some(id);
         let read = if at.is_some() { self.builder.context_node() } else { id };
-        Subject { words: self.builder.call(Function::SearchedWords, &[read]), at }
+        Subject { read, words: self.builder.call(Function::SearchedWords, &[read]), at }
     }
 
     fn searched(&mut self, search: &Search<'_>, subjects: &[Subject], wanted: bool) -> Truth {
@@ -54,7 +56,11 @@ impl Normaliser<'_> {
                 let (pattern, wanted) = (self.builder.string(&term.pattern), wanted == term.is_wanted);
                 let mut junction = Junction::new(wanted);
                 for subject in subjects {
-                    let test = self.builder.call(Function::Contains, &[subject.words, pattern]);
+                    let words = match term.reading {
+                        Reading::Loose => subject.words,
+                        Reading::Strict => self.builder.call(term.reading.function(), &[subject.read]),
+                    };
+                    let test = self.builder.call(Function::Contains, &[words, pattern]);
                     junction.push(match subject.at {
                         Some(nodes) => self.some_node(nodes, Truth::Where(test), wanted),
                         None => self.as_it_is(test, wanted),

@@ -159,9 +159,10 @@ impl Weakener<'_> {
             let (text, phrase) = (self.same(text).filter(|text| self.is_one(text.id))?, self.string(phrase)?);
             return Some(Same { id: self.out.call(ContainsWords, &[text.id, phrase]), ..text });
         }
-        if let Some((text, pattern)) = self.searched_term(function, &given).filter(|_| self.target == Target::Extended)
+        if let Some((text, pattern, reading)) =
+            self.searched_term(function, &given).filter(|_| self.target == Target::Extended)
         {
-            let (search, option) = crate::library::search::Search::of_pattern(pattern)?;
+            let (search, option) = crate::library::search::Search::of_pattern(pattern, reading)?;
             let text = self.same(text)?;
             let arguments = [text.id, self.string(&search)?, self.out.string(option)];
             return Some(Same { id: self.out.call(Search, &arguments), ..text });
