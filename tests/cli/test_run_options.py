@@ -82,7 +82,7 @@ def test_a_batch_in_words() -> None:
         "(60.0 documents/s); joins keep 7 documents, 3.0 MB, watermark 1970-01-01 00:00:01"
     )
     on_executors = {"watermark_us": None, "join_state_units": 5230, "join_state_bytes": 3_000_000}
-    assert described(BatchReport(0, 1, counts, 0, 2.0, on_executors)).endswith("keep 5,230 rows of state, 3.0 MB")
+    assert described(BatchReport(0, 1, counts, 0, 2.0, on_executors)).endswith("keep 5,230 units, 3.0 MB")
 
 
 def test_values_for_spark_need_no_quotes():

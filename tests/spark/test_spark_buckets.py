@@ -114,7 +114,7 @@ def test_a_pipeline_continues_where_it_began_to_join(spark, tmp_path, caplog, mo
     ]
     assert [report.counts["documents"] for report in reports] == [2, 2]
     assert "1 dead letter (1 of joins)" in described(reports[1])
-    assert "joins keep 2 rows of state" in described(reports[1])
+    assert "joins keep 2 units" in described(reports[1])
 
 
 @pytest.mark.parametrize("joins_on", [pytest.param("executors", marks=needs_spark_4), "driver"])

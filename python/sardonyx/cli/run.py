@@ -292,7 +292,7 @@ def described(batch: BatchReport) -> str:
         if "join_state_documents" in batch.joins:
             kept = common.counted(batch.joins["join_state_documents"], "document")
         else:  # executors store a document as one or more units, and do not count documents
-            kept = common.counted(batch.joins["join_state_units"], "row") + " of state"
+            kept = common.counted(batch.joins["join_state_units"], "unit")
         line += f"; joins keep {kept}, {batch.joins['join_state_bytes'] / 1e6:,.1f} MB{watermark}"
     return line
 

@@ -153,7 +153,7 @@ def test_a_block_that_matches_nothing_is_reported(rig, tenant):
     warning = "block 2 (/ship[ordr]) matches none of the last 1 documents of the stream depot"
     assert warnings("typo", typo) == (warning,)
     assert warnings("path", "shop/order->o JOIN{o/idd = b, 1 h} depot/ship[order->b]") == (
-        "block 1 (/order[idd]) matches none of the last 3 documents of the stream shop",
+        "block 1 (/order[./idd]) matches none of the last 3 documents of the stream shop",
     )
     found = rig.account.backtest(Subscription("draft", typo, "xscl"))
     assert ([(each.tried, each.matched) for each in found.blocks], found.faults) == ([(3, 2), (1, 0)], [warning])
@@ -167,7 +167,7 @@ def test_a_block_that_matches_nothing_is_reported(rig, tenant):
         ("next/not[as->where]/group NEXT{where = and WHERE where != 'x', 1.5} /next[child::and/text()->and]",
          ["/not[./group][as]", "/next[child::and/text()]"], ["./as"]),
         ("/a[b-c->x][2] JOIN{x=y,1} /*/d[e->y]/f->z NOT FOLLOWED BY{w=lower-case(z/g[h=1]),1 d} /i->w",
-         ["/a[b-c][2][b-c]", "/*/d[e][f[g[h=1]]]", "/i"], ["./f/g[h=1]"]),
+         ["/a[b-c][2][b-c]", "/*/d[e][f[./g[h=1]]]", "/i"], ["./f/g[h=1]"]),
     ],
 )  # fmt: skip
 def test_a_join_is_taken_apart(query, blocks, keys):

@@ -70,7 +70,10 @@ pub fn root(block: &Block) -> Root {
     let mut conditions = vec![String::new(); block.nodes.len()];
     for (number, node) in block.nodes.iter().enumerate().rev() {
         if let Some(parent) = node.parent.filter(|_| !node.path.starts_with(Reference::HOLDER)) {
-            let path = node.path.strip_prefix("./").filter(|rest| !rest.starts_with('/')).unwrap_or(&node.path);
+            // The path of an operand, as in `o/id`, keeps its dot.
+            let is_written = node.variable.is_some() || !conditions[number].is_empty();
+            let short = node.path.strip_prefix("./").filter(|rest| is_written && !rest.starts_with('/'));
+            let path = short.unwrap_or(&node.path);
             let condition = format!("[{path}{}]", conditions[number]);
             conditions[usize::from(parent)].insert_str(0, &condition);
         }
