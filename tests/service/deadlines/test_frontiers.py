@@ -19,6 +19,7 @@ from tests.service.deadlines.inputs import (
     Feed,
     certain,
     other,
+    pairs,
     pending,
     rebuild,
     seconds,
@@ -229,6 +230,21 @@ def test_packed_deadlines_are_held_and_paused(past):
     depot.poll(*(undated(ship(name, 0)) for name in range(2, 200)))
     past.idle(72, depot.poll)
     assert sorted(past.absent()) == ["o0", "o1"]
+
+
+def test_deadlines_behind_a_held_watermark_are_packed_before_the_state_is_full(past):
+    start(past, depot := Feed(past, "depot"), broker={"joins": {"state_bytes": 400_000}})
+    past.subscribe()
+    depot.poll()
+    depot.is_up = False
+    for first in range(0, 1500, 100):  # unpacked, fewer than half of them fit
+        send(past, *map(order, range(first, first + 100)))
+        past.idle(2, depot.poll)
+    past.idle(90, lambda: (depot.poll(), other(past)))
+    depot.is_up = True
+    depot.poll(*(undated(ship(name, 0)) for name in range(2, 1500)))
+    past.idle(72, depot.poll)
+    assert (sorted(pairs(past)), past.account.dead_letters()) == ([("o0", None), ("o1", None)], [])
 
 
 def test_one_explicit_timestamp_does_not_make_later_replies_miss_their_pause(past):
