@@ -78,6 +78,42 @@ def test_hints(query: str, payload: str, hint: str) -> None:
     assert hint in said, said
 
 
+INVOICE = "<invoice currency='EUR'><total>5</total><dueDate/><line1><qty>1</qty><description/></line1></invoice>"
+
+
+@pytest.mark.parametrize("language", ["xpath", "xpath3"])
+@pytest.mark.parametrize(
+    ("query", "written", "meant"),
+    [
+        ("/invoice/totl", "totl", "total"),
+        ("/invioce/total", "invioce", "invoice"),
+        ("//totals", "totals", "total"),
+        ("/invoice[Totl > 1]", "Totl", "total"),
+        ("/invoice[number(totl) * 2 > 1]", "totl", "total"),
+        ("/invoice[sum(line1/qyt) > 0]", "qyt", "qty"),
+        ("/invoice[contains(lower-case(line1/discripton), 'x')]", "discripton", "description"),
+        ("/invoice/due_date", "due_date", "dueDate"),
+        ("/invoice[@curency = 'EUR']", "@curency", "@currency"),
+        ("/invoice[Currency = 'EUR']", "Currency", "@currency"),
+        ("/invoice/@totl", "@totl", "total"),
+    ],
+)
+def test_a_misspelt_name_gets_the_similar_one(query: str, written: str, meant: str, language: str) -> None:
+    assert f"no `{written}` here, but a similar name: `{meant}`" in explained(query, INVOICE, language=language)
+
+
+def test_a_misspelt_name_under_a_cast_or_in_another_namespace() -> None:
+    assert "similar name: `total`" in explained("/invoice[xs:decimal(totl) > 1]", INVOICE, language="xpath3")
+    said = explained("/alrt", f"<alert xmlns='{CAP['cap']}'/>", namespaces=CAP)
+    assert "similar name: `alert`" in said
+    assert "write `cap:alert`" in said
+
+
+@pytest.mark.parametrize("name", ["line2", "line", "tax", "subtotal", "line1/qtr", "@id", "_"])
+def test_another_name_is_not_taken_for_a_misspelt_one(name: str) -> None:
+    assert "similar" not in explained(f"/invoice/{name}", INVOICE)
+
+
 def test_nothing_is_said_of_steps_that_were_not_reached() -> None:
     for query in ("/a/b[@x='1']/@k > 2", "//b[@x='1']/c/@k", "/a[b[@x='1']/@k]", "(//c)[1]/@k", "id('c')/@k = 1"):
         assert "never leads" not in explained(query, "<a><b x='0' k='3'/></a>")

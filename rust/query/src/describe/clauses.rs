@@ -3,6 +3,7 @@
 mod first_node;
 mod hints;
 mod searches;
+mod spelling;
 
 use crate::eval::{EvaluateError, Evaluator, NodeRef, Value};
 use crate::ir::cells::{CompareOp, ConstantRef, Expr, ExprId, Function, NONE, PathStart, Query, Step, StepId};
@@ -260,14 +261,16 @@ impl<'d, 'q> Explanation<'_, 'd, 'q> {
                 values.push(shown);
             }
         }
+        let has_failed = self.error.is_some();
+        let hint = said(self.operand_hint(expr, contexts));
         if values.is_empty() {
-            if self.error.take().is_some() {
-                return Some(format!("{text} has no value"));
+            if has_failed {
+                return Some(format!("{text} has no value{hint}"));
             }
-            return Some(format!("no node at {text}{}", said(self.path_hint(expr, contexts))));
+            return Some(format!("no node at {text}{hint}{}", said(self.path_hint(expr, contexts))));
         }
         let values = values.join(", ");
-        Some(format!("values seen of {text}: {values}{}", if more { ", …" } else { "" }))
+        Some(format!("values seen of {text}: {values}{}{hint}", if more { ", …" } else { "" }))
     }
 
     fn path(&mut self, start: PathStart, first: StepId, contexts: &[NodeRef], depth: usize) -> Outcome<Found> {

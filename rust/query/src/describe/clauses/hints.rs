@@ -1,6 +1,7 @@
 //! What helps where nothing was found: what the document has instead, and what the query could say.
 
-use super::{Explanation, shorten, true_for};
+use super::spelling::typing_errors;
+use super::{Explanation, said, shorten, true_for};
 use crate::eval::NodeRef;
 use crate::ir::alternatives::{admits, in_words};
 use crate::ir::cells::{Axis, CompareOp, ConstantRef, Expr, ExprId, NONE, NodeTest, PathStart, Step};
@@ -16,6 +17,14 @@ use std::borrow::Cow;
 pub(super) const VALUES_COMPARED: usize = 1000;
 const VALUE_BYTES: usize = 1000;
 
+/// Where a path loses its last node.
+enum DeadEnd {
+    /// At a step from some nodes, whatever its predicates.
+    Step(Step, Vec<NodeRef>),
+    /// At a predicate, which had so many candidates.
+    Predicate(ExprId, usize),
+}
+
 impl<'d> Explanation<'_, 'd, '_> {
     /// Notes a hint among the causes of the clause that is being explained.
     pub(super) fn noted(&mut self, hint: Option<String>) -> Option<String> {
@@ -25,6 +34,29 @@ impl<'d> Explanation<'_, 'd, '_> {
 
     /// What helps with a path that finds nothing.
     pub(super) fn path_hint(&mut self, expr: ExprId, contexts: &[NodeRef]) -> Option<String> {
+        match self.dead_end(expr, contexts)? {
+            DeadEnd::Step(step, nodes) => self.step_hint(step, &nodes),
+            DeadEnd::Predicate(predicate, candidates) => {
+                Some(format!("predicate [{}] is {}", self.printer.text(predicate), true_for(0, candidates)))
+            }
+        }
+    }
+
+    /// What helps with a path that finds nothing for a function, a cast or a calculation.
+    pub(super) fn operand_hint(&mut self, expr: ExprId, contexts: &[NodeRef]) -> Option<String> {
+        let operands = match self.query.expr(expr) {
+            Expr::Call(_, list) | Expr::Apply(_, list) => self.query.list(list).collect(),
+            Expr::Arithmetic(_, a, b) | Expr::Calculate(_, a, b) => vec![a, b],
+            Expr::Negate(a) | Expr::Minus(a) | Expr::Cast(_, _, a) | Expr::Each(a, _) | Expr::Map(a, _) => vec![a],
+            _ => return None,
+        };
+        operands.into_iter().find_map(|operand| match self.dead_end(operand, contexts) {
+            Some(DeadEnd::Step(step, nodes)) => self.step_hint(step, &nodes),
+            _ => self.operand_hint(operand, contexts),
+        })
+    }
+
+    fn dead_end(&mut self, expr: ExprId, contexts: &[NodeRef]) -> Option<DeadEnd> {
         let Expr::Path(start, mut at) = self.query.expr(expr) else { return None };
         let mut nodes = match start {
             PathStart::Root => vec![NodeRef::ROOT],
@@ -35,13 +67,12 @@ impl<'d> Explanation<'_, 'd, '_> {
             let step = self.query.step(at);
             let mut found = self.step_nodes(&nodes, step, 0).ok()?;
             if found.is_empty() {
-                return self.step_hint(step, &nodes);
+                return Some(DeadEnd::Step(step, nodes));
             }
             for (index, predicate) in self.query.list(step.predicates).enumerate() {
                 let kept = self.step_nodes(&nodes, step, index + 1).ok()?;
                 if kept.is_empty() {
-                    let text = self.printer.text(predicate);
-                    return Some(format!("predicate [{text}] is {}", true_for(0, found.len())));
+                    return Some(DeadEnd::Predicate(predicate, found.len()));
                 }
                 found = kept;
             }
@@ -103,10 +134,30 @@ impl<'d> Explanation<'_, 'd, '_> {
         let (axis, message) = match step.axis {
             Axis::Attribute => (Axis::Child, "is an element here, not an attribute: leave out `@`"),
             Axis::Child => (Axis::Attribute, "is an attribute here, not an element: write `@` before it"),
-            _ => return None,
+            _ => return self.spelling_hint(step.axis, (wanted, local), &[(step.axis, names)]),
         };
-        let is_other = !self.names(Step { axis, ..bare }, nodes).is_empty();
-        is_other.then(|| format!("`{local}` {message}"))
+        if !self.names(Step { axis, ..bare }, nodes).is_empty() {
+            return Some(format!("`{local}` {message}"));
+        }
+        let others = self.names(Step { axis, test: NodeTest::Any, ..bare }, nodes);
+        self.spelling_hint(step.axis, (wanted, local), &[(step.axis, names), (axis, others)])
+    }
+
+    /// The name that a step on an axis probably means, among the names that the document has on some axes.
+    fn spelling_hint(
+        &self,
+        axis: Axis,
+        (wanted, local): (Option<&str>, &str),
+        found: &[(Axis, Vec<Name>)],
+    ) -> Option<String> {
+        let names = found.iter().flat_map(|(axis, names)| names.iter().take(VALUES_COMPARED).map(|name| (*axis, name)));
+        let near = names.filter_map(|(axis, name)| Some((typing_errors(local, &name.local)?, axis, name)));
+        let (_, its_axis, name) = near.min_by_key(|(errors, ..)| *errors)?;
+        let mark = |axis: Axis| if axis == Axis::Attribute { "@" } else { "" };
+        let (written, meant) = (format!("{}{local}", mark(axis)), format!("{}{}", mark(its_axis), name.local));
+        let other = wanted.filter(|uri| its_axis == axis && !admits(uri, &name.uri));
+        let namespace = said(other.map(|uri| self.namespace_hint(axis, uri, name)));
+        Some(format!("the document has no `{written}` here, but a similar name: `{meant}`{namespace}"))
     }
 
     /// What the mapping of JSON did to the key that a step may mean.
