@@ -251,6 +251,34 @@ def test_a_sum_of_doubles_beside_a_decimal_gets_a_warning_in_a_join(form, writte
     assert underpaid(form.format(meant)) == ([], ["0.29"])
 
 
+@pytest.mark.parametrize(
+    "form",
+    [
+        "abs(xs:decimal(p) - {}) > 0.005",
+        "not(abs({} - xs:decimal(p)) lt 0.001)",
+        "round(xs:decimal(p) - {}, 2) < 0",
+        "round(({} - xs:decimal(p)) * 100) > 0",
+        "xs:decimal(p) < round(xs:decimal({}), 2)",
+        "xs:decimal(p) < round-half-to-even(xs:decimal({}), 2)",
+        "xs:decimal(p) < round({}, 2)",
+        "format-number({} - xs:decimal(p), '0.00') != '0.00'",
+        "{} - xs:decimal(p) > 0.005",
+        "xs:decimal(p) + 0.005 < {}",
+        "xs:decimal(p) + 0.005 < xs:decimal({})",
+        "(let $d := xs:decimal(p) - {} return abs($d) > 0.005)",
+    ],
+)
+def test_a_sum_that_is_rounded_or_has_a_tolerance_gets_none(form):
+    assert underpaid(form.format("sum(i/line/price)")) == ([], ["0.29"])
+
+
+@pytest.mark.parametrize("form", ["abs(xs:decimal(p) - {}) > 0", "round(p) = 0 and xs:decimal(p) < {}"])
+def test_a_function_that_does_not_hide_the_error_of_a_sum_keeps_the_warning(form):
+    (warning,), reported = underpaid(form.format("sum(i/line/price)"))
+    assert "adds doubles" in warning
+    assert reported == ["0.29", "0.30"]
+
+
 def test_other_sums_get_none():
     assert underpaid("p < sum(i/line/price)")[0] == []
     assert underpaid("xs:decimal(p) < sum(i/line/price) - 0.005") == ([], ["0.29"])

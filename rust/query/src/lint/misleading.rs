@@ -46,8 +46,8 @@ pub enum Pitfall {
     LiteralOperand(ExprId),
     /// The dividend of a remainder, which is text or a double, and its literal divisor.
     CheckDigits(ExprId, ExprId),
-    /// The argument of a sum of doubles that meets a decimal.
-    RoundedSum(ExprId),
+    /// Where a sum of doubles meets a decimal, and the argument of that sum.
+    RoundedSum(ExprId, ExprId),
     /// A formatting function, and its literal picture.
     Picture(Function, ExprId),
     /// The first argument of `sx:contains-words`, and a phrase.
@@ -136,7 +136,7 @@ pub fn pitfalls(query: Query<'_>, symbols: &dyn SymbolTable, id: u32, each: &mut
         Expr::Path(..) if absolute::has_conditions(query, id) => each(Pitfall::Absolute(id)),
         _ => {}
     }
-    if let Some(pitfall) = sums::pitfall(query, expr) {
+    if let Some(pitfall) = sums::pitfall(query, id) {
         each(pitfall);
     }
     if type_error(query, id).is_some() {
@@ -183,12 +183,12 @@ impl Subject<'_> {
             Pitfall::LiteralOperand(id) => operands::warning(printer, id),
             // Elsewhere, the values that are rounded are reported when they occur.
             Pitfall::CheckDigits(a, b) if self.usage == Usage::Result => check_digits(printer, a, b),
-            Pitfall::RoundedSum(summands) if self.usage == Usage::Join => Some(sums::warning(printer, summands)),
+            Pitfall::RoundedSum(id, summands) if self.usage == Usage::Join => sums::warning(printer, id, summands),
             Pitfall::Picture(function, picture) => pictures::warning(function, printer.string(picture)?),
             Pitfall::Phrase(text, phrase) => searches::phrase_warning(printer, text, printer.string(phrase)?),
             Pitfall::Search(call) => searches::warning(printer, call),
             Pitfall::Always if self.usage == Usage::Filter => always(printer),
-            Pitfall::OrderOfNodes(_) | Pitfall::CheckDigits(..) | Pitfall::RoundedSum(_) | Pitfall::Always => None,
+            Pitfall::OrderOfNodes(_) | Pitfall::CheckDigits(..) | Pitfall::RoundedSum(..) | Pitfall::Always => None,
             Pitfall::Absolute(path) => absolute::warning(printer, path),
             Pitfall::Mistyped(id) => {
                 Some(format!("`{}` is always an error: {}", printer.text(id), type_error(printer.query, id)?))
