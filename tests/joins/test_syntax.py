@@ -196,3 +196,27 @@ def test_absent_blocks_and_totals_close_cycles(query: str) -> None:
 def test_other_sites_are_asked_for_the_documents_of_all_blocks(query: str, condition: str) -> None:
     table = pa.table({"subscription_id": ["q"], "query": [query], "language": ["xscl"]})
     assert pa.record_batch(_core.conditions(table))["query"].to_pylist() == [condition]
+
+
+@pytest.mark.parametrize(
+    ("written", "meant"),
+    [
+        *((keys, f"{keys}, 10 min") for keys in ("$a", "a", "Part", "a, $Part", "lower-case(a)")),
+        ("", "10 min"),
+        ("a,", "a, 10 min"),
+    ],
+)
+@pytest.mark.parametrize(
+    "form", ["JOIN{{a = b, 1 h}} /b[k->b] QUIET{{{}}}", "QUIET{{{}}}", "GROUP{{{}}} HAVING count() > 1"]
+)
+def test_keys_without_a_window_show_what_to_write(form: str, written: str, meant: str) -> None:
+    broker, form = Broker(), "/a[k->a][p->Part] " + form
+    with pytest.raises(QuerySyntaxError) as refused:
+        broker.register("q", form.format(written), language="xscl")
+    assert f"write {'QUIET' if 'QUIET' in form else 'GROUP'}{{{meant}}}" in str(refused.value)
+    broker.register("q", form.format(meant), language="xscl")
+
+
+def test_a_window_before_the_keys_is_told_its_place() -> None:
+    with pytest.raises(QuerySyntaxError, match="put the window last"):
+        Broker().register("q", "/a[k->a] QUIET{1 h, a}", language="xscl")

@@ -1,7 +1,7 @@
 //! `GROUP{…} HAVING …`: keys, window, and what `SELECT` can use of a total.
 
 use super::ast::{Aggregate, Aggregated, Key, Selected, Total};
-use super::error::{Outcome, XsclErrorKind};
+use super::error::{Outcome, XsclError, XsclErrorKind};
 use super::lexer::Kind;
 use super::operators::MadeNodes;
 use super::parser::Parser;
@@ -38,7 +38,11 @@ impl Parser<'_> {
     ) -> Outcome<(PlacedKeys, Option<i64>)> {
         let mut keys: Vec<(Key, usize)> = Vec::new();
         self.expect(Kind::OpenBrace, "{")?;
+        let first = self.at;
         while self.token(self.item_end(self.at)).kind == Kind::Comma {
+            if self.kind() == Kind::Number {
+                return Err(self.misplaced_window(keyword, None));
+            }
             let open = self.operand()?;
             let (name, offset) = (open.name(), open.offset);
             let operand = self.resolve_operand(open, self.blocks.len() - 1, made)?;
@@ -49,13 +53,32 @@ impl Parser<'_> {
             keys.push((Key { operand, name: name.into() }, offset));
             self.expect(Kind::Comma, "a comma")?;
         }
-        if self.variables.contains_key(self.text()) && !self.is_at("INF") && !self.text().starts_with('P') {
-            let message = format!("{keyword} takes its keys and then a window, as in {keyword}{{c, 10 min}}");
-            return Err(self.error(XsclErrorKind::Syntax, message, self.offset()));
-        }
-        let window_us = self.window()?;
+        let (last, end) = (self.at, self.item_end(self.at));
+        let is_key = matches!(self.kind(), Kind::Dollar | Kind::CloseBrace)
+            || (self.kind() == Kind::Name && self.kind_after() == Kind::Open)
+            || self.variables.contains_key(self.text());
+        let window_us = match self.window() {
+            Err(_) if is_key => {
+                let mut written = String::new();
+                self.render(first, end, &mut written);
+                self.at = last;
+                return Err(self.misplaced_window(keyword, Some(written.trim_end_matches(','))));
+            }
+            window => window?,
+        };
         self.expect(Kind::CloseBrace, "}")?;
         Ok((keys, window_us))
+    }
+
+    /// The error of braces that do not end in a window, with their keys if these are known.
+    fn misplaced_window(&self, keyword: &str, keys: Option<&str>) -> XsclError {
+        let remedy = match keys {
+            Some("") => format!("write {keyword}{{10 min}}"),
+            Some(keys) => format!("write {keyword}{{{keys}, 10 min}}"),
+            None => format!("put the window last, as in {keyword}{{c, 10 min}}"),
+        };
+        let message = format!("{keyword} takes its keys and then a window of constant length: {remedy}");
+        self.error(XsclErrorKind::Syntax, message, self.offset())
     }
 
     /// What a variable of the constructor stands for. It may add an aggregate that `HAVING` does not compare.
