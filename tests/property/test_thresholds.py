@@ -27,11 +27,12 @@ def told(broker: Broker, document: Document) -> list[tuple[str, str, str | None]
     return [(one.subscription_id, one.notification_id, one.result) for one in report]
 
 
+@pytest.mark.parametrize("is_typed", [False, True])
 @pytest.mark.parametrize("seed", range(SEED, SEED + ROUNDS))
-def test_joins_agree_with_those_that_share_no_threshold(seed: int, tmp_path: Path) -> None:
+def test_joins_agree_with_those_that_share_no_threshold(seed: int, is_typed: bool, tmp_path: Path) -> None:
     """Also while joins come and go, and across a restart."""
     random = Random(seed)
-    queries = thresholds.joins(random, 200)
+    queries = thresholds.joins(random, 200, is_typed=is_typed)
     shared, apart = brokers = [Broker(BrokerSettings(joins=SETTINGS)) for _ in range(2)]
     notified = 0
     for number, document in enumerate(documents(random, 24)):
@@ -53,13 +54,15 @@ def test_joins_agree_with_those_that_share_no_threshold(seed: int, tmp_path: Pat
     assert shared.stats()["join_state_units"] < apart.stats()["join_state_units"]
 
 
+@pytest.mark.parametrize("is_typed", [False, True])
 @pytest.mark.parametrize("seed", range(SEED, SEED + ROUNDS // 2))
-def test_joins_in_buckets_agree_with_a_broker(seed: int, tmp_path: Path) -> None:
+def test_joins_in_buckets_agree_with_a_broker(seed: int, is_typed: bool, tmp_path: Path) -> None:
     pytest.importorskip("pyspark")
     from tests.support.drivers.join_buckets import Cluster, Oracle
 
     random = Random(seed)
-    every = [Subscription(f"s{at}", query, "xscl") for at, (query, _) in enumerate(thresholds.joins(random, 160))]
+    queries = thresholds.joins(random, 160, is_typed=is_typed)
+    every = [Subscription(f"s{at}", query, "xscl") for at, (query, _) in enumerate(queries)]
     oracle, cluster, stream = Oracle(SETTINGS), Cluster(tmp_path, SETTINGS, 5), documents(random, 20)
     rows = 0
     for start in range(0, len(stream), 5):
@@ -89,6 +92,52 @@ def test_a_document_is_one_unit_for_all_thresholds_and_kept_as_long_as_one_of_th
     publish("other", 0, 499)  # until then, an order could tie with the shipment
     assert broker.stats()["join_state_units"] == 1
     assert broker.stats()["join_pairs"] == 2
+
+
+@pytest.mark.parametrize(
+    "form", ["/o[{}][k->a] JOIN{{a = b, 1 h}} /s[k->b]", "/o[{}][k->a] GROUP{{a, 1 h}} HAVING count() > 0"]
+)
+@pytest.mark.parametrize(
+    "value",
+    [
+        "xs:decimal(t) {}",
+        "not(xs:decimal(t) {})",
+        "xs:double(t) {}",
+        "not(data(t) {})",
+        "t/xs:decimal(.) {}",
+        "xs:float(t) {}",
+    ],
+)
+def test_typed_thresholds_agree_with_filters_at_and_beside_their_numbers(form: str, value: str) -> None:
+    limits = ["0", "-0", "0.1", "2.5", "-1", "9007199254740993", *thresholds.CLOSE_NUMBERS]
+    texts = [*limits, "9007199254740992", *thresholds.ODD_NUMBERS, "x</t><t>1", "1</t><t>3"]
+    orders = [f"<o><k>{n}</k>{inner}</o>" for n, inner in enumerate(["", *(f"<t>{text}</t>" for text in texts)])]
+    # With one limit, each threshold is the loosest of its pattern.
+    for some in (limits, *([limit] for limit in limits[:4])):
+        conditions = [value.format(f"{op} {limit}") for op in thresholds.ORDERS for limit in some]
+        joins, filters = Broker(), Broker(BrokerSettings(matcher="naive"))
+        assert not joins.register_many((own, form.format(own), "xscl") for own in conditions).refused
+        assert not filters.register_many((own, f"/o[{own}]", "xpath3") for own in conditions).refused
+        for n, order in enumerate(orders):
+            time = thresholds.START + timedelta(seconds=n)
+            pair = [Document(f"o{n}", order, timestamp=time), Document(f"s{n}", f"<s><k>{n}</k></s>", timestamp=time)]
+            found = [*joins.publish_many(pair), *joins.advance(time + timedelta(milliseconds=1))]
+            assert sorted(one.subscription_id for one in found) == sorted(filters.match(order)), order
+
+
+@pytest.mark.parametrize(
+    "value", ["xs:decimal(total) >", "xs:decimal(total) gt", "sum(total/xs:decimal(.)) >", "abs(total) >"]
+)
+def test_a_document_is_one_unit_for_all_typed_thresholds(value: str) -> None:
+    broker = Broker()
+    query = "/order[{} {}][customer->a] FOLLOWED BY{{a = b, 1 h}} /ship[customer->b]"
+    rows = ((f"s{n}", query.format(value, f"{n // 2}.5" if n % 2 else n // 2), "xscl") for n in range(1000))
+    assert broker.register_many(rows).warnings == ()
+    broker.publish("<order><total>400.50</total><customer>k</customer></order>")
+    assert broker.stats()["join_state_units"] == 1
+    assert {one.subscription_id for one in broker.publish("<ship><customer>k</customer></ship>")} == {
+        f"s{n}" for n in range(801)
+    }
 
 
 def test_a_join_is_explained_with_its_own_threshold() -> None:

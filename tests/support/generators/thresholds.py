@@ -41,6 +41,19 @@ _OF_ORDER = [
     "not(line[p {c}])", "t {c} or t {c}", "line[p {c}][2]", "line[@cat = 'c1']/q {c}", "k != 1 and t {c}",
 ]  # fmt: skip
 _OF_LINE = ["p {c}", "p * q {c}", "p {c} and q {c}", "not(q {c})", "../t {c}", "p[. {c}]", "@cat = 'c0' and p {c}"]
+_TYPED_OF_ORDER = [
+    "xs:decimal(t) {c}", "{r} xs:decimal(t)", "data(t) {c}", "xs:double(t) {v}", "abs(t) {c}", "xs:integer(t) {v}",
+    "not(xs:decimal(t) {c})", "not(xs:double(t) {v})", "not(data(line/p) {c})", "line/xs:decimal(p) {c}",
+    "sum(line/xs:decimal(p)) {c}", "max(line/p) {c}", "xs:decimal(t) {c} and xs:decimal(t) {c}", "xs:float(t) {c}",
+    "line[xs:decimal(p) {c}]", "line[not(xs:decimal(p) {v})]/sku", "not(xs:decimal(t) {c} or data(line/q) {c})",
+    "xs:string(t) {c}", "t {v}", "(t, xs:decimal(k)) {c}", "line[xs:decimal(p) {c} and xs:decimal(q) {c}]",
+]  # fmt: skip
+_TYPED_OF_LINE = [
+    "xs:decimal(p) {c}", "xs:decimal(p) * xs:decimal(q) {v}", "not(xs:decimal(q) {c})", "data(../t) {c}",
+    "p[xs:decimal(.) {c}]", "xs:decimal(p) {c} and data(q) {c}",
+]  # fmt: skip
+CLOSE_NUMBERS = ["0." + "0" * 400 + "1", "-0." + "0" * 400 + "1", "2.5" + "0" * 20 + "1", "0.0" + "9" * 24, "-0.0"]
+"""Decimals that a double does not tell from one of `NUMBERS`."""
 _BLOCKS = [
     "/order->{v}0[{order}][k->{v}]",
     "/order->{v}0[line[{line}]/sku->{v}]",
@@ -63,16 +76,18 @@ def _filled(random: Random, text: str, **makers: object) -> str:
     return text
 
 
-def joins(random: Random, count: int) -> list[tuple[str, str]]:
+def joins(random: Random, count: int, *, is_typed: bool = False) -> list[tuple[str, str]]:
     """Joins of a few forms. Each comes twice: as people write it, and with its thresholds hidden in `boolean()`."""
+    of_order, of_line = (_TYPED_OF_ORDER, _TYPED_OF_LINE) if is_typed else (_OF_ORDER, _OF_LINE)
 
     def condition(choices: list[str]) -> str:
         compared = _filled(random, random.choice(choices), c=lambda: f"{random.choice(ORDERS)} {{n}}")
+        compared = _filled(random, compared, v=lambda: f"{random.choice(['lt', 'le', 'gt', 'ge'])} {{n}}")
         return "«" + _filled(random, compared, r=lambda: f"{{n}} {random.choice(ORDERS)}") + "»"
 
     def block(variable: str) -> str:
         text = random.choice(_BLOCKS)
-        return _filled(random, text, v=variable, order=lambda: condition(_OF_ORDER), line=lambda: condition(_OF_LINE))
+        return _filled(random, text, v=variable, order=lambda: condition(of_order), line=lambda: condition(of_line))
 
     def form() -> str:
         blocks, text = random.choice([1, 2, 2, 2, 2, 3]), block("a")
@@ -83,7 +98,7 @@ def joins(random: Random, count: int) -> list[tuple[str, str]]:
         return random.choice(["", "", "SELECT <r>{string($a)}</r> FROM "]) + text
 
     forms = [form() for _ in range(1 + count // 40)]
-    limits = [*NUMBERS, *NUMBERS, "9" * 400, "-" + "9" * 400]
+    limits = [*NUMBERS, *NUMBERS, "9" * 400, "-" + "9" * 400, *(CLOSE_NUMBERS if is_typed else [])]
     queries = [
         _filled(random, random.choice(forms), n=lambda: random.choice(limits), w=lambda: f"{random.randint(1, 6)} s")
         for _ in range(count)

@@ -182,16 +182,16 @@ impl Paths {
         }
         let suffix = if thresholds.is_empty() { "" } else { suffix };
         let bounds: Bounds = thresholds.iter().map(|threshold| threshold.bound(parsed.constants())).collect();
-        let mut constants = parsed.constants().to_vec();
-        thresholds.iter().for_each(|threshold| constants[threshold.slot as usize] = Constant::Number(0.0));
+        let (mut cells, mut constants) = (parsed.cells().to_vec(), parsed.constants().to_vec());
+        thresholds.iter().for_each(|threshold| threshold.make_parameter(&mut cells, &mut constants));
         let borrowed: Vec<ConstantRef<'_>> = constants.iter().map(Constant::as_ref).collect();
         let prefixes: Vec<(&str, &str)> = self.prefixes.iter().map(|(prefix, uri)| (&**prefix, &**uri)).collect();
-        let text = query_text(parsed.query(), &borrowed, &self.symbols, Some(&prefixes));
+        let text = query_text(Query { cells: &cells, root }, &borrowed, &self.symbols, Some(&prefixes));
         let canonical: Arc<str> = (text + suffix).into();
         let identity = if languages.is_empty() { canonical.clone() } else { format!("{canonical}{languages}").into() };
         let id = self.by_text.get(&identity).copied().unwrap_or_else(|| {
             let id = self.compiled.insert(CompiledPath {
-                cells: parsed.cells().into(),
+                cells: cells.into(),
                 root: parsed.root,
                 constants: constants.into(),
                 thresholds: thresholds.into(),

@@ -3,16 +3,37 @@
 //! For each node that such a path selects, a *measure* says how far the node exceeds any threshold, and each query has a
 //! *bound*. Both are integers, chosen so that the comparison holds exactly where `measure >= bound`, whatever its operator
 //! is. So a document yields one tuple for all thresholds, which are compared only when a partner has been found.
+//!
+//! A comparison of XPath 3.1 is measured by [order keys](key), which are exact also for decimals that no double has.
+//! The shared path compares with a double just beyond the loosest threshold, so a selected node may reach no bound.
 
 use sardonyx_document::NodeId;
 use sardonyx_query::eval::{Evaluator, NodeRef, Value};
 use sardonyx_query::ir::cells::{
-    Axis, CompareOp, Constant, ConstantRef, Expr, ExprId, Function, PathStart, Query, Step, Type,
+    Axis, Cell, CompareOp, Constant, ConstantRef, Expr, ExprId, Function, NumberType, PathStart, Query, QueryBuilder,
+    Step, Type,
 };
+use sardonyx_query::library::key::{self, KeyKind};
+use sardonyx_query::library::number::parse_decimal;
 use sardonyx_query::library::xpath1_number::to_number;
+use sardonyx_query::library::{AtomicType, Environment, Item, Meter, atomize};
 
 /// The measure of a node that has no number to compare. It is below every bound.
 const NO_NUMBER: i64 = i64::MIN;
+
+/// By so many ranks a typed threshold is loosened in its path. A decimal that passes may round to the threshold, and
+/// the rank below that of zero is that of no other number.
+const SLACK: i64 = 2;
+
+/// The rules of a comparison.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Rules {
+    XPath1,
+    /// `>` and the like, of XPath 3.1
+    General,
+    /// `gt` and the like
+    Value,
+}
 
 /// A part of the way from a selected node to the nodes at which a comparison is made.
 #[derive(Clone, Copy, Debug)]
@@ -26,7 +47,10 @@ enum Move {
 #[derive(Clone, Debug)]
 pub struct Threshold {
     way: Vec<Move>,
+    rules: Rules,
     value: ExprId,
+    /// The cell of the number.
+    literal: ExprId,
     /// The slot of the number among the constants of the path.
     pub(crate) slot: u32,
     /// Whether the value has to be below the number.
@@ -42,8 +66,16 @@ pub struct Threshold {
 pub(crate) fn thresholds_of(query: Query<'_>, path: ExprId, constants: &[Constant]) -> Vec<Threshold> {
     let mut found = comparisons_of(query, path);
     // `-0` would get the bound of `0`, but earlier releases have stored the two under different names and keys.
-    found.retain(|threshold| threshold.number(constants).to_bits() != (-0.0_f64).to_bits());
+    found.retain(|threshold| threshold.number(constants).is_some_and(|own| own.to_bits() != (-0.0_f64).to_bits()));
     found
+}
+
+/// Whether order keys can measure the values in a path. They do not for floats, and a namespace node is no item.
+fn has_exact_keys(query: Query<'_>) -> bool {
+    (0..=query.root).all(|id| {
+        !matches!(query.as_expr(id), Some(Expr::Cast(AtomicType::Float, ..)))
+            && query.as_step(id).is_none_or(|step| step.axis != Axis::Namespace)
+    })
 }
 
 /// The comparisons with numbers that every node of a path has to pass.
@@ -76,8 +108,13 @@ fn collect(query: Query<'_>, condition: ExprId, is_denied: bool, way: &[Move], f
         (Expr::Call(Function::Not, operand), _) => {
             query.list(operand).for_each(|operand| collect(query, operand, !is_denied, way, found));
         }
-        (Expr::Compare(op, a, b), _) => {
-            let threshold = compared(query, op, a, b).or_else(|| compared(query, op.mirrored(), b, a));
+        (expr @ (Expr::Compare(op, a, b) | Expr::General(op, a, b) | Expr::Value(op, a, b)), _) => {
+            let rules = match expr {
+                Expr::General(..) => Rules::General,
+                Expr::Value(..) => Rules::Value,
+                _ => Rules::XPath1,
+            };
+            let threshold = compared(query, rules, op, a, b).or_else(|| compared(query, rules, op.mirrored(), b, a));
             found.extend(threshold.map(|threshold| Threshold { way: way.to_vec(), is_denied, ..threshold }));
         }
         // One node has to pass all conditions of the path, which the largest measures of two thresholds would not tell.
@@ -90,19 +127,28 @@ fn collect(query: Query<'_>, condition: ExprId, is_denied: bool, way: &[Move], f
 }
 
 /// `value op number` as a threshold at the context node.
-fn compared(query: Query<'_>, op: CompareOp, value: ExprId, number: ExprId) -> Option<Threshold> {
-    let Expr::NumberConstant(slot) = query.expr(number) else { return None };
+fn compared(query: Query<'_>, rules: Rules, op: CompareOp, value: ExprId, literal: ExprId) -> Option<Threshold> {
+    let (Expr::NumberConstant(slot) | Expr::Literal(NumberType::Integer | NumberType::Decimal, slot)) =
+        query.expr(literal)
+    else {
+        return None;
+    };
     let facts = query.facts(value);
     let is_order = !matches!(op, CompareOp::Equal | CompareOp::NotEqual);
-    (is_order && !facts.can_fail() && matches!(facts.kind(), Type::NodeSet | Type::Number | Type::String)).then(|| {
-        Threshold {
-            way: Vec::new(),
-            value,
-            slot,
-            is_upper: matches!(op, CompareOp::Less | CompareOp::LessEqual),
-            is_strict: matches!(op, CompareOp::Less | CompareOp::Greater),
-            is_denied: false,
-        }
+    let is_measurable = match rules {
+        Rules::XPath1 => !facts.can_fail() && matches!(facts.kind(), Type::NodeSet | Type::Number | Type::String),
+        // Whether the comparison fails does not depend on the number, and the path selects no node for which it does.
+        Rules::General | Rules::Value => has_exact_keys(query),
+    };
+    (is_order && is_measurable).then(|| Threshold {
+        way: Vec::new(),
+        rules,
+        value,
+        literal,
+        slot,
+        is_upper: matches!(op, CompareOp::Less | CompareOp::LessEqual),
+        is_strict: matches!(op, CompareOp::Less | CompareOp::Greater),
+        is_denied: false,
     })
 }
 
@@ -128,19 +174,34 @@ impl Threshold {
         rank_of_number(if self.is_upper { -number } else { number })
     }
 
-    fn number(&self, constants: &[Constant]) -> f64 {
-        let Constant::Number(number) = constants[self.slot as usize] else { unreachable!("a threshold is a number") };
-        number
+    /// Its number, or the order key of its decimal; None if that has too many digits for one.
+    fn number(&self, constants: &[Constant]) -> Option<f64> {
+        match &constants[self.slot as usize] {
+            Constant::Number(number) => Some(*number),
+            Constant::String(text) => key::of_constant(&parse_decimal(text).ok()?).map(|(_, key)| key),
+        }
+    }
+
+    /// Makes its number a parameter of a path: a double that is zero.
+    pub(crate) fn make_parameter(&self, cells: &mut [Cell], constants: &mut [Constant]) {
+        constants[self.slot as usize] = Constant::Number(0.0);
+        if self.rules != Rules::XPath1 {
+            let mut builder = QueryBuilder::default();
+            let double = builder.expr(Expr::NumberConstant(self.slot));
+            cells[self.literal as usize] = builder.cells[double as usize];
+        }
     }
 
     /// The bound of a path that has these constants.
     pub(crate) fn bound(&self, constants: &[Constant]) -> i64 {
-        let bound = self.rank(self.number(constants)) + i64::from(self.is_strict);
+        let number = self.number(constants).expect("a threshold has a number");
+        let bound = self.rank(number) + i64::from(self.is_strict);
         if self.is_denied { !bound + 1 } else { bound }
     }
 
-    /// The constant that has a bound.
+    /// The constant with which the path selects all nodes that reach a bound.
     pub(crate) fn constant(&self, bound: i64) -> f64 {
+        let bound = if self.rules == Rules::XPath1 { bound } else { bound - SLACK };
         let bound = if self.is_denied { !(bound - 1) } else { bound };
         let number = number_of_rank(bound - i64::from(self.is_strict));
         (if self.is_upper { -number } else { number }) + 0.0
@@ -156,7 +217,7 @@ impl Threshold {
         node: NodeId,
         left: &mut u64,
     ) -> Option<i64> {
-        let mut evaluate = |evaluator: &mut Evaluator<'d>, expr: ExprId, node: NodeRef| {
+        let evaluate = |evaluator: &mut Evaluator<'d>, expr: ExprId, node: NodeRef, left: &mut u64| {
             evaluator.allow(*left);
             let value = evaluator.evaluate_expr(query, expr, constants, node, 1, 1);
             *left = left.saturating_sub(evaluator.cost());
@@ -169,13 +230,17 @@ impl Threshold {
                     open.push((NodeRef::tree(evaluator.document().node(node.id()).parent), moves + 1))
                 }
                 Some(Move::Along(path)) => {
-                    if let Value::Nodes(nodes) = evaluate(evaluator, *path, node)? {
+                    if let Value::Nodes(nodes) = evaluate(evaluator, *path, node, left)? {
                         open.extend(nodes.into_iter().map(|node| (node, moves + 1)));
                     }
                 }
+                None if self.rules != Rules::XPath1 => {
+                    let largest = self.largest_key(evaluator, query, constants, node.id(), left)?;
+                    best = best.max(if self.is_denied { !largest } else { largest });
+                }
                 None => {
-                    let value = evaluate(evaluator, self.value, node)?;
-                    let rank = |number: f64| if number.is_nan() { NO_NUMBER } else { self.rank(number) };
+                    let value = evaluate(evaluator, self.value, node, left)?;
+                    let rank = |number: f64| self.measure_of(number);
                     let largest = match value {
                         Value::Nodes(nodes) => {
                             let numbers = nodes.into_iter().map(|node| to_number(evaluator.string_value(node)));
@@ -190,5 +255,30 @@ impl Threshold {
             }
         }
         Some(best)
+    }
+
+    fn measure_of(&self, number: f64) -> i64 {
+        if number.is_nan() { NO_NUMBER } else { self.rank(number) }
+    }
+
+    /// The largest rank among the order keys of a typed value at a node; costs as [`Self::measure`].
+    fn largest_key<'d>(
+        &self,
+        evaluator: &mut Evaluator<'d>,
+        query: Query<'d>,
+        constants: &[ConstantRef<'d>],
+        node: NodeId,
+        left: &mut u64,
+    ) -> Option<i64> {
+        evaluator.allow(*left);
+        let items = evaluator.items_at(query, self.value, constants, &Item::Node(node));
+        *left = left.saturating_sub(evaluator.cost());
+        // The path has paid for reading these items.
+        let document = evaluator.document();
+        let mut environment = Environment { document, meter: &mut Meter::new(u64::MAX), now: document.now() };
+        let items = items.ok()?.unwrap_or_default();
+        let values = items.iter().filter_map(|item| atomize(item, &mut environment).ok());
+        let keys = values.map(|value| key::of_value(&value, KeyKind::Decimal, self.rules == Rules::General));
+        Some(keys.map(|key| self.measure_of(key)).max().unwrap_or(NO_NUMBER))
     }
 }
