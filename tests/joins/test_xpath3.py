@@ -4,7 +4,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from sardonyx import Broker, Document
+from sardonyx import Broker, Document, JoinSettings, Subscription
 from sardonyx.errors import SardonyxError
 from sardonyx.subscriptions.unreadable import UnreadableTally
 
@@ -227,3 +227,114 @@ def test_a_value_that_a_condition_cannot_read_is_warned_of_once_an_hour(conditio
         assert not broker.publish(event("order", second, value)).dead_letters
         assert sum("cannot read" in each for each in caplog.messages) == count
     assert broker.joins.for_owners == {("unreadable_value", "j")}
+
+
+def is_warned_of(condition, value, more=""):
+    broker = joining(PAIR.format(condition))
+    assert not broker.publish(event("order", 0, value, more)).dead_letters
+    assert broker.joins.for_owners <= {("unreadable_value", "j")}
+    return bool(broker.joins.for_owners)
+
+
+@pytest.mark.parametrize(
+    ("condition", "good"),
+    [
+        *((own, "2026-05-10") for own in ("xs:date(q) <= xs:date(p)", "p <= xs:date(q)", "p < xs:date('2026-06-01')")),
+        *((own, "2026-05-10") for own in ("xs:date(q) <= xs:date(o/v)", "xs:date(q) <= xs:date(normalize-space(p))")),
+        ("p <= xs:date(q) + xs:dayTimeDuration('P3D')", "2026-05-10"),
+        ("sx:parse-dateTime(q) < sx:parse-dateTime(p)", "2026-05-10"),
+        *((own, "5") for own in ("p < q", "p > 1", "-p < 1", "number(p) != number(q)", "o/v > q", "o/v * 2 > q")),
+        *((own, "5") for own in ("xs:decimal(p) < xs:decimal(q)", "abs(p) > 1", "abs(q) > p", "abs(number(p)) > 1")),
+        *((own, "5") for own in ("sum(o/v) > q", "sum(o/v) > abs(q)", "sum((p, q)) > 1", "sum(o/v/number(.)) > 1")),
+        ("q != '' and o/v/@unit != 'x' and p < q", "5"),
+    ],
+)
+@pytest.mark.parametrize("bad", ["", " \n ", "soon"])
+def test_a_blank_value_or_a_word_is_unreadable(condition, good, bad):
+    assert (is_warned_of(condition, good), is_warned_of(condition, bad)) == (False, True)
+
+
+@pytest.mark.parametrize("condition", ["translate(p, '-', '') < q", "xs:date(substring(p, 1, 10)) < xs:date(q)"])
+def test_a_blank_value_is_unreadable_after_a_function_on_text(condition):
+    assert [is_warned_of(condition, value) for value in ("2026-05-10T10", "")] == [False, True]
+
+
+@pytest.mark.parametrize("use", ["xs:date(p) < xs:date(q)", "p < q"])
+@pytest.mark.parametrize(
+    "form",
+    [
+        "p != '' and {}",
+        "normalize-space(p) and {}",
+        "not(normalize-space(p)) or {}",
+        "normalize-space(p) = '' or {}",
+        "string(p) and {}",
+        "string-length(p) > 0 and {}",
+        "p/text() and {}",
+        "p[. != ''] and {}",
+        "p ne '' and {}",
+    ],
+)
+def test_a_test_for_blank_values_excuses_only_these(form, use):
+    assert [is_warned_of(form.format(use), value) for value in ("", " ", "1,5")] == [False, False, True]
+
+
+def test_a_test_for_the_empty_text_excuses_no_spaces():
+    condition = "p = '' or xs:date(q) <= xs:date(p)"
+    assert [is_warned_of(condition, value) for value in ("", " ")] == [False, True]
+
+
+@pytest.mark.parametrize(
+    "condition",
+    [
+        "p != q",
+        "p = 5",
+        "xs:string(p) = q",
+        "concat('0', p) > q",
+        "number(p) = number(p) and p < q",
+        "string(number(p)) != 'NaN' and p < q",
+        "matches(p, '^[0-9]+$') and p < q",
+        "p castable as xs:decimal and p < q",
+        "not(p = ('', 'soon')) and xs:date(p) < xs:date(q)",
+        "sum(o/v[number(.) = number(.)]) > q",
+        "o/v != 'soon' and o/v * 2 > q",
+        "o/discount and o/discount * 2 > q",
+        "o/discount > q",
+        "sum(o/discount) > q",
+        "xs:date(o/due) < xs:date(q)",
+    ],
+)
+def test_a_condition_that_provides_for_a_value_is_not_warned_of_it(condition):
+    assert not any(is_warned_of(condition, value) for value in ("", "soon"))
+
+
+@pytest.mark.parametrize("due", ["v[normalize-space()]->due", "v->due][v != ''"])
+def test_a_block_can_keep_blank_values_out(due):
+    broker = joining(OVERDUE.format("xs:date(day) <= xs:date(due)").replace("v->due", due))
+    broker.publish(event("order", 0, ""))
+    assert not broker.joins.for_owners
+
+
+def test_an_order_with_a_blank_date_is_not_overdue_in_silence(caplog):
+    query = OVERDUE.format("xs:date(day) <= xs:date(due)")
+    assert notified(query, event("order", 0, "2026-05-10"), event("ship", 1, "")) == 1
+    assert "blank or malformed value" in caplog.text
+
+
+@pytest.mark.parametrize("condition", ["xs:date(day) <= xs:date(due)", "sum(due) > day"])
+def test_the_buckets_of_spark_warn_of_a_blank_value(condition, tmp_path):
+    pytest.importorskip("pyspark")
+    from sardonyx.spark.joins.buckets.results import warnings_of
+    from tests.support.drivers.join_buckets import Cluster
+
+    cluster = Cluster(tmp_path, JoinSettings(), 3)
+    cluster.change([Subscription("j", OVERDUE.format(condition), "xscl")])
+    cluster.publish([event("order", 0, "")])
+    assert set(warnings_of(cluster.reports)) == {("unreadable_value", "j")}
+
+
+@pytest.mark.parametrize("having", ["sum(p) > 1", "avg(p) > 1", "min(p) < 1", "count() > 5 or max(p) > 1"])
+@pytest.mark.parametrize("value", ["", " "])
+def test_a_blank_value_of_a_total_is_a_dead_letter(having, value):
+    broker = joining(f"/order[id->a][v->p] GROUP{{a, 1 h}} HAVING {having}")
+    (letter,) = broker.publish(event("order", 0, value)).dead_letters
+    assert letter.subscription_id == "j"

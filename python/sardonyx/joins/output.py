@@ -37,8 +37,9 @@ DATE_AS_NUMBER = (
     "xs:date(day) <= xs:date(due), or with xs:dateTime, xs:time or sx:parse-dateTime"
 )
 UNREADABLE_VALUE = (
-    "A document has a value that its WHERE cannot read as a number or a date. A backtest or `sardonyx match` shows "
-    "malformed values, but no empty or repeated ones. If the join expects such values, test them with `castable as`"
+    "A document has a blank or malformed value that its WHERE cannot read as a number or a date. A backtest or "
+    "`sardonyx match` shows malformed values, but no blank or repeated ones. If the join expects such values, test "
+    "them, as in `normalize-space(due)` or `due castable as xs:date`"
 )
 _WARNINGS = {
     "belated_reply": (

@@ -101,10 +101,11 @@ def test_a_reply_after_its_absence_gives_one_notice(past, tenant):
 
 
 @for_both_owners
-def test_a_value_that_where_cannot_read_gives_one_notice(past, tenant):
+@pytest.mark.parametrize("condition", ["xs:date(a) <= xs:date(b)", "a/@missing * 2 > 1"])
+def test_a_value_that_where_cannot_read_gives_one_notice(past, tenant, condition):
     past.start()
     past.become(tenant)
-    past.subscribe(UNSHIPPED.replace("a = b", "a = b WHERE xs:date(a) <= xs:date(b)"))
+    past.subscribe(UNSHIPPED.replace("a = b", f"a = b WHERE {condition}"))
     for number in (1, 2):
         past.publish(order(number), ship(number, 1))
         past.run(past.service.stages.publishing.report_warnings())

@@ -33,12 +33,18 @@ pub(crate) fn typed_text(value: &Atomic<'_>) -> String {
     }
 }
 
+/// The type and the canonical form in a [typed text](typed_text); None for [`UNKNOWN`].
+pub(crate) fn typed_parts(text: &str) -> Option<(AtomicType, &str)> {
+    let number = text.as_bytes().first()?.checked_sub(b'A')?;
+    Some((AtomicType::from_u8(number), &text[1..]))
+}
+
 /// The items of a whole value. If it is not typed, they are the untyped values of nodes.
 pub(crate) fn whole_items(value: &str, is_typed: bool) -> Outcome<Sequence<'_>> {
-    let item = |text| match (is_typed, str::as_bytes(text).first()) {
-        (false, _) => Ok(Atomic::Untyped(text.into())),
-        (true, Some(letter @ b'A'..)) => cast(&Atomic::Untyped(text[1..].into()), AtomicType::from_u8(letter - b'A')),
-        (true, _) => Err(Failure::dynamic("FORG0001", "a value of a document could not be read")),
+    let item = |text| match is_typed.then(|| typed_parts(text)) {
+        None => Ok(Atomic::Untyped(text.into())),
+        Some(Some((kind, text))) => cast(&Atomic::Untyped(text.into()), kind),
+        Some(None) => Err(Failure::dynamic("FORG0001", "a value of a document could not be read")),
     };
     whole_texts(value).map(|text| item(text).map(Item::Atomic)).collect()
 }

@@ -1,12 +1,14 @@
 //! Values that a `WHERE` cannot read. A comparison with such a value does not hold, so its subscription is warned.
 
-use crate::plan::conditions::Form;
+use crate::plan::conditions::{Conversion, Expected, Form};
 use crate::plan::parts::{OperandId, QueryId, SourceKind};
 use crate::plan::population::Population;
-use crate::plan::whole::{UNKNOWN, whole_texts};
+use crate::plan::whole::{typed_parts, whole_texts};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use sardonyx_query::eval::Evaluator;
+use sardonyx_query::library::xpath1_number::to_number;
+use sardonyx_query::library::{AtomicType, parse_double};
 use sardonyx_query::lint::converter::Converter;
 use smallvec::SmallVec;
 use std::sync::Arc;
@@ -18,8 +20,11 @@ const PAUSE_US: i64 = 3_600_000_000;
 /// Finding the subscriptions reads all of them, so between two warnings there must have been one value for so many.
 const SUBSCRIPTIONS_OF_A_VALUE: usize = 16;
 
-/// How a condition converts the texts of an operand; None if the operand is typed, and so was converted with its document.
-pub(crate) type Conversion = (OperandId, Option<Converter>);
+/// The text of NaN in a whole value.
+const NOT_A_NUMBER: &str = "NaN";
+
+/// An operand, and how a condition converts its values.
+type Converted = (OperandId, Conversion);
 
 /// What is wrong with a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -43,13 +48,13 @@ struct Warned {
 #[derive(Debug, Default)]
 pub(crate) struct UnreadableValues {
     /// The conversions of all conditions, by the operand of a block that they read.
-    conversions: HashMap<OperandId, SmallVec<[Option<Converter>; 1]>, FixedState>,
+    conversions: HashMap<OperandId, SmallVec<[Conversion; 1]>, FixedState>,
     /// The version of the population that these are of.
     version: Option<u64>,
     /// How many values have been checked: in all, and before that version was read.
     values: usize,
     followed_at: usize,
-    warned: HashMap<(Conversion, Misreading), Warned, FixedState>,
+    warned: HashMap<(Converted, Misreading), Warned, FixedState>,
     /// The subscriptions that have yet to be warned.
     pub(crate) new: Vec<(Misreading, Arc<str>)>,
 }
@@ -64,27 +69,41 @@ fn is_date(text: &str) -> bool {
     }
 }
 
-fn misreading(converter: Option<Converter>, text: &str) -> Option<Misreading> {
-    let is_unreadable = match converter {
-        None => text == UNKNOWN,
-        Some(Converter::XPath1) if text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'.')) => false,
-        Some(Converter::XPath1) if is_date(text) => return Some(Misreading::DateAsNumber),
-        Some(converter) => converter.fault(text, Evaluator::without_document(0).document()).is_some(),
+fn misreading(conversion: Conversion, text: &str) -> Option<Misreading> {
+    let is_unreadable = match conversion {
+        Conversion::Computed { is_typed: false } => text == NOT_A_NUMBER,
+        Conversion::Computed { is_typed: true } => {
+            typed_parts(text).is_none_or(|(kind, text)| kind.is_numeric() && text == NOT_A_NUMBER)
+        }
+        Conversion::Texts { is_typed, converter, expected } => {
+            let is_text = |(kind, _): &(AtomicType, &str)| matches!(kind, AtomicType::Untyped | AtomicType::String);
+            let text = if is_typed { typed_parts(text).filter(is_text)?.1 } else { text };
+            match converter {
+                _ if text.is_empty() => expected < Expected::Empty,
+                Some(Converter::XPath1) if text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'.')) => false,
+                _ if text.trim().is_empty() => expected < Expected::Blank,
+                Some(Converter::XPath1) if is_date(text) => return Some(Misreading::DateAsNumber),
+                Some(Converter::XPath1) if expected < Expected::Words => to_number(text).is_nan(),
+                Some(Converter::Number) if expected < Expected::Words => parse_double(text).is_none(),
+                Some(converter) => converter.fault(text, Evaluator::without_document(0).document()).is_some(),
+                None => false,
+            }
+        }
     };
     is_unreadable.then_some(Misreading::Unreadable)
 }
 
 /// The conversions of a form. If a chain has passed a node on, they name the operand of that node's block.
-fn conversions_of(population: &Population, form: &Form) -> impl Iterator<Item = Conversion> {
+fn conversions_of(population: &Population, form: &Form) -> impl Iterator<Item = Converted> {
     let parts = population.parts();
-    form.conversions().filter_map(move |(operand, converter)| {
+    form.conversions().filter_map(move |(operand, conversion)| {
         let (mut definition, reading) = (parts.operands[operand].definition, parts.operands[operand].reading);
         while let SourceKind::Found(query) = parts.sources[parts.definitions[definition].key.source].kind {
             let place = parts.definitions[definition].key.path as usize;
             definition = population.queries()[query].key.outputs[place].definition;
         }
         let mut operands = parts.definitions[definition].operands.iter().copied();
-        Some((operands.find(|own| parts.operands[*own].reading == reading)?, converter))
+        Some((operands.find(|own| parts.operands[*own].reading == reading)?, conversion))
     })
 }
 
@@ -95,12 +114,12 @@ impl UnreadableValues {
         if self.version != Some(population.version()) {
             self.follow(population);
         }
-        let Some(converters) = self.conversions.get(&operand) else { return };
-        let found = converters.iter().filter_map(|own| {
+        let Some(conversions) = self.conversions.get(&operand) else { return };
+        let found = conversions.iter().filter_map(|own| {
             whole_texts(value).find_map(|text| misreading(*own, text)).map(|misreading| (*own, misreading))
         });
-        for (converter, misreading) in found.collect::<Vec<_>>() {
-            self.warn(population, (operand, converter), misreading, time);
+        for (conversion, misreading) in found.collect::<Vec<_>>() {
+            self.warn(population, (operand, conversion), misreading, time);
         }
     }
 
@@ -110,14 +129,14 @@ impl UnreadableValues {
         }
         (self.version, self.followed_at) = (Some(population.version()), self.values);
         self.conversions.clear();
-        for (operand, converter) in population.forms().iter().flat_map(|form| conversions_of(population, form)) {
+        for (operand, conversion) in population.forms().iter().flat_map(|form| conversions_of(population, form)) {
             let known = self.conversions.entry(operand).or_default();
-            known.extend((!known.contains(&converter)).then_some(converter));
+            known.extend((!known.contains(&conversion)).then_some(conversion));
         }
         self.warned.retain(|((operand, _), _), _| self.conversions.contains_key(operand));
     }
 
-    fn warn(&mut self, population: &Population, conversion: Conversion, misreading: Misreading, time: i64) {
+    fn warn(&mut self, population: &Population, conversion: Converted, misreading: Misreading, time: i64) {
         if let Some(last) = self.warned.get(&(conversion, misreading)) {
             let is_due = misreading == Misreading::Unreadable && time >= last.time.saturating_add(PAUSE_US);
             let is_paid = self.values - last.values >= population.len() / SUBSCRIPTIONS_OF_A_VALUE;

@@ -7,6 +7,8 @@
 mod conversions;
 mod xpath3;
 
+pub(crate) use conversions::{Conversion, Expected};
+
 use super::typed::TypedTest;
 use crate::plan::whole::{whole_items, whole_texts};
 use foldhash::fast::FixedState;
@@ -36,6 +38,13 @@ pub(crate) struct Need {
     pub(crate) is_number: bool,
     /// Whether its whole value is [typed](crate::plan::whole::typed_text).
     pub(crate) is_typed: bool,
+}
+
+/// The reference that an input is read from.
+#[derive(Debug, PartialEq, Eq)]
+struct Origin {
+    variable: NodeAt,
+    path: Box<str>,
 }
 
 /// A slot of the constants that takes the value of an input.
@@ -75,6 +84,8 @@ pub(crate) struct Expression {
     /// Inner comparisons come first.
     existentials: Box<[Existential]>,
     variables: Box<[Bound]>,
+    /// One for each input.
+    origins: Box<[Origin]>,
     /// The conjuncts in `xpath3` that have a searched constant.
     pub(super) typed_tests: Box<[TypedTest]>,
     /// These constants, until the condition takes them.
@@ -93,6 +104,7 @@ impl Expression {
             references: &condition.references,
             builder: QueryBuilder { cells: Vec::new(), constants: parsed.constants().to_vec() },
             needs: Vec::new(),
+            origins: Vec::new(),
             inputs: HashMap::default(),
             scalars: Vec::new(),
             existentials: Vec::new(),
@@ -111,6 +123,7 @@ impl Expression {
             scalars: lowering.scalars.into(),
             existentials: lowering.existentials.into(),
             variables: lowering.variables.into(),
+            origins: lowering.origins.into(),
             typed_tests: lowering.typed_tests.into(),
             millionths: lowering.millionths,
         };
@@ -287,6 +300,7 @@ struct Lowering<'l> {
     references: &'l [Reference],
     builder: QueryBuilder,
     needs: Vec<Need>,
+    origins: Vec<Origin>,
     /// The places among `needs`, by node and path.
     inputs: HashMap<(NodeAt, String), usize, FixedState>,
     scalars: Vec<Filled>,
@@ -320,15 +334,16 @@ impl<'l> Lowering<'l> {
     /// A constant that takes the value of an expression around a reference.
     fn called(&mut self, reference: &Reference, called: impl Fn(&str) -> String, is_number: bool) -> (ExprId, Filled) {
         let (path, text) = (called(&reference.path), called(&reference.text));
-        let input = self.need(Need { at: reference.at, path, text, is_number, is_typed: false });
+        let input = self.need(reference, Need { at: reference.at, path, text, is_number, is_typed: false });
         let slot = self.builder.constants.len() as u32;
         (if is_number { self.builder.number(0.0) } else { self.builder.string("") }, Filled { slot, input })
     }
 
     /// The place of a need among the inputs.
-    fn need(&mut self, need: Need) -> usize {
+    fn need(&mut self, reference: &Reference, need: Need) -> usize {
         *self.inputs.entry((need.at, need.path.clone())).or_insert_with(|| {
             self.needs.push(need);
+            self.origins.push(Origin { variable: reference.variable, path: reference.path.clone() });
             self.needs.len() - 1
         })
     }

@@ -9,14 +9,13 @@ mod expression;
 mod intervals;
 mod typed;
 
-pub(crate) use expression::{Expression, Need};
+pub(crate) use expression::{Conversion, Expected, Expression, Need};
 pub(crate) use intervals::Interval;
 
 use super::parts::OperandId;
 use super::shared::SharedMap;
 use comparisons::Test;
 use sardonyx_query::ir::cells::{Cell, Constant, ExprId};
-use sardonyx_query::lint::converter::Converter;
 use smallvec::SmallVec;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
@@ -88,9 +87,9 @@ impl Form {
         Some(Some(measures))
     }
 
-    /// The operands whose texts it converts, each with the converter; None for an operand that is typed already.
-    pub(crate) fn conversions(&self) -> impl Iterator<Item = (OperandId, Option<Converter>)> {
-        self.expression.conversions().into_iter().map(|(input, converter)| (self.inputs[input].operand, converter))
+    /// The operands whose values it may be unable to read, each with its conversion.
+    pub(crate) fn conversions(&self) -> impl Iterator<Item = (OperandId, Conversion)> {
+        self.expression.conversions().into_iter().map(|(input, own)| (self.inputs[input].operand, own))
     }
 
     /// Whether it has constants that are not searched.

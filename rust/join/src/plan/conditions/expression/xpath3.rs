@@ -29,7 +29,7 @@ impl Lowering<'_> {
         let (path, text) = (called(&reference.path), called(&reference.text));
         let is_typed = path != Reference::VARIABLE;
         let path = if is_typed { format!("data({path})") } else { path };
-        let input = self.need(Need { at: reference.at, path, text, is_number: false, is_typed });
+        let input = self.need(reference, Need { at: reference.at, path, text, is_number: false, is_typed });
         if let Some(known) = self.variables.iter().find(|own| own.input == input) {
             return self.builder.expr(Expr::Variable(known.slot));
         }
