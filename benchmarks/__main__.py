@@ -21,6 +21,7 @@ BENCHMARKS = {
     "events": "10 to 100,000 subscriptions of two equalities, beside Event Ruler, pugixml and simdxml",
     "rules": "the 1,785 business rules of EN 16931 as xpath3 filters, beside SaxonC running them as one stylesheet",
     "keywords": "100,000 subscriptions of words, patterns or dates on real feed items, against plain contains",
+    "searches": "100,000 searches with groups of alternatives on whole real feeds, beside two plain words",
     "beside": "a million subscriptions; filters, transformations and joins beside lxml, mokaccino, Saxon and SQLite",
     "yfilter": "paths and predicates over NITF articles (Diao et al. 2003), beside lxml, Saxon and parsers",
     "stock": "a million subscriptions to quotes (Tian et al. 2004), beside mokaccino",

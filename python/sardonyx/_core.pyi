@@ -390,8 +390,9 @@ class Index:
         """Why a document does or does not satisfy a subscription.
 
         Keys: `matched` (bool), `query` (str), `access` (list of str: the access predicates that lead to it),
-        `candidate` (bool: whether one of them held), `stream_matched` (bool), `clauses`: list of dicts with `clause`
-        (text), `held` (bool), `depth` (nesting), `nodes` (list of MatchedNode, at most 5), `reason` (str).
+        `candidate` (bool: whether one of them held), `evaluation` (str or None: what its circuit then does),
+        `stream_matched` (bool), `clauses`: list of dicts with `clause` (text), `held` (bool), `depth` (nesting),
+        `nodes` (list of MatchedNode, at most 5), `reason` (str).
         """
     def explain_join(
         self, subscription_id: str, documents: Sequence[tuple[bytes | str, str | None, str, int]]

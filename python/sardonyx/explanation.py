@@ -85,6 +85,8 @@ class Explanation(OldExplanation):
     """How many deadlines the subscription has open in the broker. They come from documents that were published."""
     deadlines: tuple[Deadline, ...] = ()
     """The earliest of them."""
+    evaluation: str | None = None
+    """How a filter is judged after it was found, if it has alternatives or exclusions that spare it some records."""
 
     @classmethod
     def of_filter(
@@ -114,6 +116,7 @@ class Explanation(OldExplanation):
             (*_stream(subscription, stream), *clauses),
             tuple(said["access"]),
             hints=hints if said["matched"] else hints + explain_miss(said["query"], subscription.language, payload),
+            evaluation=said.get("evaluation"),
         )
 
     @classmethod
@@ -194,6 +197,8 @@ class Explanation(OldExplanation):
         if self.language != "xscl":
             found_by = " or ".join(map(printable, self.found_by)) or "nothing: it is evaluated on every document"
             lines.append(Text.assemble(("found by ", "dim"), found_by))
+        if self.evaluation is not None:
+            lines.append(Text.assemble(("then ", "dim"), self.evaluation))
         if self.error is not None:
             lines.append(Text.assemble(("error ", "dim"), (printable(self.error), "red")))
         elif self.result is not None:

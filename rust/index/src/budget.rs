@@ -25,6 +25,12 @@ impl Budget {
         Budget { limit, left: limit, allowance: share.max(MIN_ALLOWANCE).min(limit) }
     }
 
+    /// A budget of which one evaluation may take all that is left.
+    #[inline]
+    pub(crate) fn whole(limit: u64) -> Budget {
+        Budget { limit, left: limit, allowance: limit }
+    }
+
     /// The whole budget.
     #[inline]
     pub fn limit(&self) -> u64 {

@@ -66,10 +66,10 @@ impl Form {
     }
 }
 
-/// What one constant adds to a class. Slots beyond 64 share bits: rows that differ there only fall into more
-/// signatures than needed.
+/// What one constant adds to a class. The first slots have a bit each, and the others a hash, so that two do not cancel
+/// each other.
 fn class_bit(constant: ConstantRef<'_>, slot: usize) -> u64 {
-    constant_class(constant).rotate_left(slot as u32 % 64)
+    constant_class(constant) * if slot < 64 { 1 << slot } else { FixedState::default().hash_one(slot) }
 }
 
 /// A row under construction: its signature and where its constants start.

@@ -9,8 +9,8 @@ use super::parallel::parts;
 use super::rows::SignatureRows;
 use super::segment::NO_ACCESS;
 use super::zones::MIN_ZONED_ROWS;
-use crate::paths::{EdgeKind, LinearPath};
-use crate::pattern::{Atom, AtomTest, Conjunction, Exclusion, Leaf, Pattern, Value as Computed};
+use crate::paths::LinearPath;
+use crate::pattern::{Atom, AtomTest, Circuit, Conjunction, Exclusion, Leaf, Pattern, Value as Computed};
 use crate::predicates::joins::Check;
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
@@ -28,6 +28,8 @@ const MIN_SAMPLE: usize = 8;
 const MAX_CHECKED_RUN: usize = 4;
 /// Half of so many rows cost more as candidates than a formula over all of them does.
 const MANY_ROWS: usize = 1024;
+/// One row with so many constants is worth a search of a computed text for all of them at once.
+const MANY_CONSTANTS: u32 = 16;
 /// Signatures that a thread takes at a time.
 const PART: usize = 2048;
 
@@ -49,6 +51,8 @@ pub(super) struct Choice {
     pub(super) guards: Vec<Atom>,
     /// How access and guards meet, if together they say all that the expression says.
     pub(super) meeting: Option<Meeting>,
+    /// What decides the candidates that access and guards leave open, if not columns or the evaluator.
+    pub(super) circuit: Option<Box<Circuit>>,
     /// The computed values that it could use, see [`Demand`].
     asked: Vec<u64>,
 }
@@ -110,6 +114,21 @@ impl SegmentBuilder {
             !reads_slots(&query, atom, signature.differing_own_slots)
                 && (rows.len() >= MIN_SAMPLE || hash(atom).is_none_or(is_shared))
         };
+        let is_guard = |atom: &Atom| match &atom.value {
+            None => true,
+            // What is the same at all nodes is looked up at the first one only.
+            Some(Computed::Of(expr)) => !query.facts(*expr).is_closed() && is_useful(atom),
+            Some(Computed::First(_)) => is_useful(atom),
+            Some(_) => false,
+        };
+        let is_operand = |atom: &Atom| match atom.value {
+            Some(Computed::Of(expr)) if signature.slots >= MANY_CONSTANTS && is_search(atom) => {
+                !query.facts(expr).is_closed() && !reads_slots(&query, atom, signature.differing_own_slots)
+            }
+            _ => is_guard(atom),
+        };
+        let circuit =
+            |meeting: Option<&Meeting>| circuit(&pattern, meeting, || Circuit::new(&query, &constants, &is_operand));
         let mut offered = accesses(&pattern);
         let useful = offered.iter().enumerate().filter(|(_, access)| access.atoms.iter().all(|atom| is_useful(atom)));
         let best = useful.min_by_key(|(_, access)| {
@@ -118,7 +137,7 @@ impl SegmentBuilder {
             let distinct = self.distinct_constants(access, rows).min().unwrap_or(0);
             (kind.max(1), inexact, Reverse(distinct), kind, access.follows, names)
         });
-        let Some((best, _)) = best else { return Choice { asked, ..nothing } };
+        let Some((best, _)) = best else { return Choice { asked, circuit: circuit(None), ..nothing } };
         // Few rows are verified where many would be looked up, and one constant for all rows selects none of them.
         let is_looked_up = offered.iter().any(|access| {
             let is_selective = self.distinct_constants(access, rows).any(|count| count != 1);
@@ -127,13 +146,6 @@ impl SegmentBuilder {
         });
         let Access { atoms, exact, .. } = offered.swap_remove(best);
         let mut choice = Choice { number: best as u16, exact, is_looked_up, asked, ..Choice::default() };
-        let is_guard = |atom: &Atom| match &atom.value {
-            None => true,
-            // What is the same at all nodes is looked up at the first one only.
-            Some(Computed::Of(expr)) => !query.facts(*expr).is_closed() && is_useful(atom),
-            Some(Computed::First(_)) => is_useful(atom),
-            Some(_) => false,
-        };
         match (&atoms[..], &pattern.conjunctions[..]) {
             _ if exact => {}
             _ if is_left_to_zones(&pattern, &atoms, rows.len()) => {
@@ -149,6 +161,9 @@ impl SegmentBuilder {
                 (choice.guards, choice.meeting) = (guards, Some(meeting));
             }
             _ => choice.guards = guards(pattern.shared(), &atoms, is_guard),
+        }
+        if !exact {
+            choice.circuit = circuit(choice.meeting.as_ref());
         }
         let alternatives = |atom: &Atom| atom.test.alternatives().map(|test| Atom { test, ..atom.clone() }).collect();
         choice.atoms = atoms.into_iter().flat_map(|atom| -> SmallVec<[Atom; 1]> { alternatives(atom) }).collect();
@@ -200,6 +215,23 @@ impl SegmentBuilder {
             _ => 0,
         }
     }
+}
+
+/// Whether an atom searches a computed text, such as the words of a node, which verifying would compute again.
+fn is_search(atom: &Atom) -> bool {
+    matches!((&atom.value, atom.test), (Some(Computed::Of(_)), AtomTest::Contains(_)))
+}
+
+/// The circuit of a pattern that no access decides, if it is worth its operands: the candidates would otherwise be
+/// evaluated on records in which nothing was found, or several alternatives would search a text again.
+fn circuit(pattern: &Pattern, meeting: Option<&Meeting>, wire: impl FnOnce() -> Circuit) -> Option<Box<Circuit>> {
+    let is_left_open = match meeting {
+        Some(meeting) => meeting.exclusions.iter().any(|exclusion| !exclusion.place.is_unique()),
+        None => pattern.has_alternatives || pattern.first().atoms().any(is_search),
+    };
+    let searches = |part: &Circuit| matches!(part, Circuit::Leaf(atom, _) if is_search(atom));
+    let is_of_use = |circuit: &Circuit| circuit.skips_nodes() || pattern.has_alternatives && circuit.has(&searches);
+    is_left_open.then(wire).filter(is_of_use).map(Box::new)
 }
 
 /// Whether an atom tests a computed value with constants in it, which other rows need not share.
@@ -280,9 +312,8 @@ fn meeting(conjunction: &Conjunction, access: &Atom) -> (Vec<Atom>, Meeting) {
     sort(&mut guards);
     let anchors = conjunction.branches[1..].iter().map(|branch| branch.path.clone()).collect();
     let mut meeting = Meeting { anchors, exclusions: conjunction.exclusions.clone(), ..Meeting::default() };
-    // A document has one document element. Of an order comparison as the access predicate the nodes are not known.
-    let is_unique = |path: &LinearPath| matches!(path.edges[..], [edge] if edge.kind() == EdgeKind::Element);
-    let is_joined = !meeting.anchors.iter().all(is_unique) && !matches!(access.test, AtomTest::Range(..));
+    // Of an order comparison as the access predicate the nodes are not known.
+    let is_joined = !meeting.anchors.iter().all(LinearPath::is_unique) && !matches!(access.test, AtomTest::Range(..));
     if let Some(joins) = is_joined.then(|| Joins::new(conjunction, access, &guards)).flatten() {
         (meeting.joins, meeting.places) = (joins.words, joins.places);
     }

@@ -7,6 +7,7 @@
 
 use super::builder::{BuildRow, BuildSignature, SegmentBuilder};
 use super::choice::Choice;
+use super::circuits::{CircuitTable, PlannedCircuit};
 use super::columns::{self, Comparand, Comparands, Value};
 use super::computed::ComputedValues;
 use super::image::{ImageWriter, Section};
@@ -44,6 +45,7 @@ struct Plan {
     atoms: SmallVec<[(TrieNode, AtomTest); 1]>,
     guards: Vec<(TrieNode, AtomTest)>,
     meeting: Option<PlannedMeeting>,
+    circuit: Option<Box<PlannedCircuit>>,
 }
 
 impl Plan {
@@ -73,7 +75,13 @@ impl Plan {
             meeting,
             atoms: choice.atoms.into_iter().map(&mut place).collect(),
             guards: choice.guards.into_iter().map(&mut place).collect(),
+            circuit: choice.circuit.map(|circuit| Box::new(PlannedCircuit::new(*circuit, &mut place))),
         }
+    }
+
+    /// The atoms of the circuit's operands.
+    fn operands(&self) -> &[(TrieNode, AtomTest)] {
+        self.circuit.as_ref().map_or(&[], |circuit| &circuit.operands)
     }
 }
 
@@ -115,6 +123,7 @@ struct Tables {
     columns: Vec<u64>,
     zones: Vec<f32>,
     postings: Postings,
+    circuits: CircuitTable,
     /// Final number of each row of the builder.
     numbers: Vec<u32>,
     row_count: u32,
@@ -139,7 +148,8 @@ impl SegmentBuilder {
             .collect();
         let (flat, numbers) = trie.freeze();
         for plan in &mut plans {
-            let atoms = plan.atoms.iter_mut().chain(&mut plan.guards).map(|(node, _)| node);
+            let operands = plan.circuit.iter_mut().flat_map(|circuit| &mut circuit.operands);
+            let atoms = plan.atoms.iter_mut().chain(&mut plan.guards).chain(operands).map(|(node, _)| node);
             let meeting = plan.meeting.iter_mut().flat_map(|PlannedMeeting { anchors, places, excluding, .. }| {
                 anchors.iter_mut().chain(places).chain(excluding.iter_mut().flatten())
             });
@@ -150,7 +160,7 @@ impl SegmentBuilder {
         let endings = flat.endings();
         let equal_numbers = self.equality_numbers(&by_signature, &plans);
         let mut tables = self.tables(&plans, &by_signature, &equal_numbers, &endings);
-        let cells = self.cells_in_order(&mut tables.records);
+        let (cells, cell_numbers) = self.cells_in_order(&mut tables.records);
         let strings = std::mem::take(&mut self.strings);
 
         let is_large = self.subscription_rows.len() >= MIN_PARALLEL_ROWS;
@@ -175,6 +185,7 @@ impl SegmentBuilder {
         writer.append(by_subscription);
         writer.add(Section::Numbers, equal_numbers);
         computed.write(&mut writer);
+        tables.circuits.write(&cell_numbers, &mut writer);
         writer.add(Section::TrieStarts, flat.starts);
         writer.add(Section::TrieEdges, flat.edges);
         writer.add(Section::Signatures, tables.records);
@@ -249,11 +260,12 @@ impl SegmentBuilder {
     }
 
     /// The cells in the order in which signatures use them first, children before their parents; roots follow.
-    fn cells_in_order(&self, records: &mut [SignatureRecord]) -> Vec<Cell> {
+    /// Also the new number of each cell.
+    fn cells_in_order(&self, records: &mut [SignatureRecord]) -> (Vec<Cell>, Vec<u32>) {
         let mut cells: Vec<Cell> = Vec::with_capacity(self.cells.len());
         let mut numbers = vec![NONE; self.cells.len()];
         let mut open = Vec::new();
-        let Some((_, signatures)) = records.split_last_mut() else { return cells };
+        let Some((_, signatures)) = records.split_last_mut() else { return (cells, numbers) };
         // Matching reads the normal forms only.
         let (roots, sources): (Vec<_>, Vec<_>) =
             signatures.iter_mut().map(|one| (&mut one.root, &mut one.source)).unzip();
@@ -280,7 +292,7 @@ impl SegmentBuilder {
             }
             *root = numbers[*root as usize];
         }
-        cells
+        (cells, numbers)
     }
 
     fn placed(&self, row: u32, plan: &Plan, numbers: &[f64]) -> Placed {
@@ -352,6 +364,14 @@ impl SegmentBuilder {
                 excluding: meeting.excluding.iter().map(|node| node.map(existence_key)).collect(),
             })
         });
+        if let Some(circuit) = &plan.circuit {
+            let Postings { operands, located, .. } = &mut tables.postings;
+            tables.circuits.add(signature, circuit, operands.len());
+            located.extend(circuit.located());
+            for row in placed.iter().map(|row| BuildRow { signature, values: row.values }) {
+                operands.extend(circuit.operands.iter().map(|atom| self.hanger(row, atom, numbers).key));
+            }
+        }
         for (at, row) in placed.iter().enumerate() {
             let number = tables.row_count + at as u32;
             tables.numbers[row.row as usize] = number;
@@ -369,7 +389,7 @@ impl SegmentBuilder {
         let mut numbers = Vec::new();
         for (signature, plan) in plans.iter().enumerate() {
             let rows = by_signature.rows(signature);
-            for (_, test) in plan.atoms.iter().chain(&plan.guards) {
+            for (_, test) in plan.atoms.iter().chain(&plan.guards).chain(plan.operands()) {
                 if let AtomTest::NumberEqual(slot) = test {
                     numbers.extend(rows.iter().map(|row| self.value(*row, *slot).as_number()));
                 }

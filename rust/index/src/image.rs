@@ -17,7 +17,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 /// Version of the compiled filters. Raise it with every change to sections, cells, normalisation or the choice of access
 /// predicates: files with a lower one are compiled again when they are loaded.
-pub const LAYOUT: u64 = 5;
+pub const LAYOUT: u64 = 6;
 const HEAD_BYTES: usize = HEADER_BYTES + Section::ALL.len() * 16;
 
 macro_rules! sections {
@@ -106,6 +106,12 @@ sections! {
     RangeRuns,
     /// Runs that every document has to be checked against.
     AlwaysRuns,
+    /// The signatures that have circuits, and where their gates and operands are.
+    Circuits,
+    /// The gates of the circuits.
+    Gates,
+    /// The postings that the gates ask for, row by row (u32).
+    Operands,
     /// A file's catalog of subscriptions; the last section, empty in memory.
     Attachment,
 }

@@ -19,6 +19,7 @@ mod builder;
 pub mod bulk;
 pub mod bytes;
 mod choice;
+mod circuits;
 mod columns;
 mod compiler;
 mod computed;
@@ -53,7 +54,7 @@ pub use columns::{Comparand, Comparands, Half, Value};
 pub use compiler::{Compiled, Compiler, Dialect};
 pub use computed::{Computed, Finding};
 pub use error::IndexFormatError;
-pub use segment::{ANY_STREAM, Filter, Segment, Signature, View};
+pub use segment::{ANY_STREAM, Filter, Locating, Segment, Signature, View};
 pub use unselective::{RARE_FORMS, UnselectiveKey};
 pub use zones::{ZONE_ROWS, Zones};
 

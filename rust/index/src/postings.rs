@@ -2,6 +2,7 @@
 
 use super::image::{ImageWriter, Section};
 use crate::paths::{Ending, TrieNode};
+use crate::pattern::AtomTest;
 use crate::predicates::joins::Check;
 use crate::predicates::{
     FIRST_GUARDS, Guard, GuardList, NO_LIST, NO_POSTING, Posting, ProbeKind, RangeList, RowRun, constant_key, flags,
@@ -105,6 +106,10 @@ pub(super) struct Postings {
     ranges: Vec<Entry>,
     always: Vec<Entry>,
     meetings: Vec<Meeting>,
+    /// The keys of the operands of circuits, row by row.
+    pub(super) operands: Vec<u64>,
+    /// The atoms of which circuits need to know where they hold.
+    pub(super) located: Vec<(TrieNode, AtomTest)>,
 }
 
 impl Postings {
@@ -186,6 +191,8 @@ impl Postings {
         let [range_runs, always_runs]: [Vec<RowRun>; 2] = [&self.ranges, &self.always]
             .map(|entries| entries.iter().map(|entry| guards.run(entry, &numbering)).collect());
         writer.add(Section::RangeValues, self.ranges.iter().map(|entry| entry.hanger.constant()).collect::<Vec<f64>>());
+        writer
+            .add(Section::Operands, self.operands.iter().map(|key| numbering.posting(*key)).collect::<Vec<Posting>>());
         writer.add(Section::RangeRuns, range_runs);
         writer.add(Section::AlwaysRuns, always_runs);
         writer.add(Section::Guards, guards.guards);
@@ -200,8 +207,11 @@ impl Postings {
 }
 
 impl Postings {
-    /// Flags the nodes of which joins and checks need to know where they are.
+    /// Flags the nodes of which joins, checks and circuits need to know where they are.
     fn mark_places(&self, meetings: &[Meeting], node_flags: &mut [u8]) {
+        for (node, test) in &self.located {
+            node_flags[*node as usize] |= if *test == AtomTest::Exists { flags::PLACES } else { flags::VALUE_PLACES };
+        }
         for entry in &self.probes {
             let Some(meeting) = meetings.get(entry.meeting as usize) else { continue };
             for check in &meeting.checks {
@@ -240,6 +250,7 @@ impl Numbering {
         anchors.dedup();
         let guards = entries().flat_map(|entry| entry.guards.iter().copied()).chain(anchors.iter().copied());
         let guards = guards.chain(meetings().flat_map(|meeting| meeting.places.iter().copied()));
+        let guards = guards.chain(postings.operands.iter().copied());
         let (guarding, guarding_probes): (Vec<u64>, Vec<u64>) = guards.partition(|key| is_existence(*key));
         let mut guarding: Vec<TrieNode> = guarding.into_iter().map(node_of).collect();
         guarding.sort_unstable();

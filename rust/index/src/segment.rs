@@ -9,6 +9,7 @@ use super::labels::bindings;
 use super::table::{Constants, Tables};
 use crate::paths::{Edge, Trie};
 use crate::pattern::{Atom, Pattern};
+use crate::predicates::circuits::Circuits;
 use crate::predicates::{PredicateIndex, Strings};
 use crate::unselective::Forms;
 use bytemuck::{Pod, Zeroable};
@@ -80,6 +81,15 @@ pub struct Signature {
     column: u32,
     are_halves: bool,
     zone: u32,
+}
+
+/// How a candidate is judged at the nodes where its conditions were found, instead of in the whole document.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Locating {
+    /// Where they were found decides.
+    Decides,
+    /// Its other conditions are evaluated there.
+    Evaluates,
 }
 
 /// An immutable index of some filters: their signatures, constants, paths, postings and ids.
@@ -249,6 +259,22 @@ impl Segment {
             range_runs: self.image.section(Section::RangeRuns),
             always_runs: self.image.section(Section::AlwaysRuns),
         }
+    }
+
+    /// The circuits of its signatures.
+    #[inline]
+    pub(crate) fn circuits(&self) -> Circuits<'_> {
+        Circuits {
+            records: self.image.section(Section::Circuits),
+            gates: self.image.section(Section::Gates),
+            operands: self.image.section(Section::Operands),
+        }
+    }
+
+    /// What the circuit of a signature does with its candidates, if it has one.
+    pub fn locating(&self, signature: &Signature) -> Option<Locating> {
+        let circuit = self.circuits().of(signature.number)?;
+        Some(if circuit.evaluates() { Locating::Evaluates } else { Locating::Decides })
     }
 
     /// The values that are computed for all subscriptions.

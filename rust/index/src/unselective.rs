@@ -8,7 +8,6 @@
 
 use super::segment::{Segment, Signature};
 use super::table::MIN_TABLE_ROWS;
-use crate::paths::EdgeKind;
 use crate::pattern::{Atom, AtomTest, Exclusion, Value};
 use crate::population::{Member, UnselectiveGroups};
 use foldhash::fast::FixedState;
@@ -163,7 +162,7 @@ impl Segment {
     /// The key of rows that are evaluated only if a document also has one of some exclusions, below a repeated element.
     fn for_each_exclusion(&self, key: &UnselectiveKey, exclusions: &[Exclusion]) -> UnselectiveKey {
         let mut ways = Vec::new();
-        for Exclusion { atom, .. } in exclusions.iter().filter(|exclusion| may_repeat(exclusion)) {
+        for Exclusion { atom, .. } in exclusions.iter().filter(|exclusion| !exclusion.place.is_unique()) {
             let path = self.hash_of_paths(std::iter::once(atom));
             ways.extend(key.ways.iter().map(|(base, slots)| {
                 let slots = slots.iter().copied().chain(slots_of(atom.test));
@@ -231,15 +230,6 @@ impl Segment {
         let groups = Arc::new(UnselectiveGroups::from_iter(members));
         known().insert(form, groups.clone());
         groups
-    }
-}
-
-/// Whether a document can have several nodes at the place of an exclusion. It has one root and one document element.
-fn may_repeat(exclusion: &Exclusion) -> bool {
-    match exclusion.place.edges[..] {
-        [] => false,
-        [edge] => edge.kind() != EdgeKind::Element,
-        _ => true,
     }
 }
 

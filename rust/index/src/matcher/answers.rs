@@ -53,7 +53,7 @@ impl<'a> Answers<'a> {
                 Found::Candidate(row) => {
                     let signature = view.signature_of(row);
                     view.constants(&signature, row, &mut constants);
-                    match verifier.verify(view.query(&signature), signature.plain, &constants, &mut self.budget) {
+                    match verifier.verify(view.query(&signature), signature.plain, &constants, 0, &mut self.budget) {
                         Ok(true) => row,
                         Ok(false) => continue,
                         Err(_) => {

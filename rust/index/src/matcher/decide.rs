@@ -1,7 +1,10 @@
-//! From postings to satisfied rows: guards, joins, columns, verification.
+//! From postings to satisfied rows: guards, joins, circuits, columns, verification.
+
+mod located;
 
 use super::bits::BitSet;
 use super::checks::Comparison;
+use super::circuits::Locator;
 use super::columns::Columns;
 use super::hit_nodes::{DocumentHits, WantedLists};
 use super::joins::{Joiner, Operands, Pair, meet};
@@ -13,7 +16,7 @@ use super::verify::Verifier;
 use crate::budget::Budget;
 use crate::predicates::{Guard, GuardList, NO_POSTING, Posting, PredicateIndex, RowRun};
 use crate::table::MIN_TABLE_ROWS;
-use crate::{Signature, View};
+use crate::{Segment, Signature, View};
 use foldhash::fast::FixedState;
 use hashbrown::HashSet;
 use sardonyx_document::Document;
@@ -29,7 +32,7 @@ pub struct RowCounts {
     pub candidates: u64,
     /// Runs of rows that a guard or a join spared from being looked at; their rows are no candidates.
     pub guarded: u64,
-    /// Candidates decided by their access predicate, or by it, its guards and their joins.
+    /// Candidates decided by their access predicate, by it, its guards and their joins, or by the postings of their circuit.
     pub decided: u64,
     /// Rows judged by columns.
     pub columnar: u64,
@@ -130,6 +133,7 @@ impl Passage {
 #[derive(Debug, Default)]
 pub(super) struct Kept {
     joiner: Joiner,
+    locator: Locator,
     wanted_lists: WantedLists,
     rows_seen: BitSet,
     columns: Columns,
@@ -142,6 +146,7 @@ impl Kept {
     pub(super) fn memory_bytes(&self) -> usize {
         self.rows_seen.memory_bytes()
             + self.joiner.memory_bytes()
+            + self.locator.memory_bytes()
             + self.wanted_lists.memory_bytes()
             + self.columns.memory_bytes()
     }
@@ -177,6 +182,7 @@ pub(super) struct Decisions {
 
 /// Decides the candidates of one document in one segment.
 pub(super) struct Decider<'a> {
+    segment: &'a Segment,
     view: View<'a>,
     predicates: PredicateIndex<'a>,
     /// What the document hits.
@@ -210,6 +216,7 @@ impl<'a> Decider<'a> {
         kept.deferred.clear();
         kept.wanted_lists.clear(index.predicates.posting_count());
         Decider {
+            segment: index.segment,
             view: index.view,
             predicates: index.predicates,
             walker,
@@ -491,11 +498,14 @@ impl<'a> Decider<'a> {
         }
     }
 
-    /// Judges the candidates that nothing has decided: those of one signature together by columns, if they are many,
-    /// and the rest one by one.
+    /// Judges the candidates that nothing has decided: by their circuit, if they have one; else those of one signature
+    /// together by columns, if they are many, and the rest one by one.
     fn judge_deferred(&mut self) {
         let (view, mut deferred) = (self.view, std::mem::take(&mut self.kept.deferred));
         deferred.sort_unstable_by_key(|(_, rows)| rows.start);
+        if !deferred.is_empty() && !self.segment.circuits().records.is_empty() {
+            self.decide_by_circuits(&mut deferred);
+        }
         for group in deferred.chunk_by(|a, b| a.0 == b.0) {
             let (number, rows) = (group[0].0, group.iter().map(|(_, rows)| rows.clone()));
             let count: usize = rows.clone().map(|rows| rows.len()).sum();
@@ -552,7 +562,7 @@ impl<'a> Decider<'a> {
             for (signature, row) in &self.batch {
                 let (own, others) = constants.split_at(signature.slots as usize);
                 constants = others;
-                match self.verifier.verify(view.query(signature), signature.plain, own, self.budget) {
+                match self.verifier.verify(view.query(signature), signature.plain, own, 0, self.budget) {
                     Ok(true) => append(&mut self.out.satisfied, view.subscriptions_of(*row)),
                     Ok(false) => {}
                     Err(_) => self.out.undecided.push(*row),

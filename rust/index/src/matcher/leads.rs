@@ -163,7 +163,10 @@ impl Leads {
         let Index { predicates, view, .. } = index;
         let (guards, settled, asking) = (self.guards.len() as u32, self.settled.len() as u32, self.asking.len() as u32);
         let representatives = self.representatives.len() as u32;
-        self.is_unguarded = index.targets.is_some() && predicates.guards.is_empty() && predicates.anchors.is_empty();
+        self.is_unguarded = index.targets.is_some()
+            && predicates.guards.is_empty()
+            && predicates.anchors.is_empty()
+            && index.segment.circuits().records.is_empty();
         for posting in postings {
             let (numbers, runs) = (predicates.run_numbers(posting), predicates.runs(posting));
             if runs.is_empty() {

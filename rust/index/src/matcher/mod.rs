@@ -8,6 +8,7 @@ mod batch;
 mod bits;
 mod checks;
 mod child_texts;
+mod circuits;
 mod columns;
 mod computed;
 mod decide;

@@ -50,6 +50,8 @@ pub(super) struct Accepts {
 
 /// The parts of a segment that matching reads, looked up once.
 pub(super) struct Index<'a> {
+    /// For the parts that few documents need.
+    pub(super) segment: &'a Segment,
     pub(super) trie: Trie<'a>,
     pub(super) predicates: PredicateIndex<'a>,
     pub(super) view: View<'a>,
@@ -65,7 +67,7 @@ impl<'a> Index<'a> {
     pub(super) fn new(segment: &'a Segment, patterns: &'a OnceLock<PatternSets>) -> Index<'a> {
         let (trie, predicates, view, strings) =
             (segment.trie(), segment.predicates(), segment.view(), segment.strings());
-        Index { trie, predicates, view, strings, computed: segment.computed(), patterns, targets: None }
+        Index { segment, trie, predicates, view, strings, computed: segment.computed(), patterns, targets: None }
     }
 }
 

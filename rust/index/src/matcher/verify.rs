@@ -7,7 +7,7 @@
 use crate::budget::Budget;
 use sardonyx_document::{Document, NodeId};
 use sardonyx_query::eval::tree_axes::{Spent, Visits, passes, walk};
-use sardonyx_query::eval::{EvaluateError, Evaluator, compare_numbers};
+use sardonyx_query::eval::{EvaluateError, Evaluator, Focus, compare_numbers};
 use sardonyx_query::ir::cells::{
     Axis, CompareOp, ConstantRef, Expr, ExprId, Function, NONE, NodeTest, PathStart, Query, Step, StepId,
 };
@@ -76,7 +76,7 @@ impl<'d> Verifier<'d> {
         Verifier { evaluator: Evaluator::new(document, symbols, 0), rival: Rival::default() }
     }
 
-    /// Whether the document satisfies the expression; charges the budget.
+    /// Whether the expression is true at a node; charges the budget.
     ///
     /// # Errors
     /// If that costs more than one evaluation may at the moment.
@@ -85,6 +85,7 @@ impl<'d> Verifier<'d> {
         query: Query<'d>,
         plain: bool,
         constants: &[ConstantRef<'d>],
+        node: NodeId,
         budget: &mut Budget,
     ) -> Result<bool, EvaluateError> {
         if budget.allowance() == 0 {
@@ -95,7 +96,7 @@ impl<'d> Verifier<'d> {
             let text = budget.allowance().saturating_mul(BYTES_OF_A_UNIT);
             let (visits, left) = (Visits::new(VISITS), Cell::new(text));
             let attempt = Attempt { evaluator: &self.evaluator, query, constants, visits, text: left };
-            let outcome = attempt.boolean(query.root, 0);
+            let outcome = attempt.boolean(query.root, node);
             let cost = VISITS - attempt.visits.left();
             budget.charge(cost + (text - attempt.text.get()) / BYTES_OF_A_UNIT);
             if cost > LONG_ATTEMPT && !is_same {
@@ -106,7 +107,12 @@ impl<'d> Verifier<'d> {
             }
         }
         self.evaluator.allow(budget.allowance());
-        let outcome = self.evaluator.boolean(query, constants);
+        let outcome = match node {
+            0 => self.evaluator.boolean(query, constants),
+            _ => {
+                self.evaluator.truth_at(query, query.root, constants, &Focus::node(node)).map(|held| held == Some(true))
+            }
+        };
         budget.charge(self.evaluator.cost());
         if is_same && self.evaluator.cost() >= self.rival.cost {
             self.rival.losses = self.rival.losses.saturating_add(1);

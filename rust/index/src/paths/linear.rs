@@ -159,6 +159,15 @@ impl LinearPath {
         !self.truncated && !self.gap
     }
 
+    /// Whether no document has several nodes at this path: it has one document node, and one document element.
+    pub fn is_unique(&self) -> bool {
+        match self.edges[..] {
+            [] => true,
+            [edge] => edge.kind() == EdgeKind::Element,
+            _ => false,
+        }
+    }
+
     /// The path up to where a step could not be followed, if that is exact.
     pub fn followed(&self) -> Option<LinearPath> {
         (!self.gap).then(|| self.prefix(self.edges.len()))

@@ -14,8 +14,7 @@ use smallvec::smallvec;
 const MAX_BRANCHES: usize = 128;
 
 pub(super) fn derive(query: &Query<'_>, constants: &[ConstantRef<'_>]) -> Pattern {
-    let top = Branch { path: LinearPath::default(), above: TOP, number: TOP };
-    let mut deriver = Deriver { query, constants, branches: vec![top] };
+    let mut deriver = Deriver::new(query, constants);
     let parts = deriver.holds(query.root, Some(&Place::default())).0;
     let count = parts.len();
     let conjunctions = parts.into_iter().enumerate().map(|(number, Part { leaves, mut exclusions, is_exact })| {
@@ -26,15 +25,31 @@ pub(super) fn derive(query: &Query<'_>, constants: &[ConstantRef<'_>]) -> Patter
         conjunction.simplify();
         conjunction
     });
-    Pattern { conjunctions: conjunctions.collect() }
+    let conjunctions = conjunctions.collect();
+    Pattern { conjunctions, has_alternatives: deriver.has_alternatives || count > 1 }
+}
+
+/// The conjunctions of a subexpression at the nodes of a path, their branches, and the place of these nodes.
+pub(super) fn parts_at(
+    query: &Query<'_>,
+    constants: &[ConstantRef<'_>],
+    expr: ExprId,
+    path: &LinearPath,
+) -> (Vec<Part>, Vec<Branch>, Place) {
+    let mut deriver = Deriver::new(query, constants);
+    let mut place = Place { path: path.clone(), branch: TOP };
+    if !path.edges.is_empty() {
+        deriver.branch(&mut place);
+    }
+    (deriver.holds(expr, Some(&place)).0, deriver.branches, place)
 }
 
 /// The nodes at which an expression is asked for.
 #[derive(Clone, Default)]
-struct Place {
+pub(super) struct Place {
     path: LinearPath,
     /// The last branch on the way to them.
-    branch: usize,
+    pub(super) branch: usize,
 }
 
 impl Place {
@@ -58,9 +73,22 @@ struct Deriver<'q, 'c> {
     query: &'q Query<'q>,
     constants: &'c [ConstantRef<'c>],
     branches: Vec<Branch>,
+    has_alternatives: bool,
 }
 
-impl Deriver<'_, '_> {
+impl<'q, 'c> Deriver<'q, 'c> {
+    fn new(query: &'q Query<'q>, constants: &'c [ConstantRef<'c>]) -> Self {
+        let top = Branch { path: LinearPath::default(), above: TOP, number: TOP };
+        Deriver { query, constants, branches: vec![top], has_alternatives: false }
+    }
+
+    /// Makes the nodes of a place a branch.
+    fn branch(&mut self, place: &mut Place) {
+        let number = self.branches.len();
+        self.branches.push(Branch { path: place.path.clone(), above: place.branch, number });
+        place.branch = number;
+    }
+
     /// Where an expression is true at some node of this place; none if it is not known where exactly it is asked.
     fn holds(&mut self, expr: ExprId, at: Option<&Place>) -> Parts {
         match self.query.expr(expr) {
@@ -69,6 +97,7 @@ impl Deriver<'_, '_> {
                 a.and(self.holds(b, at))
             }
             Expr::Or(a, b) => {
+                self.has_alternatives = true;
                 let a = self.holds(a, at);
                 a.or(self.holds(b, at))
             }
@@ -184,9 +213,7 @@ impl Deriver<'_, '_> {
             let has_room = step.predicates == NONE || self.branches.len() < MAX_BRANCHES;
             let is_known = place.path.is_exact() && has_room;
             if is_known && step.predicates != NONE && !place.path.edges.is_empty() {
-                let number = self.branches.len();
-                self.branches.push(Branch { path: place.path.clone(), above: place.branch, number });
-                place.branch = number;
+                self.branch(&mut place);
             }
             for (number, predicate) in self.query.list(step.predicates).enumerate() {
                 if let (true, 0, Axis::Child, Expr::NumberConstant(slot)) =

@@ -9,10 +9,12 @@
 //! (Conjunctions with branches are called twigs by Bruno et al., "Holistic twig joins", SIGMOD 2002. That candidates may be
 //! too many and never too few is how relational publish/subscribe systems and percolators index predicates.)
 
+mod circuit;
 mod derive;
 mod parts;
 mod value;
 
+pub(crate) use circuit::Circuit;
 pub use value::{Value, all_own_slots};
 
 use crate::paths::{LinearPath, implies};
@@ -127,6 +129,8 @@ pub struct Conjunction {
 pub struct Pattern {
     /// At least one.
     pub conjunctions: Vec<Conjunction>,
+    /// Whether the query has an `or`, even if the conjunctions do not show it.
+    pub has_alternatives: bool,
 }
 
 /// Whether a slot's constant changes the pattern of a query: an empty string is contained in everything, also where there
@@ -181,7 +185,7 @@ impl Pattern {
     pub fn unknown() -> Pattern {
         let top = Branch { path: LinearPath::default(), above: TOP, number: TOP };
         let nothing = Conjunction { leaves: Vec::new(), branches: vec![top], is_exact: false, exclusions: Vec::new() };
-        Pattern { conjunctions: vec![nothing] }
+        Pattern { conjunctions: vec![nothing], has_alternatives: false }
     }
 }
 

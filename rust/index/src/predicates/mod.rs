@@ -4,6 +4,7 @@
 //! signature together. Equalities and string functions are found by a key of kind, constant and trie node; order
 //! comparisons in sorted lists per trie node and operator.
 
+pub(crate) mod circuits;
 mod grams;
 pub mod joins;
 mod pattern_sets;

@@ -9,7 +9,7 @@ use pyo3::types::{PyDict, PyList};
 use sardonyx_document::{Document, Locator, Source};
 use sardonyx_index::matcher::Inverted;
 use sardonyx_index::pattern::Atom;
-use sardonyx_index::{Filter, Snapshot};
+use sardonyx_index::{Filter, Locating, Snapshot};
 use sardonyx_query::describe::clauses::{Clause, explain_clauses};
 use sardonyx_query::eval::Evaluator;
 use sardonyx_query::ir::alternatives::shown;
@@ -99,6 +99,7 @@ struct Explained {
     matched: bool,
     query: String,
     access: Vec<String>,
+    evaluation: Option<&'static str>,
     candidate: bool,
     stream_matched: bool,
     clauses: Vec<(Clause, Vec<MatchedNode>)>,
@@ -139,6 +140,10 @@ fn explain_filter(
                 atoms.iter().map(|atom| atom.text(segment.view().query(signature), segment.symbols(), constants));
             texts.map(|text| with_prefixes(text, &prefixes)).collect()
         },
+        evaluation: segment.locating(signature).map(|locating| match locating {
+            Locating::Decides => "decided by where the index finds its conditions",
+            Locating::Evaluates => "evaluated only where the index finds its conditions",
+        }),
         candidate: inverted.is_candidate(segment, document, *row),
         stream_matched,
         clauses: clauses
@@ -167,6 +172,7 @@ impl Explained {
         dict.set_item("matched", self.matched)?;
         dict.set_item("query", &self.query)?;
         dict.set_item("access", &self.access)?;
+        dict.set_item("evaluation", self.evaluation)?;
         dict.set_item("candidate", self.candidate)?;
         dict.set_item("stream_matched", self.stream_matched)?;
         let clauses = PyList::empty(py);

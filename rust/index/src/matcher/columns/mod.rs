@@ -10,7 +10,7 @@ mod scan;
 mod specialise;
 
 use crate::budget::Budget;
-use crate::table::MIN_TABLE_ROWS;
+use crate::table::{MIN_TABLE_ROWS, Table};
 use crate::{Signature, View};
 use formula::Formula;
 use sardonyx_query::eval::Evaluator;
@@ -39,6 +39,16 @@ impl Columns {
         self.formula.memory_bytes() + self.scratch.memory_bytes()
     }
 
+    /// The table of a signature, if columns are worth trying for so many of its rows.
+    #[inline]
+    pub(super) fn table_for<'a>(view: &View<'a>, signature: &Signature, count: usize) -> Option<&'a Table> {
+        let least = if signature.plain { MIN_PLAIN_CANDIDATES } else { MIN_TABLE_ROWS };
+        let table = (count >= least).then(|| view.table(signature)).flatten()?;
+        let are_few =
+            count < table.variants.len() * least || table.needs_dictionary() && count < MIN_ORDERED_CANDIDATES;
+        (!are_few).then_some(table)
+    }
+
     /// Judges candidate rows of one signature, which ascend and do not overlap, and charges the budget. `found` gets
     /// the rows that are satisfied (true) and those that still have to be verified (false). If columns are not worth
     /// trying, nothing is done and the result is false.
@@ -51,11 +61,7 @@ impl Columns {
         mut found: impl FnMut(Range<u32>, bool),
     ) -> bool {
         let count: usize = rows.clone().map(|rows| rows.len()).sum();
-        let least = if signature.plain { MIN_PLAIN_CANDIDATES } else { MIN_TABLE_ROWS };
-        let Some(table) = (count >= least).then(|| view.table(signature)).flatten() else { return false };
-        if count < table.variants.len() * least || table.needs_dictionary() && count < MIN_ORDERED_CANDIDATES {
-            return false;
-        }
+        let Some(table) = Columns::table_for(view, signature, count) else { return false };
         // The rows may spend together what each may spend alone, but have to leave others their turns.
         let limit = budget.allowance().saturating_mul(count as u64).min(budget.left() / 2);
         let (constants, first) = (view.table_constants(signature), signature.rows.start);
