@@ -67,6 +67,7 @@ _COMPARING = (
     "events",
     "keywords",
     "beside",
+    "registration",
     "sites",
     "propagation",
     "publishing",

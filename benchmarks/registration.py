@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 import tempfile
 import time
 from collections.abc import Iterator
@@ -9,7 +10,9 @@ from pathlib import Path
 
 import pyarrow as pa
 
-from benchmarks.data import nitf_documents, table, two_predicate_queries
+from benchmarks import mixed
+from benchmarks.contenders import interleaved_us, sardonyx
+from benchmarks.data import REAL_CORPORA, corpus, nitf_documents, table, two_predicate_queries
 from benchmarks.measure import Figure, median_ms, resident_bytes
 from sardonyx import Broker
 from sardonyx.workloads import load
@@ -53,8 +56,34 @@ def _one_by_one(queries: list[str]) -> Figure:
     return Figure("registration, stock", "register one by one", rate, "subscriptions/s")
 
 
-def run(full: bool) -> Iterator[Figure]:
+def _beside_another(against: str, rounds: int) -> Iterator[Figure]:
+    """CPU time of registering in each language, beside the installation of another interpreter."""
+    populations = {
+        "xpath": mixed.workload(corpus(next(iter(REAL_CORPORA))), 100_000).queries,
+        "xquery": [
+            f"for $l in //line[sku = 's{n}'] where $l/qty > {n % 50} return <hit>{{$l/price}}</hit>"
+            for n in range(20_000)
+        ],
+        "xscl": [
+            f"/order[customer = 'c{n}'][id->a][sum->s] "
+            f"FOLLOWED BY{{a = b WHERE p < s, {n % 9 + 1} h}} /pay[id->b][sum->p]"
+            for n in range(5_000)
+        ],
+    }
+    for language, queries in populations.items():
+        with (
+            sardonyx(sys.executable, queries, [], "register_many", language=language) as ours,
+            sardonyx(against, queries, [], "register_many", language=language) as other,
+        ):
+            assert ours.answers == other.answers == [[len(queries)]]
+            times = interleaved_us({"ours": ours, "other": other}, rounds)
+        yield Figure(f"registration, {language}", "time of Sardonyx / other", times["ours"] / times["other"], "times")
+
+
+def run(full: bool, against: str | None = None) -> Iterator[Figure]:
     """A million subscriptions to quotes, a hundred thousand queries with two predicates; some one by one."""
+    if against:
+        yield from _beside_another(against, 25 if full else 11)
     workload = load("stock", documents=10_000, subscriptions=1_000_000, notifications=100_000)
     rows = table(list(workload.subscriptions))
     yield from _register("stock", rows, list(workload.documents), 500_000, 150)

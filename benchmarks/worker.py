@@ -12,10 +12,28 @@ import pyarrow as pa
 from sardonyx import Broker
 
 
+def _register(subscriptions: pa.Table) -> None:
+    """The one answer is the number of registered subscriptions. The CPU time is that of all threads."""
+    print(json.dumps([[Broker().register_many(subscriptions).registered]]), flush=True)
+    for line in sys.stdin:
+        brokers = [Broker() for _ in range(int(line))]
+        began = time.process_time()
+        for broker in brokers:
+            broker.register_many(subscriptions)
+        print(time.process_time() - began, flush=True)
+
+
 def main(folder: Path, method: str) -> None:
-    """Match the documents in `folder` against its subscriptions, with `match_batch`, `match` or `publish`."""
+    """Match the documents in `folder` against its subscriptions, with `match_batch`, `match` or `publish`.
+
+    With `register_many`, only register the subscriptions.
+    """
+    subscriptions = pa.ipc.open_file(folder / "subscriptions").read_all()
+    if method == "register_many":
+        _register(subscriptions)
+        return
     broker = Broker()
-    report = broker.register_many(pa.ipc.open_file(folder / "subscriptions").read_all())
+    report = broker.register_many(subscriptions)
     assert not report.refused, report.refused[0]
     broker.compact()
     payloads = pa.ipc.open_file(folder / "documents").read_all()["payload"]
