@@ -37,6 +37,7 @@ BENCHMARKS = {
     "shapes": "many subscriptions of one shape, of which few match: over 100 shapes, each against the bare parse",
     "plan_shapes": "10,000 transformations or joins that differ in their thresholds, against the bare parse",
     "parsing": "bare parsing, beside expat and libxml2",
+    "command_line": "CPU time of `sardonyx match`: a dump to Parquet beside xml2arrow; files, dumps beside match_batch",
     "dumps": "splitting gzipped dumps of 100 MB and 1 GB; refusing archives past the limits",
     "worst_cases": "CPU time and memory of the costliest documents; parsers stay linear on degenerate input",
     "latency": "matching while another thread registers",

@@ -92,10 +92,10 @@ class TestMatch:
     def test_unreadable_documents_are_dead_letters(self, monkeypatch: pytest.MonkeyPatch) -> None:
         """Permission bits do not bind every user who runs tests, so the refusal is made by hand."""
 
-        def refuse(name: str, mode: str) -> Any:
+        def refuse(name: str, mode: str, **options: Any) -> Any:
             if name == "c.xml":
                 raise PermissionError(13, "Permission denied", name)
-            return open(name, mode)
+            return open(name, mode, **options)
 
         monkeypatch.setattr("sardonyx.cli.documents.open", refuse, raising=False)
         result = sardonyx("match", "-s", "q.txt", "--json", "c.xml", "a.xml")
@@ -350,5 +350,5 @@ def test_interrupts_have_their_own_code(place: Path, monkeypatch: pytest.MonkeyP
     def interrupt(*_: object) -> None:
         raise KeyboardInterrupt
 
-    monkeypatch.setattr("sardonyx.cli.documents.read_file", interrupt)
+    monkeypatch.setattr("sardonyx.cli.documents._file_runs", interrupt)
     assert sardonyx("match", "-s", "q.txt", "a.xml").exit_code == codes.INTERRUPTED

@@ -2,24 +2,31 @@
 
 from __future__ import annotations
 
+import io
 import os
 import re
+import stat
 import sys
 from collections.abc import Iterable, Iterator
 from dataclasses import asdict, replace
 from itertools import islice
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 import click
 
 from sardonyx.cli import common, tables
 from sardonyx.errors import from_core
 from sardonyx.inputs.documents import FileReader
+from sardonyx.inputs.items import Item, Records, each_item
 from sardonyx.inputs.parsed import parsed
 from sardonyx.model import DeadLetter, Document
 
 if TYPE_CHECKING:
     from sardonyx.profiles import Profile
+
+_SMALL_FILE_BYTES = 256 * 1024
+"""A file up to this size is read in one piece."""
+_RUN_BYTES = 2 * 1024 * 1024
 
 RECORD = click.option(
     "--record", metavar="NAME",
@@ -69,29 +76,71 @@ def unwrapped(
             yield from profile.documents(document, limits=reader.limits, on_warning=common.warn)
 
 
-def read_all(
+class Dump(NamedTuple):
+    """Records of the file with a name, which have one stream."""
+
+    name: str
+    stream: str | None
+    records: Records
+
+
+def each_document(runs: Iterable[Document | DeadLetter | Dump]) -> Iterator[Document | DeadLetter]:
+    """The documents one by one, also the records of dumps."""
+    for run in runs:
+        if isinstance(run, Dump):
+            yield from (item.document(run.name, run.stream) for item in each_item([run.records]))
+        else:
+            yield run
+
+
+def read_runs(
     names: Iterable[str | DeadLetter], stream: str | None, reader: FileReader
-) -> Iterator[Document | DeadLetter]:
-    """The documents in the files that `common.expand` found."""
+) -> Iterator[Document | DeadLetter | Dump]:
+    """The documents in the files that `common.expand` found; the records of dumps stay in Arrow."""
     for name in names:
         if isinstance(name, DeadLetter):
             yield name
         elif tables.holds_many(name, reader):
             yield from tables.read_many(name, stream)
         else:
-            yield from read_file(name, stream, reader)
+            yield from _file_runs(name, stream, reader)
+
+
+def read_all(
+    names: Iterable[str | DeadLetter], stream: str | None, reader: FileReader
+) -> Iterator[Document | DeadLetter]:
+    """The same, one by one."""
+    return each_document(read_runs(names, stream, reader))
 
 
 def read_file(name: str, stream: str | None, reader: FileReader) -> Iterator[Document | DeadLetter]:
     """The documents of one file, or of standard input for `-`."""
+    return each_document(_file_runs(name, stream, reader))
+
+
+def _file_runs(name: str, stream: str | None, reader: FileReader) -> Iterator[Document | DeadLetter | Dump]:
     if name == "-":
-        yield from reader.documents(sys.stdin.buffer, name, stream, common.warn)
+        yield from _runs(reader.runs(sys.stdin.buffer, name, common.warn), name, stream)
         return
     try:
-        with open(name, "rb") as file:
-            yield from reader.documents(file, name, stream, common.warn)
+        with open(name, "rb", buffering=0) as file:
+            status = os.fstat(file.fileno())
+            if not stat.S_ISREG(status.st_mode):  # the records of a pipe do not wait for a long run
+                runs = reader.runs(io.BufferedReader(file), name, common.warn)
+            else:
+                source = file.readall() if status.st_size <= _SMALL_FILE_BYTES else io.BufferedReader(file)
+                runs = reader.runs(source, name, common.warn, run_bytes=_RUN_BYTES)
+            yield from _runs(runs, name, stream)
     except OSError as error:
         yield common.unreadable(name, error)
+
+
+def _runs(runs: Iterator[Item | Records], name: str, stream: str | None) -> Iterator[Document | DeadLetter | Dump]:
+    try:
+        for run in runs:
+            yield run.document(name, stream) if isinstance(run, Item) else Dump(name, stream, run)
+    except OSError as error:
+        yield DeadLetter("source", str(error), name)
 
 
 def read_one(name: str, stream: str | None, reader: FileReader, profile: Profile | None = None) -> Document:

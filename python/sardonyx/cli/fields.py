@@ -8,7 +8,7 @@ import json
 import math
 import os
 import re
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from datetime import date
 from decimal import Decimal
@@ -24,8 +24,7 @@ from sardonyx.errors import SettingsError
 from sardonyx.fields import Fields
 from sardonyx.system import durable
 
-Rows = Sequence[Mapping[str, Any]]
-Write = Callable[[Rows], None]
+Write = Callable[[pa.Table], None]
 
 _OWN_COLUMNS = [("document_id", pa.string()), ("subscription_ids", pa.list_(pa.string()))]
 _ROW_GROUP_BYTES = 32 * 1024 * 1024
@@ -139,10 +138,10 @@ def _parquet(file: IO[bytes], schema: pa.Schema) -> Iterator[Write]:
         waiting.clear()
         size = 0
 
-    def write(rows: Rows) -> None:
+    def write(rows: pa.Table) -> None:
         nonlocal size
-        waiting.append(pa.RecordBatch.from_pylist(list(rows), schema))
-        size += waiting[-1].nbytes
+        waiting.extend(rows.cast(schema).to_batches())
+        size += rows.nbytes
         if size >= _ROW_GROUP_BYTES:
             flush()
 
@@ -153,7 +152,7 @@ def _parquet(file: IO[bytes], schema: pa.Schema) -> Iterator[Write]:
 
 @contextmanager
 def _json_lines(file: IO[bytes], _schema: pa.Schema) -> Iterator[Write]:
-    yield lambda rows: file.writelines(f"{as_json(row)}\n".encode() for row in rows)
+    yield lambda rows: file.writelines(f"{as_json(row)}\n".encode() for row in python_rows(rows))
 
 
 @contextmanager
@@ -172,7 +171,7 @@ def _csv(file: IO[bytes], schema: pa.Schema) -> Iterator[Write]:
 
     writer = csv.writer(codecs.getwriter("utf-8-sig")(file))
     writer.writerow(map(cell, schema.names))
-    yield lambda rows: writer.writerows(map(cell, row.values()) for row in rows)
+    yield lambda rows: writer.writerows(map(cell, row.values()) for row in python_rows(rows))
     if escaped:
         common.warn(
             f"an apostrophe was added to {common.counted(escaped, 'text')} that a spreadsheet could run as a "

@@ -8,6 +8,7 @@ from datetime import datetime
 from itertools import islice
 
 from sardonyx.broker import Broker
+from sardonyx.cli.matched import Matched
 from sardonyx.errors import SardonyxError
 from sardonyx.inputs import payloads
 from sardonyx.model import FILTER_LANGUAGES, Document, Subscription, to_microseconds
@@ -28,11 +29,15 @@ class LikelyCauses:
         self._documents: list[Document] = []
         self._bytes_left = _DOCUMENT_BYTES
 
-    def add(self, document: Document) -> None:
-        """Keep a document, if there is room for it."""
-        if len(self._documents) < _DOCUMENTS and (size := len(document.payload or b"")) <= self._bytes_left:
-            self._documents.append(document)
-            self._bytes_left -= size
+    def add(self, matched: Matched) -> None:
+        """Keep the documents of a batch that have no dead letter, as far as there is room for them."""
+        for row in range(len(matched.batch)):
+            if len(self._documents) == _DOCUMENTS:
+                return
+            document = None if row in matched.letters else matched.batch[row]
+            if isinstance(document, Document) and (size := len(document.payload or b"")) <= self._bytes_left:
+                self._documents.append(document)
+                self._bytes_left -= size
 
     def hints(self, broker: Broker, now: datetime, explained: Container[str]) -> Iterator[str]:
         """A few different causes, each with a subscription and a document that show it.

@@ -3,40 +3,36 @@
 from __future__ import annotations
 
 import functools
-import warnings
-from collections.abc import Iterator
-from contextlib import ExitStack
-from dataclasses import replace
+import os
+from collections.abc import Sequence
+from contextlib import ExitStack, closing
 from datetime import UTC, datetime
+from itertools import chain
 from pathlib import Path
-from typing import Any, Literal, get_args
+from typing import Literal, get_args
 
 import click
 
-from sardonyx.broker import Broker
 from sardonyx.cli import codes, common
-from sardonyx.cli.documents import EXTRACT, PROFILE, RECORD, load_profile, read_all, unwrapped, with_hints
-from sardonyx.cli.fields import FIELD, FIELD_LANGUAGE, OUTPUT, OVERWRITE, check_not_read, python_rows, table_file
+from sardonyx.cli.documents import EXTRACT, PROFILE, RECORD, each_document, load_profile, read_runs, unwrapped
+from sardonyx.cli.fields import FIELD, FIELD_LANGUAGE, OUTPUT, OVERWRITE, check_not_read, table_file
 from sardonyx.cli.help import SectionedCommand
 from sardonyx.cli.joined import TIMESTAMP, Clock, Joiner
 from sardonyx.cli.likely_causes import LikelyCauses
-from sardonyx.cli.match_output import JsonLines, NodeList, Outcome, ResultTable
-from sardonyx.errors import DocumentError, EvaluationError
+from sardonyx.cli.match_batches import ListBatch, batches, read_ahead
+from sardonyx.cli.match_output import JsonLines, NodeList, ResultTable
+from sardonyx.cli.matched import BatchMatcher, Matched
+from sardonyx.document_batches import processors
 from sardonyx.explanation import printable
-from sardonyx.fields import Fields, FieldTally
+from sardonyx.fields import Fields
 from sardonyx.inputs.documents import FileReader
 from sardonyx.joins.output import Joined
 from sardonyx.model import DeadLetter, Document
-from sardonyx.reports import MatchResult, omitted_nodes
 from sardonyx.settings import MatcherName
 from sardonyx.subscriptions.streams import StreamTally
 from sardonyx.subscriptions.unreadable import CUT_SHORT, UnreadableTally
 
-_BATCH_DOCUMENTS = 256
-_BATCH_BYTES = 32 * 1024 * 1024
 _SHOWN_UNREADABLE = 20
-
-_Batch = list[Document | DeadLetter]
 
 _SECTIONS = {
     "Subscriptions": ("--subscriptions", "--namespace", "--ignore-namespaces"),
@@ -170,41 +166,52 @@ def match(
             common.warn("--timestamp has no effect, because no subscription is a join")
         if until is not None and not population.broker.index.has_deadlines:
             common.warn("--until has no effect, because no subscription has NOT FOLLOWED BY, NEXT or GROUP")
-        unreadable = UnreadableTally(population.broker.index)
         output.refused(list(population.report.refused))
         now = arrival or datetime.now(UTC)
-        tally = None if fields is None else FieldTally(fields, "--namespace or --ignore-namespaces")
-        match_batch = functools.partial(_match, population.broker, fields, tally, nodes, now, unreadable)
+        matching = BatchMatcher(population.broker, reader, fields, nodes, now)
+        unreadable, tally = matching.unreadable, matching.tally
         streams, causes = StreamTally("--stream"), LikelyCauses()
         done = found = letters = parsed = 0
 
-        def report(outcomes: list[Outcome]) -> None:
+        def report(matched: Matched) -> None:
             nonlocal found, letters, parsed
-            output.add(outcomes)
+            output.add(matched)
             if write is not None:
-                write([_row(outcome) for outcome in outcomes if outcome.fields is not None])
-            found += sum(len(outcome.found) + len(outcome.joined) for outcome in outcomes)
-            letters += sum(len(outcome.letters) + len(outcome.field_errors) for outcome in outcomes)
-            parsed += sum(outcome.fields is not None for outcome in outcomes)
+                write(matched.table())
+            found += matched.report.matches.num_rows
+            letters += sum(map(len, [*matched.letters.values(), *matched.field_errors.values()]))
+            parsed += len(matched.batch) - len(matched.failed)
 
+        def report_joined(joined: Joined, failed: Sequence[DeadLetter]) -> None:
+            nonlocal found, letters
+            output.add_joined(failed, joined.notifications)
+            found, letters = found + len(joined.notifications), letters + len(failed)
+            if joined.derived:
+                report(matching.match(ListBatch(list(joined.derived))))
+
+        runs = read_runs(names, stream, reader)
+        # Envelopes and joins need each document as an object.
+        given = batches(unwrapped(each_document(runs), profile, reader) if profile or joiner else runs)
+        if (settings.threads or processors()) > 1 and not any(map(_may_block, documents)):
+            given = files.enter_context(closing(read_ahead(given)))
         is_split = record or extract or profile
         is_one_each = not is_split and all(str(name).lower().endswith((".xml", ".json")) for name in names)
         with common.progress("documents", len(names) if is_one_each else None) as advance:
-            for batch in _batches(unwrapped(read_all(names, stream, reader), profile, reader)):
-                outcomes = match_batch(batch)
-                streams.add(each.stream for each in batch if isinstance(each, Document))
-                for document, outcome in zip(batch, outcomes, strict=True):
-                    if isinstance(document, Document) and not outcome.letters:
-                        causes.add(document)
-                    if outcome.letters and isinstance(document, Document):
-                        outcome.letters[:] = [with_hints(letter, reader) for letter in outcome.letters]
-                if joiner is not None:
-                    outcomes += match_batch(_join(joiner, batch, outcomes, now))
-                report(outcomes)
-                done += len(batch)
+            for matched in chain.from_iterable(map(matching.in_parts, given)):
+                streams.add(matched.batch.streams())
+                causes.add(matched)
+                if joiner is None:
+                    report(matched)
+                else:
+                    rows = (matched.batch[row] for row in range(len(matched.batch)))
+                    joined = joiner.join([each for each in rows if isinstance(each, Document)], now)
+                    of_others = matched.add_letters(joined.dead_letters)
+                    report(matched)
+                    report_joined(joined, of_others)
+                done += len(matched.batch)
                 advance(done)
         for fired in () if joiner is None else joiner.finish(until, now):
-            report(_outcomes_of(fired) + match_batch(list(fired.derived)))
+            report_joined(fired, fired.dead_letters)
         output.end(done, len(population.broker))
         for warning in () if joiner is None else filter(None, (joiner.made_up_times(), joiner.still_open())):
             common.warn(warning)
@@ -219,95 +226,9 @@ def match(
     context.exit(codes.of(found if sources else parsed, letters + len(population.report.refused)))
 
 
-def _row(outcome: Outcome) -> dict[str, Any]:
-    """A document as a row of `--output`. Bytes of a file name that are not UTF-8 are escaped."""
-    name = outcome.name.encode(errors="backslashreplace").decode()
-    return {"document_id": name, "subscription_ids": outcome.found, **(outcome.fields or {})}
-
-
-def _batches(documents: Iterator[Document | DeadLetter]) -> Iterator[_Batch]:
-    batch: _Batch = []
-    size = 0
-    for document in documents:
-        batch.append(document)
-        size += len(document.payload or b"") if isinstance(document, Document) else 0
-        if len(batch) >= _BATCH_DOCUMENTS or size >= _BATCH_BYTES:
-            yield batch
-            batch, size = [], 0
-    if batch:
-        yield batch
-
-
-def _join(joiner: Joiner, batch: _Batch, outcomes: list[Outcome], now: datetime) -> _Batch:
-    """Add what joins say to the outcomes of their documents; gives the documents that joins made."""
-    joined = joiner.join([document for document in batch if isinstance(document, Document)], now)
-    of = {outcome.name: outcome for outcome in outcomes}
-    for letter in joined.dead_letters:
-        if (name := letter.document_id or "") not in of:  # an earlier document, or a derived one
-            outcomes.append(of.setdefault(name, Outcome(name, [], {}, [], [])))
-        of[name].letters.append(letter)
-    outcomes[-1].joined.extend(joined.notifications)
-    return list(joined.derived)
-
-
-def _outcomes_of(fired: Joined) -> list[Outcome]:
-    """What time has fired. Its documents have had their own outcomes before."""
-    failed = [Outcome(letter.document_id or "", [], {}, [], [letter]) for letter in fired.dead_letters]
-    return [*failed, Outcome("", [], {}, [], [], list(fired.notifications))]
-
-
-def _match(
-    broker: Broker,
-    fields: Fields | None,
-    tally: FieldTally | None,
-    nodes: bool,
-    now: datetime,
-    unreadable: UnreadableTally,
-    batch: _Batch,
-) -> list[Outcome]:
-    outcomes = [
-        Outcome(document.document_id or "", [], {}, [], [document] if isinstance(document, DeadLetter) else [])
-        for document in batch
-    ]
-    readable = [(row, document) for row, document in enumerate(batch) if isinstance(document, Document)]
-    documents = [document for _row, document in readable]
-    with warnings.catch_warnings():
-        warnings.filterwarnings("ignore", "field ")  # the tally knows of all batches
-        report = broker.match_batch(documents, arrival=now, fields=fields)
-    if tally is not None:
-        tally.add(report.fields, report.errors, report.field_errors)
-    unreadable.add(documents, now, report.threads)
-    own = [outcomes[row] for row, _document in readable]
-    values = [{} for _ in own] if report.fields is None else python_rows(report.fields)
-    for outcome, found, texts, record in zip(own, report.ids(), report.results(), values, strict=True):
-        outcome.found, outcome.texts, outcome.fields = found, texts, record
-    for error in report.errors.to_pylist():
-        outcome = own[error.pop("document")]
-        outcome.letters.append(DeadLetter(document_id=outcome.name, **error))
-        if error["subscription_id"] is None:
-            outcome.fields = None
-    for error in [] if report.field_errors is None else report.field_errors.to_pylist():
-        own[error["document"]].field_errors.append(error)
-    for row, document in readable if nodes else ():
-        if outcomes[row].found:
-            _select(broker, replace(document, arrival=now), outcomes[row])
-    return outcomes
-
-
-def _select(broker: Broker, document: Document, outcome: Outcome) -> None:
-    """Add the nodes that the filters select. If that fails, the matches stay, without their nodes."""
-    try:
-        with warnings.catch_warnings(action="ignore"):  # of omitted nodes, which are reported below
-            outcome.selections.extend(broker.match(document, nodes=True))
-    except (DocumentError, EvaluationError) as error:
-        outcome.selections.extend(MatchResult(who, ()) for who in outcome.found)
-        if outcome.letters:
-            common.warn(f"{outcome.name}: no nodes are shown, because a subscription failed on this document")
-        else:
-            error.document_id = document.document_id
-            outcome.letters.append(DeadLetter.of(error))
-    if warning := omitted_nodes(outcome.selections):
-        common.warn(f"{outcome.name}: {warning}")
+def _may_block(name: str) -> bool:
+    """Whether an argument is a pipe or a device, so that reading may wait without end."""
+    return name == "-" or (os.path.exists(name) and not os.path.isfile(name) and not os.path.isdir(name))
 
 
 def _warn_of(unreadable: UnreadableTally) -> None:

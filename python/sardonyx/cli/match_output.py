@@ -2,22 +2,26 @@
 
 from __future__ import annotations
 
-import functools
 import json
 from abc import ABC, abstractmethod
-from collections.abc import Sequence
-from dataclasses import asdict, dataclass, field
+from collections.abc import Iterator, Sequence
+from dataclasses import asdict
 from typing import Any
 
 import click
+import pyarrow as pa
+import pyarrow.compute as pc
 from rich.padding import Padding
 from rich.table import Table
 from rich.text import Text
 
 from sardonyx.cli import common
 from sardonyx.cli.fields import as_json, as_text
+from sardonyx.cli.match_batches import concatenated
+from sardonyx.cli.matched import Matched
 from sardonyx.compat.cli import json_line
 from sardonyx.explanation import printable
+from sardonyx.inputs.items import joined_bytes
 from sardonyx.model import DeadLetter, Notification
 from sardonyx.reports import MatchResult
 
@@ -25,32 +29,8 @@ _TABLE_ROWS = 1000
 """A longer table is printed in parts, so that a dump need not fit in memory."""
 _SHOWN_IDS = 20
 _SHOWN_CHARACTERS = 500
-
-
-@dataclass(slots=True)
-class Outcome:
-    """What became of one document."""
-
-    name: str
-    """The document, as given."""
-    found: list[str]
-    """The subscriptions that it satisfies."""
-    texts: dict[str, str]
-    """The results of those among them that are transformations."""
-    selections: list[MatchResult]
-    """The subscriptions with the nodes that they selected, where these were asked for."""
-    letters: list[DeadLetter]
-    """Why it, or a subscription on it, could not be processed."""
-    joined: list[Notification] = field(default_factory=list)
-    """The notifications of joins that were complete with it or soon after."""
-    fields: dict[str, Any] | None = None
-    """The values of its fields, by name; None if it could not be parsed."""
-    field_errors: list[dict[str, Any]] = field(default_factory=list)
-    """Its rows of `MatchReport.field_errors`."""
-
-    def field_letters(self) -> list[DeadLetter]:
-        """The errors of its fields as dead letters."""
-        return [DeadLetter(error["kind"], error["message"], self.name) for error in self.field_errors]
+_UNESCAPED = bytes(set(range(0x20, 0x7F)) - set(b'"\\'))
+"""The characters that `json.dumps` leaves as they are."""
 
 
 class JsonLines:
@@ -58,54 +38,99 @@ class JsonLines:
 
     def __init__(self, nodes: bool) -> None:
         self._nodes = nodes
-        # Large populations repeat their ids over many documents; each is encoded once.
-        self._encode = functools.cache(json.dumps)
 
     def refused(self, letters: list[DeadLetter]) -> None:
         """Print the refused subscriptions."""
         for letter in letters:
             click.echo(json_line(subscription_id=letter.subscription_id, error=letter.error()))
 
-    def add(self, outcomes: list[Outcome]) -> None:
-        """Print what became of documents."""
-        lines = []
-        for outcome in outcomes:
-            document = {"document_id": outcome.name}
-            for letter in outcome.letters:
-                failed = {} if letter.subscription_id is None else {"subscription_id": letter.subscription_id}
-                lines.append(json_line(**document, **failed, error=letter.error()))
-            for error, letter in zip(outcome.field_errors, outcome.field_letters(), strict=True):
-                lines.append(json_line(**document, field=error["field"], value=error["value"], error=letter.error()))
-            encode, texts, first = self._encode, outcome.texts, len(lines)
-            if self._nodes:
-                for selection in outcome.selections:
-                    who = selection.subscription_id
-                    result = {"result": texts[who]} if who in texts else {}
-                    nodes = [asdict(node) for node in selection.nodes]
-                    lines.append(json_line(**document, subscription_id=who, **result, nodes=nodes))
-            else:
-                # What `json_line` gives, put together from parts that are encoded once.
-                name = json.dumps(outcome.name)
-                head, old = f'{{"document_id": {name}, "subscription_id": ', f', "document": {name}, "subscription": '
-                lines += [
-                    f"{head}{(one := encode(who))}{self._result(texts, who)}{old}{one}}}" for who in outcome.found
-                ]
-            if outcome.fields:
-                ending = f', "fields": {as_json(outcome.fields)}}}'
-                lines[first:] = [line[:-1] + ending for line in lines[first:] or [json_line(**document)]]
-            for joined in outcome.joined:
-                said = {"document_id": joined.document_id, "documents": joined.documents}
-                when = {} if joined.due is None else {"kind": joined.kind, "due": joined.due.isoformat()}
-                lines.append(json_line(**said, subscription_id=joined.subscription_id, result=joined.result, **when))
+    def add(self, matched: Matched) -> None:
+        """Print what became of documents: for each its errors, and then its matches."""
+        errors = [(row, line) for row in matched.rows_with_errors() for line in _error_lines(matched, row)]
+        parts = [_lines(errors)] if errors else []
+        rows = matched.matches["document"].cast(pa.int64())
+        if self._nodes or matched.report.fields is not None:
+            endings = pa.array([_ending(each) for each in matched.values], pa.large_string())
+            # A document without a match has one line for its fields.
+            valued = pa.array([row for row, each in enumerate(matched.values) if each], pa.int64())
+            alone = valued.filter(pc.invert(pc.is_in(valued, rows)))
+            names = matched.batch.json_ids().take(alone)
+            parts.append((alone, concatenated('{"document_id": ', names, ', "document": ', names, endings.take(alone))))
+            parts.append(_node_lines(matched) if self._nodes else (rows, _match_lines(matched, endings.take(rows))))
+        else:
+            parts.append((rows, _match_lines(matched, _ending({}))))
+        lines = parts[0][1]
+        if len(parts) > 1:
+            rows, lines = map(pa.concat_arrays, zip(*parts, strict=True))
+            lines = lines.take(pc.sort_indices(rows))
+        if len(lines):
+            click.echo(joined_bytes(lines), nl=False)
+
+    def add_joined(self, letters: Sequence[DeadLetter], notifications: Sequence[Notification]) -> None:
+        """Print the dead letters and the notifications of joins."""
+        lines = [_letter_line(letter.document_id or "", letter) for letter in letters]
+        for joined in notifications:
+            said = {"document_id": joined.document_id, "documents": joined.documents}
+            when = {} if joined.due is None else {"kind": joined.kind, "due": joined.due.isoformat()}
+            lines.append(json_line(**said, subscription_id=joined.subscription_id, result=joined.result, **when))
         if lines:
             click.echo("\n".join(lines))
 
-    @staticmethod
-    def _result(texts: dict[str, str], who: str) -> str:
-        return f', "result": {json.dumps(texts[who])}' if who in texts else ""
-
     def end(self, documents: int, subscriptions: int) -> None:
         """Nothing: every line is a finding."""
+
+
+def _letter_line(name: str, letter: DeadLetter) -> str:
+    failed = {} if letter.subscription_id is None else {"subscription_id": letter.subscription_id}
+    return json_line(document_id=name, **failed, error=letter.error())
+
+
+def _error_lines(matched: Matched, row: int) -> Iterator[str]:
+    name = matched.batch.name(row)
+    for letter in matched.letters.get(row, ()):
+        yield _letter_line(name, letter) + "\n"
+    for error, letter in zip(matched.field_errors.get(row, ()), matched.field_letters(row), strict=True):
+        yield json_line(document_id=name, field=error["field"], value=error["value"], error=letter.error()) + "\n"
+
+
+def _ending(values: dict[str, Any]) -> str:
+    """The end of each line of a document with these fields."""
+    return f', "fields": {as_json(values)}}}\n' if values else "}\n"
+
+
+def _lines(lines: Sequence[tuple[int, str]]) -> tuple[pa.Array, pa.Array]:
+    """The rows of some lines, and their texts."""
+    return pa.array([row for row, _ in lines], pa.int64()), pa.array([text for _, text in lines], pa.large_string())
+
+
+def _match_lines(matched: Matched, endings: pa.Array | str) -> pa.Array:
+    """For each match what `json_line` gives, put together in Arrow."""
+    rows, ids, results = matched.matches.columns
+    names, ids = matched.batch.json_ids().take(rows), _json_strings(ids)
+    result: pa.Array | str = ""
+    if results.null_count < len(results):
+        result = concatenated(', "result": ', _json_strings(results.dictionary)).take(results.indices).fill_null("")
+    old = (', "document": ', names, ', "subscription": ', ids)
+    return concatenated('{"document_id": ', names, ', "subscription_id": ', ids, result, *old, endings)
+
+
+def _node_lines(matched: Matched) -> tuple[pa.Array, pa.Array]:
+    lines, found = [], matched.by_row()
+    for row, selections in matched.selections.items():
+        for selection in selections:
+            who, nodes = selection.subscription_id, [asdict(node) for node in selection.nodes]
+            result = {} if (text := found[row].get(who)) is None else {"result": text}
+            line = json_line(document_id=matched.batch.name(row), subscription_id=who, **result, nodes=nodes)
+            lines.append((row, line[:-1] + _ending(matched.values[row])))
+    return _lines(lines)
+
+
+def _json_strings(texts: pa.Array) -> pa.Array:
+    """What `json.dumps` gives for each text."""
+    if not joined_bytes(texts).translate(None, _UNESCAPED):
+        return concatenated('"', texts.cast(pa.large_string()), '"')
+    distinct = texts.dictionary_encode()
+    return pa.array(map(json.dumps, distinct.dictionary.to_pylist()), pa.large_string()).take(distinct.indices)
 
 
 class _Text(ABC):
@@ -122,15 +147,25 @@ class _Text(ABC):
         if letters:
             common.console(stderr=True).print(common.refusals("Refused subscriptions", letters))
 
-    def add(self, outcomes: list[Outcome]) -> None:
-        for outcome in outcomes:
-            self._letters += outcome.letters + outcome.field_letters()
-            self._found += len(outcome.found) + len(outcome.joined)
-            self._show(outcome)
+    def add(self, matched: Matched) -> None:
+        for row in matched.rows_with_errors():
+            self._letters += [*matched.letters.get(row, ()), *matched.field_letters(row)]
+        self._found += matched.report.matches.num_rows
+        self._show(matched)
+
+    def add_joined(self, letters: Sequence[DeadLetter], notifications: Sequence[Notification]) -> None:
+        self._letters += letters
+        self._found += len(notifications)
+        for each in notifications:
+            self._show_joined(each)
 
     @abstractmethod
-    def _show(self, outcome: Outcome) -> None:
-        """Show what became of a document."""
+    def _show(self, matched: Matched) -> None:
+        """Show what became of some documents."""
+
+    @abstractmethod
+    def _show_joined(self, joined: Notification) -> None:
+        """Show a notification of a join."""
 
     def end(self, documents: int, subscriptions: int) -> None:
         if self._letters:
@@ -164,18 +199,27 @@ class ResultTable(_Text):
         for name in self._fields:
             self._table.add_column(Text(printable(name)), overflow="fold")
 
-    def _show(self, outcome: Outcome) -> None:
-        for one in outcome.joined:
-            self._table.add_row(Text(_happened(one)), Text(printable(one.subscription_id)), _shown(one.result or ""))
-        name = Text(printable(outcome.name))
-        filters = [who for who in outcome.found if who not in outcome.texts]
-        if (filters or outcome.fields) and not self._only_results:
-            ids = ", ".join(map(printable, filters[:_SHOWN_IDS]))
-            more = len(filters) - _SHOWN_IDS
-            shown = Text(ids + (f" and {more} more (--json lists all)" if more > 0 else ""))
-            self._table.add_row(name, shown, *[None] * self._has_results, *map(_value, (outcome.fields or {}).values()))
-        for who, text in outcome.texts.items():
-            self._table.add_row(name, Text(printable(who)), _shown(text))
+    def _show_joined(self, joined: Notification) -> None:
+        who = Text(printable(joined.subscription_id))
+        self._table.add_row(Text(_happened(joined)), who, _shown(joined.result or ""))
+        self._print_if_long()
+
+    def _show(self, matched: Matched) -> None:
+        found = matched.by_row(only_results=self._only_results)
+        for row in range(len(matched.batch)) if self._fields else list(found):
+            name, values = Text(printable(matched.batch.name(row))), matched.values[row] if self._fields else {}
+            filters = [who for who, text in found[row].items() if text is None]
+            if filters or values:
+                ids = ", ".join(map(printable, filters[:_SHOWN_IDS]))
+                more = len(filters) - _SHOWN_IDS
+                shown = Text(ids + (f" and {more} more (--json lists all)" if more > 0 else ""))
+                self._table.add_row(name, shown, *[None] * self._has_results, *map(_value, values.values()))
+            for who, text in found[row].items():
+                if text is not None:
+                    self._table.add_row(name, Text(printable(who)), _shown(text))
+            self._print_if_long()
+
+    def _print_if_long(self) -> None:
         if self._table.row_count >= _TABLE_ROWS:
             self._out.print(self._table)
             self._start()
@@ -190,19 +234,27 @@ class ResultTable(_Text):
 class NodeList(_Text):
     """A list: below each document its subscriptions, and below these the nodes with line, path and value."""
 
-    def _show(self, outcome: Outcome) -> None:
-        for one in outcome.joined:
-            self._line(0, Text(_happened(one), "bold"))
-            self._line(1, Text(printable(one.subscription_id), "green"))
-            self._line(2, _shown(one.result or ""))
-        if outcome.selections or outcome.fields:
-            self._line(0, Text(printable(outcome.name), "bold"))
-        for name, content in (outcome.fields or {}).items():
-            self._line(1, Text(f"{printable(name)}: ") + _value(content))
-        for selection in outcome.selections:
+    def _show_joined(self, joined: Notification) -> None:
+        self._line(0, Text(_happened(joined), "bold"))
+        self._line(1, Text(printable(joined.subscription_id), "green"))
+        self._line(2, _shown(joined.result or ""))
+
+    def _show(self, matched: Matched) -> None:
+        found = matched.by_row()
+        for row, values in enumerate(matched.values):
+            if (selections := matched.selections.get(row, [])) or values:
+                self._show_document(matched.batch.name(row), values, selections, found[row])
+
+    def _show_document(
+        self, name: str, values: dict[str, Any], selections: list[MatchResult], texts: dict[str, str | None]
+    ) -> None:
+        self._line(0, Text(printable(name), "bold"))
+        for field, content in values.items():
+            self._line(1, Text(f"{printable(field)}: ") + _value(content))
+        for selection in selections:
             self._line(1, Text(printable(selection.subscription_id), "green"))
-            if selection.subscription_id in outcome.texts:
-                self._line(2, _shown(outcome.texts[selection.subscription_id]))
+            if (text := texts.get(selection.subscription_id)) is not None:
+                self._line(2, _shown(text))
             for node in selection.nodes:
                 self._line(2, Text(f"line {node.line}: {printable(node.path)}"))
                 value = Text(printable(" ".join(node.value.split())), "dim", no_wrap=True, overflow="ellipsis")

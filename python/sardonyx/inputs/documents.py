@@ -9,19 +9,20 @@ import re
 from collections.abc import Callable, Iterator
 from contextlib import nullcontext
 from dataclasses import dataclass, field, replace
-from typing import IO, NamedTuple, TypeAlias
+from typing import IO, TypeAlias
 
 import pyarrow as pa
 
 from sardonyx import _core
 from sardonyx.errors import DocumentError, LimitError, NotWellFormedError, SettingsError, from_core
 from sardonyx.inputs.charsets import apply_charset, dump_codec, header_codec, recoded
-from sardonyx.inputs.containers import HEAD_BYTES, Member, unpack
+from sardonyx.inputs.containers import HEAD_BYTES, Member, container_format, unpack
 from sardonyx.inputs.entities import Entities
 from sardonyx.inputs.extraction import Extracted, Link, check_extract, extracted
+from sardonyx.inputs.items import Item, Records, each_item, joined_bytes
 from sardonyx.inputs.json_records import JSON_IS_OFF, begins_like_json, is_commented_json, json_records
 from sardonyx.inputs.streams import Stream, unreadable
-from sardonyx.inputs.trimmed import record_payloads, untrimmed
+from sardonyx.inputs.trimmed import RecordPayloads, untrimmed
 from sardonyx.model import DeadLetter, Document
 from sardonyx.settings import Limits
 
@@ -30,7 +31,7 @@ __all__ = ["FileReader", "Item", "Source", "check_record", "read_documents", "to
 Source: TypeAlias = str | os.PathLike[str] | bytes | IO[bytes]
 
 _logger = logging.getLogger("sardonyx")
-_BATCH_BYTES = 256 * 1024
+_RUN_BYTES = 256 * 1024
 _OPEN_SECTION = (
     "may have been cut off inside a CDATA section or a comment, since another begins there; if so, it has swallowed "
     "the records up to the end of that one"
@@ -100,21 +101,6 @@ def too_large(limit: int) -> str:
     )
 
 
-class Item(NamedTuple):
-    """A document of a file, or why there is none."""
-
-    member: str
-    """`Member.suffix`."""
-    record: int | None
-    """Its number in the member, from 0, if that is split."""
-    payload: bytes | DocumentError
-
-    @property
-    def suffix(self) -> str:
-        """What its id adds to the name of the file."""
-        return self.member if self.record is None else f"{self.member}#{self.record}"
-
-
 @dataclass(frozen=True, slots=True)
 class FileReader:
     """How to read files; see `read_documents`. Thread-safe and picklable."""
@@ -141,10 +127,7 @@ class FileReader:
         """The documents of one file."""
         try:
             for item in self.items(source, name, on_skip):
-                if isinstance(item.payload, bytes):
-                    yield Document(name + item.suffix, item.payload, stream)
-                else:
-                    yield replace(DeadLetter.of(item.payload), document_id=name + item.suffix)
+                yield item.document(name, stream)
         except OSError as error:
             yield DeadLetter("source", str(error), name)
 
@@ -155,6 +138,20 @@ class FileReader:
 
         If `source` is bytes, the charset of its `content_type` applies to what they unpack to, without `extract`.
         """
+        return each_item(self.runs(source, name, on_skip, content_type))
+
+    def runs(
+        self,
+        source: Source,
+        name: str,
+        on_skip: Callable[[str], None] | None = None,
+        content_type: str | None = None,
+        run_bytes: int = _RUN_BYTES,
+    ) -> Iterator[Item | Records]:
+        """As `items`, but the records of a dump stay together in runs of about `run_bytes`, as far as they can."""
+        if isinstance(source, bytes) and self._is_one_document(source):
+            yield Item("", None, self._declared(apply_charset(source, content_type, trust_document=True)))
+            return
         warn, dump_codecs = on_skip or _logger.warning, {}
         if isinstance(source, bytes) and self.record and not self.extract and header_codec(content_type):
             # A dump may not fit into memory, and its last byte may decide, so it is unpacked twice.
@@ -177,7 +174,7 @@ class FileReader:
                 else:
                     codec = dump_codecs.get(member.suffix)
                     dump = replace(member, content=Stream(recoded(member.content, codec))) if codec else member
-                    yield from self._records(dump, self.record, name + member.suffix, warn)
+                    yield from self._records(dump, self.record, name + member.suffix, warn, run_bytes)
 
     def lacks_declarations(self, payload: bytes) -> bool:
         """Whether a document uses entities of the DTD, so that `items` would change it."""
@@ -187,15 +184,19 @@ class FileReader:
         """The only item of a file that cannot be opened."""
         return Item("", None if self.record is None else 0, error)
 
-    def _inside(self, message: Extracted, name: str, warn: Callable[[str], None]) -> Iterator[Item]:
+    def _is_one_document(self, file: bytes) -> bool:
+        is_whole = self.record is None and self.extract is None and len(file) <= self.limits.document_bytes
+        return is_whole and container_format(file[:HEAD_BYTES]) is None
+
+    def _inside(self, message: Extracted, name: str, warn: Callable[[str], None]) -> Iterator[Item | Records]:
         suffix, content = message.suffix, message.content
         if isinstance(content, Link):
             content = unreadable("the field holds a link, which only the sources of `sardonyx serve` follow")
         if isinstance(content, DocumentError):
             yield Item(suffix, None, content)
         else:
-            for item in replace(self, extract=None).items(content, name + suffix, warn):
-                yield item._replace(member=suffix + item.member)
+            for run in replace(self, extract=None).runs(content, name + suffix, warn):
+                yield run._replace(member=suffix + run.member)
 
     def _whole(self, member: Member, content_type: str | None) -> bytes | DocumentError:
         limit = self.limits.document_bytes
@@ -207,17 +208,26 @@ class FileReader:
             return LimitError(too_large(limit))
         return self._declared(apply_charset(payload, content_type, trust_document=True))
 
-    def _records(self, member: Member, record: str, name: str, warn: Callable[[str], None]) -> Iterator[Item]:
+    def _records(
+        self, member: Member, record: str, name: str, warn: Callable[[str], None], run_bytes: int
+    ) -> Iterator[Item | Records]:
+        records: Iterator[bytes | DocumentError | pa.BinaryArray]
         is_json, splitter = begins_like_json(member.content.peek(HEAD_BYTES)), None
         is_commented = is_commented_json(member.content)
         if is_json and self.limits.json_documents:
             records = json_records(member.content, record, self.limits)
         else:  # also for JSON, since a log of JSON lines may quote XML
-            splitter = _core.Splitter(member.content, record, _BATCH_BYTES, self.limits.for_core())
+            splitter = _core.Splitter(member.content, record, run_bytes, self.limits.for_core())
             records = self._xml_records(splitter)
         count, failure, has_objects = 0, None, False
         try:
             for payload in records:
+                if isinstance(payload, pa.Array):
+                    for row in _with_open_sections(payload):
+                        warn(f"{f'{name}#{count + row}'!r} {_OPEN_SECTION}")
+                    yield Records(member.suffix, count, payload)
+                    count += len(payload)
+                    continue
                 if splitter is not None and isinstance(payload, bytes) and _has_open_section(payload):
                     warn(f"{f'{name}#{count}'!r} {_OPEN_SECTION}")
                 if count == 0 and record == "*" and isinstance(payload, bytes):
@@ -242,9 +252,14 @@ class FileReader:
             advice = f"; it is {JSON_IS_OFF}" if is_json else ""
             warn(f"in {name!r}, what is not XML between the records is skipped: {splitter.skipped}{advice}")
 
-    def _xml_records(self, splitter: _core.Splitter) -> Iterator[bytes | DocumentError]:
-        for batch, payloads in record_payloads(splitter, self._declared):
-            for row, payload in enumerate(payloads):
+    def _xml_records(self, splitter: _core.Splitter) -> Iterator[bytes | DocumentError | pa.BinaryArray]:
+        """A batch stays an array unless one of its records has an error, a trimmed DOCTYPE, or may need entities."""
+        payloads = RecordPayloads(self._declared)
+        for batch in map(pa.record_batch, splitter):
+            if self.entities is None and not batch["payload"].null_count and batch["kept"].null_count == len(batch):
+                yield batch["payload"]
+                continue
+            for row, payload in enumerate(payloads.of(batch)):
                 yield _error(batch, row) if payload is None else payload if self.trims else untrimmed(payload)
 
     def _declared(self, payload: bytes) -> bytes:
@@ -259,6 +274,13 @@ def _has_open_section(record: bytes) -> bool:
         return False
     sections = record.count(b"<![CDATA[") - record.count(b"]]><![CDATA[")
     return sections > record.count(b"]]>") or record.count(b"<!--") > record.count(b"-->")
+
+
+def _with_open_sections(records: pa.BinaryArray) -> list[int]:
+    """The rows of the records that have an open section."""
+    if b"!" not in (text := joined_bytes(records)) or b"<!" not in text:
+        return []
+    return [row for row, record in enumerate(records.to_pylist()) if _has_open_section(record)]
 
 
 def _error(batch: pa.RecordBatch, row: int) -> DocumentError:

@@ -17,7 +17,7 @@ import pyarrow as pa
 from sardonyx import _core
 from sardonyx.errors import DocumentError
 
-__all__ = ["Trimmed", "forms", "record_payloads", "untrimmed"]
+__all__ = ["RecordPayloads", "Trimmed", "forms", "record_payloads", "untrimmed"]
 
 _Payload = TypeVar("_Payload", bound=bytes | str | None)
 
@@ -51,20 +51,30 @@ def forms(payload: bytes) -> Iterator[object]:
                 yield from (each for each in records if each and untrimmed(each) == payload)
 
 
-def record_payloads(
-    batches: Iterable[object], declare: Callable[[bytes], bytes] = bytes
-) -> Iterator[tuple[pa.RecordBatch, list[bytes | None]]]:
-    """Each batch of a `_core.Splitter` with its payloads, to which `declare` is applied."""
-    doctype = b""
-    for batch in map(pa.record_batch, batches):
+class RecordPayloads:
+    """Makes payloads of the batches of one `_core.Splitter`, which gives each whole DOCTYPE only once."""
+
+    def __init__(self, declare: Callable[[bytes], bytes] = bytes) -> None:
+        """`declare` is applied to each payload."""
+        self._declare, self._doctype = declare, b""
+
+    def of(self, batch: pa.RecordBatch) -> list[bytes | None]:
+        """The payloads of a batch. No earlier batch with a trimmed record may have been left out."""
         given = batch["payload"].to_pylist()
-        payloads = [each and declare(each) for each in given]
+        payloads = [each and self._declare(each) for each in given]
         if batch["kept"].null_count < len(batch):
             for row, (kept, new) in enumerate(
                 zip(batch["kept"].to_pylist(), batch["doctype"].to_pylist(), strict=True)
             ):
                 if kept is not None:
-                    doctype, record = new or doctype, Trimmed(payloads[row])
-                    record.origin = doctype, given[row][kept:], declare
+                    self._doctype, record = new or self._doctype, Trimmed(payloads[row])
+                    record.origin = self._doctype, given[row][kept:], self._declare
                     payloads[row] = record
-        yield batch, payloads
+        return payloads
+
+
+def record_payloads(batches: Iterable[object]) -> Iterator[tuple[pa.RecordBatch, list[bytes | None]]]:
+    """Each batch of a `_core.Splitter` with its payloads."""
+    payloads = RecordPayloads()
+    for batch in map(pa.record_batch, batches):
+        yield batch, payloads.of(batch)

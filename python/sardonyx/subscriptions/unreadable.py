@@ -6,9 +6,11 @@ writing queries look for them in a pass of their own.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
+
+import pyarrow as pa
 
 from sardonyx import _core
 from sardonyx.inputs import payloads
@@ -97,20 +99,30 @@ class UnreadableTally:
         return tuple(sorted(self._found.values(), key=lambda each: -each.values))
 
     def add(
-        self, documents: Sequence[Document | bytes | str], arrival: datetime | None = None, threads: int = 1
+        self,
+        documents: Sequence[Document | bytes | str] | pa.Array,
+        arrival: datetime | None = None,
+        threads: int = 1,
+        *,
+        streams: Sequence[str] | None = None,
+        name: Callable[[int], str] | None = None,
     ) -> None:
-        """Look at documents, and skip those that cannot be parsed. `arrival` is for those that have none."""
+        """Look at documents, and skip those that cannot be parsed. `arrival` is for those that have none.
+
+        Plain payloads can be given their `streams`, and a function for the `name` of a row.
+        """
         if not self._checker:
             return
-        for part in payloads.many(documents, None, arrival).parts:
+        for part in payloads.many(documents, streams, arrival).parts:
             findings = self._checker.unreadable(part.payloads, part.streams, threads, part.arrivals_us, part.trees)
             for row, groups, is_cut_short in findings:
                 document = documents[part.start + row]
-                document_id = document.document_id if isinstance(document, Document) else None
+                own_id = document.document_id if isinstance(document, Document) else None
+                document_id = own_id if name is None else name(part.start + row)
                 self.cut_short += is_cut_short
-                for name, problem, count, shown, ids in groups:
+                for node, problem, count, shown, ids in groups:
                     examples = tuple(UnreadableValue(value, path, document_id, advice) for value, path, advice in shown)
-                    self._count(Unreadable(name, problem, count, 1, examples, tuple(ids)))
+                    self._count(Unreadable(node, problem, count, 1, examples, tuple(ids)))
 
     def _count(self, more: Unreadable) -> None:
         if (more.name, more.problem) not in self._found and len(self._found) >= _NAMES:

@@ -48,15 +48,16 @@ def below(folder: str) -> Found:
             this = (status.st_dev, status.st_ino)
             if this in above:
                 continue
-            with os.scandir(place) as entries:
-                names = [entry.name for entry in entries]
+            with os.scandir(place) as listing:
+                entries = [(entry.name, entry.path, entry.is_file(follow_symlinks=False)) for entry in listing]
         except OSError as fault:
             found.faults.append(fault)
             continue
-        for name in names:
-            path = os.path.join(place, name)
+        for name, path, is_plain_file in entries:
             if name.startswith("."):
                 found.hidden.append(path)
+            elif is_plain_file:
+                found.files.append(path)
             elif os.path.isdir(path):
                 ahead.append((path, above | {this}))
             else:

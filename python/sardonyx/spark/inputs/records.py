@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import logging
 import os
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import groupby, starmap
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -20,9 +21,10 @@ from pyspark.sql import DataFrame
 from pyspark.sql.types import BinaryType, LongType, StringType, StructField, StructType
 
 from sardonyx.errors import DocumentError, MissingPayloadError
-from sardonyx.inputs.documents import FileReader, Item
+from sardonyx.inputs.documents import FileReader
 from sardonyx.inputs.encoding import as_bytes
 from sardonyx.inputs.entities import Entities
+from sardonyx.inputs.items import Item, Records
 from sardonyx.inputs.streams import unreadable
 from sardonyx.settings import Limits
 from sardonyx.spark.accumulators import logging_on_driver
@@ -39,6 +41,7 @@ BATCH_BYTES = 4 * 1024 * 1024
 """Bytes of records that a worker gathers before it hands them on."""
 _ROW_BYTES = 256
 """What a row weighs beside its payload."""
+_RUN_ROWS = 1024
 _LOG = logging.getLogger("sardonyx")
 
 
@@ -123,38 +126,39 @@ class SplitTask:
         reduce_task_overhead()
         reader = FileReader(self.record, self.entities, Limits(**self.limits), self.extract, self.trims)
         listed = (ListedFile(files, row) for files in batches for row in range(files.num_rows))
-        rows: list[int] = []
-        items: list[Item] = []
+        runs: list[tuple[int, Item | Records]] = []
         files, size = None, 0
         for file in reassembled(batches) if self.is_chunked else listed:
-            for item in self._items(reader, file):
-                if items and (size >= BATCH_BYTES or file.files is not files):
-                    yield self._batch(files, rows, items)
-                    rows, items, size = [], [], 0
+            for run in _bounded(self._runs(reader, file)):
+                if runs and (size >= BATCH_BYTES or file.files is not files):
+                    yield self._batch(files, runs)
+                    runs, size = [], 0
                 files = file.files
-                rows.append(file.row)
-                items.append(item)
-                size += _ROW_BYTES + (len(item.payload) if isinstance(item.payload, bytes) else 0)
-        if items:
-            yield self._batch(files, rows, items)
+                runs.append((file.row, run))
+                if isinstance(run, Records):
+                    size += _ROW_BYTES * len(run.payloads) + run.payloads.nbytes
+                else:
+                    size += _ROW_BYTES + (len(run.payload) if isinstance(run.payload, bytes) else 0)
+        if runs:
+            yield self._batch(files, runs)
 
-    def _items(self, reader: FileReader, file: ListedFile) -> Iterable[Item]:
+    def _runs(self, reader: FileReader, file: ListedFile) -> Iterable[Item | Records]:
         path = file.files[self.path][file.row].as_py()
         if self.content is not None:
             if (content := file.files[self.content][file.row].as_py()) is None:
                 return [Item("", None, MissingPayloadError("the payload is null"))]
             content_type = self.content_type and file.files[self.content_type][file.row].as_py()
-            return reader.items(as_bytes(content), path or "", content_type=content_type)
+            return reader.runs(as_bytes(content), path or "", content_type=content_type)
         self._note_opened(path, None)
         if file.error is not None:
             return [reader.failure(unreadable(file.error))]
-        return self._local_items(reader, path) if file.content is None else reader.items(file.content, path)
+        return self._local_runs(reader, path) if file.content is None else reader.runs(file.content, path)
 
     def _note_opened(self, path: str, times: tuple[int, int] | None) -> None:
         if self.opened is not None:
             self.opened.add([(path, times)])
 
-    def _local_items(self, reader: FileReader, path: str) -> Iterator[Item]:
+    def _local_runs(self, reader: FileReader, path: str) -> Iterator[Item | Records]:
         try:
             path = _local(path)
             if self.waits:
@@ -167,23 +171,54 @@ class SplitTask:
             yield reader.failure(unreadable(str(error)))
             return
         with file:
-            yield from reader.items(file, path)  # an I/O error fails the task, which Spark retries
+            yield from reader.runs(file, path)  # an I/O error fails the task, which Spark retries
 
-    def _batch(self, files: pa.RecordBatch, rows: list[int], items: list[Item]) -> pa.RecordBatch:
-        indices = pa.array(rows)
-        columns = {name: files[name].take(indices) for name in files.schema.names if name != self.content}
-        members, records, payloads = zip(*items, strict=True)
-        columns["record"] = pa.array(records, pa.int64())
-        columns["payload"] = pa.array([each if isinstance(each, bytes) else None for each in payloads], pa.binary())
-        reasons = [None if isinstance(each, bytes) else _reason(each) for each in payloads]
-        columns["error"] = pa.array(reasons, arrow_type(REASON))
+    def _batch(self, files: pa.RecordBatch, runs: list[tuple[int, Item | Records]]) -> pa.RecordBatch:
+        """The documents of some runs, each given with the row of its file."""
+        parts = []
+        for are_items, group in groupby(runs, lambda each: isinstance(each[1], Item)):
+            own = list(group)
+            parts += [_item_columns(*zip(*own, strict=True))] if are_items else starmap(_record_columns, own)
+        rows, members, records, payloads, errors = map(pa.concat_arrays, zip(*parts, strict=True))
+        columns = {name: files[name].take(rows) for name in files.schema.names if name != self.content}
+        columns |= {"record": records, "payload": payloads, "error": errors}
         if self.suffix is not None:
-            columns[self.suffix] = pa.array([item.suffix for item in items], pa.string())
-        elif any(members):
+            numbered = pc.binary_join_element_wise(members, records.cast(pa.string()), "#")
+            columns[self.suffix] = pc.coalesce(numbered, members)
+        elif any(run.member for _, run in runs):
             text = columns[self.path].type
-            parts = (columns[self.path], pa.array(members, text), pa.scalar("", text))
-            columns[self.path] = pc.binary_join_element_wise(*parts)
+            columns[self.path] = pc.binary_join_element_wise(
+                columns[self.path], members.cast(text), pa.scalar("", text)
+            )
         return pa.record_batch(columns)
+
+
+def _bounded(runs: Iterable[Item | Records]) -> Iterator[Item | Records]:
+    """Runs of tiny records are cut, because each row gets the columns of its file."""
+    for run in runs:
+        if isinstance(run, Item):
+            yield run
+        else:
+            yield from (run.slice(start, _RUN_ROWS) for start in range(0, len(run.payloads), _RUN_ROWS))
+
+
+def _item_columns(rows: Sequence[int], items: Sequence[Item]) -> list[pa.Array]:
+    """The file's row, the member, the record, the payload and the error of each item."""
+    members, records, payloads = zip(*items, strict=True)
+    return [
+        pa.array(rows, pa.int64()),
+        pa.array(members, pa.string()),
+        pa.array(records, pa.int64()),
+        pa.array([each if isinstance(each, bytes) else None for each in payloads], pa.binary()),
+        pa.array([None if isinstance(each, bytes) else _reason(each) for each in payloads], arrow_type(REASON)),
+    ]
+
+
+def _record_columns(row: int, run: Records) -> list[pa.Array]:
+    """The same for a run of records."""
+    count = len(run.payloads)
+    same = [pa.repeat(pa.scalar(row, pa.int64()), count), pa.repeat(pa.scalar(run.member, pa.string()), count)]
+    return [*same, run.numbers(), run.payloads, pa.nulls(count, arrow_type(REASON))]
 
 
 def _local(path: str) -> str:

@@ -1,0 +1,179 @@
+"""CPU time of `sardonyx match` beyond its start-up: a dump to Parquet beside xml2arrow, and beside `match_batch`."""
+
+from __future__ import annotations
+
+import json
+import random
+import re
+import resource
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from itertools import cycle, islice
+from pathlib import Path
+from statistics import geometric_mean
+
+import pyarrow as pa
+import pyarrow.parquet as pq
+import yaml
+
+from benchmarks import mixed
+from benchmarks.data import REAL_CORPORA, corpus
+from benchmarks.measure import Figure, peak_bytes
+from sardonyx import Broker
+
+__all__ = ["run"]
+
+_MATCH = ("-m", "sardonyx", "match", "--threads", "1", "--overwrite")
+_FIELDS = {
+    "id": ("@id", "long", "Int64"),
+    "customer": ("customer/name", "string", "Utf8"),
+    "city": ("customer/city", "string", "Utf8"),
+    "total": ("total", "double", "Float64"),
+}
+"""The path of each column, its type, and that type for xml2arrow."""
+_XML2ARROW = """
+import sys, pyarrow, pyarrow.parquet, xml2arrow
+orders = xml2arrow.XmlToArrowParser("columns.yaml").parse(sys.argv[1])["orders"]
+pyarrow.parquet.write_table(pyarrow.table(orders), "theirs.parquet")
+"""
+_BATCH_BYTES = 80_000_000
+_DECLARATION = re.compile(rb"\A(?:\xef\xbb\xbf)?<\?xml[^>]*>")
+
+
+def _python(folder: Path, *arguments: str) -> float:
+    """The CPU seconds of a Python process, whose standard output goes to the file `printed`."""
+    before = sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2])
+    with (folder / "printed").open("wb") as printed:
+        subprocess.run([sys.executable, *arguments], cwd=folder, stdout=printed, stderr=subprocess.DEVNULL, check=True)
+    return sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2]) - before
+
+
+def _peak_megabytes(folder: Path, *arguments: str) -> float:
+    """The peak RSS of a Python process. That of `getrusage` would include this process."""
+    peak = 0
+    with subprocess.Popen([sys.executable, *arguments], cwd=folder, stdout=subprocess.DEVNULL) as child:
+        while child.poll() is None:
+            with suppress(IndexError):  # it has just ended
+                peak = peak_bytes(child.pid)
+            time.sleep(0.01)
+    return peak / 1e6
+
+
+def _least(works: Mapping[str, Callable[[], float]], rounds: int) -> dict[str, float]:
+    """The least CPU time of each of the works, which take turns."""
+    times = [{name: work() for name, work in works.items()} for _ in range(rounds)]
+    return {name: min(each[name] for each in times) for name in works}
+
+
+def _write_orders(path: Path, count: int) -> None:
+    """Orders of about 450 bytes."""
+    chance = random.Random(1)
+    with path.open("w", encoding="ascii") as file:
+        file.write("<orders>")
+        for number in range(count):
+            customer = f"<name>Firm {chance.randrange(9999)}</name><city>Town {chance.randrange(99)}</city>"
+            lines = "".join(
+                f"<line><sku>K{chance.randrange(10**6)}</sku><quantity>{chance.randrange(9)}</quantity>"
+                "<note>Leave it at the door</note></line>"
+                for _ in range(4)
+            )
+            total = chance.randrange(10**5) / 100
+            file.write(f'<order id="{number}"><customer>{customer}</customer>{lines}<total>{total}</total></order>\n')
+        file.write("</orders>")
+
+
+def _dump_to_table(folder: Path, orders: int, rounds: int) -> Iterator[Figure]:
+    columns = [
+        {"name": name, "xml_path": f"/orders/order/{path}", "data_type": kind}
+        for name, (path, _, kind) in _FIELDS.items()
+    ]
+    tables = [{"name": "orders", "xml_path": "/orders", "levels": [], "fields": columns}]
+    (folder / "columns.yaml").write_text(yaml.dump({"tables": tables}), encoding="ascii")
+    for name, count in {"one.xml": 1, "all.xml": orders, "more.xml": 4 * orders}.items():
+        _write_orders(folder / name, count)
+    fields = [f"--field={name}:{kind}=/order/{path}" for name, (path, kind, _) in _FIELDS.items()]
+    ways = {"ours": (*_MATCH, "--record", "order", "-o", "ours.parquet", *fields), "theirs": ("-c", _XML2ARROW)}
+    works = {
+        f"{name} {file}": lambda way=way, file=file: _python(folder, *way, file)
+        for file in ("one.xml", "all.xml")
+        for name, way in ways.items()
+    }
+    times = _least(works, rounds)
+    ours, theirs = (pq.read_table(folder / f"{name}.parquet", columns=list(_FIELDS)).to_pydict() for name in ways)
+    assert ours == theirs
+    title, megabytes = "command line, a dump to Parquet", (folder / "all.xml").stat().st_size / 1e6
+    spent = {name: times[f"{name} all.xml"] - times[f"{name} one.xml"] for name in ways}
+    yield Figure(title, "Sardonyx", megabytes / spent["ours"], "MB/s")
+    yield Figure(title, "xml2arrow", megabytes / spent["theirs"], "MB/s")
+    yield Figure(title, "time of Sardonyx / xml2arrow", spent["ours"] / spent["theirs"], "times", 0.7)
+    peak, larger = (_peak_megabytes(folder, *ways["ours"], file) for file in ("all.xml", "more.xml"))
+    yield Figure(title, "peak RSS", peak, "MB")
+    yield Figure(title, "peak RSS with four times the records", larger, "MB")
+
+
+def _beside_match_batch(folder: Path, samples: Sequence[bytes], rounds: int) -> dict[str, float]:
+    """The CPU time of each kind of input and output, as a multiple of that of `match_batch`."""
+    broker, queries = Broker(), mixed.workload(list(samples), 100_000).queries
+    broker.register_many(
+        {"subscription_id": str(n), "query": each, "ignore_namespaces": True} for n, each in enumerate(queries)
+    )
+    broker.compact()
+    broker.save(folder / "rules.sdx")
+    count = min(20_000, _BATCH_BYTES * len(samples) // sum(map(len, samples)))
+    documents = list(islice(cycle(samples), count))
+    (folder / "files").mkdir()
+    for number, document in enumerate(documents):
+        (folder / "files" / f"{number:06}.xml").write_bytes(document)
+    (folder / "dump.xml").write_bytes(b"<dump>%b</dump>" % b"".join(_DECLARATION.sub(b"", each) for each in documents))
+    payloads = pa.array(documents, pa.binary())
+    wanted = [who for ids in broker.match_batch(payloads).ids() for who in ids]
+
+    def engine() -> float:
+        began = time.process_time()
+        broker.match_batch(payloads, threads=1)
+        return time.process_time() - began
+
+    def command(*arguments: str) -> float:
+        return _python(folder, *_MATCH, "-s", "rules.sdx", *arguments)
+
+    def printing(*arguments: str) -> float:
+        seconds = command("--json", *arguments)
+        with (folder / "printed").open("rb") as lines:
+            assert [json.loads(line)["subscription_id"] for line in lines] == wanted
+        return seconds
+
+    ways = {
+        "files to JSON lines": lambda: printing("files"),
+        "a dump to JSON lines": lambda: printing("--record", "/dump/*", "dump.xml"),
+        "a dump to Parquet": lambda: command("--record", "/dump/*", "-o", "ours.parquet", "dump.xml"),
+    }
+    first = next(number for number, document in enumerate(documents) if broker.match(document))
+    times = _least({"start-up": lambda: command("--json", f"files/{first:06}.xml"), "engine": engine, **ways}, rounds)
+    assert pq.read_table(folder / "ours.parquet")["subscription_ids"].combine_chunks().flatten().to_pylist() == wanted
+    return {name: (times[name] - times["start-up"]) / times["engine"] for name in ways}
+
+
+def _fits_in_a_dump(document: bytes) -> bool:
+    """Whether a document is in UTF-8 and has no DOCTYPE."""
+    return b"<!DOCTYPE" not in document and document.decode(errors="ignore").encode() == document
+
+
+def run(full: bool) -> Iterator[Figure]:
+    """Small generated orders to a table; then real documents and 100,000 mixed filters."""
+    rounds = 7 if full else 3
+    with tempfile.TemporaryDirectory() as folder:
+        yield from _dump_to_table(Path(folder), 1_000_000 if full else 300_000, rounds)
+    ratios = []
+    for name in REAL_CORPORA if full else islice(REAL_CORPORA, 2):
+        if samples := list(filter(_fits_in_a_dump, corpus(name))):
+            with tempfile.TemporaryDirectory() as folder:
+                ratios.append(_beside_match_batch(Path(folder), samples, rounds))
+            for way, ratio in ratios[-1].items():
+                yield Figure(f"command line, {name}", f"{way} / match_batch", ratio, "times")
+    for way in ratios[0]:
+        mean = geometric_mean([each[way] for each in ratios])
+        yield Figure("command line, geometric mean", f"{way} / match_batch", mean, "times", 2)

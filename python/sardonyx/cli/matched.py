@@ -1,0 +1,172 @@
+"""Matching a batch for `sardonyx match`. What was found stays in Arrow; only what is shown becomes an object."""
+
+from __future__ import annotations
+
+import warnings
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field, replace
+from datetime import datetime
+from functools import cached_property
+from typing import Any
+
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from sardonyx.broker import Broker
+from sardonyx.cli import common
+from sardonyx.cli.documents import with_hints
+from sardonyx.cli.fields import python_rows
+from sardonyx.cli.match_batches import DOCUMENTS, Batch
+from sardonyx.errors import DocumentError, EvaluationError
+from sardonyx.fields import Fields, FieldTally
+from sardonyx.inputs.documents import FileReader
+from sardonyx.inputs.items import numbers
+from sardonyx.model import DeadLetter, Document
+from sardonyx.reports import MatchReport, MatchResult, omitted_nodes
+from sardonyx.subscriptions.unreadable import UnreadableTally
+
+__all__ = ["BatchMatcher", "Matched"]
+
+_MOST_ROWS = 8192
+_FEW_MATCHES = 200_000
+_FEW_RESULT_BYTES = 8 * 1024 * 1024
+
+
+@dataclass
+class Matched:
+    """What became of the documents of a batch."""
+
+    batch: Batch
+    report: MatchReport
+    letters: dict[int, list[DeadLetter]] = field(default_factory=lambda: defaultdict(list))
+    """By row: why the document, or a subscription on it, could not be processed."""
+    failed: set[int] = field(default_factory=set)
+    """The rows that could not be parsed."""
+    field_errors: dict[int, list[dict[str, Any]]] = field(default_factory=lambda: defaultdict(list))
+    """By row: its rows of `MatchReport.field_errors`."""
+    selections: dict[int, list[MatchResult]] = field(default_factory=dict)
+    """By row: the subscriptions with the nodes that they selected, where these were asked for."""
+
+    @cached_property
+    def matches(self) -> pa.RecordBatch:
+        """`MatchReport.matches`, sorted by document and subscription, with the ids as plain text."""
+        rows, ids, results = (each.combine_chunks() for each in self.report.matches.columns)
+        ids = ids.dictionary.cast(pa.large_string()).take(ids.indices)
+        found = pa.record_batch({"document": rows, "subscription_id": ids, "result": results})
+        return found.sort_by([("document", "ascending"), ("subscription_id", "ascending")])
+
+    @cached_property
+    def values(self) -> list[dict[str, Any]]:
+        """The fields of each row by their names; empty for a row that could not be parsed."""
+        if self.report.fields is None:
+            return [{}] * len(self.batch)
+        return [{} if row in self.failed else each for row, each in enumerate(python_rows(self.report.fields))]
+
+    def rows_with_errors(self) -> list[int]:
+        """The rows that have a dead letter, or an error of a field; ascending."""
+        return sorted(self.letters.keys() | self.field_errors.keys())
+
+    def field_letters(self, row: int) -> list[DeadLetter]:
+        """The errors of the fields of a row as dead letters."""
+        errors = self.field_errors.get(row, ())
+        return [DeadLetter(error["kind"], error["message"], self.batch.name(row)) for error in errors]
+
+    def by_row(self, *, only_results: bool = False) -> dict[int, dict[str, str | None]]:
+        """For each row with a match: its subscriptions in order, with the results of transformations."""
+        found: dict[int, dict[str, str | None]] = defaultdict(dict)
+        if only_results and self.report.matches["result"].null_count == self.report.matches.num_rows:
+            return found
+        rows, ids, results = (self.matches.drop_null() if only_results else self.matches).columns
+        texts = results.dictionary.to_pylist()
+        for row, who, text in zip(rows.to_pylist(), ids.to_pylist(), results.indices.to_pylist(), strict=True):
+            found[row][who] = None if text is None else texts[text]
+        return found
+
+    def table(self) -> pa.Table:
+        """The rows of `--output`: for each parsed document its id, its subscriptions and its fields."""
+        rows = numbers(0, len(self.batch))
+        counted = pc.value_counts(self.matches["document"].cast(pa.int64()))
+        counts = counted.field("counts").take(pc.index_in(rows, counted.field("values"))).fill_null(0)
+        ends = pa.concat_arrays([pa.array([0], pa.int64()), pc.cumulative_sum(counts)])
+        ids = pa.LargeListArray.from_arrays(ends, self.matches["subscription_id"])
+        table = pa.table({"document_id": self.batch.ids(), "subscription_ids": ids})
+        for name in () if self.report.fields is None else self.report.fields.column_names:
+            table = table.append_column(name, self.report.fields[name])
+        if self.failed:
+            table = table.filter(pc.invert(pc.is_in(rows, pa.array(self.failed, pa.int64()))))
+        return table
+
+    def add_letters(self, letters: Sequence[DeadLetter]) -> list[DeadLetter]:
+        """Add dead letters to the rows with their ids. Gives those of other documents, grouped by their ids."""
+        rows = {self.batch.name(row): row for row in range(len(self.batch) if letters else 0)}
+        others: dict[str, list[DeadLetter]] = defaultdict(list)
+        for letter in letters:
+            name = letter.document_id or ""
+            (self.letters[rows[name]] if name in rows else others[name]).append(letter)
+        return [letter for own in others.values() for letter in own]
+
+
+class BatchMatcher:
+    """Matches batches, and counts the fields and values that could not be read. Not thread-safe."""
+
+    def __init__(self, broker: Broker, reader: FileReader, fields: Fields | None, nodes: bool, now: datetime) -> None:
+        """With `nodes`, it also finds what each filter selects. `now` is the arrival of all documents."""
+        self._broker, self._reader, self._fields, self._nodes, self._now = broker, reader, fields, nodes, now
+        self.unreadable = UnreadableTally(broker.index)
+        self.tally = None if fields is None else FieldTally(fields, "--namespace or --ignore-namespaces")
+        self._rows = DOCUMENTS
+
+    def in_parts(self, batch: Batch) -> Iterator[Matched]:
+        """Match a batch in parts, which grow beyond `DOCUMENTS` rows only while they have few matches."""
+        start = 0
+        while start < len(batch):
+            matched = self.match(batch.slice(start, self._rows))
+            start += len(matched.batch)
+            found = matched.report.matches
+            if found.num_rows > _FEW_MATCHES or found["result"].nbytes > _FEW_RESULT_BYTES:
+                self._rows = max(self._rows // 4, DOCUMENTS)
+            elif len(matched.batch) == self._rows:
+                self._rows = min(self._rows * 2, _MOST_ROWS)
+            yield matched
+
+    def match(self, batch: Batch) -> Matched:
+        """Match all documents of a batch at once."""
+        documents, streams = batch.for_matching()
+        with warnings.catch_warnings():
+            warnings.filterwarnings("ignore", "field ")  # the tally knows of all batches
+            report = self._broker.match_batch(documents, streams=streams, arrival=self._now, fields=self._fields)
+        if self.tally is not None:
+            self.tally.add(report.fields, report.errors, report.field_errors)
+        self.unreadable.add(documents, self._now, report.threads, streams=streams, name=batch.name)
+        matched, unread = Matched(batch, report), batch.unread()
+        for error in report.errors.to_pylist():
+            row = error.pop("document")
+            letter = unread.get(row) or with_hints(DeadLetter(document_id=batch.name(row), **error), self._reader)
+            matched.letters[row].append(letter)
+            if error["subscription_id"] is None:
+                matched.failed.add(row)
+        for error in [] if report.field_errors is None else report.field_errors.to_pylist():
+            matched.field_errors[error["document"]].append(error)
+        for row, found in matched.by_row().items() if self._nodes else ():
+            self._select(matched, row, list(found))
+        return matched
+
+    def _select(self, matched: Matched, row: int, found: list[str]) -> None:
+        """Add the nodes that the filters select. If that fails, the matches stay, without their nodes."""
+        document = matched.batch[row]
+        assert isinstance(document, Document)
+        try:
+            with warnings.catch_warnings(action="ignore"):  # of omitted nodes, which are reported below
+                matched.selections[row] = self._broker.match(replace(document, arrival=self._now), nodes=True)
+        except (DocumentError, EvaluationError) as error:
+            matched.selections[row] = [MatchResult(who, ()) for who in found]
+            if row in matched.letters:
+                common.warn(
+                    f"{document.document_id}: no nodes are shown, because a subscription failed on this document"
+                )
+            else:
+                error.document_id = document.document_id
+                matched.letters[row].append(with_hints(DeadLetter.of(error), self._reader))
+        if warning := omitted_nodes(matched.selections[row]):
+            common.warn(f"{document.document_id}: {warning}")

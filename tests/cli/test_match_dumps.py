@@ -1,0 +1,129 @@
+"""The records of a dump stay in Arrow, and give the output that documents as objects give."""
+
+import json
+import os
+import threading
+
+import pyarrow.parquet as pq
+import pytest
+from click.testing import CliRunner
+
+from sardonyx import Broker, Document, read_documents
+from sardonyx.cli import documents, main, match_batches
+from sardonyx.cli.matched import BatchMatcher
+from sardonyx.inputs.documents import FileReader
+
+NAME = os.fsdecode(b'd\xc3\xbcmp "\xff.xml')
+RECORDS = 1500
+SUBSCRIPTIONS = [
+    {"subscription_id": "z", "query": "/order[@n mod 2 = 0]"},
+    {"subscription_id": 'Zürich "\\', "query": "/order[@n mod 3 = 0]"},
+    {"subscription_id": "10", "query": "/order[total > 400]"},
+    {"subscription_id": "9", "query": "/order[@n mod 5 = 0]", "stream": "shop"},
+    {"subscription_id": "copy", "query": 'for $o in /order[@n mod 7 = 0] return <a b="ä">{$o/total}</a>',
+     "language": "xquery"},
+    {"subscription_id": "fails", "query": "for $o in /order[@n mod 100 = 1] return xs:decimal($o/total)",
+     "language": "xquery"},
+]  # fmt: skip
+FIELDS = ["-f", "n:int=/order/@n", "-f", "total:float=/order/total", "-f", "all:array<string>=/order/*"]
+
+
+def record(n):
+    total = "1,5" if n % 200 == 1 else n / 10 * 3
+    return f"<order n='{n}'><total>{total}</total>{'&undeclared;' * (n % 400 == 7)}</order>"
+
+
+@pytest.fixture(autouse=True)
+def folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(documents, "_RUN_BYTES", 30_000)
+    (tmp_path / NAME).write_text(f"<orders>{''.join(map(record, range(RECORDS)))}</orders>")
+    (tmp_path / "few.xml").write_text(f"<orders>{record(6)}</orders>")
+    (tmp_path / "rules.jsonl").write_text("\n".join(map(json.dumps, SUBSCRIPTIONS)))
+
+
+def match(*options):
+    files = ("few.xml", NAME, "few.xml")
+    result = CliRunner().invoke(main, ["match", "-s", "rules.jsonl", "--record", "order", *options, *files])
+    assert result.exception is None or isinstance(result.exception, SystemExit), result.exception
+    return result.exit_code, result.stdout, result.stderr
+
+
+def test_json_lines_have_the_answers_of_the_library():
+    _, printed, _ = match("--json", "--stream", "shop")
+    broker = Broker()
+    broker.register_many(SUBSCRIPTIONS)
+    read = [
+        each for name in ("few.xml", NAME, "few.xml") for each in read_documents(name, record="order", stream="shop")
+    ]
+    report = broker.match_batch(read)
+    wanted = [
+        (document.document_id, who, results.get(who))
+        for document, ids, results in zip(read, report.ids(), report.results(), strict=True)
+        for who in ids
+    ]
+    lines = list(map(json.loads, printed.splitlines()))
+    found = [
+        (each["document_id"], each["subscription_id"], each.get("result")) for each in lines if "error" not in each
+    ]
+    assert found == wanted
+    assert len(lines) - len(found) == report.errors.num_rows > 5
+    assert printed.splitlines() == list(map(json.dumps, lines))
+
+
+@pytest.mark.parametrize("threads", ["1", "2"])
+@pytest.mark.parametrize("options", [["--json"], ["--json", *FIELDS], ["--json", "--nodes", "--stream", "shop"]])
+def test_arrays_give_the_output_of_objects(monkeypatch, options, threads):
+    in_arrow = match("--threads", threads, *options)
+    monkeypatch.setattr(match_batches, "_FEW_RECORDS", RECORDS + 1)
+    assert in_arrow == match("--threads", "1", *options)
+
+
+def test_the_table_has_a_row_for_each_parsed_record():
+    match("-o", "out.parquet", *FIELDS)
+    rows = pq.read_table("out.parquet").to_pylist()[1:-1]
+    assert [row["n"] for row in rows] == [n for n in range(RECORDS) if n % 400 != 7]
+    assert rows[0] == {
+        "document_id": 'dümp "\\udcff.xml#0',
+        "subscription_ids": ['Zürich "\\', "copy", "z"],
+        "n": 0,
+        "total": 0.0,
+        "all": ["0.0"],
+    }
+    assert (rows[1]["subscription_ids"], rows[1]["total"]) == ([], None)
+    assert rows[-1]["subscription_ids"] == ["10"]
+
+
+def test_no_record_becomes_an_object(monkeypatch):
+    made, check = [], Document.__post_init__
+    monkeypatch.setattr(Document, "__post_init__", lambda self: (made.append(self), check(self)))
+    match("--json", "-o", "out.parquet")
+    assert 0 < len(made) < 100
+
+
+@pytest.mark.parametrize(("threads", "readers"), [("1", 1), ("2", 2)])
+def test_a_second_thread_reads_ahead(monkeypatch, threads, readers):
+    seen, runs = set(), FileReader.runs
+
+    def noting(*given, **options):
+        for run in runs(*given, **options):
+            seen.add(threading.get_ident())
+            yield run
+
+    monkeypatch.setattr(FileReader, "runs", noting)
+    match("--json", "--threads", threads)
+    assert len(seen) == readers
+
+
+def test_batches_stay_short_while_documents_have_many_matches(monkeypatch):
+    sizes, match_all = [], BatchMatcher.match
+    monkeypatch.setattr(
+        BatchMatcher, "match", lambda self, batch: (sizes.append(len(batch)), match_all(self, batch))[1]
+    )
+    monkeypatch.setattr(documents, "_RUN_BYTES", 10**6)
+    match("-o", "few.parquet")
+    assert max(sizes) > match_batches.DOCUMENTS
+    sizes.clear()
+    monkeypatch.setattr("sardonyx.cli.matched._FEW_MATCHES", 100)
+    match("-o", "many.parquet")
+    assert max(sizes) == match_batches.DOCUMENTS
