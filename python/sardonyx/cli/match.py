@@ -179,7 +179,7 @@ def match(
             if write is not None:
                 write(matched.table())
             found += matched.report.matches.num_rows
-            letters += sum(map(len, [*matched.letters.values(), *matched.field_errors.values()]))
+            letters += sum(map(len, matched.letters.values())) + sum(map(len, matched.field_errors.values()))
             parsed += len(matched.batch) - len(matched.failed)
 
         def report_joined(joined: Joined, failed: Sequence[DeadLetter]) -> None:

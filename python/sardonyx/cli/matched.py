@@ -91,8 +91,8 @@ class Matched:
         ends = pa.concat_arrays([pa.array([0], pa.int64()), pc.cumulative_sum(counts)])
         ids = pa.LargeListArray.from_arrays(ends, self.matches["subscription_id"])
         table = pa.table({"document_id": self.batch.ids(), "subscription_ids": ids})
-        for name in () if self.report.fields is None else self.report.fields.column_names:
-            table = table.append_column(name, self.report.fields[name])
+        if (fields := self.report.fields) is not None:
+            table = pa.table(table.columns + fields.columns, table.column_names + fields.column_names)
         if self.failed:
             table = table.filter(pc.invert(pc.is_in(rows, pa.array(self.failed, pa.int64()))))
         return table

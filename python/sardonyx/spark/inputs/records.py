@@ -175,7 +175,7 @@ class SplitTask:
 
     def _batch(self, files: pa.RecordBatch, runs: list[tuple[int, Item | Records]]) -> pa.RecordBatch:
         """The documents of some runs, each given with the row of its file."""
-        parts = []
+        parts: list[list[pa.Array]] = []
         for are_items, group in groupby(runs, lambda each: isinstance(each[1], Item)):
             own = list(group)
             parts += [_item_columns(*zip(*own, strict=True))] if are_items else starmap(_record_columns, own)

@@ -161,3 +161,20 @@ fn records_come_before_the_source_ends() {
     }
     assert_eq!(count, 100_000);
 }
+
+#[test]
+fn the_end_of_a_record_is_found_at_every_offset() {
+    let inside = [
+        "<order>inner</order>",
+        "<order/><order n='/>'></order >",
+        "<orders><ord/></orders><o>!?</o>",
+        "<!-- </order> --><?p </order> ?><![CDATA[</order>]]>",
+        "<a b='>'><cut <order></order>",
+    ];
+    // The second range crosses the end of the first window.
+    for padding in (0..70).chain(930..1030) {
+        let record = |inside| format!("<order><p>{}</p>{inside}<q>{}</q></order>", "x".repeat(padding), "y".repeat(40));
+        let wanted = inside.map(record);
+        assert_eq!(texts(&format!("<all>{}</all>", wanted.concat()), "order"), wanted, "{padding}");
+    }
+}

@@ -17,6 +17,32 @@ pub(super) fn tag_end(bytes: &[u8]) -> Option<TagEnd> {
     end.map(|at| TagEnd { end: at + 1, is_whole: true }).or(next.map(|end| TagEnd { end, is_whole: false }))
 }
 
+/// How many bytes at the start of `bytes` cannot end the open record with a `name`: text, and tags of other names. They
+/// end before a `<`, so that no tag is cut.
+pub(super) fn bytes_without_name(bytes: &[u8], name: &[u8]) -> usize {
+    const LANES: usize = 32;
+    let may_matter = |tag: &[u8]| {
+        let rest = tag[1..].strip_prefix(b"/").unwrap_or(&tag[1..]);
+        matches!(tag[1], b'!' | b'?') || rest.len() < name.len() || rest.starts_with(name)
+    };
+    let (initial, mut start) = (name[0], 0);
+    while let Some(block) = bytes[start..].first_chunk::<{ LANES + 2 }>() {
+        // Without branches, so that the compiler compares all lanes at once.
+        let is_candidate = |at: usize| {
+            let (next, is_end_tag) = (block[at + 1], block[at + 1] == b'/');
+            let is_named = (next == initial) | (is_end_tag & (block[at + 2] == initial));
+            (block[at] == b'<') & (is_named | (next == b'!') | (next == b'?'))
+        };
+        if (0..LANES).fold(false, |any, at| any | is_candidate(at))
+            && let Some(at) = (0..LANES).find(|at| block[*at] == b'<' && may_matter(&bytes[start + at..]))
+        {
+            return start + at;
+        }
+        start += LANES;
+    }
+    memchr::memrchr(b'<', &bytes[..start]).unwrap_or(0)
+}
+
 /// Where a tag ends.
 #[derive(Clone, Copy)]
 pub(super) struct TagEnd {

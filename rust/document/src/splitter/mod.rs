@@ -26,7 +26,7 @@ use super::limits::{Doctype, Limits};
 use cuts::{Cut, cuts};
 use doctype::DocumentType;
 pub use doctype::Trimmed;
-use markup::{Declarations, TagEnd, closes, doctype_end, name_of, raw_name, tag_end};
+use markup::{Declarations, TagEnd, bytes_without_name, closes, doctype_end, name_of, raw_name, tag_end};
 use record::Open;
 pub use selection::Selection;
 use window::Window;
@@ -216,11 +216,15 @@ impl<R: Read> Splitter<R> {
         self.ready = self.record.take().map(|record| Err(record.error(kind, message)));
     }
 
+    /// The most bytes that are kept of an open record.
+    fn kept_bytes(&self) -> usize {
+        self.limits.document_bytes.saturating_mul(2).saturating_add(LOOKAHEAD_BYTES)
+    }
+
     /// Whether the open record has just been given up for its size. If it has swallowed nothing, its bytes are dropped.
     fn ends_by_size(&mut self) -> bool {
         let limit = self.limits.document_bytes;
-        let kept = limit.saturating_mul(2).saturating_add(LOOKAHEAD_BYTES);
-        if self.record.as_ref().is_none_or(|record| record.payload.len() <= kept) {
+        if self.record.as_ref().is_none_or(|record| record.payload.len() <= self.kept_bytes()) {
             return false;
         }
         let reason = format!("is not closed within the {limit} bytes that the setting document_bytes allows");
@@ -235,13 +239,18 @@ impl<R: Read> Splitter<R> {
         self.ancestors.is_empty() && self.record.is_none()
     }
 
-    /// Reads one piece of text or markup.
+    /// Reads one piece of text or markup; inside a record, also all before it that cannot end the record.
     fn step(&mut self) -> Step {
         if self.ends_by_size() {
             return Ok(());
         }
         if self.window.rest().is_empty() && !self.window.fill()? {
             return self.end_of_source();
+        }
+        if let Some(record) = &self.record
+            && record.payload.len() + self.window.rest().len() <= self.kept_bytes()
+        {
+            self.take(bytes_without_name(self.window.rest(), record.name.as_bytes()));
         }
         let rest = self.window.rest();
         match rest.first() {
