@@ -1,5 +1,6 @@
 """What every runner promises about time. Each check yields the violations that it finds."""
 
+import re
 from collections import Counter
 from dataclasses import replace
 from typing import NamedTuple
@@ -93,7 +94,14 @@ def _admits_uncertainty(run):
             yield Violation("certain past a failing input", str(answer))
     lost = run.expected - Counter(answer for _, answer in run.found)
     if run.hold_has_ended and not run.outcome.dead_letters:
-        yield from (Violation("silent loss", str(answer)) for answer in lost if answer.query not in run.exact)
+        # A total notifies once for a key and a time. Past a failing input, it may have named fewer documents.
+        marked = {_crossing(answer) for each, answer in run.found if each.is_uncertain and answer.kind == "total"}
+        silent = (answer for answer in lost if answer.query not in run.exact and _crossing(answer) not in marked)
+        yield from (Violation("silent loss", str(answer)) for answer in silent)
+
+
+def _crossing(answer):
+    return answer.query, answer.kind, answer.due, *re.findall("<key .*?</key>", answer.result or "")
 
 
 def _drains(run):
