@@ -9,7 +9,7 @@ import pytest
 from click.testing import CliRunner
 
 from sardonyx import Broker, Document, read_documents
-from sardonyx.cli import documents, main, match_batches
+from sardonyx.cli import codes, documents, main, match_batches
 from sardonyx.cli.matched import BatchMatcher
 from sardonyx.inputs.documents import FileReader
 
@@ -115,15 +115,43 @@ def test_a_second_thread_reads_ahead(monkeypatch, threads, readers):
     assert len(seen) == readers
 
 
-def test_batches_stay_short_while_documents_have_many_matches(monkeypatch):
+@pytest.mark.parametrize(
+    ("query", "count", "is_long"), [("/order", 10, True), ("/order", 1000, False), ("<a>{/order}</a>", 1, False)]
+)
+def test_batches_are_long_only_if_their_output_is_small(tmp_path, monkeypatch, query, count, is_long):
     sizes, match_all = [], BatchMatcher.match
-    monkeypatch.setattr(
-        BatchMatcher, "match", lambda self, batch: (sizes.append(len(batch)), match_all(self, batch))[1]
-    )
+
+    def noting(self, batch):
+        sizes.append(len(batch))
+        return match_all(self, batch)
+
+    monkeypatch.setattr(BatchMatcher, "match", noting)
     monkeypatch.setattr(documents, "_RUN_BYTES", 10**6)
-    match("-o", "few.parquet")
-    assert max(sizes) > match_batches.DOCUMENTS
-    sizes.clear()
-    monkeypatch.setattr("sardonyx.cli.matched._FEW_MATCHES", 100)
-    match("-o", "many.parquet")
-    assert max(sizes) == match_batches.DOCUMENTS
+    row = {"query": query.replace("/order", "/none"), "language": "xquery" if "{" in query else "xpath"}
+    (tmp_path / "rules.jsonl").write_text(
+        "\n".join(json.dumps(row | {"subscription_id": f"s{n}"}) for n in range(count))
+    )
+    match("-o", "out.parquet")
+    assert max(sizes) == (RECORDS if is_long else match_batches.DOCUMENTS)
+
+
+def test_an_interrupt_stops_the_reader_in_a_file_without_records(tmp_path, monkeypatch):
+    (tmp_path / "rare.xml").write_text(f"<all>{'<other/>' * 500_000}</all>")
+    reads, is_reading, read = [], threading.Event(), documents._StoppableFile.read
+
+    def waiting(self, size):
+        is_reading.set()
+        assert self._stop.wait(60)
+        reads.append(size)
+        return read(self, size)
+
+    def interrupt(*_):
+        assert is_reading.wait(60)
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr(documents, "_RUN_BYTES", 10**6)
+    monkeypatch.setattr(documents._StoppableFile, "read", waiting)
+    monkeypatch.setattr(BatchMatcher, "match", interrupt)
+    arguments = ["match", "-s", "rules.jsonl", "--record", "order", "--threads", "2", NAME, "rare.xml"]
+    assert CliRunner().invoke(main, arguments).exit_code == codes.INTERRUPTED
+    assert len(reads) == 1

@@ -7,6 +7,7 @@ import os
 import re
 import stat
 import sys
+import threading
 from collections.abc import Iterable, Iterator
 from dataclasses import asdict, replace
 from itertools import islice
@@ -93,17 +94,35 @@ def each_document(runs: Iterable[Document | DeadLetter | Dump]) -> Iterator[Docu
             yield run
 
 
+class _StoppableFile(io.BufferedReader):
+    """Reading raises `KeyboardInterrupt` once an event is set, which is how another thread learns of Ctrl-C."""
+
+    def __init__(self, file: io.FileIO, stop: threading.Event | None) -> None:
+        super().__init__(file)
+        self._stop = stop
+
+    def read(self, size: int | None = -1) -> bytes:
+        if self._stop is not None and self._stop.is_set():
+            raise KeyboardInterrupt
+        return super().read(size)
+
+
 def read_runs(
-    names: Iterable[str | DeadLetter], stream: str | None, reader: FileReader
+    names: Iterable[str | DeadLetter], stream: str | None, reader: FileReader, stop: threading.Event | None = None
 ) -> Iterator[Document | DeadLetter | Dump]:
-    """The documents in the files that `common.expand` found; the records of dumps stay in Arrow."""
+    """The documents in the files that `common.expand` found; the records of dumps stay in Arrow.
+
+    Once `stop` is set, reading ends soon, also where it finds no document.
+    """
     for name in names:
+        if stop is not None and stop.is_set():
+            return
         if isinstance(name, DeadLetter):
             yield name
         elif tables.holds_many(name, reader):
             yield from tables.read_many(name, stream)
         else:
-            yield from _file_runs(name, stream, reader)
+            yield from _file_runs(name, stream, reader, stop)
 
 
 def read_all(
@@ -118,7 +137,9 @@ def read_file(name: str, stream: str | None, reader: FileReader) -> Iterator[Doc
     return each_document(_file_runs(name, stream, reader))
 
 
-def _file_runs(name: str, stream: str | None, reader: FileReader) -> Iterator[Document | DeadLetter | Dump]:
+def _file_runs(
+    name: str, stream: str | None, reader: FileReader, stop: threading.Event | None = None
+) -> Iterator[Document | DeadLetter | Dump]:
     if name == "-":
         yield from _runs(reader.runs(sys.stdin.buffer, name, common.warn), name, stream)
         return
@@ -128,7 +149,7 @@ def _file_runs(name: str, stream: str | None, reader: FileReader) -> Iterator[Do
             if not stat.S_ISREG(status.st_mode):  # the records of a pipe do not wait for a long run
                 runs = reader.runs(io.BufferedReader(file), name, common.warn)
             else:
-                source = file.readall() if status.st_size <= _SMALL_FILE_BYTES else io.BufferedReader(file)
+                source = file.readall() if status.st_size <= _SMALL_FILE_BYTES else _StoppableFile(file, stop)
                 runs = reader.runs(source, name, common.warn, run_bytes=_RUN_BYTES)
             yield from _runs(runs, name, stream)
     except OSError as error:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import functools
 import os
+import threading
 from collections.abc import Sequence
 from contextlib import ExitStack, closing
 from datetime import UTC, datetime
@@ -189,11 +190,12 @@ def match(
             if joined.derived:
                 report(matching.match(ListBatch(list(joined.derived))))
 
-        runs = read_runs(names, stream, reader)
+        stop = threading.Event()
+        runs = read_runs(names, stream, reader, stop)
         # Envelopes and joins need each document as an object.
         given = batches(unwrapped(each_document(runs), profile, reader) if profile or joiner else runs)
-        if (settings.threads or processors()) > 1 and not any(map(_may_block, documents)):
-            given = files.enter_context(closing(read_ahead(given)))
+        if (settings.threads or processors()) > 1 and not nodes and not any(map(_may_block, documents)):
+            given = files.enter_context(closing(read_ahead(given, stop)))
         is_split = record or extract or profile
         is_one_each = not is_split and all(str(name).lower().endswith((".xml", ".json")) for name in names)
         with common.progress("documents", len(names) if is_one_each else None) as advance:

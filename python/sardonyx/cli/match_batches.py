@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import threading
 from collections.abc import Generator, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
@@ -147,14 +148,17 @@ def batches(runs: Iterable[Document | DeadLetter | Dump]) -> Iterator[Batch]:
         yield ListBatch(waiting)
 
 
-def read_ahead(given: Iterator[Batch]) -> Generator[Batch, None, None]:
+def read_ahead(given: Iterator[Batch], stop: threading.Event) -> Generator[Batch, None, None]:
     """The same batches; another thread reads each while the batch before is matched.
 
-    Closing the iterator waits for that read, so the source must not block.
+    Closing the iterator sets `stop`, which `read_runs` obeys, and waits for that thread. So reading must not block.
     """
     with ThreadPoolExecutor(1, "sardonyx-reader") as reader:
-        batch = next(given, None)
-        while batch is not None:
-            ahead = reader.submit(next, given, None)
-            yield batch
-            batch = ahead.result()
+        try:
+            batch = next(given, None)
+            while batch is not None:
+                ahead = reader.submit(next, given, None)
+                yield batch
+                batch = ahead.result()
+        finally:
+            stop.set()

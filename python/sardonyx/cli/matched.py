@@ -29,8 +29,7 @@ from sardonyx.subscriptions.unreadable import UnreadableTally
 __all__ = ["BatchMatcher", "Matched"]
 
 _MOST_ROWS = 8192
-_FEW_MATCHES = 200_000
-_FEW_RESULT_BYTES = 8 * 1024 * 1024
+_MOST_MATCHES = 200_000
 
 
 @dataclass
@@ -115,20 +114,12 @@ class BatchMatcher:
         self._broker, self._reader, self._fields, self._nodes, self._now = broker, reader, fields, nodes, now
         self.unreadable = UnreadableTally(broker.index)
         self.tally = None if fields is None else FieldTally(fields, "--namespace or --ignore-namespaces")
-        self._rows = DOCUMENTS
+        has_texts = nodes or broker.stats()["transformations"] > 0
+        self._rows = DOCUMENTS if has_texts else min(max(_MOST_MATCHES // max(len(broker), 1), DOCUMENTS), _MOST_ROWS)
 
     def in_parts(self, batch: Batch) -> Iterator[Matched]:
-        """Match a batch in parts, which grow beyond `DOCUMENTS` rows only while they have few matches."""
-        start = 0
-        while start < len(batch):
-            matched = self.match(batch.slice(start, self._rows))
-            start += len(matched.batch)
-            found = matched.report.matches
-            if found.num_rows > _FEW_MATCHES or found["result"].nbytes > _FEW_RESULT_BYTES:
-                self._rows = max(self._rows // 4, DOCUMENTS)
-            elif len(matched.batch) == self._rows:
-                self._rows = min(self._rows * 2, _MOST_ROWS)
-            yield matched
+        """Match a batch in parts, which have more than `DOCUMENTS` rows only if their output is sure to be small."""
+        return (self.match(batch.slice(start, self._rows)) for start in range(0, len(batch), self._rows))
 
     def match(self, batch: Batch) -> Matched:
         """Match all documents of a batch at once."""
