@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from itertools import permutations
 from pathlib import Path
+from random import Random
 
 import pytest
 
@@ -252,16 +254,76 @@ def after_late(queries: Iterable[str], late: Iterable[Document]) -> Broker:
         f"{READING} GROUP{{v, h, 1 h}} HAVING count() > 0 QUIET{{h, 1 h}}",
         "/r[@host->a] NOT FOLLOWED BY{a = b, 1 s} /s[@host->b] QUIET{a, 1 h}",
         "/r[@host->a] JOIN{a = b, 1 s} /t[@host->b] QUIET{b, 1 h}",
+        "/r[@host->a] JOIN{a = b, 1 s} /t->x[@host->b] QUIET{x, b, 1 h}",
+        "/r[@host->a] JOIN{a = b, 1 s} /t[@host->b] JOIN{b = c, 1 s} /u[@host->c] QUIET{c, 1 h}",
+        "/t[@host->a] JOIN{a = b, 1 s} /u[@host->b] JOIN{b = c, 1 s} /r[@host->c] QUIET{a, 1 h}",
+        "/t[@host->a] JOIN{a = b, 1 s} /r[@host->b] NOT FOLLOWED BY{b = c, 1 s} /s[@host->c] QUIET{a, 1 h}",
     ],
 )
 def test_a_late_document_makes_only_its_own_key_uncertain(query: str, tmp_path: Path) -> None:
     broker = after_late([query], [reading(9_999, host="Z")])
-    partners = [Document(host, f'<t host="{host}"/>', timestamp=at(10_001)) for host in "BZ"]
+    partners = [
+        Document(name + host, f'<{name} host="{host}"/>', timestamp=at(10_001)) for name in "tu" for host in "BZ"
+    ]
     assert not broker.publish_many([reading(10_001, host="B"), reading(10_001, host="Z"), *partners])
     broker.save_state(tmp_path / "state")
     broker.restore_state(tmp_path / "state")
     found = {"Z" in each.key: each.uncertainty for each in broker.advance(at(10_100))}
     assert found == {True: "unread_input", False: None}
+
+
+def test_a_late_document_concerns_all_values_of_a_key_that_it_does_not_determine() -> None:
+    broker = after_late(
+        ["/r[@host->a] JOIN{a = b, 1 min} /t[@host->b][@to->c] QUIET{c, 1 h}"], [reading(9_999, host="Z")]
+    )
+    broker.publish_many([reading(10_001), Document("t", '<t host="A" to="x"/>', timestamp=at(10_001))])
+    assert [each.uncertainty for each in broker.advance(at(10_100))] == ["unread_input"]
+
+
+@pytest.mark.parametrize("host", ["Z", "Z" * 100])
+def test_a_late_reply_makes_only_its_own_absence_uncertain(host: str) -> None:
+    broker = broker_with("/t[@host->a][@to->c] NOT FOLLOWED BY{a = b, 1 h} /r[@host->b] QUIET{c, 1 h}")
+    broker.joins.use_clock()
+    broker.publish_many(Document(each, f'<t host="{each}" to="{each}"/>', timestamp=at(0)) for each in ("B", host))
+    broker.publish_many([Document("ahead", "<e/>", timestamp=at(100)), reading(50, host=host)])
+    found = {each.document_id: each.uncertainty for each in broker.advance(at(10_000))}
+    assert found == {"B": None, host: "unread_input"}
+
+
+def marks_beside(others: list[str], late: Iterable[Document]) -> list[str | None]:
+    """The uncertainty of the hosts A and Z in a small state, after some late documents and then a late one of Z."""
+    broker = Broker(BrokerSettings(joins=JoinSettings(state_bytes=1 << 20, lateness=timedelta(0)), threads=1))
+    queries = [f"{READING} QUIET{{h, 1 d}}", *others]
+    broker.register_many((f"q{number}", query, "xscl") for number, query in enumerate(queries))
+    broker.joins.use_clock()
+    broker.publish(Document("ahead", "<e/>", timestamp=at(10_000)))
+    broker.publish_many([*late, reading(9_999, host="Z")])
+    assert broker.stats()["join_state_bytes"] < 1 << 18
+    found = [*broker.publish_many([reading(10_001), reading(10_002, host="Z")]), *broker.advance(at(10_100))]
+    return [each.uncertainty for each in found if each.subscription_id == "q0"]
+
+
+@pytest.mark.parametrize("rules", [1, 40])
+def test_the_late_documents_of_other_rules_make_no_key_uncertain(rules: int) -> None:
+    others = [f"/s{number}[@host->h] QUIET{{h, 1 d}}" for number in range(rules)]
+    late = (Document(f"d{n}", f'<s{n % rules} host="h{n}"/>', timestamp=at(n)) for n in range(3000))
+    assert marks_beside(others, late) == [None, "unread_input"]
+
+
+def test_a_long_backlog_of_few_keys_makes_no_other_key_uncertain() -> None:
+    late = (reading(n, n, host=f"h{n % 5}") for n in range(1000))
+    assert marks_beside([f"{READING} QUIET{{v, 1 d}}"], late) == [None, "unread_input"]
+
+
+def test_late_documents_expire_although_another_stream_stands_still() -> None:
+    broker = broker_with(f"A{READING} QUIET{{h, 1 min}}", "B/r QUIET{1 min}")
+    broker.joins.use_clock()
+    broker.publish_many([Document("b", "<e/>", "B", at(0)), Document("a", "<e/>", "A", at(100))])
+    before = broker.stats()["join_state_bytes"]
+    broker.publish_many(replace(reading(n, host=f"h{n}"), stream="A") for n in range(50))
+    assert broker.stats()["join_state_bytes"] > before
+    broker.publish(Document("z", "<e/>", "A", at(1000)))
+    assert broker.stats()["join_state_bytes"] == before
 
 
 def test_late_documents_are_remembered_only_for_the_rules_that_read_them_and_as_long() -> None:
@@ -357,10 +419,67 @@ def test_unrelated_edits_add_no_work_to_a_total() -> None:
     assert work(broker) - searched <= 100 * 4
 
 
-def test_departures_that_are_judged_again_count_towards_the_cost_limit() -> None:
-    broker, failures = limited(f"{READING} GROUP{{h, 1 h}} HAVING avg(v) > 5", 20_000), []
-    for second in range(200):
-        failures += broker.publish(reading(second)).dead_letters
-        broker.advance(at(10**5 + second))
-    assert {each.kind for each in failures} == {"cost_limit"}
-    assert work(broker) < 2000
+def behind(query: str, values: Iterable[object], cause: str) -> tuple[set[str], int]:
+    """The notification ids and the work of a rule on the stream A, if time runs far ahead after each document."""
+    broker, reports = limited(f"A{query}", 20_000), []
+    for second, value in enumerate(values):
+        reports.append(broker.publish(replace(reading(second, value), stream="A")))
+        if cause == "advance":
+            reports.append(broker.advance(at(10**4 * (1 + second))))
+        elif cause == "stream":
+            reports.append(broker.publish(Document(f"b{second}", "<e/>", "B", at(10**4 * (1 + second)))))
+    reports.append(broker.advance(at(10**8)))
+    assert not [each for report in reports for each in report.dead_letters]
+    ids = [each.notification_id for report in reports for each in report]
+    assert len(ids) == len(set(ids))
+    return set(ids), work(broker)
+
+
+@pytest.mark.parametrize(
+    ("having", "cause"),
+    [
+        ("avg(v) > 1003", "advance"),
+        ("avg(v) > 1010", "stream"),
+        ("min(v) > 1003", "stream"),
+        ("max(v) < 1003", "advance"),
+        ("count() < 100", "stream"),
+        ("sum(v) <= 50000", "advance"),
+        ("count(distinct v) < 3", "advance"),
+        ("count() >= 50 and avg(v) < 1001 or max(v) > 2000", "stream"),
+    ],
+)
+def test_time_that_runs_ahead_costs_each_document_a_search_and_loses_nothing(having: str, cause: str) -> None:
+    query, values = f"{READING} GROUP{{h, 1 h}} HAVING {having}", [1000 + n * n % 7 for n in range(300)]
+    ids, cost = behind(query, values, cause)
+    assert behind(query, values, "nothing")[0] <= ids
+    # To judge every departure again would take 150 searches for the average document.
+    assert cost < 50 * len(values)
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_skipped_departures_hide_no_crossing_of_a_long_window(seed: int, tmp_path: Path) -> None:
+    """One advance skips departures. Steps of one second leave none to skip."""
+    random, functions = Random(seed), ["avg(v)", "min(v)", "max(v)", "sum(v)", "count()", "count(distinct v)"]
+
+    def comparison() -> str:
+        return f"{random.choice(functions)} {random.choice(['<', '<=', '>', '>='])} {random.randint(-6, 24) / 2}"
+
+    def rule() -> str:
+        words = [f"{random.choice(['and', 'or'])} {comparison()}" for _ in range(random.randrange(3))]
+        return f"{READING} GROUP{{h, 60 s}} HAVING {comparison()} {' '.join(words)}"
+
+    # A rule with a block of its own shares no series, so no other rule has its departures judged.
+    queries = [rule().replace("[@v->v]", f"[@v->v][{n} = {n}]" if seed % 2 else "[@v->v]") for n in range(16)]
+    brokers, second = [broker_with(*queries), broker_with(*queries)], 0
+    for _ in range(4):
+        seconds = range(second, second := second + random.randint(5, 50))
+        values = [random.choice([random.randint(-4, 12), random.randint(0, 900) / 100, "none"]) for _ in seconds]
+        found, added = [], rule()
+        for broker, step in zip(brokers, (1, 70), strict=True):
+            broker.register(f"since {second}", added, language="xscl")
+            reports = [broker.publish_many(map(reading, seconds, values))]
+            reports += [broker.advance(at(second + ahead)) for ahead in range(step, 71, step)]
+            found.append(sorted((each.notification_id, each.result) for report in reports for each in report))
+            broker.save_state(tmp_path / "state")
+            broker.restore_state(tmp_path / "state")
+        assert found[0] == found[1] != []

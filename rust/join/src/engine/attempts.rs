@@ -20,7 +20,7 @@ use crate::plan::population::Population;
 use crate::plan::query::{Shape, Subscription, SubscriptionId};
 use crate::state::admission::{Admission, UNKNOWN_CONTENT};
 use crate::state::found::{Failure, Found, Reason, Uncertainty, notification_id};
-use crate::state::missed::{ALL_KEYS, KeyDigest, key_digest};
+use crate::state::missed::{KeyDigests, key_digests};
 use crate::state::unreadable::Misreading;
 use crate::state::values::{TupleId, ValueId};
 use crate::state::{Arrived, Settings, StateFull};
@@ -84,7 +84,7 @@ pub(crate) fn tell_released(
     population: &Population,
     engine: &mut Engine,
     notification: &Notification,
-    key: KeyDigest,
+    keys: &KeyDigests,
     passing: &Passing<'_>,
 ) -> Outcome {
     let Passing { number, now, wanted, .. } = *passing;
@@ -92,7 +92,7 @@ pub(crate) fn tell_released(
     let occasion = Occasion { number, time: notification.time, now, wanted, allowance: 0 };
     let mut outcome = within_budget(population, engine, occasion, Vec::new(), &|hearing| {
         if !hearing.budget.is_left_out(&hearing.payer(asker)) {
-            hearing.emit(asker, notification.clone(), || key);
+            hearing.emit(asker, notification.clone(), || keys.clone());
         }
         true
     });
@@ -481,7 +481,7 @@ impl Hearing<'_> {
         let id = notification_id(&subscription.id, found);
         if let Some(notification) = self.notification(asker, found, id).filter(|_| !self.was_told(&id)) {
             self.emit(asker.number, notification, || {
-                found.crossing.as_ref().map_or(ALL_KEYS, |own| key_digest(&own.key))
+                found.crossing.as_ref().map(|own| key_digests(&own.key)).unwrap_or_default()
             });
         }
     }
@@ -500,10 +500,10 @@ impl Hearing<'_> {
         let (key, time) = (quiet_key(subscription, values), found.time());
         // Only a result that can be made is one. So it is made even if it is suppressed, whatever has come first.
         let Some(notification) = self.notification(asker, found, id) else { return };
-        let (digest, held) = (key_digest(values), Some(Box::new(notification)));
+        let (digests, held) = (key_digests(values), Some(Box::new(notification)));
         let (owner, documents) =
             (Owner::of(self.population, subscription), found.documents.iter().map(|own| own.id.clone()));
-        self.quieted.push((Burst { owner, key, digest, start: time, end: time, id, held }, documents.collect()));
+        self.quieted.push((Burst { owner, key, digests, start: time, end: time, id, held }, documents.collect()));
     }
 
     /// A notification, with its result if that is wanted or published; None if the result cannot be made.
@@ -535,9 +535,11 @@ impl Hearing<'_> {
     }
 
     /// Adds a notification to the outcome, and publishes its result if its subscription asks for that.
-    fn emit(&mut self, number: SubscriptionId, mut notification: Notification, key: impl FnOnce() -> KeyDigest) {
+    fn emit(&mut self, number: SubscriptionId, mut notification: Notification, keys: impl FnOnce() -> KeyDigests) {
         let (subscription, state) = (&self.population.subscriptions()[number], &self.engine.state);
-        if !state.missed.is_empty() && state.has_missed(self.population, subscription, key(), notification.time) {
+        if !state.missed.is_empty()
+            && state.has_missed(self.population, subscription, (&keys(), &notification.key), notification.time)
+        {
             notification.uncertainty = Some(Uncertainty::UnreadInput);
         }
         if let (Some(stream), Some(text)) = (&subscription.publish, &notification.result) {

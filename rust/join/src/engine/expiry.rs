@@ -23,6 +23,7 @@ impl Engine {
         self.quiet.renew(population, &mut self.state.timers);
         self.watching().drop_orphaned_watches();
         self.state.timers.shrink();
+        self.state.missed.retain(|set| self.state.watermarks.set(set).is_some());
         for slot in 0..self.state.expiry.heaps.len() {
             if self.state.watermarks.slowest_reader(slot).is_none() {
                 self.expire_tuples(population, slot, i64::MAX);
@@ -49,15 +50,18 @@ impl Engine {
             if self.quiet.len() > 0 {
                 self.quiet.expire(set, self.judged_until(watermark), &mut self.state.timers);
             }
+            if !self.state.missed.is_empty() {
+                self.state.missed.expire(set, self.judged_until(watermark));
+            }
         }
-        let has_doubts = !self.state.doubts.is_empty() || !self.state.missed.is_empty();
-        if has_doubts
+        if !self.state.missed.is_empty() && population.late_readers.is_empty() {
+            self.state.missed.retain(|_| false);
+        }
+        if !self.state.doubts.is_empty()
             && !moved.sets.is_empty()
             && let Some(watermark) = self.state.watermarks.lowest()
         {
-            let judged = self.judged_until(watermark);
-            self.state.doubts.expire(judged);
-            self.state.expire_missed(population, judged);
+            self.state.doubts.expire(self.judged_until(watermark));
         }
     }
 

@@ -53,7 +53,7 @@ impl Engine {
             let payer = Payer::reader(population, witness.source);
             if run.budget.cost.charge(payer, TUPLE + witness.bindings.len() as u64) {
                 let tuple = self.state.tuple(population, arrived, witness, document, &mut run.budget.cost);
-                rows.read(population, (&self.state, &self.totals), &tuple, run.budget);
+                rows.read(population, &self.state, &tuple, run.budget);
                 run.waiting.push_back(tuple);
             }
         }
@@ -263,7 +263,7 @@ impl Engine {
         loaded.sort_by_key(|id| self.state.tuples[*id].time);
         for id in loaded {
             let mut rows = Rows::default();
-            rows.read(population, (&self.state, &self.totals), &self.state.tuples[id], &mut budget);
+            rows.read(population, &self.state, &self.state.tuples[id], &mut budget);
             if !rows.is_empty() {
                 self.counting().count(population, rows, 0);
             }

@@ -88,11 +88,11 @@ pub fn pass(population: &Population, engine: &mut Engine, passing: Passing<'_>) 
 /// Notifies of the results that quiet periods have held until a timer.
 fn release(population: &Population, engine: &mut Engine, due: Due, passing: &Passing<'_>, outcome: &mut Outcome) {
     let is_unread = engine.state.watermarks.is_unread(due.set, due.timer.due);
-    for (mut notification, key) in engine.quiet.release(due.set, due.timer.due, &mut engine.state.timers) {
+    for (mut notification, keys) in engine.quiet.release(due.set, due.timer.due, &mut engine.state.timers) {
         if is_unread {
             notification.uncertainty = Some(Uncertainty::UnreadInput);
         }
-        outcome.add(tell_released(population, engine, &notification, key, passing));
+        outcome.add(tell_released(population, engine, &notification, &keys, passing));
     }
 }
 
@@ -221,7 +221,7 @@ impl Engine {
                 fired
             }
             Task::Next(watch) | Task::Absence(watch) => self.watching().wake(population, watch, until.time()),
-            Task::Total(series) => self.counting().judge_total(population, series, timer.due, is_final),
+            Task::Total(series) => self.counting().judge_total(population, series, timer.due, until.time(), is_final),
             Task::Quiet => unreachable!("that timer ties with no other"),
         }
     }

@@ -10,7 +10,7 @@ use crate::plan::population::Population;
 use crate::plan::query::Subscription;
 use crate::plan::stream_sets::{StreamSetId, count};
 use crate::state::found::{Pending, Uncertainty};
-use crate::state::missed::KeyDigest;
+use crate::state::missed::KeyDigests;
 use crate::time::Queues;
 use crate::time::timers::{Task, Timer, Timers};
 use sardonyx_index::bytes::{Malformed, Read, Reader, Writer};
@@ -62,7 +62,7 @@ pub(crate) struct Burst {
     pub(crate) owner: Owner,
     pub(crate) key: QuietKey,
     /// Of the values alone.
-    pub(crate) digest: KeyDigest,
+    pub(crate) digests: KeyDigests,
     /// The timestamps of the first and the last result.
     pub(crate) start: i64,
     pub(crate) end: i64,
@@ -83,7 +83,7 @@ impl Burst {
             let texts = held.documents.iter().chain(held.key.iter().flatten()).chain(&held.result);
             size_of::<Notification>() + texts.map(|text| text.len() + 32).sum::<usize>()
         });
-        BURST_BYTES + held
+        BURST_BYTES + held + if self.digests.spilled() { size_of_val(&self.digests[..]) } else { 0 }
     }
 
     /// Writes it, with its notification if it `is_held`.
@@ -94,7 +94,8 @@ impl Burst {
         writer.write_i64(self.owner.period);
         writer.write_u64(self.owner.set);
         writer.bytes.extend(self.key.to_le_bytes().iter().chain(&self.id));
-        writer.write_u64(self.digest);
+        writer.length(self.digests.len());
+        self.digests.iter().for_each(|digest| writer.write_u64(*digest));
         [self.start, self.end].into_iter().for_each(|time| writer.write_i64(time));
         writer.option(self.held.as_deref().filter(|_| is_held), |writer, held| {
             let kind = KINDS.iter().position(|own| *own == held.kind);
@@ -118,7 +119,7 @@ impl Burst {
         let (name, since, period, set) = (text(reader)?, reader.read_u64()?, reader.read_i64()?, reader.read_u64()?);
         let mut hash = || <[u8; 16]>::try_from(reader.take(16)?).map_err(|_| DAMAGED);
         let (key, id) = (QuietKey::from_le_bytes(hash()?), hash()?);
-        let (digest, start, end) = (reader.read_u64()?, reader.read_i64()?, reader.read_i64()?);
+        let (digests, start, end) = (reader.list(Reader::read_u64)?.into(), reader.read_i64()?, reader.read_i64()?);
         if end < start || period < 0 {
             return Err(DAMAGED);
         }
@@ -136,7 +137,7 @@ impl Burst {
                 result: reader.option(text)?,
             }))
         })?;
-        Ok(Burst { owner: Owner { id: name, since, period, set }, key, digest, start, end, id, held })
+        Ok(Burst { owner: Owner { id: name, since, period, set }, key, digests, start, end, id, held })
     }
 }
 
@@ -233,10 +234,10 @@ impl QuietPeriods {
         set: StreamSetId,
         time: i64,
         timers: &mut Timers,
-    ) -> Vec<(Notification, KeyDigest)> {
+    ) -> Vec<(Notification, KeyDigests)> {
         let mut released = Vec::new();
         while let Some(mut burst) = self.first_held(set, time).and_then(|key| self.remove(key, time, timers)) {
-            released.extend(burst.held.take().map(|held| (*held, burst.digest)));
+            released.extend(burst.held.take().map(|held| (*held, burst.digests.clone())));
             self.insert(Burst { id: RELEASED, ..burst }, timers);
         }
         released.sort_by(|(a, _), (b, _)| {

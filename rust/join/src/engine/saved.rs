@@ -267,8 +267,6 @@ pub fn save(engine: &Engine, population: &Population) -> Vec<u8> {
         deferred.write_u32(number);
         deferred.write_i64(until);
     }
-    let mut missed = Writer::default();
-    engine.state.missed.iter().for_each(|doubt| doubt.write(&mut missed));
     let further = [
         (SINCE, since),
         (PAUSES, engine.deadlines.pauses.save()),
@@ -276,7 +274,7 @@ pub fn save(engine: &Engine, population: &Population) -> Vec<u8> {
         (LATE_DOCUMENTS, late),
         (DEFERRED, deferred),
         (UNCERTAIN, uncertain),
-        (MISSED, missed),
+        (MISSED, engine.state.missed.save()),
         (REPORTED_SILENCES, engine.deadlines.watches.silences.save()),
         (REPORTED_ABSENCES, engine.deadlines.reported.save(population)),
         (QUIET_PERIODS, engine.quiet.save(population)),
@@ -522,11 +520,7 @@ pub fn restore(engine: &mut Engine, population: &mut Population, bytes: &[u8]) -
                     engine.state.doubts.insert(Doubt::read(section)?);
                 }
             }
-            MISSED => {
-                while !section.is_empty() {
-                    engine.state.missed.insert(Doubt::read(section)?);
-                }
-            }
+            MISSED => engine.state.missed.restore(section)?,
             LATE_DOCUMENTS => {
                 while !section.is_empty() {
                     let (number, sets) = (section.read_u32()?, section.list(Reader::read_u64)?);

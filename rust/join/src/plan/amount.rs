@@ -53,6 +53,15 @@ impl Amount {
         Some((Amount { whole, fraction: high / divisor * half + low / divisor }, !low.is_multiple_of(divisor)))
     }
 
+    /// The amount multiplied by a count.
+    pub(crate) fn times(self, count: usize) -> Amount {
+        let half = POWERS[FRACTION_DIGITS as usize / 2];
+        let low = self.fraction % half * count as u128;
+        let high = self.fraction / half * count as u128 + low / half;
+        let whole = self.whole * count as i128 + (high / half).cast_signed();
+        Amount { whole, fraction: high % half * half + low % half }
+    }
+
     pub(crate) fn of_count(count: usize) -> Amount {
         Amount { whole: count as i128, fraction: 0 }
     }

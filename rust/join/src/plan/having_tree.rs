@@ -86,18 +86,19 @@ impl Forest {
         self.nodes.len() - 1
     }
 
-    /// As [`HavingTree::find`].
+    /// Shows `stops` the entries with some versions that a change makes true, until it gives true; returns whether it has.
+    /// Counts the nodes that are `visited`.
     fn find<'f>(
         &'f self,
         since: &RangeInclusive<u64>,
         change: &impl Fn(&Form) -> Option<Change>,
-        found: &mut Vec<&'f Entry>,
-    ) -> u64 {
-        let search = |root: &usize| {
-            let form = &self.entries[self.nodes[*root].entries.start].having.form;
-            change(form).map_or(0, |change| self.search(&self.nodes[*root], form, since, &change, found))
-        };
-        self.roots.iter().map(search).sum()
+        visited: &mut u64,
+        mut stops: impl FnMut(&'f Entry) -> bool,
+    ) -> bool {
+        self.roots.iter().map(|root| &self.nodes[*root]).any(|root| {
+            let form = &self.entries[root.entries.start].having.form;
+            change(form).is_some_and(|change| self.search(root, form, since, &change, visited, &mut stops))
+        })
     }
 
     fn search<'f>(
@@ -106,21 +107,22 @@ impl Forest {
         form: &Form,
         since: &RangeInclusive<u64>,
         change: &Change,
-        found: &mut Vec<&'f Entry>,
-    ) -> u64 {
+        visited: &mut u64,
+        stops: &mut impl FnMut(&'f Entry) -> bool,
+    ) -> bool {
+        *visited += 1;
         let [before, after] = change;
         let is_seen = node.since.0 <= *since.end() && *since.start() <= node.since.1;
         if !is_seen || !form.holds(after, |at| node.levels[at].0) || form.holds(before, |at| node.levels[at].1) {
-            return 1;
+            return false;
         }
         let Some(children) = node.children else {
-            found.extend(self.entries[node.entries.clone()].iter().filter(|own| {
+            return self.entries[node.entries.clone()].iter().any(|own| {
                 let holds = |values| form.holds(values, |at| own.having.levels[at]);
-                since.contains(&own.condition.since) && holds(after) && !holds(before)
-            }));
-            return 1;
+                since.contains(&own.condition.since) && holds(after) && !holds(before) && stops(own)
+            });
         };
-        1 + children.map(|child| self.search(&self.nodes[child], form, since, change, found)).iter().sum::<u64>()
+        children.into_iter().any(|child| self.search(&self.nodes[child], form, since, change, visited, stops))
     }
 }
 
@@ -178,11 +180,30 @@ impl HavingTree {
         since: &RangeInclusive<u64>,
         change: impl Fn(&Form) -> Option<Change>,
     ) -> (Vec<&Entry>, u64) {
-        let mut found = Vec::new();
-        let mut visited = self.base.find(since, &change, &mut found);
-        found.retain(|own| self.is_kept(own));
-        visited += self.added.find(since, &change, &mut found);
+        let (mut found, mut visited) = (Vec::new(), 0);
+        self.each(since, &change, &mut visited, |own| {
+            found.push(own);
+            false
+        });
         found.sort_unstable_by_key(|own| own.name());
         (found, visited)
+    }
+
+    /// Whether [`HavingTree::find`] would find a condition, and the number of nodes that were visited.
+    pub(crate) fn has_any(&self, since: &RangeInclusive<u64>, change: impl Fn(&Form) -> Option<Change>) -> (bool, u64) {
+        let mut visited = 0;
+        (self.each(since, &change, &mut visited, |_| true), visited)
+    }
+
+    /// As [`Forest::find`].
+    fn each<'t>(
+        &'t self,
+        since: &RangeInclusive<u64>,
+        change: &impl Fn(&Form) -> Option<Change>,
+        visited: &mut u64,
+        mut stops: impl FnMut(&'t Entry) -> bool,
+    ) -> bool {
+        self.base.find(since, change, visited, |own| self.is_kept(own) && stops(own))
+            || self.added.find(since, change, visited, stops)
     }
 }

@@ -62,6 +62,11 @@ impl Doubt {
         if self.is_state { Excess::State(settings.state_bytes as u64) } else { Excess::Cost(settings.cost_limit) }
     }
 
+    /// The same with the timestamps of another, and all between them.
+    pub(super) fn spanning(self, other: Doubt) -> Doubt {
+        Doubt { from: self.from.min(other.from), to: self.to.max(other.to), until: self.until.max(other.until), ..self }
+    }
+
     /// Writes the doubt for [`Doubt::read`].
     pub fn write(&self, writer: &mut Writer) {
         writer.write_u64(self.subject);
@@ -100,6 +105,11 @@ impl Doubts {
         self.all.len()
     }
 
+    /// Nothing expires until the watermark has passed this time.
+    pub(super) fn sweep(&self) -> i64 {
+        self.sweep
+    }
+
     /// All doubts.
     pub fn iter(&self) -> impl Iterator<Item = Doubt> {
         self.all.values().copied()
@@ -131,8 +141,7 @@ impl Doubts {
         }
         while let Some(other) = self.find(doubt.subject, doubt.from..=doubt.to) {
             self.all.remove(&(other.subject, other.to));
-            (doubt.from, doubt.to) = (doubt.from.min(other.from), doubt.to.max(other.to));
-            doubt.until = doubt.until.max(other.until);
+            doubt = doubt.spanning(other);
         }
         self.all.insert((doubt.subject, doubt.to), doubt);
     }

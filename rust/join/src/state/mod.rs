@@ -37,6 +37,7 @@ use expiry::Expiry;
 use foldhash::fast::FixedState;
 use frequent::{FREQUENT_BYTES, Frequent};
 use hashbrown::{HashMap, HashSet, HashTable};
+use missed::Missed;
 use partition::Partition;
 use slab::Slab;
 use smallvec::SmallVec;
@@ -163,7 +164,7 @@ pub struct State {
     pub(crate) uncertain: HashSet<u64, FixedState>,
     pub(crate) doubts: Doubts,
     /// The late documents that make quiet periods and conditions on windows uncertain.
-    pub(crate) missed: Doubts,
+    pub(crate) missed: Missed,
     pub(crate) ties: Ties,
     pub(crate) unreadable: UnreadableValues,
     pub(crate) watermarks: Watermarks,
@@ -215,7 +216,7 @@ impl State {
             deferred: Deferred::default(),
             uncertain: HashSet::default(),
             doubts: Doubts::default(),
-            missed: Doubts::default(),
+            missed: Missed::default(),
             ties: Ties::default(),
             unreadable: UnreadableValues::default(),
             expiry: Expiry::default(),
@@ -247,7 +248,7 @@ impl State {
 
     /// What the tuples and the timers take, in bytes.
     pub fn memory_bytes(&self) -> usize {
-        self.tuple_bytes() + self.timers.memory_bytes() + self.missed_bytes()
+        self.tuple_bytes() + self.timers.memory_bytes() + self.missed.memory_bytes()
     }
 
     /// What the tuples take with their documents and values.

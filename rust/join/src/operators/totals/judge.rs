@@ -75,7 +75,15 @@ fn found(step: &Step<'_>, key: &str, crossed: &[Crossed]) -> Vec<Found> {
 
 impl Counting<'_> {
     /// Judges the moment of a timer. `is_final`: the watermark passes it, so that it gets no further document.
-    pub(crate) fn judge_total(&mut self, population: &Population, id: SeriesId, time: i64, is_final: bool) -> Fired {
+    /// `until`: how far time passes.
+    pub(crate) fn judge_total(
+        &mut self,
+        population: &Population,
+        id: SeriesId,
+        time: i64,
+        until: i64,
+        is_final: bool,
+    ) -> Fired {
         let Some(moment) = self.totals.take(id, time) else { return Fired::default() };
         let (grouping, key) = (self.totals.grouping(id), &self.totals.entries[id].key);
         let is_judged = self
@@ -84,7 +92,7 @@ impl Counting<'_> {
             .as_ref()
             .is_none_or(|partition| partition.judges_total(grouping.stream_set, key, time));
         let found = if grouping.havings.is_some() {
-            self.judge_table(id, time, moment, is_judged, is_final)
+            self.judge_table((id, time), moment, until, is_judged, is_final)
         } else {
             self.judge_rise(id, time, moment, is_judged, is_final)
         };
@@ -118,8 +126,16 @@ impl Counting<'_> {
     }
 
     /// The same for totals with any other condition.
-    fn judge_table(&mut self, id: SeriesId, time: i64, moment: Moment, is_judged: bool, is_final: bool) -> Vec<Found> {
-        let (transitions, mut crossed) = (self.totals.slide(id, time, &moment, &mut self.state.timers), Vec::new());
+    fn judge_table(
+        &mut self,
+        (id, time): (SeriesId, i64),
+        moment: Moment,
+        until: i64,
+        is_judged: bool,
+        is_final: bool,
+    ) -> Vec<Found> {
+        let (transitions, mut crossed) =
+            (self.totals.slide((id, time), &moment, until, &mut self.state.timers), Vec::new());
         let tree = self.totals.grouping(id).havings.as_ref().filter(|_| is_judged);
         let satisfied = |tree| self.totals.satisfied((id, time), tree, &transitions, &moment.reported, &mut crossed);
         let (found, searches) = tree.map(satisfied).unwrap_or_default();
@@ -204,7 +220,7 @@ impl Counting<'_> {
                     self.totals.append(id, time, &moment);
                 }
                 Test::Holds(having) => {
-                    let transitions = self.totals.slide(id, time, &moment, &mut self.state.timers);
+                    let transitions = self.totals.slide((id, time), &moment, time, &mut self.state.timers);
                     judgements.extend(transitions.iter().filter_map(|own| self.transition((id, time), own, having)));
                 }
             }

@@ -66,6 +66,9 @@ pub struct Ledger {
     group_ids: HashMap<GroupingKey, u32, FixedState>,
     pub(super) entries: Slab<Entry>,
     pub(super) moments: BTreeMap<(SeriesId, i64), Moment>,
+    /// The moments without rows at which an advance has reported something. They are kept apart, since a row before them
+    /// does not open them again: they only prevent a second report if their departure is judged once more.
+    pub(super) departed: BTreeMap<(SeriesId, i64), Moment>,
     expiry: Queues<(i64, SeriesId)>,
     hasher: RandomState,
     /// By query, once there has been a doubt.
@@ -142,18 +145,6 @@ impl Ledger {
         }
     }
 
-    /// The series of a grouping and key.
-    pub(super) fn find(&self, grouping: &Grouping, key: &str) -> Option<SeriesId> {
-        let table = &self.groups[*self.group_ids.get(&grouping.key)?].series;
-        table.find(self.hasher.hash_one(key), |id| &*self.entries[*id].key == key).copied()
-    }
-
-    /// The moments that a row with a timestamp has judged again.
-    pub(super) fn judged_from(&self, id: SeriesId, time: i64) -> impl Iterator<Item = &Moment> {
-        let later = self.moments.range((id, time)..=(id, i64::MAX)).map(|(_, moment)| moment);
-        later.take_while(|moment| moment.is_appended)
-    }
-
     /// The series of a grouping and key, which is made if there is none.
     pub(super) fn series(&mut self, grouping: &Arc<Grouping>, key: &str) -> SeriesId {
         let Ledger { groups, group_ids, entries, hasher, .. } = self;
@@ -179,6 +170,7 @@ impl Ledger {
             self.take_moment(id, time);
             timers.remove(entry.stream_set, entry.timer(id, time));
         }
+        self.forget_departed(id, i64::MAX);
         self.expiry.remove(entry.stream_set, (entry.until, id));
         self.bytes -= SERIES_BYTES + entry.key.len() + entry.series.memory_bytes();
         self.values -= entry.series.len();
@@ -202,17 +194,32 @@ impl Ledger {
 
     /// Enters a moment; an open one needs a timer too.
     pub(super) fn insert(&mut self, id: SeriesId, time: i64, moment: Moment) {
+        let has_departed = moment.is_appended && moment.rows.is_empty();
+        if has_departed && moment.reported.is_empty() {
+            return;
+        }
         if !moment.is_open() {
             self.trim_after(id, time);
         }
         self.bytes += moment.memory_bytes();
-        self.moments.insert((id, time), moment);
+        let moments = if has_departed { &mut self.departed } else { &mut self.moments };
+        moments.insert((id, time), moment);
     }
 
     /// Adds a row to the moment of its timestamp. `is_past`: the watermark has passed that.
     pub(super) fn add(&mut self, id: SeriesId, time: i64, row: Row, is_past: bool, timers: &mut Timers) {
         self.reopen(id, time, timers);
         self.add_to_moment(id, time, row, is_past, timers);
+    }
+
+    /// Adds a row of a table whose timestamp a watermark has passed. The row is not judged, but it changes the departures
+    /// from that watermark on.
+    pub(super) fn add_past(&mut self, id: SeriesId, time: i64, row: Row, watermark: i64, timers: &mut Timers) {
+        // Only a series with values can have skipped departures.
+        let window = self.grouping(id).thresholds.longest_window();
+        let last = if self.entries[id].series.len() > 0 { watermark } else { time.saturating_add(window) };
+        self.add(id, time, row, true, timers);
+        self.wake(id, watermark..=last, timers);
     }
 
     /// Sees to it that a series has an open moment at one of some timestamps, and opens one at the last if it has none.
@@ -244,12 +251,7 @@ impl Ledger {
     /// judged of them is judged again.
     fn reopen(&mut self, id: SeriesId, from: i64, timers: &mut Timers) {
         let entry = &self.entries[id];
-        // The moments of departures may be later than the last value.
-        let has_later_moment = || {
-            let mut later = self.moments.range((id, from)..=(id, i64::MAX));
-            entry.series.table().is_some() && later.next().is_some_and(|(_, moment)| moment.is_appended)
-        };
-        if entry.series.last_time() < Some(from) && !has_later_moment() {
+        if entry.series.last_time() < Some(from) {
             return;
         }
         let start = entry.series.start(from, 0..entry.series.len());
@@ -274,7 +276,25 @@ impl Ledger {
     pub(super) fn take(&mut self, id: SeriesId, time: i64) -> Option<Moment> {
         self.moments.get(&(id, time)).filter(|moment| moment.is_open())?;
         self.append_before(id, time);
-        self.take_moment(id, time)
+        let mut moment = self.take_moment(id, time)?;
+        if let Some(departed) = self.departed.remove(&(id, time)) {
+            self.bytes -= departed.memory_bytes();
+            moment.reported = departed.reported;
+        }
+        Some(moment)
+    }
+
+    /// The timestamp of the first moment after a time.
+    pub(super) fn moment_after(&self, id: SeriesId, time: i64) -> Option<i64> {
+        self.moments.range((id, time + 1)..=(id, i64::MAX)).next().map(|((_, time), _)| *time)
+    }
+
+    /// Forgets what departures before a time have reported.
+    fn forget_departed(&mut self, id: SeriesId, end: i64) {
+        while let Some((&key, moment)) = self.departed.range((id, i64::MIN)..(id, end)).next() {
+            self.bytes -= moment.memory_bytes();
+            self.departed.remove(&key);
+        }
     }
 
     fn first_moment(&self, id: SeriesId) -> Option<i64> {
@@ -356,6 +376,7 @@ impl Ledger {
         while let Some(time) = self.first_moment(id).filter(|time| *time < floor) {
             self.take_moment(id, time);
         }
+        self.forget_departed(id, floor);
         let (grouping, series) = (self.grouping(id), &self.entries[id].series);
         let expired = series.start(floor.saturating_sub(grouping.history()), 0..series.len());
         let expired = expired.max(series.first_seen(grouping.thresholds.since()));

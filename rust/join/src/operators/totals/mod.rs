@@ -6,9 +6,11 @@
 //! the [`Ledger`] has only timestamps, aggregated values, and which thresholds of the block these have passed.
 //!
 //! That describes totals that ask whether one count or sum rises. For any other condition, a series holds a `table` with a
-//! column for each operand, and values that leave the window have moments too (`transitions`).
+//! column for each operand, and values that leave the window have moments too (`transitions`), unless they
+//! can make no condition true (`departures`).
 
 mod crossings;
+mod departures;
 mod distinct;
 mod extremes;
 mod filtered;

@@ -2,7 +2,7 @@
 
 use super::Counting;
 use super::distinct::ValueKey;
-use super::ledger::{Ledger, SeriesId, most_bytes};
+use super::ledger::most_bytes;
 use super::moment::{Origin, Row};
 use super::passed::Passed;
 use super::series::Value;
@@ -25,14 +25,12 @@ use sardonyx_document::NodeId;
 use sardonyx_query::syntax::xscl::ast::Aggregate;
 use sardonyx_transform::error::TransformError;
 use smallvec::SmallVec;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// What a row costs, and how many bytes of its key and value are read for one more unit.
 const ROW: u64 = 60;
 const READ_BYTES: usize = 4;
-/// What it costs to judge a moment again.
-const REOPENED: u64 = 400;
 /// How much of a text that is no number an error repeats.
 const SHOWN_CHARACTERS: usize = 60;
 
@@ -52,8 +50,6 @@ pub struct Rows {
     unreadable: BTreeMap<(QueryId, BlockBounds), (Arc<Grouping>, TransformError)>,
     /// The groupings that the budget has left out, by their first queries.
     left_out: BTreeMap<QueryId, Arc<Grouping>>,
-    /// The series for whose moments the budget has been charged.
-    reopened: BTreeSet<SeriesId>,
 }
 
 impl Rows {
@@ -68,13 +64,7 @@ impl Rows {
     }
 
     /// Adds the rows of one of the document's tuples.
-    pub(crate) fn read(
-        &mut self,
-        population: &Population,
-        (state, ledger): (&State, &Ledger),
-        tuple: &Tuple,
-        budget: &mut Budget,
-    ) {
+    pub(crate) fn read(&mut self, population: &Population, state: &State, tuple: &Tuple, budget: &mut Budget) {
         let Some(groupings) = Groupings::of(population, tuple.source) else { return };
         (self.time, self.version) = (tuple.time, tuple.version);
         let operands = tuple.cells.chunk_by(|a, b| a.operand == b.operand).map(|cells| cells[0].operand);
@@ -90,7 +80,7 @@ impl Rows {
                 if !reaches(&measures, &grouping.thresholds.loosest()) {
                     continue;
                 }
-                let (payer, start) = (Payer::Totals(first), self.rows.len());
+                let payer = Payer::Totals(first);
                 'columns: for (column, (kind, value)) in (0..).zip(grouping.key.all_columns()) {
                     for choice in choices(population, state, (grouping, value), tuple, &mut budget.cost) {
                         let bytes: usize = choice.iter().map(|cell| state.values.key(cell.value).len()).sum();
@@ -100,21 +90,6 @@ impl Rows {
                         self.push(state, (grouping, column, kind), tuple, measures, &choice);
                     }
                 }
-                if grouping.havings.is_some() {
-                    self.charge_reopened(ledger, start, budget);
-                }
-            }
-        }
-    }
-
-    /// Charges for the moments that the rows from `start` on cause to be judged again, once for each series. If time has
-    /// run ahead of the documents, these are the departures of a whole window.
-    fn charge_reopened(&mut self, ledger: &Ledger, start: usize, budget: &mut Budget) {
-        for (grouping, key, _) in self.rows[start..].iter().filter(|(.., row)| row.column == 0) {
-            let Some(series) = ledger.find(grouping, key) else { continue };
-            let mut judged = ledger.judged_from(series, self.time).peekable();
-            if judged.peek().is_some() && self.reopened.insert(series) {
-                budget.cost.charge(Payer::Totals(grouping.queries[0]), REOPENED * judged.count() as u64);
             }
         }
     }
@@ -227,10 +202,10 @@ impl Counting<'_> {
             let watermark = self.state.watermarks.of(grouping.stream_set);
             let is_past = time < watermark;
             let series = self.totals.series(&grouping, &key);
-            self.totals.add(series, time, row, is_past, &mut self.state.timers);
-            if let Some(columns) = grouping.key.columns.as_ref().filter(|_| is_past) {
-                // The row is not judged, but its departure may be.
-                self.totals.wake(series, watermark..=time.saturating_add(columns.window), &mut self.state.timers);
+            if is_past && grouping.havings.is_some() {
+                self.totals.add_past(series, time, row, watermark, &mut self.state.timers);
+            } else {
+                self.totals.add(series, time, row, is_past, &mut self.state.timers);
             }
         }
         for grouping in left_out.values() {

@@ -163,8 +163,9 @@ impl Ledger {
                 writer.option(row.origin.as_ref(), write_origin);
             }
         }
-        writer.length(self.moments.range(moments_of(id)).count());
-        for ((_, time), moment) in self.moments.range(moments_of(id)) {
+        let moments = self.moments.range(moments_of(id)).chain(self.departed.range(moments_of(id)));
+        writer.length(moments.clone().count());
+        for ((_, time), moment) in moments {
             writer.write_i64(*time);
             layout.write_moment(writer, moment);
         }

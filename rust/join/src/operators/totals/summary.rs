@@ -23,7 +23,7 @@ pub(super) struct Statistics {
 }
 
 impl Statistics {
-    fn value(&self, function: Aggregate) -> Option<Level> {
+    pub(super) fn value(&self, function: Aggregate) -> Option<Level> {
         let (amount, is_beyond) = match function {
             Aggregate::Count | Aggregate::CountDistinct | Aggregate::Sum => (self.total, false),
             Aggregate::Avg => self.total.divided(self.count)?,

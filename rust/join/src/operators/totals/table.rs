@@ -1,11 +1,15 @@
 //! The values of a series whose totals have a [`Having`](crate::plan::having::Having), with a series for each column.
 
+use super::departures::Leaving;
 use super::extremes::Extremes;
 use super::moment::{Origin, Row};
 use super::series::{Column, Series};
 use super::step::Step;
 use super::summary::{Statistics, Summary};
+use crate::plan::amount::Amount;
 use crate::plan::having::{Columns, ROOTS};
+use smallvec::SmallVec;
+use std::ops::RangeInclusive;
 
 #[derive(Debug)]
 pub(super) struct Table {
@@ -58,10 +62,18 @@ impl Table {
         Row { column, origin, ..self.columns[usize::from(column)].0.row(at) }
     }
 
-    /// The timestamp of the first root after a time.
-    pub(super) fn first_after(&self, time: i64) -> Option<i64> {
-        let roots = &self.columns[ROOTS].0;
-        roots.time(roots.start(time + 1, 0..roots.len()))
+    pub(super) fn roots(&self) -> &Series {
+        &self.columns[ROOTS].0
+    }
+
+    /// The numbers of each column with some timestamps, whatever their versions.
+    pub(super) fn leaving(&self, times: &RangeInclusive<i64>) -> SmallVec<[Leaving; 2]> {
+        let leaving = |(series, extremes): &(Series, Extremes)| {
+            let Column::Numbers(sums) = series.column() else { return Leaving::default() };
+            let [start, end] = [*times.start(), times.end() + 1].map(|time| series.start(time, 0..series.len()));
+            Leaving { negative: sums.negative(start..end), range: range_of(extremes.candidates(sums, start, end)) }
+        };
+        self.columns.iter().map(leaving).collect()
     }
 
     /// The roots with a timestamp that the subscriptions of a version see, sorted.
@@ -95,6 +107,11 @@ impl Table {
     }
 }
 
+/// The smallest and the largest of some amounts.
+fn range_of(all: impl Iterator<Item = Amount>) -> Option<(Amount, Amount)> {
+    all.map(|amount| (amount, amount)).reduce(|a, b| (a.0.min(b.0), a.1.max(b.1)))
+}
+
 /// What the subscriptions of a version see of a column from a timestamp on.
 fn statistics(series: &Series, extremes: &Extremes, from: i64, since: u64) -> Statistics {
     let (step, start) = (Step::new(series, from, &[]), series.start(from, 0..series.len()));
@@ -103,7 +120,7 @@ fn statistics(series: &Series, extremes: &Extremes, from: i64, since: u64) -> St
     let mut range = None;
     if let Column::Numbers(sums) = series.column() {
         let all = seen().map(|at| sums.value(at).amount).chain(extremes.candidates(sums, disputed.end, series.len()));
-        range = all.map(|amount| (amount, amount)).reduce(|a, b| (a.0.min(b.0), a.1.max(b.1)));
+        range = range_of(all);
     }
     Statistics {
         count: seen().count() + series.len() - disputed.end,

@@ -1,7 +1,8 @@
 //! Judging the moments of totals with a [`Having`](crate::plan::having::Having), which values that leave can satisfy too.
 //!
 //! At a timestamp t, the window changes twice: the rows of t *arrive*, and then the values of t − T *depart*. A series
-//! has an open moment, which may have no rows, no later than its next departure. Each moment opens the next such one.
+//! has an open moment, which may have no rows, no later than its next departure that [may make a condition
+//! true](super::departures). Each moment opens the next such one.
 
 use super::ledger::{Ledger, SeriesId};
 use super::moment::{Moment, Origin};
@@ -49,7 +50,14 @@ impl Ledger {
     }
 
     /// Appends a moment that was taken, and opens the moment of the next departure. Gives what changes at the timestamp.
-    pub(super) fn slide(&mut self, id: SeriesId, time: i64, moment: &Moment, timers: &mut Timers) -> Vec<Transition> {
+    /// Departures before `until` are skipped if they can make no condition true.
+    pub(super) fn slide(
+        &mut self,
+        (id, time): (SeriesId, i64),
+        moment: &Moment,
+        until: i64,
+        timers: &mut Timers,
+    ) -> Vec<Transition> {
         let (window, table) = (self.grouping(id).thresholds.longest_window(), self.table(id));
         let from = time.saturating_sub(window);
         let mut versions: Vec<u64> = moment.rows.iter().map(|row| row.version).collect();
@@ -81,7 +89,8 @@ impl Ledger {
                 transitions.push(Transition { since, before: full, after, is_departure: true, time: from });
             }
         }
-        if let Some(next) = table.first_after(from) {
+        let end = self.moment_after(id, time).map_or(until, |next| next.min(until));
+        if let Some(next) = self.next_to_depart(id, from, end.saturating_sub(window)) {
             self.wake(id, time + 1..=next.saturating_add(window), timers);
         }
         transitions
@@ -124,7 +133,7 @@ impl Ledger {
 
 /// The ranges of versions that have subscriptions, and whose subscriptions see the same values, given the sorted versions
 /// of these values.
-fn cohorts(grouping: &Grouping, versions: [&[u64]; 2]) -> impl Iterator<Item = RangeInclusive<u64>> {
+pub(super) fn cohorts(grouping: &Grouping, versions: [&[u64]; 2]) -> impl Iterator<Item = RangeInclusive<u64>> {
     let cohort = move |from: u64| {
         let first = grouping.havings.as_ref()?.first_version(from)?;
         let last = versions.iter().filter_map(|all| all.get(all.partition_point(|own| *own < first))).min()?;
