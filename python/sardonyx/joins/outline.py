@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
-from typing import Any, Literal, NamedTuple
+from typing import Any, Literal, NamedTuple, TypeAlias
 
 from sardonyx import _core
 
-__all__ = ["Block", "JoinOutline", "Node", "outline_of"]
+__all__ = ["Block", "Formula", "JoinOutline", "Node", "outline_of"]
+
+Formula: TypeAlias = "int | tuple[Literal['and', 'or'], list[Formula]]"
+"""The place of a comparison, or a word with the formulas that it joins."""
 
 
 class Node(NamedTuple):
@@ -54,8 +57,10 @@ class JoinOutline(NamedTuple):
     """What a total computes: the name of each function, and its operand."""
     comparisons: tuple[tuple[int, str, str], ...]
     """Those after `HAVING`: the place of the aggregate, the operator and the constant."""
+    formula: Formula | None
+    """How they are joined."""
     needs_whole_window: bool
-    """Whether one of them, such as "fewer than", may hold because documents are missing."""
+    """Whether a comparison, such as "fewer than", may hold because documents are missing."""
     is_quiet: bool
     """Whether it has a quiet period."""
     has_constructor: bool
@@ -101,6 +106,7 @@ def outline_of(index: _core.Index, subscription_id: str) -> JoinOutline | None:
         found["having"],
         tuple((name, operand and _node(operand)) for name, operand in found["aggregates"]),
         tuple(found["comparisons"]),
+        found["formula"],
         found["needs_whole_window"],
         found["is_quiet"],
         found["has_constructor"],

@@ -5,6 +5,7 @@ use crate::settings::Payload;
 use arrow_array::builder::{Int64Builder, StringBuilder, UInt32Builder};
 use arrow_array::{ArrayRef, RecordBatch};
 use arrow_schema::ArrowError;
+use pyo3::IntoPyObjectExt;
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyList};
 use sardonyx_document::{Document, Limits};
@@ -16,7 +17,7 @@ use sardonyx_join::plan::outline::Outline;
 use sardonyx_join::plan::parts::{DefinitionId, SourceKind};
 use sardonyx_join::plan::query::LATER;
 use sardonyx_query::describe::outline::{Node, Piece};
-use sardonyx_query::syntax::xscl::ast::OperatorKind;
+use sardonyx_query::syntax::xscl::ast::{Formula, OperatorKind};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -109,10 +110,21 @@ pub(crate) fn outline_dict<'py>(py: Python<'py>, outline: &Outline) -> PyResult<
     dict.set_item("aggregates", aggregates.collect::<Vec<_>>())?;
     let comparisons = outline.comparisons.iter().map(|(place, operator, constant)| (*place, *operator, &**constant));
     dict.set_item("comparisons", comparisons.collect::<Vec<_>>())?;
+    dict.set_item("formula", outline.formula.as_ref().map(|own| formula(py, own)).transpose()?)?;
     dict.set_item("needs_whole_window", outline.needs_whole_window)?;
     dict.set_item("is_quiet", outline.is_quiet)?;
     dict.set_item("has_constructor", outline.has_constructor)?;
     Ok(dict)
+}
+
+/// The place of a comparison, or `and` or `or` with a list of its operands.
+fn formula<'py>(py: Python<'py>, own: &Formula) -> PyResult<Bound<'py, PyAny>> {
+    let (word, operands) = match own {
+        Formula::Comparison(place) => return place.into_bound_py_any(py),
+        Formula::All(operands) => ("and", operands),
+        Formula::Any(operands) => ("or", operands),
+    };
+    (word, operands.iter().map(|own| formula(py, own)).collect::<PyResult<Vec<_>>>()?).into_bound_py_any(py)
 }
 
 /// The distinct queries of two blocks: what `sardonyx.relational.joins.reference` evaluates.

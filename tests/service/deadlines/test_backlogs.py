@@ -6,7 +6,9 @@ from datetime import timedelta
 
 import pytest
 
-from sardonyx import Broker, Document
+from sardonyx import Broker, Document, JoinSettings
+from sardonyx.service.publishing.totals import may_affect
+from sardonyx.store.details import Outage
 from tests.service.deadlines.conftest import GRACE, UNSHIPPED, Rig, at, for_both_owners, order, ship
 from tests.service.deadlines.inputs import SHIPPED, Feed, kinds, pending, rebuild, seconds, send, start, take_over
 
@@ -200,6 +202,46 @@ def test_a_count_that_falls_during_downtime_is_uncertain(rig):
     restart(rig)
     rig.idle(72 + GRACE)
     assert doubts(rig) == {"o1": ["down"]}
+
+
+@pytest.mark.parametrize(
+    ("having", "causes"),
+    [
+        ("count() >= 2 or count() < 1", [[], ["down"]]),
+        ("count(distinct a) >= 2 and min(a) <= 1 or max(a) < 0", [[]]),
+        ("count() >= 2 and avg(a) > 1 or max(a) < 0", [["down"]]),
+        ("count() >= 3 or count() >= 1 and count() < 2", [["down"]]),
+    ],
+)
+def test_a_total_is_certain_if_its_window_has_reached_all_that_it_asks(rig, having, causes):
+    rig.start()
+    rig.subscribe(f"shop/order[id->a] GROUP{{1 min}} HAVING {having}")
+    rig.publish(order(1))
+    restart(rig)
+    rig.publish(order(2, 5))
+    rig.idle(72 + GRACE)
+    found = sorted(rig.told(), key=lambda each: each.details.due)
+    assert [[it.cause for it in each.details.outages] for each in found] == causes
+
+
+@pytest.mark.parametrize(
+    ("is_dated", "running", "causes"), [(False, 27, ["down"]), (False, 90, []), (True, 90, ["down"])]
+)
+def test_downtime_after_the_window_of_a_total_matters_only_if_documents_may_be_delayed(past, is_dated, running, causes):
+    past.start(broker={"joins": {"lateness": "5 min"}})
+    past.subscribe("shop/order GROUP{1 min} HAVING count() < 1")
+    now = past.clock.now()
+    past.publish(replace(order(1), timestamp=now if is_dated else None, arrival=now))
+    past.idle(running)
+    restart(past, end=Rig.stop)
+    past.idle(400)
+    assert doubts(past) == {"o1": causes}
+
+
+@pytest.mark.parametrize(("dated", "matters"), [(["shop"], False), ([], True)])
+def test_a_backlog_changes_a_total_only_if_its_documents_are_undated(dated, matters):
+    backlog = Outage("backlog", at(10), at(50), "queue", "shop")
+    assert may_affect(backlog, (at(0), at(60)), at(0), ["shop"], dated, JoinSettings()) == matters
 
 
 def test_a_quiet_period_outlasts_a_crash(rig):

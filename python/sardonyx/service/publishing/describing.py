@@ -22,6 +22,7 @@ from sardonyx.service.publishing.overtaking import downtime_before, overtaken
 from sardonyx.service.publishing.pauses import Window
 from sardonyx.service.publishing.recipients import Recipients
 from sardonyx.service.publishing.timekeeper import Timekeeper
+from sardonyx.service.publishing.totals import may_affect, may_rest_on_a_lack
 from sardonyx.service.publishing.wording import Key, Wording
 from sardonyx.settings import JoinSettings
 from sardonyx.store.details import Details, Outage
@@ -101,7 +102,9 @@ class Describer:
     def _tells_of_a_lack(self, notification: Notification) -> bool:
         """Whether it is an absence, or a total such as "fewer than", which a missing document can cause."""
         join = self._join(notification.subscription_id) if notification.kind == "total" else None
-        return notification.kind == "absence" or (join is not None and join.outline.needs_whole_window)
+        if join is None or not join.outline.needs_whole_window:
+            return notification.kind == "absence"
+        return may_rest_on_a_lack(join.outline, _key_and_totals(notification.result)[1])
 
     def _has_waited(self, pair: Notification, new: Collection[str]) -> bool:
         """Unless lateness or an input holds the watermark, a `NEXT` pair fires with its document, like any match.
@@ -187,6 +190,8 @@ class Describer:
             if (join := self._join(each.subscription_id)) is not None and each.due is not None:
                 arrival = arrivals.get(said[each.notification_id].document or 0)
                 since = max(arrival or join.paused.opened(each.due), _LONG_AGO) - _ROUNDING
+                if each.kind == "total":  # its document may be the last of the window
+                    since = min(since, datetime.fromtimestamp(max(join.opened, 0), UTC) - _ROUNDING)
                 opened.append((each, join, arrival, since))
         missed = self._missed(min(since for *_, since in opened), letters) if opened else []
         retried = self._retried(
@@ -194,10 +199,18 @@ class Describer:
         )
         for each, join, arrival, since in opened:
             lost = (_doubt(it, each.subscription_id, join) for it in missed if it.refused_at >= since)
-            during = islice(_during(join, each.due, arrival), _OUTAGES)
+            during = islice(self._during(each, join, arrival), _OUTAGES)
             doubts = chain(islice(filter(None, lost), 1), retried.get(each.notification_id, ()), during)
             if outages := tuple(dict.fromkeys((*doubts, *said[each.notification_id].outages)))[:_OUTAGES]:
                 said[each.notification_id] = replace(said[each.notification_id], outages=outages)
+
+    def _during(self, notification: Notification, join: _Join, arrival: datetime | None) -> Iterator[Outage]:
+        """The outages that may have hidden a document from an absence or a total."""
+        outages = _during(join, due := notification.due, arrival)
+        if notification.kind != "total" or due is None or join.outline.reads_derived:
+            return outages
+        window, dated = (join.paused.opened(due), due), self._timekeeper.pauses.dated
+        return (each for each in outages if may_affect(each, window, arrival, join.awaited, dated, self._settings))
 
     def _retried(
         self, absences: Sequence[tuple[Notification, _Join, datetime | None]], said: Mapping[str, Details]

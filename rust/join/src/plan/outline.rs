@@ -3,7 +3,7 @@
 use super::population::Population;
 use super::query::Subscription;
 use sardonyx_query::describe::outline::{self as words, Node, Piece, Root};
-use sardonyx_query::syntax::xscl::ast::{Aggregate, Block, NodeAt, Normal, OperatorKind, Select};
+use sardonyx_query::syntax::xscl::ast::{Aggregate, Block, Formula, NodeAt, Normal, OperatorKind, Select};
 
 /// The parts of a join.
 #[derive(Debug)]
@@ -30,6 +30,8 @@ pub struct Outline {
     pub aggregates: Vec<(Aggregate, Option<Node>)>,
     /// The comparisons after `HAVING`: the place of the aggregate, the operator and the constant.
     pub comparisons: Vec<(usize, &'static str, Box<str>)>,
+    /// How they are joined.
+    pub formula: Option<Formula>,
     /// Whether a comparison waits for a whole window, and so may hold because documents are missing.
     pub needs_whole_window: bool,
     /// Whether it has a quiet period.
@@ -60,6 +62,7 @@ pub fn outline(population: &Population, subscription: &Subscription) -> Outline 
         has_condition: parsed.operators.iter().any(|operator| operator.condition.is_some()),
         aggregates: aggregates.map(|own| (own.function, own.value.map(|operand| node(operand.at)))).collect(),
         comparisons: comparisons.map(|own| (own.aggregate, own.operator(), own.threshold.clone())).collect(),
+        formula: total.map(|total| total.having.formula.clone()),
         needs_whole_window: total.is_some_and(|total| total.having.needs_whole_window()),
         is_quiet: parsed.quiet.is_some(),
         has_constructor: matches!(parsed.select, Select::Construct { .. }),
