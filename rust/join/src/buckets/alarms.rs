@@ -26,17 +26,17 @@ use crate::engine::outcome::Outcome;
 use crate::plan::parts::SourceId;
 use crate::plan::population::Population;
 use crate::plan::stream_sets::StreamSetId;
-use crate::state::doubts::Doubt;
 use crate::state::found::Failure;
 use crate::state::partition::Partition;
+use crate::state::possible_losses::PossibleLoss;
 use crate::time::timers::Task;
 use crate::time::watermarks::Watermarks;
 use sardonyx_index::bytes::{Reader, Writer};
 use std::ops::Range;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed, xxh3_128};
 
-/// Under this a segment lists its doubts.
-const DOUBTS: u64 = 0xd0b7_d0b7_d0b7_d0b7;
+/// Under this a segment lists its possible losses.
+const POSSIBLE_LOSSES: u64 = 0xd0b7_d0b7_d0b7_d0b7;
 
 /// How far the deadlines of one stream set have fired after a batch.
 #[derive(Clone, Copy, Debug)]
@@ -94,8 +94,8 @@ pub(super) struct Alarms {
     /// The ids of what has fired, each with its stream set, the last watermark at which it can be derived again, and its
     /// mark.
     pub(super) told: Vec<([u8; 16], StreamSetId, i64, Option<u64>)>,
-    /// The records of the doubts that were loaded.
-    doubts: Set<Vec<u8>>,
+    /// The records of the possible losses that were loaded.
+    possible_losses: Set<Vec<u8>>,
 }
 
 impl Alarms {
@@ -156,8 +156,8 @@ fn keys_in(record: &[u8]) -> impl Iterator<Item = Key> {
     std::iter::from_fn(move || reader.option(Reader::read_u64).ok())
 }
 
-fn doubt_record(doubt: Doubt) -> Vec<u8> {
-    record::note(Kind::PossibleLoss, doubt.until, |writer| doubt.write(writer))
+fn loss_record(loss: PossibleLoss) -> Vec<u8> {
+    record::note(Kind::PossibleLoss, loss.until, |writer| loss.write(writer))
 }
 
 /// Under what a segment lists the keys that the batch with this tentative mark has loaded.
@@ -300,9 +300,14 @@ impl Shard {
                 record::note(Kind::Emitted, *until, |writer| writer.bytes.extend(id.iter().chain(&set.to_le_bytes())));
             builder.add([xxh3_64(id)].into_iter().chain(*mark), &record);
         }
-        for record in engine.state.doubts.iter().map(doubt_record).filter(|record| !self.alarms.doubts.contains(record))
+        for record in engine
+            .state
+            .possible_losses
+            .iter()
+            .map(loss_record)
+            .filter(|record| !self.alarms.possible_losses.contains(record))
         {
-            builder.add([DOUBTS], &record);
+            builder.add([POSSIBLE_LOSSES], &record);
         }
         next
     }
@@ -336,15 +341,15 @@ impl Engine {
         self.state.partition = Some(shard);
     }
 
-    /// Loads the doubts of earlier batches.
-    pub(super) fn load_doubts(&mut self) {
+    /// Loads the possible losses of earlier batches.
+    pub(super) fn load_possible_losses(&mut self) {
         let shard = shard_of(&mut self.state.partition);
         let used = self.state.watermarks.sets().iter().filter(|set| set.clock().is_some());
         let done = used.map(|set| shard.alarms.done(set.id)).min().unwrap_or(i64::MIN);
-        let live = shard.notes(Kind::PossibleLoss, DOUBTS).filter(|record| record::until(record) >= done);
-        for doubt in live.filter_map(|record| Doubt::read(&mut Reader::new(record::content(record))).ok()) {
-            self.state.doubts.insert(doubt);
+        let live = shard.notes(Kind::PossibleLoss, POSSIBLE_LOSSES).filter(|record| record::until(record) >= done);
+        for loss in live.filter_map(|record| PossibleLoss::read(&mut Reader::new(record::content(record))).ok()) {
+            self.state.possible_losses.insert(loss);
         }
-        shard.alarms.doubts = self.state.doubts.iter().map(doubt_record).collect();
+        shard.alarms.possible_losses = self.state.possible_losses.iter().map(loss_record).collect();
     }
 }

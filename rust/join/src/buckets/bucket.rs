@@ -280,7 +280,7 @@ impl Bucket {
             (from.clone(), rung, Floors::new(epoch, plan.population()));
         shard.alarms.rung_by_set =
             fired.iter().flat_map(|fired| &fired.sets).map(|(set, own)| (*set, own.rung)).collect();
-        self.engine.load_doubts();
+        self.engine.load_possible_losses();
         // The batch before has left deadlines if it had a void mark, or a larger lateness.
         if again.is_some() || from != done {
             self.resumed = Some(self.engine.state.watermarks.clone());
@@ -450,7 +450,7 @@ impl Bucket {
         let mut arrived = Arrived { stream, id, time, version, digest, slot, lateness, tuples: Vec::new() };
         if entry.flags & REFUSED != 0 {
             arrived.tuples = decode_witnesses(population, entry.witnesses)?.0.tuples;
-            self.engine.state.doubt_refused(population, &arrived);
+            self.engine.state.note_refused(population, &arrived);
             return Ok(outcome);
         }
         let is_remembered = time >= self.engine.state.watermarks.remembered_from(slot);

@@ -71,7 +71,7 @@ pub(crate) fn tell_fired(
             },
         );
     }
-    engine.state.doubt_results(population, &fired.failures, time);
+    engine.state.note_missing_results(population, &fired.failures, time);
     outcome.failures.extend(fired.failures);
     for failure in &mut outcome.failures {
         (failure.number, failure.document_id) = (number, failure.document_id.take().or(fired.document_id.clone()));
@@ -196,8 +196,8 @@ fn attempt_all(
             }
             let is_full = || outcome.refused.iter().any(|(_, refusal)| matches!(refusal, Refusal::Full(_)));
             if population.has_deadlines() && (is_heard || is_full()) {
-                engine.state.doubt_left_out(population, &budget, time);
-                engine.state.doubt_results(population, &outcome.failures, time);
+                engine.state.note_left_out(population, &budget, time);
+                engine.state.note_missing_results(population, &outcome.failures, time);
             }
             engine.commit(population);
             outcome.warnings.extend(engine.state.ties.take(population).into_iter().map(Warning::Tie));
@@ -333,7 +333,7 @@ impl Hearing<'_> {
                         return false;
                     }
                     Err(NotJoined::Full(full)) => {
-                        self.engine.state.doubt_refused(population, arrived);
+                        self.engine.state.note_refused(population, arrived);
                         self.outcome.refused.push((self.number, full.into()));
                         return false;
                     }
@@ -343,7 +343,7 @@ impl Hearing<'_> {
         if let Some(lateness) = arrived.lateness.as_ref().filter(|_| is_missed) {
             // Only a runner with a clock ends holds by their timeout, and a bucket ends none.
             if self.engine.state.settings.has_clock && self.engine.state.partition.is_none() {
-                self.engine.state.doubt_late(population, arrived);
+                self.engine.state.note_late_partner(population, arrived);
                 self.engine.state.note_missed(population, arrived);
             }
             self.outcome.refused.push((self.number, Refusal::late(arrived.time, lateness, is_derived)));

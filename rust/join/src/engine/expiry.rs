@@ -57,11 +57,11 @@ impl Engine {
         if !self.state.missed.is_empty() && population.late_readers.is_empty() {
             self.state.missed.retain(|_| false);
         }
-        if !self.state.doubts.is_empty()
+        if !self.state.possible_losses.is_empty()
             && !moved.sets.is_empty()
             && let Some(watermark) = self.state.watermarks.lowest()
         {
-            self.state.doubts.expire(self.judged_until(watermark));
+            self.state.possible_losses.expire(self.judged_until(watermark));
         }
     }
 

@@ -15,7 +15,7 @@ use crate::plan::paths::Parameters;
 use crate::plan::population::Population;
 use crate::plan::scratch::RootText;
 use crate::state::admission::UNKNOWN_CONTENT;
-use crate::state::doubts::Doubt;
+use crate::state::possible_losses::PossibleLoss;
 use crate::state::tuple::{Cell, NOT_POSTED, Part, Tuple};
 use crate::state::values::TupleId;
 use crate::state::{UNSEEN, name_hash};
@@ -42,7 +42,7 @@ const SEED: u64 = 5;
 const CHECKSUM_BYTES: usize = 16;
 /// The tags of sections.
 const WATCHES: u32 = 1;
-const DOUBTS: u32 = 2;
+const POSSIBLE_LOSSES: u32 = 2;
 const TOTALS: u32 = 3;
 /// The tuples whose [`Tuple::since`] is not zero.
 const SINCE: u32 = 4;
@@ -246,14 +246,14 @@ pub fn save(engine: &Engine, population: &Population) -> Vec<u8> {
         }
     }
     let mut sections =
-        [(WATCHES, Writer::default()), (DOUBTS, Writer::default()), (TOTALS, engine.totals.save(population))];
+        [(WATCHES, Writer::default()), (POSSIBLE_LOSSES, Writer::default()), (TOTALS, engine.totals.save(population))];
     engine.deadlines.watches.write(&mut sections[0].1, |kind, id| match kind {
         Numbered::Tuple => tuples[id as usize],
         Numbered::Source => parts.sources.get(id).map(|_| sources.number(id)),
         Numbered::Definition => parts.definitions.get(id).map(|_| definitions.number(id)),
         Numbered::Operand => parts.operands.get(id).map(|_| operands.number(id)),
     });
-    engine.state.doubts.iter().for_each(|doubt| doubt.write(&mut sections[1].1));
+    engine.state.possible_losses.iter().for_each(|loss| loss.write(&mut sections[1].1));
     let mut late = Writer::default();
     for (number, id) in (0..).zip(&documents.order) {
         if let Some(sets) = engine.state.late_documents.get(id) {
@@ -515,9 +515,9 @@ pub fn restore(engine: &mut Engine, population: &mut Population, bytes: &[u8]) -
                     }
                 }
             }
-            DOUBTS => {
+            POSSIBLE_LOSSES => {
                 while !section.is_empty() {
-                    engine.state.doubts.insert(Doubt::read(section)?);
+                    engine.state.possible_losses.insert(PossibleLoss::read(section)?);
                 }
             }
             MISSED => engine.state.missed.restore(section)?,

@@ -39,7 +39,7 @@ pub(crate) struct Shape {
     pub(crate) is_reflexive: bool,
     /// After window, version and lower bound, a point has the bounds of the left block, of the right block, and of the condition.
     pub(crate) members: Tree<Member>,
-    /// The names of the right side's pattern nodes and key operands, once a doubt has asked for them.
+    /// The names of the right side's pattern nodes and key operands, once a possible loss has asked for them.
     names: OnceLock<[Vec<Name>; 2]>,
 }
 

@@ -1,6 +1,6 @@
 //! The late documents that may have prevented a notification of a quiet period, or of a condition on a window.
 
-use super::doubts::{Doubt, Doubts, PRECISE};
+use super::possible_losses::{PRECISE, PossibleLoss, PossibleLosses};
 use super::values::kept_length;
 use super::{Arrived, State};
 use crate::extract::witnesses::UnitWitness;
@@ -20,7 +20,7 @@ use std::sync::Arc;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 /// What a record takes, in a B-tree whose nodes are half full.
-const RECORD_BYTES: usize = 2 * (size_of::<Doubt>() + 16);
+const RECORD_BYTES: usize = 2 * (size_of::<PossibleLoss>() + 16);
 /// What a reader with records takes besides these: mostly the rest of the first node of its B-tree.
 const READER_BYTES: usize = 6 * RECORD_BYTES;
 /// The records of all readers take about one part in so many of a state at most.
@@ -80,8 +80,8 @@ fn name_of(names: &mut Names<'_>, source: SourceId, reader: &LateReader) -> Read
 /// watermark. Readers affect each other only if many of them fill the share of the state: the largest then lose their keys.
 #[derive(Debug, Default)]
 pub(crate) struct Missed {
-    readers: BTreeMap<ReaderName, Doubts>,
-    /// The [`Doubts::sweep`] of each reader.
+    readers: BTreeMap<ReaderName, PossibleLosses>,
+    /// The [`PossibleLosses::sweep`] of each reader.
     sweeps: Queues<(i64, u64)>,
     records: usize,
 }
@@ -98,7 +98,7 @@ impl Missed {
     }
 
     /// Changes the records of a reader.
-    fn edit(&mut self, (set, name): ReaderName, change: impl FnOnce(&mut Doubts)) {
+    fn edit(&mut self, (set, name): ReaderName, change: impl FnOnce(&mut PossibleLosses)) {
         let mut own = self.readers.remove(&(set, name)).unwrap_or_default();
         self.sweeps.remove(set, (own.sweep(), name));
         self.records -= own.len();
@@ -120,8 +120,8 @@ impl Missed {
                 return;
             }
             self.edit(name, |own| {
-                if let Some(whole) = std::mem::take(own).iter().reduce(Doubt::spanning) {
-                    own.insert(Doubt { subject: ALL_KEYS, ..whole });
+                if let Some(whole) = std::mem::take(own).iter().reduce(PossibleLoss::spanning) {
+                    own.insert(PossibleLoss { subject: ALL_KEYS, ..whole });
                 }
             });
         }
@@ -137,7 +137,7 @@ impl Missed {
     /// Forgets the late documents of the stream sets that are not `kept`.
     pub(crate) fn retain(&mut self, kept: impl Fn(StreamSetId) -> bool) {
         let gone: Vec<ReaderName> = self.readers.keys().copied().filter(|(set, _)| !kept(*set)).collect();
-        gone.into_iter().for_each(|name| self.edit(name, |own| *own = Doubts::default()));
+        gone.into_iter().for_each(|name| self.edit(name, |own| *own = PossibleLosses::default()));
         self.sweeps.shrink();
     }
 
@@ -155,7 +155,7 @@ impl Missed {
     /// Reads what [`Missed::save`] wrote.
     pub(crate) fn restore(&mut self, reader: &mut Reader<'_>) -> Read<()> {
         while !reader.is_empty() {
-            let (name, records) = ((reader.read_u64()?, reader.read_u64()?), reader.list(Doubt::read)?);
+            let (name, records) = ((reader.read_u64()?, reader.read_u64()?), reader.list(PossibleLoss::read)?);
             self.edit(name, |own| records.into_iter().for_each(|record| own.insert(record)));
         }
         Ok(())
@@ -183,7 +183,7 @@ impl State {
                     for subject in all {
                         let has_room = own.len() < limit || own.find(subject, i64::MIN..=i64::MAX).is_some();
                         let subject = if has_room { subject } else { ALL_KEYS };
-                        own.insert_within(Doubt { subject, from, to, until, is_state: false }, limit);
+                        own.insert_within(PossibleLoss { subject, from, to, until, is_state: false }, limit);
                     }
                 });
             }

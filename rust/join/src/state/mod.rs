@@ -4,7 +4,6 @@ pub mod admission;
 pub mod classes;
 pub mod crossing;
 pub mod deferred;
-pub mod doubts;
 pub mod expiry;
 pub mod found;
 pub mod frequent;
@@ -12,6 +11,7 @@ pub mod key_index;
 pub mod measures;
 pub(crate) mod missed;
 pub mod partition;
+pub mod possible_losses;
 pub mod reported;
 pub mod slab;
 pub mod ties;
@@ -32,13 +32,13 @@ use crate::time::watermarks::{StreamSlot, Watermarks};
 use admission::{Identity, Lateness, Seen};
 use classes::Classes;
 use deferred::Deferred;
-use doubts::Doubts;
 use expiry::Expiry;
 use foldhash::fast::FixedState;
 use frequent::{FREQUENT_BYTES, Frequent};
 use hashbrown::{HashMap, HashSet, HashTable};
 use missed::Missed;
 use partition::Partition;
+use possible_losses::PossibleLosses;
 use slab::Slab;
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
@@ -162,7 +162,7 @@ pub struct State {
     pub(crate) deferred: Deferred,
     /// The serials of the tuples that [are uncertain](State::is_uncertain).
     pub(crate) uncertain: HashSet<u64, FixedState>,
-    pub(crate) doubts: Doubts,
+    pub(crate) possible_losses: PossibleLosses,
     /// The late documents that make quiet periods and conditions on windows uncertain.
     pub(crate) missed: Missed,
     pub(crate) ties: Ties,
@@ -215,7 +215,7 @@ impl State {
             flows: Arc::default(),
             deferred: Deferred::default(),
             uncertain: HashSet::default(),
-            doubts: Doubts::default(),
+            possible_losses: PossibleLosses::default(),
             missed: Missed::default(),
             ties: Ties::default(),
             unreadable: UnreadableValues::default(),

@@ -15,7 +15,7 @@ use crate::plan::parts::{OperandId, SourceId};
 use crate::plan::population::Population;
 use crate::plan::shapes::TimedReaders;
 use crate::plan::stream_sets::StreamSetId;
-use crate::state::doubts::of_definition;
+use crate::state::possible_losses::of_definition;
 use crate::state::tuple::Tuple;
 use crate::state::values::{TupleId, ValueId};
 use crate::time::timers::{Task, Timer, Timers};
@@ -353,7 +353,7 @@ impl Watching<'_> {
             self.watches.waited.insert(watch, since);
             if self.frontiers.forgotten.is_some_and(|forgotten| since < forgotten) {
                 let root = Names::new(population).definition(population.parts().sources[awaited.source].definitions[0]);
-                self.state.doubt(population, of_definition(&root), [time + 1; 2], true);
+                self.state.note_possible_loss(population, of_definition(&root), [time + 1; 2], true);
             }
         }
         self.kept_replies(id, operands, since.saturating_sub(readers.look_back(0).unwrap_or(0))..=time)

@@ -11,8 +11,8 @@ use crate::plan::budget::Excess;
 use crate::plan::flows::reads;
 use crate::plan::population::Population;
 use crate::plan::shapes::{Awaited, Member, Shape};
-use crate::state::doubts::{of_definition, of_late, of_stream, of_value};
 use crate::state::found::{Failure, Found, Given, Reason, Uncertainty};
+use crate::state::possible_losses::{of_definition, of_late, of_stream, of_value};
 use crate::state::values::{TupleId, ValueId, text_of};
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
@@ -121,14 +121,14 @@ impl Watching<'_> {
                         shortest.map_or(i64::MAX, |shortest| shortest - 1)
                     },
                 )?;
-                if self.doubt_of(population, case, watch, case.shape.lowest(), due).is_some() {
+                if self.possible_loss_of(population, case, watch, case.shape.lowest(), due).is_some() {
                     for member in std::mem::take(&mut members) {
                         let (lower, mut own) =
                             (population.queries()[member.0.query].key.lower, Members::from_elem(member, 1));
-                        match self.doubt_of(population, case, watch, lower, due) {
+                        match self.possible_loss_of(population, case, watch, lower, due) {
                             None => members.push(member),
-                            doubt => {
-                                self.add_hits(population, case, watch, None, elapsed, &mut own, doubt, &mut verdict)?
+                            loss => {
+                                self.add_hits(population, case, watch, None, elapsed, &mut own, loss, &mut verdict)?
                             }
                         }
                     }
@@ -167,7 +167,7 @@ impl Watching<'_> {
         found: Option<&Match<'_>>,
         elapsed: i64,
         members: &mut Members,
-        doubt: Option<Excess>,
+        loss: Option<Excess>,
         verdict: &mut Verdict,
     ) -> Option<()> {
         if let Some(partition) = &self.state.partition {
@@ -175,8 +175,8 @@ impl Watching<'_> {
             members.retain(|(own, _)| partition.decides((own.query, own.is_link), key, &self.state.values, watch.due));
         }
         let Some((first, _)) = members.first() else { return Some(()) };
-        let Some(row) = case.row.filter(|_| doubt.is_none()) else {
-            let excess = doubt.unwrap_or(Excess::Cost(self.state.settings.cost_limit));
+        let Some(row) = case.row.filter(|_| loss.is_none()) else {
+            let excess = loss.unwrap_or(Excess::Cost(self.state.settings.cost_limit));
             verdict.undecided.extend(members.iter().map(|member| (*member, excess)));
             return Some(());
         };
@@ -202,12 +202,12 @@ impl Watching<'_> {
 
     /// Whether a late document with the key of a case has a timestamp between those of two tuples.
     fn has_late_rival(&self, population: &Population, case: &Case<'_>, left: TupleId, right: TupleId) -> bool {
-        let Some(row) = case.row.filter(|_| !self.state.doubts.is_empty()) else { return false };
+        let Some(row) = case.row.filter(|_| !self.state.possible_losses.is_empty()) else { return false };
         let between = self.state.tuples[left].time + 1..=self.state.tuples[right].time - 1;
         let [_, operands] = case.shape.names(population);
         operands.iter().zip(case.shape.left.key(row)).all(|(name, value)| {
             let subjects = [Some(self.state.values.key(*value)), None].map(|key| of_late(name, key));
-            subjects.into_iter().any(|subject| self.state.doubts.find(subject, between.clone()).is_some())
+            subjects.into_iter().any(|subject| self.state.possible_losses.find(subject, between.clone()).is_some())
         })
     }
 
@@ -239,7 +239,7 @@ impl Watching<'_> {
     }
 
     /// The limit that a possible partner of a case has met, from a lower bound up to a due time.
-    fn doubt_of(
+    fn possible_loss_of(
         &self,
         population: &Population,
         case: &Case<'_>,
@@ -247,16 +247,16 @@ impl Watching<'_> {
         lower: i64,
         due: i64,
     ) -> Option<Excess> {
-        let row = case.row.filter(|_| !self.state.doubts.is_empty())?;
+        let row = case.row.filter(|_| !self.state.possible_losses.is_empty())?;
         let earliest = self.state.tuples[watch.left].time.saturating_add(lower);
-        let find = |subject: u64| self.state.doubts.find(subject, earliest..=due);
+        let find = |subject: u64| self.state.possible_losses.find(subject, earliest..=due);
         let [definitions, operands] = case.shape.names(population);
         let streams = reads(population, [watch.awaited.source]).into_iter().flatten();
         let mut subjects = definitions.iter().map(of_definition).chain(streams.map(|stream| of_stream(&stream)));
         let values = operands.iter().zip(case.shape.left.key(row));
         let of_values =
             || values.map(|(name, value)| find(of_value(name, self.state.values.key(*value)))).reduce(Option::and);
-        subjects.find_map(find).or_else(|| of_values().flatten()).map(|doubt| doubt.excess(&self.state.settings))
+        subjects.find_map(find).or_else(|| of_values().flatten()).map(|loss| loss.excess(&self.state.settings))
     }
 
     fn report(

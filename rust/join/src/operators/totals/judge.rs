@@ -146,7 +146,7 @@ impl Counting<'_> {
 
     /// A failure for each subscription whose total has crossed its threshold while its window may lack a document.
     fn incomplete(&mut self, population: &Population, id: SeriesId, time: i64, found: &[Found]) -> Vec<Failure> {
-        if self.state.doubts.is_empty() || found.is_empty() {
+        if self.state.possible_losses.is_empty() || found.is_empty() {
             return Vec::new();
         }
         let grouping = self.totals.grouping(id).clone();
@@ -155,13 +155,17 @@ impl Counting<'_> {
             let query = &population.queries()[found.query];
             let all = query.subscriptions.iter().map(|number| &population.subscriptions()[*number]);
             let (key, times) = (&self.totals.entries[id].key, time.saturating_sub(query.key.window)..=time);
-            let doubt = subjects.find(&self.state.doubts, key, times.clone()).or_else(|| {
+            let loss = subjects.find(&self.state.possible_losses, key, times.clone()).or_else(|| {
                 let total = all.clone().next().filter(|_| grouping.has_bounds())?;
                 let written = self.totals.written_subjects.entry(found.query);
-                written.or_insert_with(|| Subjects::as_written(population, total)).find(&self.state.doubts, key, times)
+                written.or_insert_with(|| Subjects::as_written(population, total)).find(
+                    &self.state.possible_losses,
+                    key,
+                    times,
+                )
             });
-            let Some(doubt) = doubt else { continue };
-            let reason = Reason::Incomplete(doubt.excess(&self.state.settings));
+            let Some(loss) = loss else { continue };
+            let reason = Reason::Incomplete(loss.excess(&self.state.settings));
             let told = all.filter(|own| (found.since..=found.version).contains(&own.since));
             failures.extend(told.map(|own| Failure::new(0, own.id.clone(), reason.clone()).of_total(found)));
         }

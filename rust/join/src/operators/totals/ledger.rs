@@ -71,7 +71,7 @@ pub struct Ledger {
     pub(super) departed: BTreeMap<(SeriesId, i64), Moment>,
     expiry: Queues<(i64, SeriesId)>,
     hasher: RandomState,
-    /// By query, once there has been a doubt.
+    /// By query, once there has been a possible loss.
     pub(super) written_subjects: HashMap<QueryId, Subjects, FixedState>,
     /// The version of the population that the groups are of.
     pub(super) version: u64,

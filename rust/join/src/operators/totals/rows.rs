@@ -209,7 +209,7 @@ impl Counting<'_> {
             }
         }
         for grouping in left_out.values() {
-            self.state.doubt(population, grouping.subject(population), [time; 2], false);
+            self.state.note_possible_loss(population, grouping.subject(population), [time; 2], false);
         }
         let (mut failures, mut unreadable) = (Vec::new(), Vec::from_iter(unreadable));
         unreadable.sort_by_cached_key(|((first, _), (_, error))| (*first, error.to_string()));

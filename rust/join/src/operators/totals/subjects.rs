@@ -1,4 +1,4 @@
-//! The subjects of the [doubts](crate::state::doubts) that can make a total incomplete.
+//! The subjects of the [possible losses](crate::state::possible_losses) that can make a total incomplete.
 
 use crate::plan::groupings::{Grouping, Groupings};
 use crate::plan::names::{Name, Names};
@@ -6,11 +6,11 @@ use crate::plan::parts::SourceKind;
 use crate::plan::population::Population;
 use crate::plan::query::Subscription;
 use crate::plan::whole::{whole_texts, whole_value};
-use crate::state::doubts::{Doubt, Doubts, of_definition, of_stream, of_value};
+use crate::state::possible_losses::{PossibleLoss, PossibleLosses, of_definition, of_stream, of_value};
 use crate::state::values::key_of;
 use std::ops::RangeInclusive;
 
-/// What the doubts about one grouping name.
+/// What the possible losses of one grouping name.
 #[derive(Debug, Default)]
 pub(super) struct Subjects {
     /// Those that concern all keys.
@@ -39,9 +39,14 @@ impl Subjects {
         grouping.map(|grouping| Subjects::of(&written, grouping)).unwrap_or_default()
     }
 
-    /// A doubt about the series of a key at one of some timestamps.
-    pub(super) fn find(&self, doubts: &Doubts, key: &str, times: RangeInclusive<i64>) -> Option<Doubt> {
-        let find = |subject: u64| doubts.find(subject, times.clone());
+    /// A possible loss of the series of a key at one of some timestamps.
+    pub(super) fn find(
+        &self,
+        possible_losses: &PossibleLosses,
+        key: &str,
+        times: RangeInclusive<i64>,
+    ) -> Option<PossibleLoss> {
+        let find = |subject: u64| possible_losses.find(subject, times.clone());
         let values = self.keys.iter().zip(whole_texts(key));
         let values = values.map(|(name, text)| find(of_value(name, &key_of(&whole_value([text])))));
         // A document of this key has all of its values.
@@ -50,7 +55,7 @@ impl Subjects {
 }
 
 impl Grouping {
-    /// The subject of doubts about all its series.
+    /// The subject of possible losses of all its series.
     pub(crate) fn subject(&self, population: &Population) -> u64 {
         of_definition(&self.name(population))
     }

@@ -17,7 +17,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// Beyond so many doubts, new ones name no values and extend the latest doubt of their subject.
+/// Beyond so many possible losses, new ones name no values and extend the latest one of their subject.
 pub(super) const PRECISE: usize = 65_536;
 
 /// The subject of the nodes of a pattern node, whatever their values.
@@ -43,59 +43,64 @@ pub fn of_stream(stream: &str) -> u64 {
 
 /// The state may lack something with a timestamp from `from` to `to`. The same in every population and process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Doubt {
+pub struct PossibleLoss {
     /// What it may lack: [`of_definition`], [`of_value`], [`of_late`] or [`of_stream`].
     pub subject: u64,
     /// The earliest timestamp.
     pub from: i64,
     /// The latest timestamp.
     pub to: i64,
-    /// The last watermark at which the doubt matters.
+    /// The last watermark at which the possible loss matters.
     pub until: i64,
     /// Whether the limit was `state_bytes`, and not the budget of a document.
     pub is_state: bool,
 }
 
-impl Doubt {
-    /// Why a subscription that the doubt affects is undecided.
+impl PossibleLoss {
+    /// Why a subscription that the possible loss affects is undecided.
     pub fn excess(&self, settings: &Settings) -> Excess {
         if self.is_state { Excess::State(settings.state_bytes as u64) } else { Excess::Cost(settings.cost_limit) }
     }
 
     /// The same with the timestamps of another, and all between them.
-    pub(super) fn spanning(self, other: Doubt) -> Doubt {
-        Doubt { from: self.from.min(other.from), to: self.to.max(other.to), until: self.until.max(other.until), ..self }
+    pub(super) fn spanning(self, other: PossibleLoss) -> PossibleLoss {
+        PossibleLoss {
+            from: self.from.min(other.from),
+            to: self.to.max(other.to),
+            until: self.until.max(other.until),
+            ..self
+        }
     }
 
-    /// Writes the doubt for [`Doubt::read`].
+    /// Writes the possible loss for [`PossibleLoss::read`].
     pub fn write(&self, writer: &mut Writer) {
         writer.write_u64(self.subject);
         [self.from, self.to, self.until].into_iter().for_each(|time| writer.write_i64(time));
         writer.bytes.push(u8::from(self.is_state));
     }
 
-    /// Reads a doubt.
+    /// Reads a possible loss.
     ///
     /// # Errors
     /// If the bytes are cut off.
-    pub fn read(reader: &mut Reader<'_>) -> bytes::Read<Doubt> {
+    pub fn read(reader: &mut Reader<'_>) -> bytes::Read<PossibleLoss> {
         let (subject, from, to, until) =
             (reader.read_u64()?, reader.read_i64()?, reader.read_i64()?, reader.read_i64()?);
-        Ok(Doubt { subject, from, to, until, is_state: reader.take(1)?[0] != 0 })
+        Ok(PossibleLoss { subject, from, to, until, is_state: reader.take(1)?[0] != 0 })
     }
 }
 
-/// The doubts of a state.
+/// The possible losses of a state.
 #[derive(Debug, Default)]
-pub struct Doubts {
+pub struct PossibleLosses {
     /// By subject and `to`. Those of one subject do not overlap.
-    all: BTreeMap<(u64, i64), Doubt>,
-    /// Outdated doubts are looked for once the watermark has passed this time.
+    all: BTreeMap<(u64, i64), PossibleLoss>,
+    /// Outdated possible losses are looked for once the watermark has passed this time.
     sweep: i64,
 }
 
-impl Doubts {
-    /// Whether there is no doubt.
+impl PossibleLosses {
+    /// Whether there is no possible loss.
     pub fn is_empty(&self) -> bool {
         self.all.is_empty()
     }
@@ -110,87 +115,93 @@ impl Doubts {
         self.sweep
     }
 
-    /// All doubts.
-    pub fn iter(&self) -> impl Iterator<Item = Doubt> {
+    /// All possible losses.
+    pub fn iter(&self) -> impl Iterator<Item = PossibleLoss> {
         self.all.values().copied()
     }
 
-    /// A doubt about a subject at one of some timestamps.
-    pub fn find(&self, subject: u64, times: RangeInclusive<i64>) -> Option<Doubt> {
-        let (_, doubt) = self.all.range((subject, *times.start())..=(subject, i64::MAX)).next()?;
-        (!times.is_empty() && doubt.from <= *times.end()).then_some(*doubt)
+    /// A possible loss of a subject at one of some timestamps.
+    pub fn find(&self, subject: u64, times: RangeInclusive<i64>) -> Option<PossibleLoss> {
+        let (_, loss) = self.all.range((subject, *times.start())..=(subject, i64::MAX)).next()?;
+        (!times.is_empty() && loss.from <= *times.end()).then_some(*loss)
     }
 
-    /// Adds a doubt.
-    pub fn insert(&mut self, doubt: Doubt) {
-        self.insert_within(doubt, PRECISE);
+    /// Adds a possible loss.
+    pub fn insert(&mut self, loss: PossibleLoss) {
+        self.insert_within(loss, PRECISE);
     }
 
-    /// Adds a doubt. Beyond `limit` doubts, it extends the previous doubt of its subject, or else the next.
-    pub(super) fn insert_within(&mut self, mut doubt: Doubt, limit: usize) {
+    /// Adds a possible loss. Beyond `limit` of them, it extends the previous one of its subject, or else the next.
+    pub(super) fn insert_within(&mut self, mut loss: PossibleLoss, limit: usize) {
         if self.all.is_empty() || self.sweep == i64::MAX {
-            self.sweep = doubt.until;
+            self.sweep = loss.until;
         }
         if self.all.len() >= limit {
-            let before = self.all.range((doubt.subject, i64::MIN)..(doubt.subject, doubt.from)).next_back();
-            match (before, self.find(doubt.subject, doubt.from..=i64::MAX)) {
-                (Some((_, before)), _) => doubt.from = before.to,
-                (None, Some(after)) => doubt.to = doubt.to.max(after.from),
+            let before = self.all.range((loss.subject, i64::MIN)..(loss.subject, loss.from)).next_back();
+            match (before, self.find(loss.subject, loss.from..=i64::MAX)) {
+                (Some((_, before)), _) => loss.from = before.to,
+                (None, Some(after)) => loss.to = loss.to.max(after.from),
                 (None, None) => {}
             }
         }
-        while let Some(other) = self.find(doubt.subject, doubt.from..=doubt.to) {
+        while let Some(other) = self.find(loss.subject, loss.from..=loss.to) {
             self.all.remove(&(other.subject, other.to));
-            doubt = doubt.spanning(other);
+            loss = loss.spanning(other);
         }
-        self.all.insert((doubt.subject, doubt.to), doubt);
+        self.all.insert((loss.subject, loss.to), loss);
     }
 
     /// Forgets what the watermark has passed, from time to time.
     pub(crate) fn expire(&mut self, watermark: i64) {
         if !self.all.is_empty() && self.sweep < watermark {
-            self.all.retain(|_, doubt| doubt.until >= watermark);
-            let finite = self.all.values().map(|doubt| doubt.until).filter(|until| *until < i64::MAX);
+            self.all.retain(|_, loss| loss.until >= watermark);
+            let finite = self.all.values().map(|loss| loss.until).filter(|until| *until < i64::MAX);
             self.sweep = finite.max().unwrap_or(i64::MAX);
         }
     }
 }
 
 impl State {
-    pub(crate) fn doubt(&mut self, population: &Population, subject: u64, [from, to]: [i64; 2], is_state: bool) {
+    pub(crate) fn note_possible_loss(
+        &mut self,
+        population: &Population,
+        subject: u64,
+        [from, to]: [i64; 2],
+        is_state: bool,
+    ) {
         if let Some(window) = population.longest_timed_window() {
-            self.doubts.insert(Doubt { subject, from, to, until: to.saturating_add(window), is_state });
+            self.possible_losses.insert(PossibleLoss { subject, from, to, until: to.saturating_add(window), is_state });
         }
     }
 
-    fn doubt_downstream(&mut self, population: &Population, reads: &[Read], times: [i64; 2], is_state: bool) {
+    fn note_loss_downstream(&mut self, population: &Population, reads: &[Read], times: [i64; 2], is_state: bool) {
         for stream in self.flows(population).downstream(reads.iter().cloned()) {
-            self.doubt(population, of_stream(&stream), times, is_state);
+            self.note_possible_loss(population, of_stream(&stream), times, is_state);
         }
     }
 
     /// Notes what a document had for which the state has no room, and that the results which it would have completed are
     /// missing.
-    pub(crate) fn doubt_refused(&mut self, population: &Population, arrived: &Arrived<'_>) {
+    pub(crate) fn note_refused(&mut self, population: &Population, arrived: &Arrived<'_>) {
         if !population.has_deadlines() {
             return;
         }
         let (parts, mut names) = (population.parts(), Names::new(population));
         let is_timed = |source| parts.sources.get(source).is_some_and(|source| source.needs_time());
         for tuple in arrived.tuples.iter().filter(|tuple| is_timed(tuple.source)) {
-            if self.doubts.all.len() >= PRECISE || tuple.values.is_empty() {
+            if self.possible_losses.all.len() >= PRECISE || tuple.values.is_empty() {
                 let root = names.definition(parts.sources[tuple.source].definitions[0]);
-                self.doubt(population, of_definition(&root), [arrived.time; 2], true);
+                self.note_possible_loss(population, of_definition(&root), [arrived.time; 2], true);
                 continue;
             }
             for value in &tuple.values {
                 if parts.operands.get(value.operand).is_some_and(|own| !matches!(own.reading, Reading::Measure(_))) {
                     let subject = of_value(&names.operand(value.operand), &key_of(&value.value));
-                    self.doubt(population, subject, [arrived.time; 2], true);
+                    self.note_possible_loss(population, subject, [arrived.time; 2], true);
                 }
             }
         }
-        self.doubt_downstream(
+        self.note_loss_downstream(
             population,
             &[None, arrived.stream.clone()],
             [arrived.time, arrived.time.max(self.newest)],
@@ -199,29 +210,39 @@ impl State {
     }
 
     /// Notes the keys with which a late document would have been a partner of `NEXT`.
-    pub(crate) fn doubt_late(&mut self, population: &Population, arrived: &Arrived<'_>) {
+    pub(crate) fn note_late_partner(&mut self, population: &Population, arrived: &Arrived<'_>) {
         let has_next = |source| population.timed_readers(source).is_some_and(|readers| readers.has_next());
         let is_key = |operand| population.parts().operands.get(operand).is_some_and(|own| !own.as_right.is_empty());
         let mut names = Names::new(population);
         let values = arrived.tuples.iter().filter(|tuple| has_next(tuple.source)).flat_map(|tuple| &tuple.values);
         for value in values.filter(|value| is_key(value.operand)) {
-            let key = (self.doubts.all.len() < PRECISE / 2).then(|| key_of(&value.value));
-            self.doubt(population, of_late(&names.operand(value.operand), key.as_deref()), [arrived.time; 2], false);
+            let key = (self.possible_losses.all.len() < PRECISE / 2).then(|| key_of(&value.value));
+            self.note_possible_loss(
+                population,
+                of_late(&names.operand(value.operand), key.as_deref()),
+                [arrived.time; 2],
+                false,
+            );
         }
     }
 
     /// Notes the pattern nodes that a budget has left out.
-    pub(crate) fn doubt_left_out(&mut self, population: &Population, budget: &Budget, time: i64) {
+    pub(crate) fn note_left_out(&mut self, population: &Population, budget: &Budget, time: i64) {
         for definition in budget.definitions_left_out() {
             let source = population.parts().definitions.get(definition).map(|definition| definition.key.source);
             if source.is_some_and(|source| population.parts().sources[source].needs_time()) {
-                self.doubt(population, of_definition(&Names::new(population).definition(definition)), [time; 2], false);
+                self.note_possible_loss(
+                    population,
+                    of_definition(&Names::new(population).definition(definition)),
+                    [time; 2],
+                    false,
+                );
             }
         }
     }
 
     /// Notes that the streams of undecided subscriptions may lack results.
-    pub(crate) fn doubt_results(&mut self, population: &Population, failures: &[Failure], time: i64) {
+    pub(crate) fn note_missing_results(&mut self, population: &Population, failures: &[Failure], time: i64) {
         // For each stream the latest timestamp that a missing result may have, and whether the state was full.
         let mut streams: BTreeMap<&Arc<str>, (i64, bool)> = BTreeMap::new();
         for failure in failures.iter().filter(|_| population.publishes()) {
@@ -241,8 +262,8 @@ impl State {
             }
         }
         for (stream, (to, is_state)) in streams {
-            self.doubt(population, of_stream(stream), [time, to], is_state);
-            self.doubt_downstream(population, &[Some(stream.clone())], [time, to], is_state);
+            self.note_possible_loss(population, of_stream(stream), [time, to], is_state);
+            self.note_loss_downstream(population, &[Some(stream.clone())], [time, to], is_state);
         }
     }
 }
