@@ -233,6 +233,16 @@ def test_what_an_advance_has_reported_is_not_repeated(tmp_path):
     assert both.publish(documents("ship", range(9), 30)).total() == 9
 
 
+def test_long_windows_behind_an_advance_give_the_crossings_of_a_broker(tmp_path):
+    total = "S/order[id->k][n->v] GROUP{k, 30 s} HAVING "
+    both = Both(tmp_path, total + "avg(v) > 3", total + "count() < 10", total + "max(v) < 3 or sum(v) > 70")
+    found = 0
+    for second in range(45):
+        found += both.publish(documents("order", "ab", second, f"<n>{second * second % 7}</n>")).total()
+        found += both.advance(at(1000 * (1 + second))).total()
+    assert found > 45
+
+
 def test_open_deadlines_move_to_the_serial_bucket(tmp_path):
     both = Both(tmp_path, UNSHIPPED, TWICE)
     both.publish(documents("order", range(20), 0) + documents("order", range(20), 5))
