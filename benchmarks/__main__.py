@@ -52,6 +52,7 @@ BENCHMARKS = {
     "publishing": "CPU time of the service for each alert: singly and in bulk, with and without a profile",
     "once": "CPU time of publishing with `once_per` and a million live keys, beside publishing without it",
     "endpoints": "CPU time of the service with 10,000 endpoints: start-up, metrics, overview, keys, publishing",
+    "fan_out": "CPU time and memory of importing webhooks and of one alert to all, beside a bare aiohttp client",
     "tenants": "CPU time of publishing with 10,000 tenants, and beside one with costly filters and an endless join",
     "lookups": "CPU time of a store whose filters all use one look-up, beside the same filters with a constant",
     "feeds": "polling 1,000 feeds: threads, CPU time and bursts; repairing feeds",
@@ -76,7 +77,7 @@ _COMPARING = (
     "spark_column",
     "spark_files",
 )
-_SIZED = ("esper", "stateful", "propagation")
+_SIZED = ("esper", "stateful", "propagation", "fan_out")
 
 
 @click.command(epilog="\b\n" + "\n".join(f"{name}: {about}" for name, about in BENCHMARKS.items()))

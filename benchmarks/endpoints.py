@@ -59,7 +59,7 @@ async def interleaved_ms(running: Sequence[Installation], work: _Work, seconds: 
 
 
 def _add_customers(folder: Path, url: str) -> None:
-    """Give each subscription an endpoint and a key. Through the API that would take minutes."""
+    """Give each subscription an endpoint and a key. Earlier releases would take minutes through the API."""
     with closing(sqlite3.connect(folder / "data" / "sardonyx.db")) as store, store:
         store.execute("UPDATE subscription SET endpoint = subscription_id")
         endpoints = "INSERT INTO endpoint (endpoint_id, url, secret, cursor) SELECT endpoint, ?, ?, 0 FROM subscription"

@@ -81,8 +81,8 @@ class RequestLimits(Settings, frozen=True):
     import_bytes: int = Field(
         default=4 * 2**30,
         ge=1,
-        description="Size of an uploaded file of subscriptions. An import needs up to four times its unpacked size in "
-        "the temporary folder.",
+        description="Size of an uploaded file of subscriptions or endpoints. An import needs up to four times its "
+        "unpacked size in the temporary folder.",
     )
     import_unpacked_bytes: int = Field(
         default=2**30, ge=1, description="Size of an import after decompression and expansion of shared values."

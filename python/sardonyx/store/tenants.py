@@ -77,11 +77,11 @@ class Holdings:
         )
         return sum(int(each or 0) for each in self._rows(sa.select(*sums))[0])
 
-    def endpoint_size(self, endpoint_id: str, columns: Collection[str]) -> int:
-        """The bytes of some columns of an endpoint; 0 if there is no such endpoint."""
-        endpoint = tables.endpoint.c
-        asked = sa.select(bytes_of(*(endpoint[name] for name in columns))).where(endpoint.endpoint_id == endpoint_id)
-        return sum(size for (size,) in self._rows(asked))
+    def endpoints(self, prefix: str) -> int:
+        """How many endpoints a tenant has."""
+        return int(
+            self._rows(sa.select(sa.func.count()).where(is_prefixed(tables.endpoint.c.endpoint_id, prefix)))[0][0]
+        )
 
     def weighed(self, subscription_ids: Sequence[str]) -> Iterator[Any]:
         """The columns in `WEIGHTS` of those of some subscriptions that exist, as mappings."""

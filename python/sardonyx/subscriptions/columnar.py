@@ -57,7 +57,8 @@ def read_arrow_stream(path: Path, options: ReadOptions) -> Iterator[Subscription
 
 
 def _header(names: list[str], path: Path, options: ReadOptions) -> columns.Header:
-    return columns.read_header(names, str(path), options, strict=False, exact=columns.is_exact(names, strict=False))
+    is_exact = columns.is_exact(names, options.kind, strict=False)
+    return columns.read_header(names, str(path), options, strict=False, exact=is_exact)
 
 
 def _batch_rows(rows: int, size: int) -> int:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from difflib import get_close_matches
@@ -15,24 +14,20 @@ import pyarrow.compute as pc
 
 from sardonyx.errors import InvalidFieldError, SubscriptionFileError
 from sardonyx.model import DeadLetter
+from sardonyx.subscriptions.kinds import MAX_COLUMNS, SERVICE_FIELDS, SUBSCRIPTIONS, RowKind
 from sardonyx.subscriptions.options import ReadOptions
-from sardonyx.subscriptions.tabular import FIELDS, SubscriptionBatch, from_table
+from sardonyx.subscriptions.tabular import SubscriptionBatch, from_table
 
 __all__ = [
     "BATCH_BYTES",
     "BATCH_ROWS",
     "HEADER_ROWS",
-    "IGNORED_FIELDS",
-    "KNOWN_FIELDS",
-    "SERVICE_FIELDS",
     "Header",
     "as_cell",
     "chunks",
-    "field_name",
     "from_columns",
     "from_rows",
     "is_exact",
-    "is_header",
     "places",
     "read_header",
     "with_plain_languages",
@@ -40,59 +35,21 @@ __all__ = [
 
 _T = TypeVar("_T")
 
-SERVICE_FIELDS = ("endpoint", "area", "delay_seconds", "expect_every_seconds", "once_per", "once_per_seconds")
-"""What only the service acts on. Readers give them as text: null if a row lacks the field, empty for "none"."""
-IGNORED_FIELDS = frozenset(
-    (
-        "description",
-        "number",
-        "changed_at",
-        "match_count",
-        "last_matched_at",
-        "silence_told_at",
-        "suspended_at",
-        "suspended_reason",
-        "suppressed_count",
-        "last_suppressed_at",
-    )
-)
-"""A comment, and the read-only fields of the service's responses."""
-_COLUMNS = ("id", *FIELDS)
-KNOWN_FIELDS = frozenset((*_COLUMNS, *SERVICE_FIELDS, *IGNORED_FIELDS))
 HEADER_ROWS = 100
 """The header is among so many first rows."""
 BATCH_ROWS = 50_000
 BATCH_BYTES = 4 << 20
-_MAX_COLUMNS = 16_384
-_IDS = {"id", "subscription_id"}
-_BY_LETTERS = {name.replace("_", ""): name for name in KNOWN_FIELDS}
-_SPACING = re.compile(r"[\s_.*:\-\ufeff\u200b]+")
 _MISSPELLED = 0.87
 """How alike a name must be to a column to be taken for a slip (`difflib`): `steam` is, `language_id` is not."""
 
 
-def field_name(written: str) -> str:
-    """The field that a name stands for in any case or spacing, or else the name itself.
-
-    >>> field_name(" Subscription ID"), field_name("notifyEmpty"), field_name("Owner")
-    ('subscription_id', 'notify_empty', 'Owner')
-    """
-    return _BY_LETTERS.get(_SPACING.sub("", written).lower(), written)
-
-
-def is_header(cells: Sequence[str]) -> bool:
-    """Whether a row names an id column and a query column."""
-    names = set(map(field_name, cells[:_MAX_COLUMNS]))
-    return "query" in names and bool(names & _IDS)
-
-
-def is_exact(cells: Sequence[str], *, strict: bool = True) -> bool:
+def is_exact(cells: Sequence[str], kind: RowKind, *, strict: bool = True) -> bool:
     """Whether a header spells id and query exactly and, if `strict`, has no name that is very close to a field's.
 
     In plain CSV and Parquet files with such a header, columns like `Stream` are the user's own.
     """
-    slips = (get_close_matches(cell, _COLUMNS, 1, _MISSPELLED) for cell in cells if cell not in _COLUMNS)
-    return "query" in cells and not _IDS.isdisjoint(cells) and not (strict and any(slips))
+    slips = (get_close_matches(cell, kind.columns, 1, _MISSPELLED) for cell in cells if cell not in kind.columns)
+    return any(name in cells for name in kind.needed) and not kind.ids.isdisjoint(cells) and not (strict and any(slips))
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,27 +72,30 @@ def read_header(
     Raises `SubscriptionFileError` for a missing or repeated column and, if `strict`, for one that looks misspelled:
     ignoring `languge` would make filters of transformations.
     """
-    if len(cells) > _MAX_COLUMNS:
-        raise SubscriptionFileError(f"{place}: more than {_MAX_COLUMNS:,} columns")
-    wanted = (*_COLUMNS, *SERVICE_FIELDS) if options.for_service else _COLUMNS
+    if len(cells) > MAX_COLUMNS:
+        raise SubscriptionFileError(f"{place}: more than {MAX_COLUMNS:,} columns")
+    kind = options.kind
+    wanted = (*kind.columns, *kind.extra) if options.for_service else kind.columns
     # Beside an exact name, another spelling of it is a column of the user's own.
-    taken = {*cells, *(_IDS if _IDS.intersection(cells) else ())}
+    taken = {*cells, *(kind.ids if kind.ids.intersection(cells) else ())}
     positions: dict[str, int] = {}
     ignored, warnings = [], []
     for position, cell in enumerate(cells):
-        name = field_name(cell)
+        name = kind.field_name(cell)
         if exact and name in wanted and name not in taken:
             warnings.append(f"{place}: the column {cell!r} is ignored; rename it to {name!r} if it is that field")
         elif name in wanted and (name == cell or name not in taken):
             if positions.setdefault(name, position) != position:
                 raise SubscriptionFileError(f"{place}: there must be one column {name!r}, and there are several")
-        elif cell.strip() and name not in IGNORED_FIELDS:
-            if strict and (meant := get_close_matches(cell, _COLUMNS, 1, _MISSPELLED)):
+        elif cell.strip() and name not in kind.ignored:
+            if strict and (meant := get_close_matches(cell, kind.columns, 1, _MISSPELLED)):
                 raise SubscriptionFileError(f"{place}: there is no column {cell!r}; did you mean {meant[0]!r}?")
-            if options.for_service or (strict and get_close_matches(cell.strip().lower(), _COLUMNS, 1, _MISSPELLED)):
+            if options.for_service or (
+                strict and get_close_matches(cell.strip().lower(), kind.columns, 1, _MISSPELLED)
+            ):
                 ignored.append(cell)
-    if not is_header(list(positions)):
-        missing = "'subscription_id' or 'id'" if "query" in positions else "'query'"
+    if not kind.is_header(list(positions)):
+        missing = kind.ids_in_words if positions.keys() & kind.needed else kind.needed_in_words
         raise SubscriptionFileError(f"{place}: there must be one column {missing}; the columns are {_listed(cells)}")
     warnings += [f"{place}: these columns are ignored: {_listed(ignored)}"] if ignored else []
     if title:
@@ -164,19 +124,26 @@ def with_plain_languages(table: pa.Table) -> pa.Table:
 
 def from_columns(table: pa.Table, path: Path, options: ReadOptions, locate: Callable[[int], str]) -> SubscriptionBatch:
     """A batch from a table whose columns are named by field. Raises `SubscriptionFileError`."""
+    if options.kind is not SUBSCRIPTIONS:
+        texts = {name: _as_text(table, name, path) for name in table.column_names}
+        return SubscriptionBatch(pa.table(texts), locate=locate)
     try:
         rows = from_table(with_plain_languages(table), options.defaults, locate).table
     except InvalidFieldError as error:
         raise SubscriptionFileError(f"{path}: {error.message}") from None
     for name in SERVICE_FIELDS:
         if name in table.column_names:
-            column: Any = table[name]
-            if pa.types.is_nested(column.type):
-                column = pa.array(map(as_cell, column.to_pylist()), pa.string())
-            elif pa.types.is_temporal(column.type):
-                raise SubscriptionFileError(f"{path}: column {name!r} has type {column.type}; use numbers or text")
-            rows = rows.append_column(name, pc.fill_null(column.cast(pa.string()), ""))
+            rows = rows.append_column(name, _as_text(table, name, path))
     return SubscriptionBatch(rows, locate=locate)
+
+
+def _as_text(table: pa.Table, name: str, path: Path) -> Any:
+    column: Any = table[name]
+    if pa.types.is_nested(column.type):
+        column = pa.array(map(as_cell, column.to_pylist()), pa.string())
+    elif pa.types.is_temporal(column.type):
+        raise SubscriptionFileError(f"{path}: column {name!r} has type {column.type}; use numbers or text")
+    return pc.fill_null(column.cast(pa.string()), "")
 
 
 def chunks(sized: Iterable[tuple[_T, int]], path: Path, options: ReadOptions) -> Iterator[list[_T]]:
@@ -215,7 +182,7 @@ def from_rows(
     """
     width = len(header.cells)
     named = max(position for position, cell in enumerate(header.cells, 1) if cell.strip())
-    query = header.positions["query"]
+    needed = next(header.positions[name] for name in options.kind.needed if name in header.positions)
     for chunk in chunks(((row, sum(map(len, row[1])) + len(row[1])) for row in rows), path, options):
         kept, lines, letters = [], [], []
         for line, cells in chunk:
@@ -229,7 +196,7 @@ def from_rows(
                 if len(cells) > width:
                     message += "; put values that contain the delimiter in double quotes"
                 letters.append(DeadLetter(kind="invalid_field", message=message, source=f"{prefix}:{line}"))
-            elif cells[query] != header.cells[query] or not is_header(cells):
+            elif cells[needed] != header.cells[needed] or not options.kind.is_header(cells):
                 kept.append(cells)
                 lines.append(line)
         columns = {

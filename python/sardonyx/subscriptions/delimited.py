@@ -20,6 +20,7 @@ import pyarrow.csv
 
 from sardonyx.errors import SubscriptionFileError
 from sardonyx.subscriptions import columns, text
+from sardonyx.subscriptions.kinds import SUBSCRIPTIONS, RowKind
 from sardonyx.subscriptions.options import ReadOptions
 from sardonyx.subscriptions.tabular import SubscriptionBatch, notices
 
@@ -49,7 +50,7 @@ class _Layout:
     """As for `open`."""
 
 
-def _layout(data: bytes) -> _Layout:
+def _layout(data: bytes, kind: RowKind) -> _Layout:
     """Where the header is; without any, the first line stands for it in the error."""
     # Text mode on Windows makes CR CR LF of CR LF.
     newline = "\n" if re.match(rb"[^\r\n]*\r\r\n", data) else ""
@@ -62,10 +63,11 @@ def _layout(data: bytes) -> _Layout:
         for delimiter in delimiters:
             reader = csv.reader(lines[at:], delimiter=delimiter, skipinitialspace=delimiter != " ")
             with suppress(csv.Error):
-                if columns.is_header(cells := next(reader)):
+                if kind.is_header(cells := next(reader)):
                     end = at + reader.line_num
                     written = next(csv.reader(lines[at:], delimiter=delimiter))
-                    is_exact = delimiter == "," and not any(map(str.strip, lines[:at])) and columns.is_exact(written)
+                    is_plain = delimiter == "," and not any(map(str.strip, lines[:at]))
+                    is_exact = is_plain and columns.is_exact(written, kind)
                     cells, offset = written if is_exact else cells, sum(map(len, raw[:end]))
                     return _Layout(cells, delimiter, at + 1, end, offset, title, cells != written, is_exact, newline)
         if not lines[at].startswith("#"):
@@ -77,13 +79,13 @@ def _layout(data: bytes) -> _Layout:
 
 def has_header(path: Path) -> bool:
     """Whether a file starts like a table of subscriptions."""
-    return _layout(text.head(path).encode()).end_line > 0
+    return _layout(text.head(path).encode(), SUBSCRIPTIONS).end_line > 0
 
 
 def read_csv(path: Path, options: ReadOptions) -> Iterator[SubscriptionBatch]:
     """`.csv`, `.tsv`: a header with at least `subscription_id` (or `id`) and `query`; quoting as in RFC 4180."""
     with text.opened(path, options) as (file, warnings):
-        layout = _layout(file.buffer.read(text.HEAD_BYTES))
+        layout = _layout(file.buffer.read(text.HEAD_BYTES), options.kind)
         place = f"{path}:{layout.line}"
         header = columns.read_header(layout.cells, place, options, title=layout.title, exact=layout.is_exact)
         yield from notices(*warnings, *header.warnings)

@@ -10,7 +10,8 @@ from pathlib import Path
 from typing import IO, Any
 
 from sardonyx.errors import InvalidFieldError, SubscriptionFileError
-from sardonyx.subscriptions import columns, text
+from sardonyx.subscriptions import text
+from sardonyx.subscriptions.kinds import SUBSCRIPTIONS
 from sardonyx.subscriptions.options import ReadOptions
 from sardonyx.subscriptions.records import Record, from_document, from_objects
 from sardonyx.subscriptions.tabular import SubscriptionBatch, notices
@@ -78,9 +79,9 @@ def has_subscriptions(path: Path) -> bool:
     for name, records in _Scanner(io.StringIO(text.head(path, _SNIFFED_BYTES)), path, ReadOptions()).entries():
         if name == "subscriptions" and isinstance(records, Iterator):
             for (_, first), _ in records:
-                fields = {columns.field_name(key): first[key] for key in first} if isinstance(first, dict) else {}
-                is_known = columns.KNOWN_FIELDS.issuperset(fields)
-                return is_known and columns.is_header(list(fields)) and isinstance(fields["query"], str)
+                fields = {SUBSCRIPTIONS.field_name(key): first[key] for key in first} if isinstance(first, dict) else {}
+                is_known = SUBSCRIPTIONS.known.issuperset(fields)
+                return is_known and SUBSCRIPTIONS.is_header(list(fields)) and isinstance(fields["query"], str)
     return False
 
 
@@ -93,23 +94,25 @@ class _Scanner:
 
     def entries(self) -> Iterator[tuple[str, Any]]:
         """The entries for `from_document`."""
+        rows = self._options.kind.plural
         if self._peek() == "[":
-            yield "subscriptions", (self._record() for _ in self._members("]"))
+            yield rows, (self._record() for _ in self._members("]"))
         elif self._is_wrapped():
             for _ in self._members("}"):
                 name = str(self._value())
                 self._take(":")
-                is_list = name == "subscriptions" and self._peek() == "["
+                is_list = name == rows and self._peek() == "["
                 yield name, (self._record() for _ in self._members("]")) if is_list else self._value()
         elif self._peek() == "{":
-            yield "subscriptions", (self._record() for _ in iter(self._peek, ""))
+            yield rows, (self._record() for _ in iter(self._peek, ""))
         else:
             self._take("[")
         if self._peek():
             raise self._error("text after the end")
 
     def _is_wrapped(self) -> bool:
-        return self._peek() == "{" and re.search(r'(?<!\\)"subscriptions"\s*:\s*\[', self._text) is not None
+        start = rf'(?<!\\)"{self._options.kind.plural}"\s*:\s*\['
+        return self._peek() == "{" and re.search(start, self._text) is not None
 
     def _members(self, end: str) -> Iterator[None]:
         self._take("[{")

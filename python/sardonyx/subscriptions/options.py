@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import IO, NamedTuple
 
 from sardonyx.errors import SubscriptionFileError
+from sardonyx.subscriptions.kinds import SUBSCRIPTIONS, RowKind
 from sardonyx.subscriptions.tabular import Defaults
 
 __all__ = ["TOO_LARGE", "FileLimits", "Limit", "ReadOptions"]
@@ -50,6 +51,8 @@ class ReadOptions:
     """The declared encoding, for text that is not Unicode."""
     limits: FileLimits | None = None
     """None for the user's own files."""
+    kind: RowKind = SUBSCRIPTIONS
+    """What the rows are."""
 
     def spool(self) -> IO[bytes]:
         """An empty scratch file; on disk if there are limits, which may allow more than fits in memory."""

@@ -12,6 +12,7 @@ import pyarrow as pa
 from sardonyx.errors import InvalidFieldError, SubscriptionError, SubscriptionFileError
 from sardonyx.model import DeadLetter, is_unicode
 from sardonyx.subscriptions import columns, tabular
+from sardonyx.subscriptions.kinds import SERVICE_FIELDS, SUBSCRIPTIONS, RowKind
 from sardonyx.subscriptions.options import ReadOptions
 from sardonyx.subscriptions.tabular import Defaults, SubscriptionBatch
 
@@ -25,6 +26,9 @@ _PLAIN = frozenset(("id", *tabular.FIELDS))
 
 def from_objects(records: Iterable[Record], path: Path, options: ReadOptions) -> Iterator[SubscriptionBatch]:
     """Batches of objects; one with an unknown field is refused."""
+    if options.kind is not SUBSCRIPTIONS:
+        yield from _as_text(records, path, options)
+        return
     has_warned = False
     for chunk in columns.chunks(records, path, options):
         accepted, lines, extras, letters = [], [], [], []
@@ -46,7 +50,7 @@ def from_objects(records: Iterable[Record], path: Path, options: ReadOptions) ->
             extras.append(extra)
         table = tabular.apply_defaults(columns.with_plain_languages(tabular.table_of(accepted)), options.defaults)
         if options.for_service:
-            for name in columns.SERVICE_FIELDS:
+            for name in SERVICE_FIELDS:
                 cells = [extra.get(name) if extra else None for extra in extras]
                 table = table.append_column(name, pa.array(cells, pa.string()))
         elif not has_warned and (used := {name for extra in extras if extra for name in extra if extra[name]}):
@@ -59,16 +63,48 @@ def _split(value: dict[str, Any]) -> tuple[dict[str, Any], dict[str, str]]:
     """The fields of the subscription, and those of the service as text."""
     fields, extra = {}, {}
     for written, item in value.items():
-        name = written if written in columns.KNOWN_FIELDS else columns.field_name(written)
+        name = SUBSCRIPTIONS.field_name(written)
         if name in fields or name in extra:
             raise InvalidFieldError(f"the field {name!r} occurs twice")
-        if name in columns.SERVICE_FIELDS:
+        if name in SERVICE_FIELDS:
             extra[name] = columns.as_cell(item)
             if not is_unicode(extra[name]):
                 raise InvalidFieldError(f"{name} must be text without lone surrogates")
-        elif name not in columns.IGNORED_FIELDS:
+        elif name not in SUBSCRIPTIONS.ignored:
             fields[name] = item
     return fields, extra
+
+
+def _as_text(records: Iterable[Record], path: Path, options: ReadOptions) -> Iterator[SubscriptionBatch]:
+    """Batches of objects that are not subscriptions."""
+    schema = pa.schema(dict.fromkeys(options.kind.columns, pa.string()))
+    for chunk in columns.chunks(records, path, options):
+        rows, lines, letters = [], [], []
+        for line, value in chunk:
+            try:
+                rows.append(_cells(value, options.kind))
+            except InvalidFieldError as error:
+                letters.append(DeadLetter.of(error, source=f"{path}:{line}"))
+            else:
+                lines.append(line)
+        yield SubscriptionBatch(pa.Table.from_pylist(rows, schema), tuple(letters), columns.places(str(path), lines))
+
+
+def _cells(value: object, kind: RowKind) -> dict[str, str]:
+    """The fields of an object as text. Raises `InvalidFieldError`."""
+    if not isinstance(value, dict):
+        raise value if isinstance(value, InvalidFieldError) else InvalidFieldError("a row must be an object")
+    fields = {kind.field_name(written): item for written, item in value.items()}
+    cells = {name: columns.as_cell(item) for name, item in fields.items() if name in kind.columns}
+    if len(fields) < len(value):
+        reason = "a field occurs twice"
+    elif unknown := [name for name in fields if name not in kind.known]:
+        reason = f"unknown field {unknown[0][:100]!r}; the fields are {', '.join(kind.fields)}"
+    elif not all(map(is_unicode, cells.values())):
+        reason = "fields must be text without lone surrogates"
+    else:
+        return cells
+    raise InvalidFieldError(reason, subscription_id=cells.get(kind.fields[0]) or cells.get("id"))
 
 
 def from_document(entries: Iterable[tuple[str, Any]], path: Path, options: ReadOptions) -> Iterator[SubscriptionBatch]:
@@ -82,18 +118,21 @@ def _from_entries(
 ) -> Iterator[SubscriptionBatch]:
     """The rows wait in `spool`, since the namespaces may follow them."""
     defaults, empty = options.defaults or Defaults(), tabular.SCHEMA.empty_table()
-    seen, sharing = set(), 0
+    seen, sharing, rows, has_queries = set(), 0, options.kind.plural, options.kind is SUBSCRIPTIONS
     batches: list[SubscriptionBatch] | None = None
     for name, value in entries:
         if name in seen:
             raise SubscriptionFileError(f"{path}: {name!r} occurs twice")
         seen.add(name)
-        if name == "namespaces":
+        if name == "namespaces" and has_queries:
             if not tabular.is_prefix_map(value):
                 raise SubscriptionFileError(f"{path}: 'namespaces' must map prefixes to URIs or lists of URIs")
             defaults = defaults.binding(value)
-        elif name != "subscriptions":
-            raise SubscriptionFileError(f"{path}: unknown entry {name!r} beside 'subscriptions'")
+        elif name != rows:
+            raise SubscriptionFileError(f"{path}: unknown entry {name!r} beside {rows!r}")
+        elif isinstance(value, Iterator) and not has_queries:
+            batches = []
+            yield from from_objects(value, path, options)
         elif isinstance(value, Iterator):
             batches = []
             for batch in from_objects(value, path, replace(options, defaults=None)):
@@ -104,7 +143,7 @@ def _from_entries(
                 sharing += batch.table["namespaces"].null_count
                 batches.append(replace(batch, table=empty, refused=()))
     if batches is None:
-        raise SubscriptionFileError(f"{path}: there must be a list of subscriptions; write [] for none")
+        raise SubscriptionFileError(f"{path}: there must be a list of {rows}; write [] for none")
     options.check(path, size=sharing * len(columns.as_cell(defaults.namespaces)))
     spool.seek(0)
     for batch in batches:

@@ -14,6 +14,7 @@ import pyarrow.compute as pc
 
 from sardonyx.errors import SubscriptionFileError
 from sardonyx.subscriptions import tabular
+from sardonyx.subscriptions.kinds import SUBSCRIPTIONS
 from sardonyx.subscriptions.options import ReadOptions
 from sardonyx.subscriptions.readers import READERS, Reader, is_shared_format, reader_for, why_left_out
 from sardonyx.subscriptions.tabular import Defaults, SubscriptionBatch, notices
@@ -139,10 +140,10 @@ def read_file(reader: Reader, file: Path, options: ReadOptions) -> Iterator[Subs
     padded: dict[str, str] = {}
     for batch in reader(file, options):
         is_empty = is_empty and not batch.table.num_rows and not batch.refused
-        if reader in (READERS[".csv"], READERS[".xlsx"]):
+        if options.kind is SUBSCRIPTIONS and reader in (READERS[".csv"], READERS[".xlsx"]):
             padded = dict(_padded(batch)) | padded
         yield batch
-    yield from notices(*([f"{file}: holds no subscription"] if is_empty else padded.values()))
+    yield from notices(*([f"{file}: holds no {options.kind.name}"] if is_empty else padded.values()))
 
 
 def _padded(batch: SubscriptionBatch) -> Iterator[tuple[str, str]]:

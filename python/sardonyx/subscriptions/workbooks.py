@@ -13,6 +13,7 @@ from xml.parsers import expat
 
 from sardonyx.errors import MissingExtraError, SardonyxError, SubscriptionFileError
 from sardonyx.subscriptions import columns
+from sardonyx.subscriptions.kinds import SUBSCRIPTIONS, RowKind
 from sardonyx.subscriptions.options import TOO_LARGE, ReadOptions
 from sardonyx.subscriptions.tabular import SubscriptionBatch, notices
 
@@ -29,7 +30,8 @@ _STREAMED = (["worksheet", "sheetData", "row"], ["sst", "si"])
 def has_header(path: Path) -> bool:
     """Whether a visible sheet starts like a table of subscriptions."""
     with _opened(path, ReadOptions()) as book:
-        return any(_find_header(_rows(sheet))[0] for sheet in book.worksheets if sheet.sheet_state == "visible")
+        visible = (sheet for sheet in book.worksheets if sheet.sheet_state == "visible")
+        return any(_find_header(_rows(sheet), SUBSCRIPTIONS)[0] for sheet in visible)
 
 
 def read_workbook(path: Path, options: ReadOptions) -> Iterator[SubscriptionBatch]:
@@ -39,7 +41,7 @@ def read_workbook(path: Path, options: ReadOptions) -> Iterator[SubscriptionBatc
     with _opened(path, options) as book:
         for sheet in book.worksheets:
             rows, prefix = _rows(sheet), f"{path}[{sheet.title}]"
-            line, cells, title = _find_header(rows)
+            line, cells, title = _find_header(rows, options.kind)
             if not line or sheet.sheet_state != "visible":
                 skipped += [repr(sheet.title)] if line or title else []
                 continue
@@ -52,7 +54,8 @@ def read_workbook(path: Path, options: ReadOptions) -> Iterator[SubscriptionBatc
                 options.check(path, size=size)
                 yield batch
     if not found:
-        raise SubscriptionFileError(f"{path}: no visible sheet has the columns 'subscription_id' (or 'id') and 'query'")
+        needed = f"{options.kind.fields[0]!r} (or 'id') and {options.kind.needed_in_words}"
+        raise SubscriptionFileError(f"{path}: no visible sheet has the columns {needed}")
     if skipped:
         yield from notices(f"{path}: sheets that are hidden or have no header are skipped: {', '.join(skipped)}")
 
@@ -136,12 +139,12 @@ def _fitted(rows: _Rows, width: int) -> _Rows:
         yield line, cells[:width] + [""] * (max(width, len(cells)) - min(width, len(cells)))
 
 
-def _find_header(rows: _Rows) -> tuple[int, list[str], str]:
+def _find_header(rows: _Rows, kind: RowKind) -> tuple[int, list[str], str]:
     """The header's row number (0 without one), its cells, and the first text above it."""
     title = ""
     for line, cells in islice(rows, columns.HEADER_ROWS):
         names = [cell[:100] for cell in cells]
-        if columns.is_header(names):
+        if kind.is_header(names):
             return line, names, title
         title = title or next(filter(str.strip, names), "")
     return 0, [], title

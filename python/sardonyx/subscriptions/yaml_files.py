@@ -10,7 +10,8 @@ from typing import IO, Any
 import yaml
 
 from sardonyx.errors import SubscriptionFileError
-from sardonyx.subscriptions import columns, text
+from sardonyx.subscriptions import text
+from sardonyx.subscriptions.kinds import SUBSCRIPTIONS
 from sardonyx.subscriptions.options import ReadOptions
 from sardonyx.subscriptions.records import Record, from_document
 from sardonyx.subscriptions.tabular import FLAGS, SubscriptionBatch, notices
@@ -67,17 +68,17 @@ class _Parser:
         self._next()
         if isinstance(self._next(), yaml.StreamEndEvent):
             return
-        root = self._next()
+        root, rows = self._next(), self._options.kind.plural
         if isinstance(root, yaml.SequenceStartEvent):
-            yield "subscriptions", self._records()
+            yield rows, self._records()
         elif isinstance(root, yaml.MappingStartEvent):
             for key in self._children():
                 name, event = self._key(key), self._next()
-                is_list = name == "subscriptions" and isinstance(event, yaml.SequenceStartEvent)
+                is_list = name == rows and isinstance(event, yaml.SequenceStartEvent)
                 yield name, self._records() if is_list else self._value(event, 0)
         self._next()
         if not isinstance(event := self._next(), yaml.StreamEndEvent):
-            raise self._error(event, "a second YAML document; put all subscriptions in one list")
+            raise self._error(event, f"a second YAML document; put all {rows} in one list")
 
     def _children(self) -> Iterator[Any]:
         while not isinstance(event := self._next(), yaml.CollectionEndEvent):
@@ -143,7 +144,7 @@ class _Parser:
 
 def _typed(written: str, value: Any) -> Any:
     """Booleans and numbers where a subscription can hold them."""
-    name = written if written in columns.KNOWN_FIELDS else columns.field_name(written)
+    name = SUBSCRIPTIONS.field_name(written)
     if name in FLAGS and isinstance(value, str):
         return _BOOLEANS.get(value.lower(), value)
     return _with_numbers(value, False) if name == "area" else value

@@ -302,6 +302,24 @@ def test_confirmation_requests_are_limited(tmp_path, settings, mailbox):
     asyncio.run(run())
 
 
+def test_an_import_asks_to_confirm_within_the_same_limits(tmp_path, settings, mailbox):
+    settings["channels"]["mail"]["confirmations_per_day"] = 2
+
+    async def run():
+        async with tenant_of(make(tmp_path, **settings)) as tenant:
+            rows = [{"id": name, "channel": "mail", "recipient": f"{name}@example.org"} for name in ("a", "b", "c")]
+            answer = await tenant.ask("POST", "endpoints", rows)
+            assert [(each["endpoint_id"], each["kind"]) for each in answer["refused"]] == [
+                ("c", "too_many_confirmations")
+            ]
+            assert (answer["imported"], answer["warnings"], answer["secrets"]) == (2, [], {})
+            assert (await tenant.ask("POST", "endpoints", rows[:2]))["imported"] == 2
+            assert [each["confirmation"] for each in await tenant.ask("GET", "endpoints")] == ["pending"] * 2
+            assert len(mailbox.mails) == 2
+
+    asyncio.run(run())
+
+
 def test_a_confirmation_that_cannot_be_sent_says_why_and_costs_nothing(tmp_path, settings, mailbox):
     settings["channels"]["mail"]["url"] = mailbox.url("ana:wrong-s3cret@")
 

@@ -9,14 +9,18 @@ from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
+from typing import Any
 
 import pytest
 import sqlalchemy as sa
 from aiohttp import web
 
 from sardonyx.service import Service
+from sardonyx.service.accounts.destination import Destination
+from sardonyx.service.accounts.endpoint_imports import EndpointRow, Imported, put_many
 from sardonyx.service.connectors.webhook import transport as webhooks
 from sardonyx.service.connectors.webhook.limiter import Limiter
+from sardonyx.service.delivery.starts import StartQueue
 from sardonyx.store import tables
 from tests.service.clock import SimulatedClock
 from tests.service.conftest import listening, make, soon
@@ -176,5 +180,54 @@ def test_an_endpoint_that_timed_out_yields_to_others_of_its_host(opened, monkeyp
                 await subscribed(service, "good", receiver)
                 await publish(service, 0, 1)
                 await soon(lambda: receiver.documents() == ["d0"])
+
+    asyncio.run(run())
+
+
+def test_only_endpoints_that_can_send_have_a_task(opened, monkeypatch):
+    """Each gets every document once and in order, also if it is changed while it waits for its turn."""
+    monkeypatch.setattr(webhooks, "_ANSWER_SECONDS", 3600)
+
+    async def run() -> None:
+        released, documents = asyncio.Event(), {name: list[str]() for name in NAMES}
+
+        async def waits(_request: web.Request, message: dict[str, Any]) -> web.Response:
+            await released.wait()
+            for each in message["data"]:
+                documents[each["subscription_id"]].append(each["document_id"])
+            return web.Response()
+
+        async with opened(webhooks={"concurrency": 8}) as service, receiving() as receiver:
+            receiver.behave = waits
+            rows = {name: EndpointRow(name, Destination(receiver.url), {}, name) for name in NAMES}
+            await put_many(service, rows, Imported())
+            table = "id,query,endpoint\n" + "".join(f"{name},/*,{name}\n" for name in NAMES)
+            (file := service.settings.data / "subscriptions.csv").write_text(table)
+            await asyncio.to_thread(service.register_many, file)
+            assert len(asyncio.all_tasks()) < 30
+            await publish(service, 0, 1)
+            await soon(lambda: len(receiver.requests) == 2)
+            assert len(asyncio.all_tasks()) < 30
+            changing = asyncio.create_task(put_many(service, rows, Imported()))
+            await publish(service, 1, 3)
+            released.set()
+            await changing
+            await soon(lambda: all(len(each) >= 3 for each in documents.values()))
+            assert documents == {name: ["d0", "d1", "d2"] for name in NAMES}
+
+    asyncio.run(run())
+
+
+def test_hosts_take_turns_to_start():
+    started: list[str] = []
+
+    async def run() -> None:
+        queue = StartQueue(4, lambda name: started.append(name) or name != "gone")
+        for name in ("a1", "a2", "a3", "gone", "b1", "b2", "c1", "d1", "e1"):
+            queue.add(name, name[0])
+        assert started == ["a1", "gone", "b1", "c1", "d1"]
+        for name in ("a1", "a1", "b1", "gone", "c1", "a2"):
+            queue.release(name)
+        assert started[5:] == ["e1", "a2", "b2", "a3"]
 
     asyncio.run(run())

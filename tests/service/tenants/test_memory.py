@@ -34,6 +34,7 @@ READS = (
     "/v1/feed.atom?subscription_id=big0",
     "/v1/subscriptions?limit=1000",
     "/v1/subscriptions.jsonl",
+    "/v1/endpoints.jsonl",
     "/v1/dead-letters?limit=1000",
     "/v1/endpoints",
     "/v1/documents/1",

@@ -82,6 +82,7 @@ def holdings(operator):
 
 
 IDS = ["mine", "hook", f"@{VICTIM}:mine", f"@{VICTIM}:hook", f"{SECRET}-operator", f"../@{VICTIM}:mine"]
+ENDPOINTS = "id,url,owner\n" + "".join(f"{name},{HOOK},\nowned-{at},{HOOK},{name}\n" for at, name in enumerate(IDS))
 STREAMS = ["shop", f"{SECRET}-stream", "notices", "pairs", f"@{VICTIM}:notices", f"@{VICTIM}:pairs"]
 VALUES = {
     "subscription_id": IDS,
@@ -133,7 +134,8 @@ def requests_of(route, schemas):
                 if body:
                     yield method, path, "", "application/json", text
                 elif method == "GET" or operation:
-                    yield method, path, urlencode(fields), "text/csv", "" if method == "GET" else "id,query\nmine,/*\n"
+                    rows = ENDPOINTS if path == "/v1/endpoints" else "id,query\nmine,/*\n"
+                    yield method, path, urlencode(fields), "text/csv", "" if method == "GET" else rows
                 else:
                     yield method, path, "", "application/x-www-form-urlencoded", urlencode(fields)
 

@@ -167,7 +167,8 @@ class Gate:
         if path.startswith("/v1/streams/"):
             return self._document if method == "PUT" else self._batch
         limits, is_operator = account.owner.limits, account.tenant_id is None  # a tenant cannot raise a limit
-        if path == "/v1/subscriptions":  # goes to a file
+        if path in ("/v1/subscriptions", "/v1/endpoints"):  # goes to a file
+            limits = account.owner.endpoint_limits if path == "/v1/endpoints" else limits
             return BodyLimit(limits.import_bytes, "limits.import_bytes" if is_operator else "", 0)
         return BodyLimit(limits.body_bytes, "limits.body_bytes" if is_operator else "", _PARSED_WEIGHT)
 

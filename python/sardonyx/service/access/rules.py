@@ -84,6 +84,7 @@ _ROUTES = {
         GET /sources
         GET /v1/channels
         GET /v1/endpoints
+        GET /v1/endpoints.jsonl
         GET /v1/endpoints/{endpoint_id}
         GET /v1/endpoints/{endpoint_id}/attempts
         GET /
@@ -113,6 +114,7 @@ _ROUTES = {
         POST /v1/subscriptions
         POST /v1/feeds
         POST /v1/dead-letters/{number}
+        POST /v1/endpoints
         PUT /v1/endpoints/{endpoint_id}
         DELETE /v1/endpoints/{endpoint_id}
         POST /v1/endpoints/{endpoint_id}/test

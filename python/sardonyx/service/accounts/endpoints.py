@@ -15,16 +15,16 @@ from sardonyx.service.accounts import consent
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.destination import Destination, check_destination, columns_of
 from sardonyx.service.delivery.attempts import Attempt
-from sardonyx.service.quotas import exceeded
 from sardonyx.service.schedules import Schedule
-from sardonyx.service.tenants.admission import check_endpoint
+from sardonyx.service.tenants.admission import EndpointRoom
 from sardonyx.store import Delivery, Store
 from sardonyx.store.delivery import endpoints, log
+from sardonyx.store.reading.queries import as_endpoint
 from sardonyx.store.records import EndpointState
 from sardonyx.store.scope import NOTICES, prefix_in
 from sardonyx.store.tenants import Holdings
 
-__all__ = ["ask_to_confirm", "pause", "put", "remove", "resume", "test"]
+__all__ = ["Planner", "ask_to_confirm", "notices_about", "pause", "put", "remove", "resume", "tell_owner", "test"]
 
 _Given = ParamSpec("_Given")
 _Made = TypeVar("_Made")
@@ -71,40 +71,69 @@ async def _put(
     account: Account, endpoint_id: str, destination: Destination, owner: str | None,
     read_schedule: Callable[[], Schedule],
 ) -> EndpointState:  # fmt: skip
-    schedule = await asyncio.to_thread(read_schedule)  # in turn, so that changes keep their order
-    name = account.scope.stored(endpoint_id)
-    await asyncio.to_thread(check_destination, account.stages, name, destination)
-    holder = account.account_of(name)  # the operator may name a tenant's
-    if not _NAME.fullmatch(holder.scope.shown(name)):
-        raise SettingsError(f"{endpoint_id!r} is not a valid endpoint name; it may have letters, digits, '.', '_', '-'")
-    known = await asyncio.to_thread(account.endpoint, endpoint_id)
-    if owner is not None:
-        is_other = owner != endpoint_id and prefix_in(account.scope.stored(owner)) == holder.scope.prefix
-        if not is_other or await asyncio.to_thread(account.endpoint, owner) is None:
-            raise SettingsError(f"owner is {owner!r}; it must be another endpoint")
-    owner = account.scope.stored(owner)
-    quotas = holder.quotas
-    if known is None and quotas is not None and await asyncio.to_thread(holder.endpoint_count) >= quotas.endpoints:
-        raise exceeded("endpoints", quotas.endpoints, "too many endpoints")
-    values = await asyncio.to_thread(columns_of, account.stages, name, destination, known)
-    if quotas is not None:
-        await asyncio.to_thread(check_endpoint, Holdings(account.store), quotas, name, values)
-    values |= {"owner": owner, "changed_at": account.clock.now(), **schedule.columns()}
-    await asyncio.to_thread(_tell_owner, account, name, owner)  # first, as a quota may refuse it
-    await account.stages.delivery.change(name, endpoints.create if known is None else endpoints.update, **values)
+    name, stored_owner = account.scope.stored(endpoint_id), account.scope.stored(owner)
+
+    def plan() -> tuple[endpoints.Columns, endpoints.Columns]:
+        schedule = read_schedule()  # in turn, so that changes keep their order
+        check_destination(account.stages, name, destination)
+        known = {row.endpoint_id: row for row in endpoints.named(account.store, filter(None, (name, stored_owner)))}
+        planner = Planner(account, prefix_in(name))
+        planner.check_names(endpoint_id, owner, stored_owner in known)
+        values = planner.columns(name, destination, schedule, known.get(name)) | {"owner": stored_owner}
+        planner.take_room(values, known.get(name))
+        tell_owner(account, name, stored_owner)  # first, as a quota may refuse it
+        return ({}, {name: values}) if name in known else ({name: values}, {})
+
+    new, changed = await asyncio.to_thread(plan)
+    await account.stages.delivery.change_many([name], lambda store, _: endpoints.write(store, new, changed))
     return await _known(account, endpoint_id)
 
 
-def _tell_owner(caller: Account, endpoint_id: str, owner: str | None) -> None:
-    """Subscribe the owner to notices about an endpoint; both ids are stored ones."""
+class Planner:
+    """Checks changes of the endpoints that have one prefix, and makes their columns. It blocks; use it in turn."""
+
+    def __init__(self, account: Account, prefix: str) -> None:
+        self._account, self._holder = account, account.account_of(prefix)  # the operator may name a tenant's
+        quotas = self._holder.quotas
+        self._room = None if quotas is None else EndpointRoom(Holdings(account.store), quotas, prefix)
+
+    def check_names(self, endpoint_id: str, owner: str | None, owner_exists: bool) -> None:
+        """Raise `SettingsError` for an invalid name or owner; both are as the account writes them."""
+        stored, holder = self._account.scope.stored, self._holder.scope
+        if not _NAME.fullmatch(holder.shown(stored(endpoint_id))):
+            rule = "it may have letters, digits, '.', '_', '-'"
+            raise SettingsError(f"{endpoint_id[:200]!r} is not a valid endpoint name; {rule}")
+        if owner is not None and (
+            owner == endpoint_id or prefix_in(stored(owner)) != holder.prefix or not owner_exists
+        ):
+            raise SettingsError(f"owner is {owner[:200]!r}; it must be another endpoint")
+
+    def columns(self, name: str, destination: Destination, schedule: Schedule, row: Any) -> dict[str, Any]:
+        """What to write under a stored id; a new one has no `row`. Raises `SettingsError` and `QuotaError`."""
+        if row is None and self._room is not None:
+            self._room.require_one_more()
+        values = columns_of(self._account.stages, name, destination, row and as_endpoint(row))
+        return values | {"changed_at": self._account.clock.now(), **schedule.columns()}
+
+    def take_room(self, columns: Mapping[str, Any], row: Any) -> None:
+        """Count columns that will be written against a tenant's quotas. Raises `QuotaError`."""
+        if self._room is not None:
+            self._room.take(columns, row)
+
+
+def notices_about(endpoint_id: str) -> Subscription:
+    """The subscription of an endpoint's owner; the id is as its tenant writes it."""
+    return Subscription(f"notices about {endpoint_id}", f"/notice[@endpoint = '{endpoint_id}']", stream=NOTICES)
+
+
+def tell_owner(caller: Account, endpoint_id: str, owner: str | None) -> None:
+    """Subscribe the owner to notices about an endpoint, or else nobody; both ids are stored ones."""
     account = caller.account_of(endpoint_id)
-    shown = account.scope.shown(endpoint_id)
-    name = f"notices about {shown}"
+    notices = notices_about(account.scope.shown(endpoint_id))
     if owner is not None:
-        notices = Subscription(name, f"/notice[@endpoint = '{shown}']", stream=NOTICES)
         account.register(notices, Delivery(endpoint=account.scope.shown(owner)))
-    elif account.subscription(name) is not None:
-        account.unregister(name)
+    elif account.subscription(notices.subscription_id) is not None:
+        account.unregister(notices.subscription_id)
 
 
 @_in_turn
@@ -121,7 +150,7 @@ async def remove(account: Account, endpoint_id: str) -> int:
         endpoints.delete(store, name)
 
     await account.stages.delivery.change(account.scope.stored(endpoint_id), delete)
-    await asyncio.to_thread(_tell_owner, account, account.scope.stored(endpoint_id), None)
+    await asyncio.to_thread(tell_owner, account, account.scope.stored(endpoint_id), None)
     return known.waiting
 
 

@@ -1,4 +1,4 @@
-"""Import and export of subscriptions over HTTP."""
+"""Import and export of subscriptions and endpoints over HTTP."""
 
 from __future__ import annotations
 
@@ -6,9 +6,11 @@ import asyncio
 import json
 import os
 import tempfile
+from collections.abc import Callable, Iterator
+from dataclasses import replace
 from itertools import chain
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated, Any, TypeVar
 
 from fastapi import APIRouter, Query, Request
 from fastapi.concurrency import run_in_threadpool
@@ -19,18 +21,20 @@ from sardonyx.inputs.charsets import header_codec
 from sardonyx.reports import RegisterReport
 from sardonyx.service.access.rules import Caller
 from sardonyx.service.accounts.account import Account
+from sardonyx.service.accounts.endpoint_imports import EndpointRow, Imported, put_many
 from sardonyx.service.accounts.imports import with_options
-from sardonyx.service.api.models import ImportState, Refusal
+from sardonyx.service.api.endpoint_rows import ENDPOINTS, line_of, read_rows
+from sardonyx.service.api.models import EndpointImportState, ImportState, Refusal
 from sardonyx.service.problems import Problem, documented
+from sardonyx.service.settings import RequestLimits
 from sardonyx.store import Delivery
-from sardonyx.store.keys import Key
 from sardonyx.store.records import StoredSubscription
 from sardonyx.subscriptions.columnar import read_arrow_stream
-from sardonyx.subscriptions.columns import SERVICE_FIELDS
+from sardonyx.subscriptions.kinds import SERVICE_FIELDS
 from sardonyx.subscriptions.options import TOO_LARGE, FileLimits, Limit, ReadOptions
 from sardonyx.subscriptions.readers import READERS
 from sardonyx.subscriptions.sources import read_file
-from sardonyx.subscriptions.tabular import FIELDS, Defaults
+from sardonyx.subscriptions.tabular import FIELDS, Defaults, SubscriptionBatch
 from sardonyx.system.memory import release_memory
 
 __all__ = ["router"]
@@ -51,21 +55,52 @@ _SHOWN = 1000
 _SMALL_BYTES = 128 << 10
 _RATIO_FLOOR_BYTES = 32 << 20
 """`limits.import_ratio` does not apply below this size."""
+_FILE = {"requestBody": {"required": True, "content": {kind: {"schema": {"type": "string"}} for kind in _SUFFIXES}}}
+_LINES: dict[int | str, dict[str, Any]] = {**documented(), 200: {"content": {_JSON_LINES: {}}}}
+_Made = TypeVar("_Made")
+
+
+class _Files:
+    """Receives files. They are read in turns, so that their memory does not add up; small ones have their own turns."""
+
+    def __init__(self) -> None:
+        self._small, self._large = asyncio.Lock(), asyncio.Lock()
+
+    async def read(
+        self, request: Request, account: Account, options: ReadOptions,
+        use: Callable[[Iterator[SubscriptionBatch]], _Made],
+    ) -> tuple[_Made, str]:  # fmt: skip
+        """What `use` makes of a request's file, on a thread, and the folder that no response may show."""
+        suffix, charset = _format(request.headers.get("content-type", ""))
+        limits = account.owner.endpoint_limits if options.kind is ENDPOINTS else account.owner.limits
+        with tempfile.TemporaryDirectory(prefix="sardonyx-import-") as folder:
+            path, private = Path(folder, f"{options.kind.plural}{suffix}"), f"{Path(folder)}{os.sep}"
+            try:
+                bounds = await _receive(request, path, account, limits)
+                options = replace(options, for_service=True, charset=charset, limits=bounds)
+                batches = read_file(READERS.get(suffix, read_arrow_stream), path, options)
+                is_large = path.stat().st_size > _SMALL_BYTES
+                async with self._large if is_large else self._small:
+                    try:
+                        return await run_in_threadpool(use, batches), private
+                    finally:
+                        if is_large:
+                            await run_in_threadpool(release_memory)
+            except (SubscriptionFileError, MissingExtraError) as error:
+                status = {TOO_LARGE: 413, "missing_extra": 415}.get(error.kind, 422)
+                raise Problem(status, error.kind, _public(error.message, private)) from None
 
 
 def router() -> APIRouter:
     """The routes of import and export."""
-    routes = APIRouter(prefix="/v1", tags=["subscriptions"])
-    # Imports take turns, so that their memory does not add up; small ones do not wait for large ones.
-    small, large = asyncio.Lock(), asyncio.Lock()
+    routes, files = APIRouter(prefix="/v1"), _Files()
 
     @routes.post(
         "/subscriptions",
         response_model=ImportState,
         responses=documented(415),
-        openapi_extra={
-            "requestBody": {"required": True, "content": {kind: {"schema": {"type": "string"}} for kind in _SUFFIXES}}
-        },
+        openapi_extra=_FILE,
+        tags=["subscriptions"],
     )
     async def register_many(
         account: Caller,
@@ -78,22 +113,16 @@ def router() -> APIRouter:
         A row has the fields of a PUT. If it lacks a delivery option, such as `endpoint`, `area` or `once_per`, the
         stored value stays. Publishing continues meanwhile. Refused rows are in the response, and stop nothing.
         """
-        suffix, charset = _format(request.headers.get("content-type", ""))
-        with tempfile.TemporaryDirectory(prefix="sardonyx-import-") as folder:
-            path, private = Path(folder, f"subscriptions{suffix}"), f"{Path(folder)}{os.sep}"
-            try:
-                limits = await _receive(request, path, account)
-                options = ReadOptions(Defaults(stream=stream), for_service=True, charset=charset, limits=limits)
-                is_large = path.stat().st_size > _SMALL_BYTES
-                async with large if is_large else small:
-                    try:
-                        report = await run_in_threadpool(_register, account, path, options, endpoint, request.state.key)
-                    finally:
-                        if is_large:
-                            await run_in_threadpool(release_memory)
-            except (SubscriptionFileError, MissingExtraError) as error:
-                status = {TOO_LARGE: 413, "missing_extra": 415}.get(error.kind, 422)
-                raise Problem(status, error.kind, _public(error.message, private)) from None
+
+        def register(batches: Iterator[SubscriptionBatch]) -> RegisterReport:
+            return account.register_many(
+                with_options(batches),
+                Delivery(endpoint=endpoint),
+                max_refused=account.owner.limits.import_refusals,
+                may_publish=request.state.key.allows("publish"),
+            )
+
+        report, private = await files.read(request, account, ReadOptions(Defaults(stream=stream)), register)
         return {
             "registered": report.registered,
             "refused_count": len(report.refused),
@@ -105,11 +134,7 @@ def router() -> APIRouter:
             "version": report.generation,
         }
 
-    @routes.get(
-        "/subscriptions.jsonl",
-        response_class=StreamingResponse,
-        responses={**documented(), 200: {"content": {_JSON_LINES: {}}}},
-    )
+    @routes.get("/subscriptions.jsonl", response_class=StreamingResponse, responses=_LINES, tags=["subscriptions"])
     def export(
         account: Caller, stream: Annotated[str | None, Query(description="Only those of this stream.")] = None
     ) -> Any:
@@ -117,11 +142,53 @@ def router() -> APIRouter:
 
         It is not a snapshot: a concurrent change may or may not be included.
         """
-        lines = (b"".join(map(_line, part)) for part, _ in account.subscription_parts(stream=stream, limit=None))
-        # The first part is read now, while a failure can still set the status.
-        return StreamingResponse(chain([next(lines)], lines), media_type=_JSON_LINES)
+        return _lines(b"".join(map(_line, part)) for part, _ in account.subscription_parts(stream=stream, limit=None))
+
+    @routes.post(
+        "/endpoints",
+        response_model=EndpointImportState,
+        responses=documented(415),
+        openapi_extra=_FILE,
+        tags=["endpoints"],
+    )
+    async def put_many_endpoints(account: Caller, request: Request) -> Any:
+        """Import endpoints, in any of the formats of `POST /v1/subscriptions`.
+
+        A row has `endpoint_id` and the fields of a PUT. If it lacks `owner` or a field of the schedule, the stored
+        value stays. Refused rows are in the response, and stop nothing.
+        """
+
+        def read(batches: Iterator[SubscriptionBatch]) -> tuple[dict[str, EndpointRow], Imported]:
+            with account.metered():
+                return read_rows(batches, account.owner.limits.import_refusals)
+
+        (rows, report), private = await files.read(request, account, ReadOptions(kind=ENDPOINTS), read)
+        await put_many(account, rows, report)
+        return {
+            "imported": report.count,
+            "refused_count": len(report.refused),
+            "refused": [
+                {name: _public(value, private) for name, value in each._asdict().items()}
+                for each in report.refused[:_SHOWN]
+            ],
+            "warnings": [_public(warning, private) for warning in _shown(tuple(report.warnings))],
+            "secrets": report.secrets,
+        }
+
+    @routes.get("/endpoints.jsonl", response_class=StreamingResponse, responses=_LINES, tags=["endpoints"])
+    def export_endpoints(account: Caller) -> Any:
+        """Export endpoints as JSON lines, without secrets and header values; `POST /v1/endpoints` imports them.
+
+        It is not a snapshot: a concurrent change may or may not be included.
+        """
+        return _lines(b"".join(map(line_of, part)) for part, _ in account.endpoint_parts())
 
     return routes
+
+
+def _lines(parts: Iterator[bytes]) -> StreamingResponse:
+    """The first part is read now, while a failure can still set the status."""
+    return StreamingResponse(chain([next(parts)], parts), media_type=_JSON_LINES)
 
 
 def _format(content_type: str) -> tuple[str, str | None]:
@@ -133,8 +200,7 @@ def _format(content_type: str) -> tuple[str, str | None]:
     return _SUFFIXES[kind], None if codec == "utf-8" else codec
 
 
-def _limits(account: Account, uploaded: int) -> FileLimits:
-    limits = account.owner.limits
+def _limits(account: Account, limits: RequestLimits, uploaded: int) -> FileLimits:
     by_ratio = Limit(max(_RATIO_FLOOR_BYTES, uploaded * limits.import_ratio), "limits.import_ratio")
     return FileLimits(
         rows=Limit(limits.import_rows, "limits.import_rows"),
@@ -146,26 +212,16 @@ def _limits(account: Account, uploaded: int) -> FileLimits:
     )
 
 
-async def _receive(request: Request, path: Path, account: Account) -> FileLimits:
+async def _receive(request: Request, path: Path, account: Account, allowed: RequestLimits) -> FileLimits:
     """Write the body to a file; returns the limits for its size before any `Content-Encoding` was decoded."""
-    limits = _limits(account, 0)
+    limits = _limits(account, allowed, 0)
     with open(path, "wb") as file:
         async for part in request.stream():
             if part:
-                limits = _limits(account, request.state.body.received)
+                limits = _limits(account, allowed, request.state.body.received)
                 ReadOptions(limits=limits).check(path, size=file.tell() + len(part))
                 await run_in_threadpool(file.write, part)
     return limits
-
-
-def _register(account: Account, path: Path, options: ReadOptions, endpoint: str | None, key: Key) -> RegisterReport:
-    batches = read_file(READERS.get(path.suffix, read_arrow_stream), path, options)
-    return account.register_many(
-        with_options(batches),
-        Delivery(endpoint=endpoint),
-        max_refused=account.owner.limits.import_refusals,
-        may_publish=key.allows("publish"),
-    )
 
 
 def _public(value: Any, private: str) -> Any:

@@ -369,6 +369,25 @@ class EndpointState(_Destination):
     )
 
 
+class EndpointRefusal(Model):
+    """Why an endpoint was not imported."""
+
+    kind: str = Field(description="The kind of the error.")
+    message: str = Field(description="What is wrong.")
+    endpoint_id: str | None = Field(description="The endpoint.")
+    source: str | None = Field(description="Where it is defined, as FILE:LINE.")
+
+
+class EndpointImportState(Model):
+    """What became of many endpoints."""
+
+    imported: Number = Field(description="How many were created or changed.")
+    refused_count: Number = Field(description="How many were refused.")
+    refused: list[EndpointRefusal] = Field(description="The first 1,000 of these, with the reasons.")
+    warnings: list[str] = Field(description="What may be a mistake.")
+    secrets: dict[str, str] = Field(description="By name, the secrets made for new webhooks. They are shown only here.")
+
+
 class ChannelState(Model):
     """A mail server, chat or push service that endpoints can name."""
 

@@ -254,6 +254,10 @@ class Transport(ABC):
         """Whether a recipient must first agree. It then gets a message of the kind `confirmation`."""
         return False
 
+    def _queue_of(self, endpoint: Endpoint) -> str | None:  # noqa: ARG002
+        """The host for which the endpoint's next message waits in the `StartQueue`; None if it need not."""
+        return None
+
     def close(self) -> Awaitable[None] | None:  # noqa: B027  optional
         """Disconnect, when delivery stops. Like `send`, it may be `async`."""
 

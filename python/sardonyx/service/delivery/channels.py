@@ -160,6 +160,19 @@ class Sender:
         except SettingsError:
             return False
 
+    @property
+    def row(self) -> Any:
+        """The endpoint's row."""
+        return self._endpoint.row
+
+    @property
+    def queue(self) -> str | None:
+        """As `Transport._queue_of`."""
+        try:
+            return self._channels.find(self._channel, self._tenant).transport._queue_of(self._endpoint)
+        except SettingsError:
+            return None
+
     async def send(self, kind: Any, **content: Any) -> Attempt:
         """Send an `OutgoingMessage` of some kind and content. Whatever goes wrong is in the attempt."""
         message = OutgoingMessage(kind, self._endpoint, self._channels.context.clock.now(), **content)

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Collection, Coroutine, Iterable, Sequence
 from contextlib import asynccontextmanager
+from functools import partial
 from typing import Any
 from weakref import WeakValueDictionary
 
@@ -18,10 +19,12 @@ from sardonyx.service.delivery.health import Health
 from sardonyx.service.delivery.holding import Holding
 from sardonyx.service.delivery.journal import Journal
 from sardonyx.service.delivery.log import Log
+from sardonyx.service.delivery.starts import StartQueue
 from sardonyx.service.delivery.worker import Tell, Worker
 from sardonyx.service.schedules import Schedule
 from sardonyx.store import Store
 from sardonyx.store.channels import end_backoff
+from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.delivery import endpoints
 from sardonyx.store.delivery.endpoints import Progress
 
@@ -55,7 +58,11 @@ class Dispatcher:
         self._journal = Journal(store, on_attempt, log.stalls)
         self._health = Health(clock)
         self._is_running = False
-        self._workers: dict[str, asyncio.Task[None]] = {}
+        self._workers: dict[str, Worker] = {}
+        self._tasks: dict[str, asyncio.Task[None]] = {}
+        """By endpoint, the task of a worker that has something to do, or the one that will make its worker."""
+        self._starts = StartQueue(channels.context.settings.webhooks.concurrency, self._run)
+        self._release = self._starts.release
         self._sending: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         """By endpoint, the lock that its worker holds while a message is on its way."""
         self._changing = asyncio.Lock()
@@ -72,13 +79,27 @@ class Dispatcher:
         end = self._log.end
         for row in await asyncio.to_thread(endpoints.load, self._store):
             if self._is_running:
-                self._start(row.endpoint_id, row, 0 if row.has_backlog else end)
+                self._start(row, 0 if row.has_backlog else end)
 
-    async def _stop_workers(self) -> None:
-        for worker in self._workers.values():
-            worker.cancel()
-        await asyncio.gather(*self._workers.values(), return_exceptions=True)
-        self._workers.clear()
+    async def _stop_workers(self, endpoint_ids: Iterable[str] | None = None) -> None:
+        """Stop the workers of some endpoints, or all."""
+        if endpoint_ids is None:
+            self._starts.clear()
+            endpoint_ids = {*self._workers, *self._tasks}
+        if tasks := [task for task in map(self._cancel, endpoint_ids) if task is not None]:
+            await asyncio.gather(*tasks, return_exceptions=True)
+
+    def _cancel(self, endpoint_id: str) -> asyncio.Task[None] | None:
+        """Let an endpoint's worker do nothing more; returns its task, which is about to end."""
+        worker, task = self._workers.pop(endpoint_id, None), self._tasks.pop(endpoint_id, None)
+        if task is not None:
+            task.cancel()
+            self._release(endpoint_id)
+        if worker is not None and task is not None:
+            task.add_done_callback(lambda _: worker.close())
+        elif worker is not None:
+            worker.close()
+        return task
 
     async def _rewind(self, number: int) -> None:
         async with self._changing:
@@ -91,10 +112,10 @@ class Dispatcher:
     async def stop(self) -> None:
         """Stop all workers; a message that gets no answer soon is sent again at the next start."""
         was_running, self._is_running = self._is_running, False
-        busy = {name for name, sending in self._sending.items() if sending.locked()}
-        for name in self._workers.keys() - busy:
-            self._workers[name].cancel()
-        await asyncio.gather(*map(self._stop_after_answer, busy))
+        self._starts.clear()
+        busy = self._busy(self._tasks)
+        idle = [task for name in self._tasks.keys() - busy if (task := self._cancel(name))]
+        await asyncio.gather(*idle, *map(self._stop_after_answer, busy), return_exceptions=True)
         await self._stop_workers()
         await self._channels.close()
         if was_running and self._writer is not None:
@@ -102,45 +123,83 @@ class Dispatcher:
             await self._writer
             await self._journal.write()
 
+    def _busy(self, endpoint_ids: Iterable[str]) -> set[str]:
+        """Those of some endpoints to which a message is on its way."""
+        return {name for name in endpoint_ids if (sending := self._sending.get(name)) and sending.locked()}
+
     async def _stop_after_answer(self, endpoint_id: str) -> None:
-        async with self._between_messages(endpoint_id, _STOP_WAIT_SECONDS):
-            if worker := self._workers.get(endpoint_id):
-                worker.cancel()
+        async with self._between_messages([endpoint_id], _STOP_WAIT_SECONDS):
+            await self._stop_workers([endpoint_id])
 
     @asynccontextmanager
-    async def _between_messages(self, endpoint_id: str, seconds: float) -> AsyncIterator[None]:
-        """Wait until no message is on its way to an endpoint, and start none during the block.
+    async def _between_messages(self, endpoint_ids: Collection[str], seconds: float) -> AsyncIterator[None]:
+        """Wait until no message is on its way to some endpoints, and start none during the block.
 
         Cancelling a worker does not recall its message, so the next worker would send that message again.
         """
-        sending, is_held = self._sending.setdefault(endpoint_id, asyncio.Lock()), False
+        held: list[asyncio.Lock] = []
+
+        async def hold(endpoint_id: str, sending: asyncio.Lock) -> None:
+            try:
+                async with asyncio.timeout(seconds):
+                    await sending.acquire()
+                    held.append(sending)
+            except TimeoutError:
+                _log.warning("no answer from the endpoint %s in %g s; it may get a message twice", endpoint_id, seconds)
+
         try:
-            async with asyncio.timeout(seconds):
-                is_held = await sending.acquire()
-        except TimeoutError:
-            _log.warning("no answer from the endpoint %s in %g s; it may get a message twice", endpoint_id, seconds)
-        try:
+            # Only a worker that has a task can be sending; the lock of any other is free, or about to be.
+            waiting = []
+            for name in endpoint_ids:
+                sending = self._sending.setdefault(name, asyncio.Lock())
+                if sending.locked() or name in self._tasks:
+                    waiting.append((name, sending))
+                else:
+                    await sending.acquire()
+                    held.append(sending)
+            await asyncio.gather(*(hold(*each) for each in waiting))
             yield
         finally:
-            if is_held:
+            for sending in held:
                 sending.release()
 
     async def change(self, endpoint_id: str, write: Callable[..., None] | None = None, **values: Any) -> None:
         """Stop an endpoint's worker, call `write(store, endpoint_id, **values)`, and restart it from the store."""
-        # In this order, so that a slow endpoint does not delay changes of the others.
-        async with self._between_messages(endpoint_id, _CHANGE_WAIT_SECONDS), self._changing:
-            worker = self._workers.pop(endpoint_id, None)
-            if worker is not None:
-                worker.cancel()
-                await asyncio.gather(worker, return_exceptions=True)
+        await self.change_many(
+            [endpoint_id], lambda store, _: None if write is None else write(store, endpoint_id, **values)
+        )
+
+    async def change_many(self, endpoint_ids: Sequence[str], write: Callable[[Store, Sequence[str]], None]) -> None:
+        """As `change`. `write` gets the ids in up to two parts, so that idle endpoints wait for no answer."""
+        busy = self._busy(endpoint_ids)
+        for names in filter(None, ([name for name in endpoint_ids if name not in busy], sorted(busy))):
+            # In this order, so that a slow endpoint does not delay changes of the others.
+            async with self._between_messages(names, _CHANGE_WAIT_SECONDS), self._changing:
+                await self._restart(names, partial(write, self._store, names))
+
+    async def _restart(self, endpoint_ids: Sequence[str], write: Callable[[], object]) -> None:
+        """Stop some workers, save what they did, call `write` on a thread, and start them as the store has them."""
+
+        def write_and_load() -> list[Any] | None:
+            write()
             try:
-                if self._is_running:
-                    await self._journal.write()
-                if write is not None:
-                    await asyncio.to_thread(write, self._store, endpoint_id, **values)
-            finally:
-                if self._is_running:
-                    self._start(endpoint_id)
+                return endpoints.named(self._store, endpoint_ids)
+            except DATABASE_ERRORS:
+                return None  # the change is made all the same
+
+        rows, end = None, 0
+        try:
+            await self._stop_workers(endpoint_ids)
+            if self._is_running:
+                await self._journal.write()
+            end = self._log.end
+            rows = await asyncio.to_thread(write_and_load)
+        finally:
+            if self._is_running and rows is not None:
+                self._start_loaded(endpoint_ids, rows, end)
+            elif self._is_running:
+                for name in endpoint_ids:
+                    self._spawn(name, self._load(name))
 
     async def retry_now(self, channel: str) -> None:
         """End the backoff of a channel's failing endpoints, after the channel has changed."""
@@ -149,18 +208,8 @@ class Dispatcher:
                 return
             await self._journal.write()
             rows = await asyncio.to_thread(endpoints.load, self._store, channel=channel)
-            busy = {name for name, sending in self._sending.items() if sending.locked()}
-            names = {row.endpoint_id for row in rows if row.due_at is not None} - busy
-            stopped = {name: self._workers.pop(name) for name in names & self._workers.keys()}
-            for worker in stopped.values():
-                worker.cancel()
-            try:
-                await asyncio.gather(*stopped.values(), return_exceptions=True)
-                await self._journal.write()
-                await asyncio.to_thread(end_backoff, self._store, channel)
-            finally:
-                for name in stopped if self._is_running else ():
-                    self._start(name)
+            names = {row.endpoint_id for row in rows if row.due_at is not None}
+            await self._restart(list(names - self._busy(names)), partial(end_backoff, self._store, channel))
 
     async def test(self, endpoint_id: str) -> Attempt:
         """Send a message of the type `test`. Raises `SettingsError` for an unknown endpoint."""
@@ -176,35 +225,85 @@ class Dispatcher:
         await self._journal.write()
         return attempt
 
-    def _start(self, endpoint_id: str, row: Any = None, empty_up_to: int = 0) -> None:
-        self._workers[endpoint_id] = asyncio.create_task(self._deliver(endpoint_id, row, empty_up_to))
+    def _start_loaded(self, endpoint_ids: Iterable[str], rows: Sequence[Any], end: int) -> None:
+        """Start the workers of those endpoints that have rows, which were read when the log had reached `end`."""
+        for name in set(endpoint_ids).difference(row.endpoint_id for row in rows):
+            self._health.forget(name)
+        for row in rows:
+            self._start(row, 0 if row.has_backlog else end)
 
-    async def _deliver(self, endpoint_id: str, row: Any, empty_up_to: int) -> None:
-        """Deliver to an endpoint; without its `row` as the store has it."""
-        progress: Progress | None = None
-        sending = self._sending.setdefault(endpoint_id, asyncio.Lock())
+    def _start(self, row: Any, empty_up_to: int, progress: Progress | None = None) -> None:
+        """Make the worker of an endpoint, given as its row. Up to `empty_up_to` the log has nothing for it."""
+        if not may_receive(row):
+            return
+        name, progress = row.endpoint_id, progress or _progress(row)
+        try:
+            holding = Holding(Schedule.of_row(row), progress, self._store, self._log, self._clock, self._journal)
+            worker = Worker(
+                progress, self._log, Sender(self._channels, row), self._clock, self._journal, self._health, self._tell,
+                self._sending.setdefault(name, asyncio.Lock()), holding, empty_up_to, self._release,
+            )  # fmt: skip
+        except Exception:  # noqa: BLE001  it is logged
+            self._repair(row, progress)
+        else:
+            self._workers[name] = worker
+            worker.when_due(partial(self._wake, name))
+
+    def _wake(self, endpoint_id: str) -> None:
+        """A worker has something to do."""
+        if (worker := self._workers.get(endpoint_id)) is None or (host := worker.sender.queue) is None:
+            self._run(endpoint_id)
+        else:
+            self._starts.add(endpoint_id, host)
+
+    def _run(self, endpoint_id: str) -> bool:
+        """Give a worker its task; False if there is no need, as after a change while it waited for that."""
+        worker = self._workers.get(endpoint_id)
+        if worker is None or endpoint_id in self._tasks or not self._is_running or self._log.is_closed:
+            return False
+        self._spawn(endpoint_id, self._deliver(endpoint_id, worker))
+        return True
+
+    def _spawn(self, endpoint_id: str, work: Coroutine[Any, Any, None]) -> None:
+        self._tasks[endpoint_id] = asyncio.create_task(work)
+
+    async def _deliver(self, endpoint_id: str, worker: Worker) -> None:
+        try:
+            await worker.run()
+        except Exception:  # noqa: BLE001  it is logged
+            # Whatever it is, it must not end delivery.
+            if self._workers.get(endpoint_id) is worker:
+                self._workers.pop(endpoint_id).close()
+                self._repair(worker.sender.row, worker.progress)
+                self._release(endpoint_id)
+        else:
+            if self._workers.get(endpoint_id) is worker:
+                del self._tasks[endpoint_id]
+                self._release(endpoint_id)
+                worker.when_due(partial(self._wake, endpoint_id))
+
+    def _repair(self, row: Any, progress: Progress) -> None:
+        """Log the error that is being handled, and make a new worker soon."""
+
+        async def start_again() -> None:
+            await asyncio.sleep(_REPAIR.seconds())
+            del self._tasks[row.endpoint_id]
+            self._start(row, 0, progress)
+
+        _log.exception("delivery to the endpoint %s was interrupted; restarting", row.endpoint_id)
+        self._spawn(row.endpoint_id, start_again())
+
+    async def _load(self, endpoint_id: str) -> None:
+        """Start an endpoint's worker as soon as the store answers."""
         while True:
             try:
-                if row is None:
-                    run = self._log.stalls.run
-                    rows = await run("loading an endpoint", endpoints.load, self._store, endpoint_id=endpoint_id)
-                    if not rows:
-                        self._health.forget(endpoint_id)
-                        return
-                    row = rows[0]
-                if not may_receive(row):
-                    return
-                progress, sender = progress or _progress(row), Sender(self._channels, row)
-                holding = Holding(Schedule.of_row(row), progress, self._store, self._log, self._clock, self._journal)
-                worker = Worker(
-                    progress, self._log, sender, self._clock, self._journal, self._health, self._tell, sending, holding
-                )
-                await worker.run(empty_up_to)
+                rows = await self._log.stalls.run("loading an endpoint", endpoints.named, self._store, [endpoint_id])
             except Exception:  # noqa: BLE001  it is logged
-                # Whatever it is, it must not end delivery.
                 _log.exception("delivery to the endpoint %s was interrupted; restarting", endpoint_id)
                 await asyncio.sleep(_REPAIR.seconds())
             else:
+                del self._tasks[endpoint_id]
+                self._start_loaded([endpoint_id], rows, 0)
                 return
 
 

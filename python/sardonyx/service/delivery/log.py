@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections import deque
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from collections.abc import Set as AbstractSet
 from contextlib import suppress
@@ -127,9 +126,15 @@ class Follower:
         self._deleted = deleted
         self._log = log
         self._key = key
-        self._inbox: deque[Entry] = deque()
+        self._inbox: list[Entry] = []
         self._is_behind = after < log.end
-        self._news = asyncio.Event()
+        self._on_news: Callable[[], object] | None = None
+
+    def on_news(self, call: Callable[[], object]) -> None:
+        """Call something once, when `take` may have something or the log is closed. That may be now."""
+        self._on_news = call
+        if self._is_behind or self._inbox:
+            self.wake()
 
     def offer(self, entries: Sequence[Entry], size: int | None) -> None:
         """Take what is new in the log, of `size` bytes; None if some entries lack their result or payload."""
@@ -143,18 +148,20 @@ class Follower:
             size += self._queued.size
             if len(self._inbox) > _INBOX or size > _TAKEN_BYTES or not self._queued.try_resize(size):
                 self.fall_behind()
-        self._news.set()
+        self.wake()
 
     def wake(self) -> None:
-        """Look whether the log was closed."""
-        self._news.set()
+        """Tell whoever waits to look again."""
+        call, self._on_news = self._on_news, None
+        if call is not None:
+            call()
 
     def fall_behind(self) -> None:
         """Read the store next."""
         self._is_behind = True
         self._inbox.clear()
         self._queued.release()
-        self._news.set()
+        self.wake()
 
     def rest(self, before: int | None = None) -> None:
         """Hold nothing until the next `take`, which begins again with the notification of the number `before`."""
@@ -178,7 +185,7 @@ class Follower:
             if self._is_behind:
                 found = await self._read(limit)
             else:
-                found = [self._inbox.popleft() for _ in range(min(limit, len(self._inbox)))]
+                found, self._inbox = self._inbox[:limit], self._inbox[limit:]
                 self._taken.resize(sum(entry.size for entry in found))
                 self._queued.resize(self._queued.size - self._taken.size)
             if found:
@@ -190,8 +197,9 @@ class Follower:
             if not waits:
                 return []
             if not self._log.is_closed:
-                self._news.clear()
-                await self._news.wait()
+                news = asyncio.Event()
+                self.on_news(news.set)
+                await news.wait()
         return []
 
     async def _page(self, after: int, limit: int, most_bytes: int) -> Page:
@@ -245,6 +253,7 @@ class Follower:
 
     def close(self) -> None:
         """Stop following."""
+        self._on_news = None
         self.rest()
         self._log.forget(self, self._key)
 
@@ -298,11 +307,12 @@ class Log:
         buffers = self._buffers_of(prefix)
         buffer = buffers.responses if endpoint is None else buffers.deliveries
         follower = Follower(self, key, after, deleted, prefix, buffer)
+        if endpoint is None or not self._followers:  # without followers, `look` has done nothing
+            self._written.set()
         self._followers.setdefault(key, set()).add(follower)
         self._newcomers.add(follower)
         if endpoint is None:
             self._stream_filters.add(key)
-        self._written.set()
         return follower
 
     def forget(self, follower: Follower, key: Filter) -> None:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections import deque
 from collections.abc import Awaitable, Callable
 from datetime import datetime, timedelta
 from functools import partial
@@ -38,23 +37,26 @@ Tell = Callable[[str, str, datetime, str], Awaitable[None]]
 
 
 class Worker:
-    """Delivers to one endpoint until it is paused or cancelled."""
+    """Delivers to one endpoint while it has something for it. In between it needs no task."""
 
     def __init__(
         self, progress: Progress, log: Log, sender: Sender, clock: Clock, journal: Journal, health: Health,
-        tell: Tell, sending: asyncio.Lock, holding: Holding,
+        tell: Tell, sending: asyncio.Lock, holding: Holding, empty_up_to: int, on_wait: Callable[[str], None],
     ) -> None:  # fmt: skip
-        """The worker holds `sending` while it awaits an answer, and notes a delivery before it awaits anything else."""
+        """The worker holds `sending` while it awaits an answer, and notes a delivery before it awaits anything else.
+
+        Up to `empty_up_to` the log has nothing for it. `on_wait` gets its id before it sleeps, and after each answer.
+        """
+        self._on_wait = on_wait
         self._sending = sending
         self._holding = holding
-        self._progress = progress
-        self._log = log
-        self._sender = sender
+        self.progress = progress
+        self.sender = sender
         self._clock = clock
         self._journal = journal
         self._health = health
         self._tell = tell
-        self._waiting: deque[Entry] = deque()
+        self._waiting: list[Entry] = []
         self._ahead: set[int] = set()
         """Numbers after the cursor that the endpoint has already."""
         self._given_up: tuple[int | None, str] | None = None
@@ -62,24 +64,35 @@ class Worker:
         self._size = _MOST
         self._refused_up_to = 0
         """The last number of the message in which the cause of a refusal is being sought."""
+        self._follower = log.follow(endpoint=progress.endpoint_id, after=max(progress.cursor, empty_up_to))
+        self._follower.needs_documents = sender.sends_documents
 
-    async def run(self, empty_up_to: int) -> None:
-        """Deliver until the endpoint is paused or the service ends. Up to `empty_up_to` the log has nothing for it."""
-        follower = self._log.follow(endpoint=self._progress.endpoint_id, after=max(self._progress.cursor, empty_up_to))
-        follower.needs_documents = self._sender.sends_documents
-        try:
-            while self._progress.paused_at is None:
-                await self._back_off(follower)
-                if self._progress.gap_up_to is not None:
-                    await self._deliver_gap(follower, self._progress.gap_up_to)
-                elif not await self._deliver(follower):
-                    return
-        finally:
-            follower.close()
+    def when_due(self, call: Callable[[], object]) -> None:
+        """Call something once, when `run` has something to do. That may be now, and is never if it is paused."""
+        if self.progress.paused_at is not None:
+            self.close()
+        elif self.progress.gap_up_to is not None:
+            call()
+        else:
+            self._follower.on_news(call)
+
+    async def run(self) -> None:
+        """Deliver until nothing waits, the endpoint is paused, or the service ends."""
+        follower = self._follower
+        while self.progress.paused_at is None:
+            await self._back_off(follower)
+            if self.progress.gap_up_to is not None:
+                await self._deliver_gap(follower, self.progress.gap_up_to)
+            elif not await self._deliver(follower):
+                return
+
+    def close(self) -> None:
+        """Stop following the log; `run` must have ended."""
+        self._follower.close()
 
     async def _back_off(self, follower: Follower) -> None:
         """Wait until the next attempt is due. Meanwhile the owner's other endpoints have this one's share of memory."""
-        due_at = self._progress.due_at
+        due_at = self.progress.due_at
         if due_at is not None and timedelta() < due_at - self._clock.now() < _IMPLAUSIBLE:
             self._rest(follower)
             await self._clock.sleep_until(due_at)
@@ -87,13 +100,14 @@ class Worker:
     def _rest(self, follower: Follower) -> None:
         follower.rest(self._waiting[0].number if self._waiting else None)
         self._waiting.clear()
+        self._on_wait(self.progress.endpoint_id)
 
     async def _deliver_gap(self, follower: Follower, up_to: int) -> None:
         """Say that older notifications were deleted before they could be delivered."""
         if await self._holding.holds(None, partial(self._rest, follower)):
             return
         attempt = await self._send("gap", up_to=up_to)
-        self._progress.tried_up_to = None
+        self.progress.tried_up_to = None
         if not attempt.is_taken:
             is_refusal = attempt.outcome.verdict == "refused" and attempt.outcome.wait is None
             if not is_refusal or not await self._takes_another(follower):
@@ -102,15 +116,15 @@ class Worker:
             refused = (
                 "the endpoint %s refuses the message that notifications up to %d were deleted, but accepts others: %s"
             )
-            _log.warning(refused, self._progress.endpoint_id, up_to, attempt)
-        self._progress.gap_up_to = None
-        self._journal.told_gap(self._progress.endpoint_id, up_to)
+            _log.warning(refused, self.progress.endpoint_id, up_to, attempt)
+        self.progress.gap_up_to = None
+        self._journal.told_gap(self.progress.endpoint_id, up_to)
         self._arrived(0)
 
     async def _deliver(self, follower: Follower) -> bool:
-        """Send what is next; False at the end of the service."""
+        """Send what is next; False if there is nothing."""
         if not self._waiting:
-            self._waiting.extend(await follower.take(_MOST))
+            self._waiting.extend(await follower.take(_MOST, waits=False))
             if not self._waiting:
                 return False
         if self._waiting[0].number in self._ahead:
@@ -118,21 +132,21 @@ class Worker:
             return True
         if await self._holding.holds(self._waiting[0], partial(self._rest, follower)):
             return True
-        if self._size < _MOST and self._waiting[0].number > self._refused_up_to and self._sender.makes_digests:
+        if self._size < _MOST and self._waiting[0].number > self._refused_up_to and self.sender.makes_digests:
             self._size = _MOST  # doubling it with each message would cut the digests of the next days short
         offered, digest = self._batch(), None
         # A notification that may be the cause of refusals is tried alone.
-        if self._sender.makes_digests and self._size > 1:
+        if self.sender.makes_digests and self._size > 1:
             most_shown = self._size if self._size < _MOST else None
             last, digest = await self._holding.next_message(offered[0], min(self._ahead, default=None), most_shown)
             offered = [each for each in offered if each.number <= last]
         attempt = await self._send("notifications", notifications=offered, digest=digest)
-        self._progress.tried_up_to = None
+        self.progress.tried_up_to = None
         count, is_refusal = len(offered[: attempt.outcome.count]), attempt.outcome.verdict == "refused"
         if attempt.is_taken:
             self._given_up = None
             if attempt.last > offered[-1].number:
-                self._progress.cursor = attempt.last
+                self.progress.cursor = attempt.last
                 self._waiting.clear()
                 follower.skip_to(attempt.last)
             self._arrived(count)
@@ -145,10 +159,10 @@ class Worker:
 
     def _batch(self) -> list[Entry]:
         """What is sent together. What failed is sent again as it was, so that the endpoint knows it again."""
-        tried = self._progress.tried_up_to
+        tried = self.progress.tried_up_to
         batch: list[Entry] = []
-        size, most_bytes = 0, self._sender.batch_bytes
-        sends_documents = self._sender.sends_documents
+        size, most_bytes = 0, self.sender.batch_bytes
+        sends_documents = self.sender.sends_documents
         for entry in self._waiting:
             size += 0 if most_bytes is None else entry.size if sends_documents else len(entry.json)
             is_full = len(batch) == self._size or size > (most_bytes or 0)
@@ -159,16 +173,17 @@ class Worker:
 
     async def _send(self, kind: str, **content: Any) -> Attempt:
         async with self._sending:
-            attempt = await self._sender.send(kind, **content)
-        self._journal.record(self._progress.endpoint_id, attempt)
+            attempt = await self.sender.send(kind, **content)
+        self._on_wait(self.progress.endpoint_id)
+        self._journal.record(self.progress.endpoint_id, attempt)
         if attempt.is_taken:
-            self._health.succeeded(self._progress.endpoint_id)
+            self._health.succeeded(self.progress.endpoint_id)
         return attempt
 
     def _arrived(self, count: int) -> None:
-        progress = self._progress
+        progress = self.progress
         while self._waiting and (count > 0 or self._waiting[0].number in self._ahead):
-            progress.cursor = self._waiting.popleft().number
+            progress.cursor = self._waiting.pop(0).number
             self._ahead.discard(progress.cursor)
             count -= 1
         self._size = min(2 * self._size, _MOST)
@@ -181,14 +196,14 @@ class Worker:
         is_hopeless = attempt.outcome.is_final or _document(refused) == self._given_up
         if not is_hopeless and not await self._takes_another(follower, refused):
             return False
-        self._journal.give_up(self._progress.endpoint_id, refused, attempt)
+        self._journal.give_up(self.progress.endpoint_id, refused, attempt)
         self._given_up, self._refused_up_to = _document(refused), 0
         self._arrived(1)
         return True
 
     async def _takes_another(self, follower: Follower, refused: Entry | None = None) -> bool:
         """After many refusals: whether the endpoint takes a later notification, of another document."""
-        further = self._progress.attempts - _REFUSALS + 1
+        further = self.progress.attempts - _REFUSALS + 1
         if further < 0:
             return False
         after, document = (follower.position, None) if refused is None else (refused.number, _document(refused))
@@ -203,7 +218,7 @@ class Worker:
 
     async def _failed(self, attempt: Attempt) -> None:
         """Try again later; tell the owner after an hour, and pause after days, unless the channel is at fault."""
-        progress, now = self._progress, self._clock.now()
+        progress, now = self.progress, self._clock.now()
         progress.tried_up_to = attempt.last
         progress.attempts += 1
         begins = progress.failing_since is None or progress.failing_since > now

@@ -24,7 +24,7 @@ from sardonyx.store.tenants import ENDPOINT_COLUMNS, WEIGHTS, Holdings
 from sardonyx.subscriptions import tabular
 from sardonyx.subscriptions.tabular import FIELDS
 
-__all__ = ["Extent", "Screen", "check_endpoint", "extent_of", "measure", "refusals", "stream_refusal"]
+__all__ = ["EndpointRoom", "Extent", "Screen", "extent_of", "measure", "refusals", "stream_refusal"]
 
 _UNNAMED = "\0"
 """Stands for the stream of a block that names none."""
@@ -126,12 +126,33 @@ class Screen:
         return 2 * size if size > self._quotas.subscription_bytes else 0
 
 
-def check_endpoint(holdings: Holdings, quotas: Quotas, endpoint_id: str, columns: Mapping[str, Any]) -> None:
-    """Raise `QuotaError` if a tenant's endpoint, given by its stored id, has no room to get these columns."""
-    names = columns.keys() & ENDPOINT_COLUMNS
-    growth = sum(size_of(columns[name]) for name in names) - holdings.endpoint_size(endpoint_id, names)
-    if growth > 0 and (total := holdings.size(prefix_in(endpoint_id)) + growth) > quotas.subscription_bytes:
-        raise too_much(total, quotas)
+class EndpointRoom:
+    """What a tenant's quotas leave for endpoints, less those that are about to be written."""
+
+    def __init__(self, holdings: Holdings, quotas: Quotas, prefix: str) -> None:
+        self._holdings, self._quotas, self._prefix = holdings, quotas, prefix
+        self._added = self._grown = 0
+
+    def require_one_more(self) -> None:
+        """Raise `QuotaError` unless the tenant may have a further endpoint."""
+        if self._count + self._added >= self._quotas.endpoints:
+            raise exceeded("endpoints", self._quotas.endpoints, "too many endpoints")
+
+    def take(self, columns: Mapping[str, Any], row: Any) -> None:
+        """Count the columns that an endpoint gets; its `row` is None if it is new. Raises `QuotaError`."""
+        names = columns.keys() & ENDPOINT_COLUMNS
+        growth = sum(size_of(columns[name]) - size_of(row and getattr(row, name)) for name in names)
+        if growth > 0 and (total := self._size + self._grown + growth) > self._quotas.subscription_bytes:
+            raise too_much(total, self._quotas)
+        self._added, self._grown = self._added + (row is None), self._grown + growth
+
+    @cached_property
+    def _count(self) -> int:
+        return self._holdings.endpoints(self._prefix)
+
+    @cached_property
+    def _size(self) -> int:
+        return self._holdings.size(self._prefix)
 
 
 class _Admission:

@@ -45,10 +45,15 @@ class Owner:
     @cached_property
     def limits(self) -> RequestLimits:
         """The limits on its requests; a tenant's imports are no larger than its quota needs."""
+        return self.settings.limits if self.quotas is None else self._limits_for(self.quotas.subscriptions)
+
+    @property
+    def endpoint_limits(self) -> RequestLimits:
+        """As `limits`, for an import of endpoints."""
+        return self.settings.limits if self.quotas is None else self._limits_for(self.quotas.endpoints)
+
+    def _limits_for(self, rows: int) -> RequestLimits:
         limits = self.settings.limits
-        if self.quotas is None:
-            return limits
-        rows = self.quotas.subscriptions
         size = max(limits.body_bytes, rows * _IMPORT_ROW_BYTES)
         lower = dict.fromkeys(("import_bytes", "import_unpacked_bytes"), size)
         lower |= {"import_rows": 2 * rows + 1000, "body_bytes": _BODY_BYTES}

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any
@@ -10,11 +11,23 @@ import sqlalchemy as sa
 
 from sardonyx.errors import SettingsError
 from sardonyx.store import Store, tables
+from sardonyx.store.contents import select_among
 
 _endpoint, _subscription, _document = tables.endpoint.c, tables.subscription.c, tables.document.c
 
 PAUSED_BY_USER = "a user paused it"
 """The `paused_reason` that is no failure."""
+Columns = dict[str, dict[str, Any]]
+"""By endpoint, values of its columns."""
+
+# Making a statement takes longer than running it.
+_log = tables.notification.c
+_HAS_BACKLOG = sa.exists().where(_log.endpoint == _endpoint.endpoint_id, _log.number > _endpoint.cursor)
+_ALL = sa.select(tables.endpoint, _HAS_BACKLOG.label("has_backlog"))
+_NAMED = _ALL.where(_endpoint.endpoint_id.in_(sa.bindparam("keys", expanding=True)))
+_END = sa.select(sa.func.coalesce(sa.func.max(_log.number), 0))
+_INSERT = sa.insert(tables.endpoint)
+_UPDATE = sa.update(tables.endpoint).where(_endpoint.endpoint_id == sa.bindparam("name"))
 
 
 @dataclass(slots=True)
@@ -46,18 +59,32 @@ class Outcomes:
 
 def load(store: Store, **wanted: str) -> list[Any]:
     """The rows of all endpoints, or of those with the given column values, each with `has_backlog`."""
-    log = tables.notification.c
-    backlog = sa.exists().where(log.endpoint == _endpoint.endpoint_id, log.number > _endpoint.cursor)
-    asked = sa.select(tables.endpoint).filter_by(**wanted).add_columns(backlog.label("has_backlog"))
     with store.reading() as connection:
-        return list(connection.execute(asked))
+        return list(connection.execute(_ALL.where(*(_endpoint[name] == value for name, value in wanted.items()))))
 
 
-def create(store: Store, endpoint_id: str, **values: Any) -> None:
-    """Add an endpoint whose cursor is the end of the log."""
-    end = sa.select(sa.func.coalesce(sa.func.max(tables.notification.c.number), 0)).scalar_subquery()
+def named(store: Store, endpoint_ids: Iterable[str]) -> list[Any]:
+    """The rows of those of some endpoints that exist, as `load` gives them."""
+    with store.reading() as connection:
+        return list(select_among(connection, _NAMED, set(endpoint_ids)))
+
+
+def write(store: Store, new: Columns, changed: Columns) -> None:
+    """Add endpoints whose cursor is the end of the log, and set columns of others, in one transaction."""
     with store.writing() as connection:
-        connection.execute(sa.insert(tables.endpoint).values(endpoint_id=endpoint_id, cursor=end, **values))
+        end = connection.scalar(_END) if new else 0
+        for rows in _alike({"endpoint_id": name, "cursor": end, **values} for name, values in new.items()):
+            connection.execute(_INSERT, rows)
+        for rows in _alike({"name": name, **values} for name, values in changed.items()):
+            connection.execute(_UPDATE, rows)
+
+
+def _alike(rows: Iterable[dict[str, Any]]) -> Iterator[list[dict[str, Any]]]:
+    """The rows in groups that have the same columns."""
+    groups: dict[tuple[str, ...], list[dict[str, Any]]] = {}
+    for row in rows:
+        groups.setdefault(tuple(row), []).append(row)
+    return iter(groups.values())
 
 
 def update(store: Store, endpoint_id: str, *, unless_paused: bool = False, **values: Any) -> None:

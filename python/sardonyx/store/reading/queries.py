@@ -31,7 +31,7 @@ from sardonyx.store.scope import EVERYTHING, Scope
 from sardonyx.store.sizes import PART_BYTES, bytes_of
 from sardonyx.store.tenants import as_subscription
 
-__all__ = ["MANY", "Queries", "next_stream"]
+__all__ = ["MANY", "Queries", "as_endpoint", "next_stream"]
 
 MANY = 10_000
 """Counting ends here: a page that says "10,000+" does not wait for millions of rows."""
@@ -76,6 +76,10 @@ _STORED_SUBSCRIPTION = (
     ),
     _SUPPRESSED.with_only_columns(tables.suppressed_total.c.last_at).scalar_subquery().label("last_suppressed_at"),
 )
+# Making these takes longer than running them. A stored id has its tenant's prefix.
+_ONE_SUBSCRIPTION = sa.select(*_STORED_SUBSCRIPTION).where(_subscription.subscription_id == sa.bindparam("name"))
+_ONE_ENDPOINT = sa.select(tables.endpoint, _WAITING).where(_endpoint.endpoint_id == sa.bindparam("name"))
+_ENDPOINT_FIELDS = tuple(EndpointState.__dataclass_fields__.keys() - {"header_names", "waiting"})
 _ENDPOINT_BYTES = bytes_of(_endpoint.url, _endpoint.secret, _endpoint.headers, _endpoint.recipient)
 _IS_FAILING, _IS_PAUSED = _endpoint.attempts > 0, _endpoint.paused_at.is_not(None)
 
@@ -204,11 +208,8 @@ class Queries:
 
     def subscription(self, subscription_id: str) -> StoredSubscription | None:
         """The subscription of this id, if there is one."""
-        asked = sa.select(*_STORED_SUBSCRIPTION).where(
-            _subscription.subscription_id == self.scope.stored(subscription_id)
-        )
         with self.store.reading() as connection:
-            row = connection.execute(asked).one_or_none()
+            row = connection.execute(_ONE_SUBSCRIPTION, {"name": self.scope.stored(subscription_id)}).one_or_none()
         return None if row is None else self._as_subscription(row)
 
     def documents(
@@ -402,9 +403,7 @@ class Queries:
         if only_unhealthy:
             asked = asked.where(_IS_FAILING | _IS_PAUSED)
         key = _endpoint.endpoint_id
-        return self._parts(
-            asked.order_by(key), limit, key, _ENDPOINT_BYTES, lambda row: self.scope.record(_as_endpoint(row))
-        )
+        return self._parts(asked.order_by(key), limit, key, _ENDPOINT_BYTES, self._as_endpoint)
 
     def endpoint_names(self, most: int = 100) -> list[str] | None:
         """The names of all endpoints; None if there are more than `most`."""
@@ -420,10 +419,12 @@ class Queries:
 
     def endpoint(self, endpoint_id: str) -> EndpointState | None:
         """The endpoint of this name, if there is one."""
-        asked = self._endpoints().where(_endpoint.endpoint_id == self.scope.stored(endpoint_id))
         with self.store.reading() as connection:
-            row = connection.execute(asked).one_or_none()
-        return None if row is None else self.scope.record(_as_endpoint(row))
+            row = connection.execute(_ONE_ENDPOINT, {"name": self.scope.stored(endpoint_id)}).one_or_none()
+        return None if row is None else self._as_endpoint(row)
+
+    def _as_endpoint(self, row: Any) -> EndpointState:
+        return self.scope.record(as_endpoint(row, row.waiting))
 
     def delivery_totals(self) -> DeliveryTotals:
         """The backlog and health of all endpoints, read with one statement."""
@@ -546,12 +547,13 @@ def _as_attempt(row: Any) -> Attempt:
     return Attempt(*(getattr(row, name) for name in Attempt.__dataclass_fields__))
 
 
-def _as_endpoint(row: Any) -> EndpointState:
-    fields = {name: getattr(row, name) for name in EndpointState.__dataclass_fields__.keys() - {"header_names"}}
+def as_endpoint(row: Any, waiting: int = 0) -> EndpointState:
+    """A row of `endpoint`."""
+    fields = {name: getattr(row, name) for name in _ENDPOINT_FIELDS}
     fields["digest_at"] = tuple((row.digest_at or "").split())
     if row.channel is not None:
         fields.update(url=None, secret=None)
-    return EndpointState(**fields, header_names=tuple(json.loads(row.headers or "{}")))
+    return EndpointState(**fields, waiting=waiting, header_names=tuple(json.loads(row.headers or "{}")))
 
 
 def _as_letter(row: Any) -> StoredLetter:

@@ -19,10 +19,11 @@ from standardwebhooks import Webhook
 from sardonyx.errors import SettingsError
 from sardonyx.service import outgoing
 from sardonyx.service.connectors.webhook.headers import check_headers
-from sardonyx.service.connectors.webhook.limiter import Limiter
+from sardonyx.service.connectors.webhook.limiter import Limiter, host_of
 from sardonyx.service.contracts.backoff import retry_after
 from sardonyx.service.contracts.transports import (
     Destination,
+    Endpoint,
     Outcome,
     OutgoingMessage,
     Transport,
@@ -39,6 +40,9 @@ __all__ = ["WebhookTransport", "new_secret"]
 _ANSWER_BYTES = 2048
 _ANSWER_SECONDS = 15.0
 _SLOW_SECONDS = 2.0
+_CHECKED_SECONDS = 5.0
+"""For so long a host that is allowed is not looked up again, as in an import. Each connection is checked anyway."""
+_CHECKED_HOSTS = 10_000
 _TEXT_SECONDS = 1.0
 """The status says all; what follows is only shown to people."""
 
@@ -63,11 +67,22 @@ class WebhookTransport(Transport):
         self._limiter = Limiter(settings.concurrency)
         self._client: aiohttp.ClientSession | None = None
         self._timeout = aiohttp.ClientTimeout(total=_ANSWER_SECONDS)
+        self._checked: dict[tuple[object, ...], float] = {}
 
     def check(self, destination: Destination) -> None:
         """Raise `SettingsError` for an address or a header that is not allowed."""
-        outgoing.check_url(destination.url or "", self._networks)
-        check_headers(destination.headers or {}, destination.url or "")
+        url = destination.url or ""
+        origin, now = _origin(url), time.monotonic()
+        if now >= self._checked.get(origin, now):
+            outgoing.check_url(url, self._networks)
+            if len(self._checked) >= _CHECKED_HOSTS:
+                self._checked.clear()
+            self._checked[origin] = now + _CHECKED_SECONDS
+        check_headers(destination.headers or {}, url)
+
+    def _queue_of(self, endpoint: Endpoint) -> str | None:
+        """Slow endpoints wait in a bulkhead of their own."""
+        return None if endpoint.state.get("is_slow", endpoint.row.attempts > 0) else host_of(endpoint.row.url)
 
     def credentials(self, destination: Destination, known: EndpointState | None) -> dict[str, Any]:
         """The secrets and headers that change. Raises `SettingsError` if headers would move to another host."""
@@ -139,6 +154,15 @@ class WebhookTransport(Transport):
         client, self._client = self._client, None
         if client is not None:
             await client.close()
+
+
+def _origin(url: str) -> tuple[object, ...]:
+    """All of a URL that `check_url` judges."""
+    try:
+        parts = urlsplit(url)
+        return parts.scheme, parts.hostname, parts.port
+    except ValueError:
+        return ()
 
 
 def _message_id(message: OutgoingMessage) -> str:

@@ -1,0 +1,73 @@
+"""`RowKind`: what the rows of a file are, and how their fields may be spelled. The service also imports endpoints."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Sequence
+
+from sardonyx.subscriptions.tabular import FIELDS
+
+__all__ = ["MAX_COLUMNS", "SERVICE_FIELDS", "SUBSCRIPTIONS", "RowKind"]
+
+MAX_COLUMNS = 16_384
+SERVICE_FIELDS = ("endpoint", "area", "delay_seconds", "expect_every_seconds", "once_per", "once_per_seconds")
+"""What only the service acts on. Readers give them as text: null if a row lacks the field, empty for "none"."""
+_SPACING = re.compile(r"[\s_.*:\-\ufeff\u200b]+")
+
+
+class RowKind:
+    """The fields of a kind of row. Readers give all fields of a kind other than `SUBSCRIPTIONS` as `SERVICE_FIELDS`."""
+
+    def __init__(
+        self, name: str, fields: Sequence[str], needed: Sequence[str], ignored: Iterable[str], extra: Sequence[str] = ()
+    ) -> None:
+        """The first of the `fields` is the id. A header has one of `needed`, and only the service reads `extra`."""
+        self.name, self.plural = name, f"{name}s"
+        self.fields, self.needed, self.extra, self.ignored = fields, needed, extra, frozenset(ignored)
+        self.ids, self.columns = frozenset(("id", fields[0])), ("id", *fields)
+        self.known = frozenset((*self.columns, *extra, *self.ignored))
+        self._by_letters = {each.replace("_", ""): each for each in self.known}
+
+    def field_name(self, written: str) -> str:
+        """The field that a name stands for in any case or spacing, or else the name itself.
+
+        >>> [SUBSCRIPTIONS.field_name(each) for each in (" Subscription ID", "notifyEmpty", "Owner")]
+        ['subscription_id', 'notify_empty', 'Owner']
+        """
+        return written if written in self.known else self._by_letters.get(_SPACING.sub("", written).lower(), written)
+
+    def is_header(self, cells: Sequence[str]) -> bool:
+        """Whether a row names an id column and one of the needed ones."""
+        names = set(map(self.field_name, cells[:MAX_COLUMNS]))
+        return not (names.isdisjoint(self.needed) or names.isdisjoint(self.ids))
+
+    @property
+    def ids_in_words(self) -> str:
+        """The names of the id column, for a message."""
+        return f"{self.fields[0]!r} or 'id'"
+
+    @property
+    def needed_in_words(self) -> str:
+        """The needed columns, for a message."""
+        return " or ".join(map(repr, self.needed))
+
+
+SUBSCRIPTIONS = RowKind(
+    "subscription",
+    FIELDS,
+    needed=("query",),
+    # A comment, and the read-only fields of the service's responses.
+    ignored=(
+        "description",
+        "number",
+        "changed_at",
+        "match_count",
+        "last_matched_at",
+        "silence_told_at",
+        "suspended_at",
+        "suspended_reason",
+        "suppressed_count",
+        "last_suppressed_at",
+    ),
+    extra=SERVICE_FIELDS,
+)
