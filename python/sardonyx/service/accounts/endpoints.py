@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import re
 from collections.abc import Callable, Coroutine, Mapping, Sequence
+from dataclasses import replace
 from datetime import datetime
 from functools import partial, wraps
 from typing import Any, ParamSpec, TypeVar
@@ -48,6 +49,7 @@ async def put(
     account: Account, endpoint_id: str, url: str | None = None, *, secret: str | None = None, owner: str | None = None,
     headers: Mapping[str, str] | None = None, channel: str | None = None, recipient: str | None = None,
     digest_at: Sequence[str] = (), quiet_hours: str | None = None, time_zone: str | None = None, ask: bool = True,
+    only_first_secret: bool = False,
 ) -> EndpointState:  # fmt: skip
     """Make an endpoint, which gets notifications from now on, or change one, which goes on where it is.
 
@@ -55,11 +57,13 @@ async def put(
     `former_secret_days`. Any other endpoint has a `channel`, and a new `recipient` may be asked to confirm. `owner` is
     another endpoint, which is told when this one does not work. `digest_at`, such as `["08:00"]`, and `quiet_hours`,
     such as `"22:00-07:00"`, are in the `time_zone`, by default that of the settings. Without `ask`, the caller
-    calls `ask_to_confirm`. Raises `SettingsError`, and `QuotaError`, also for too many confirmation requests.
+    calls `ask_to_confirm`. With `only_first_secret`, the result has no secret if it was a webhook before.
+    Raises `SettingsError`, and `QuotaError`, also for too many confirmation requests.
     """
     destination = Destination(url, secret, headers, channel, recipient)
     read_schedule = partial(Schedule.of, time_zone or account.stages.settings.time_zone, digest_at, quiet_hours)
-    state = await _put(account, endpoint_id, destination, owner, read_schedule)
+    state, had_secret = await _put(account, endpoint_id, destination, owner, read_schedule)
+    state = replace(state, secret=None) if had_secret and only_first_secret else state
     if state.confirmation != "unsent" or not ask:
         return state
     await ask_to_confirm(account, endpoint_id)
@@ -70,10 +74,11 @@ async def put(
 async def _put(
     account: Account, endpoint_id: str, destination: Destination, owner: str | None,
     read_schedule: Callable[[], Schedule],
-) -> EndpointState:  # fmt: skip
+) -> tuple[EndpointState, bool]:  # fmt: skip
+    """The endpoint as it is now, and whether it was a webhook before."""
     name, stored_owner = account.scope.stored(endpoint_id), account.scope.stored(owner)
 
-    def plan() -> tuple[endpoints.Columns, endpoints.Columns]:
+    def plan() -> tuple[dict[str, Any], Any]:
         schedule = read_schedule()  # in turn, so that changes keep their order
         check_destination(account.stages, name, destination)
         known = {row.endpoint_id: row for row in endpoints.named(account.store, filter(None, (name, stored_owner)))}
@@ -82,11 +87,12 @@ async def _put(
         values = planner.columns(name, destination, schedule, known.get(name)) | {"owner": stored_owner}
         planner.take_room(values, known.get(name))
         tell_owner(account, name, stored_owner)  # first, as a quota may refuse it
-        return ({}, {name: values}) if name in known else ({name: values}, {})
+        return values, known.get(name)
 
-    new, changed = await asyncio.to_thread(plan)
+    values, before = await asyncio.to_thread(plan)
+    new, changed = ({name: values}, {}) if before is None else ({}, {name: values})
     await account.stages.delivery.change_many([name], lambda store, _: endpoints.write(store, new, changed))
-    return await _known(account, endpoint_id)
+    return await _known(account, endpoint_id), before is not None and before.channel is None
 
 
 class Planner:

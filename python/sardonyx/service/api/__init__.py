@@ -5,6 +5,7 @@ from __future__ import annotations
 from starlette.routing import BaseRoute
 
 from sardonyx.service.api import (
+    bulk,
     channels,
     documents,
     endpoints,
@@ -31,6 +32,7 @@ def routes(service: Service) -> list[BaseRoute]:
         notifications.router(service),
         channels.router(),
         endpoints.router(),
+        bulk.router(),
         sources.router(),
         site.router(service),
         keys.router(),

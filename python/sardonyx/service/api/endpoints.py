@@ -69,9 +69,7 @@ def router() -> APIRouter:
         A recipient that must confirm is sent a link. Webhooks are signed as https://www.standardwebhooks.com says.
         A replaced secret signs for 7 more days by default.
         """
-        before = await run_in_threadpool(account.endpoint, endpoint_id)
-        made = await endpoints.put(account, endpoint_id, **fields.model_dump())
-        return made if before is None or before.secret is None else replace(made, secret=None)
+        return await endpoints.put(account, endpoint_id, **fields.model_dump(), only_first_secret=True)
 
     @routes.delete("/endpoints/{endpoint_id}", response_model=RemovedState, responses=documented(404, 409), tags=tags)
     async def remove(account: Caller, endpoint_id: Name) -> Any:

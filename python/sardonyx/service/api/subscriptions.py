@@ -8,7 +8,6 @@ from fastapi import APIRouter, Path, Query, Request, Response
 
 from sardonyx.service.access.responses import json_list
 from sardonyx.service.access.rules import Caller
-from sardonyx.service.api import bulk
 from sardonyx.service.api.models import (
     DeadlinesState,
     Number,
@@ -84,5 +83,4 @@ def router() -> APIRouter:
         parts = account.subscription_parts(search, stream=stream, after=after, limit=limit, only_suspended=suspended)
         return await json_list(parts, SubscriptionState.of)
 
-    routes.routes += bulk.router().routes
     return routes

@@ -6,7 +6,7 @@ import asyncio
 import logging
 from collections import deque
 from collections.abc import Callable
-from dataclasses import replace
+from operator import attrgetter
 
 from sardonyx.service.contracts.backoff import Backoff
 from sardonyx.service.delivery.attempts import Attempt
@@ -20,6 +20,8 @@ from sardonyx.store.delivery.endpoints import Outcomes, Progress
 _WRITE_SECONDS = 0.1
 """After a crash, what was delivered in this time is delivered again."""
 _REFUSES = "refuses the notification, but accepts later ones"
+_FIELDS = attrgetter(*Progress.__dataclass_fields__)
+"""`dataclasses.replace` takes several times as long."""
 _REPAIR = Backoff(5)
 _log = logging.getLogger("sardonyx")
 
@@ -39,7 +41,7 @@ class Journal:
 
     def note(self, progress: Progress) -> None:
         """Keep how far delivery is."""
-        self._new.progress[progress.endpoint_id] = replace(progress)
+        self._new.progress[progress.endpoint_id] = Progress(*_FIELDS(progress))
         self._news.set()
 
     def record(self, endpoint_id: str, attempt: Attempt) -> None:

@@ -159,6 +159,8 @@ class Worker:
 
     def _batch(self) -> list[Entry]:
         """What is sent together. What failed is sent again as it was, so that the endpoint knows it again."""
+        if len(self._waiting) == 1:
+            return [*self._waiting]
         tried = self.progress.tried_up_to
         batch: list[Entry] = []
         size, most_bytes = 0, self.sender.batch_bytes

@@ -80,13 +80,14 @@ class Lease:
 
     def resize(self, size: int) -> None:
         """Hold this many bytes from now on, whether or not there is room."""
-        self._buffer.give_back(_counted(self.size) - _counted(size))
+        if size > FREE_BYTES or self.size > FREE_BYTES:
+            self._buffer.give_back(_counted(self.size) - _counted(size))
         self.size = size
 
     def try_resize(self, size: int) -> bool:
         """As `resize`; False, and no change, if that is more than before and there is no room."""
-        more = _counted(size) - _counted(self.size)
-        if fits := more <= 0 or self._buffer.has_room(more):
+        is_free = size <= FREE_BYTES or size <= self.size
+        if fits := is_free or self._buffer.has_room(_counted(size) - _counted(self.size)):
             self.resize(size)
         return fits
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections import namedtuple
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
@@ -42,6 +43,8 @@ NOTIFICATIONS = sa.select(
     *_sized(_notification.result, bytes_of(_notification.result)),
 )
 """The query for `read_page`, to which callers add conditions, an order and a limit."""
+_Row = namedtuple("_Row", NOTIFICATIONS.selected_columns.keys())  # type: ignore[misc]  # noqa: PYI024
+"""Its attributes cost a fraction of those of SQLAlchemy's rows."""
 
 _DOCUMENTS = sa.select(
     _document.number,
@@ -151,7 +154,7 @@ def _rows(connection: sa.Connection, query: sa.Executable, most_bytes: int | Non
     """The rows up to the first that is sure not to fit: SQLite may have to read each result to know its size."""
     rows, used = [], 0
     with connection.execute(query) as found:
-        for row in found:
+        for row in map(_Row._make, found):
             rows.append(row)
             # With `longest`, a payload may yet turn out to exclude the result.
             used += _row_bytes(row) + (row.size if longest is None else 0)

@@ -140,7 +140,7 @@ class WebhookTransport(Transport):
             async with self._client.post(
                 row.url, data=body, headers=headers, allow_redirects=False, timeout=self._timeout
             ) as response:
-                start = await _start(response)
+                start = "" if response.content.at_eof() else await _start(response)
                 if 300 <= response.status < 400:
                     start = f"redirects are not followed; it leads to {response.headers.get('Location', 'nowhere')}"
                 return response.status, start, retry_after(response.headers.get("Retry-After"), moment)
