@@ -10,10 +10,10 @@ Two kinds of notification are committed before they are in the log, and nothing 
 from __future__ import annotations
 
 import json
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager
 from functools import cache
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple, TypeAlias, TypeVar
 
 import sqlalchemy as sa
 
@@ -59,6 +59,30 @@ VALUES (?, ?, ?, ?, ?, (
 ))
 """
 """For SQLite, where writing and reading the JSON of a single row would cost more than inserting it."""
+# Without the OFFSET, SQLite would flatten the subquery, and parse a document's whole list for each of its rows.
+_INSERT_FAN_OUTS = """
+INSERT INTO notification (document, document_id, subscription_id, endpoint)
+SELECT given.document, given.document_id, named.value, (
+    SELECT s.endpoint FROM subscription AS s INDEXED BY subscription_delivered
+    WHERE s.subscription_id = named.value AND s.endpoint IS NOT NULL
+)
+FROM (
+    SELECT json_extract(value, '$[0]') AS document, json_extract(value, '$[1]') AS document_id,
+        json_extract(value, '$[2]') AS subscription_ids
+    FROM json_each(?) LIMIT -1 OFFSET 0
+) AS given CROSS JOIN json_each(given.subscription_ids) AS named
+"""
+"""For SQLite, where it takes half the time of rows."""
+_BEFORE_COPY = """
+SELECT NOT (relhasrules OR row_security_active(oid)), ARRAY(
+    SELECT (SELECT s.endpoint FROM subscription AS s WHERE s.subscription_id = given.name AND s.endpoint IS NOT NULL)
+    FROM unnest(%b::text[]) WITH ORDINALITY AS given (name, place) ORDER BY place
+) FROM pg_catalog.pg_class WHERE oid = 'notification'::regclass
+"""
+"""Whether COPY does what INSERT does, which a user's rules and policies prevent; and some subscriptions' endpoints."""
+_COPIED_FROM = 64
+"""Fewer rows do not repay the further round trips of a COPY."""
+_Item = TypeVar("_Item")
 
 _TEXT_CHARACTERS = 4_000_000
 """So much is written in one statement, which is copied several times; JSON may need twelve bytes for each."""
@@ -125,17 +149,18 @@ def append(connection: sa.Connection, backlog: Backlog, rows: Sequence[Row], fan
     if backlog.has_held:
         release_unread(connection, {row[2] for row in rows}.union(*(each.subscription_ids for each in fan_outs)))
     is_queuing = backlog.has_batches and not rows
-    direct, batches, small = list(rows), [], 0
+    direct, batches, small = [], [], 0
     for each in fan_outs:
         ids = each.subscription_ids
         is_queuing = is_queuing or len(ids) > MANY
         if not is_queuing:
-            direct += each.rows()
+            direct.append(each)
             continue
         small += len(ids) if len(ids) <= MANY else 0
         parts = (ids[start : start + MANY] for start in range(0, len(ids), MANY))
         batches += [{"document": each.document, "subscription_ids": json.dumps(part)} for part in parts]
-    _insert(connection, direct)
+    _insert(connection, rows)
+    _insert_fan_outs(connection, direct)
     if batches:
         connection.execute(sa.insert(tables.notification_batch), batches)
     if small > MANY // 4:
@@ -180,9 +205,39 @@ def _insert(connection: sa.Connection, rows: Sequence[Row]) -> None:
     if len(rows) == 1 and len(rows[0]) == len(COLUMNS) and dialect == "sqlite":
         engines.execute(connection, _INSERT_ONE, *rows[0], rows[0][2])
         return
-    details = (", details", _DETAILS[dialect]) if rows and max(map(len, rows)) > len(COLUMNS) else ("", "")
-    for part in _parts(rows):
-        engines.execute(connection, _INSERT_NOTIFICATIONS[dialect].format(*details), json.dumps(part))
+    has_details = bool(rows) and max(map(len, rows)) > len(COLUMNS)
+    details = (", details", _DETAILS[dialect]) if has_details else ("", "")
+    for part in _parts(rows, _row_size):
+        if dialect == "sqlite" or len(part) < _COPIED_FROM or not _copy(connection, part, has_details=has_details):
+            engines.execute(connection, _INSERT_NOTIFICATIONS[dialect].format(*details), json.dumps(part))
+
+
+def _insert_fan_outs(connection: sa.Connection, fan_outs: Sequence[FanOut]) -> None:
+    """As `_insert`."""
+    is_single = len(fan_outs) == 1 and len(fan_outs[0].subscription_ids) == 1
+    for part in _parts(fan_outs, _fan_out_size):
+        if connection.dialect.name == "sqlite" and not is_single:
+            engines.execute(connection, _INSERT_FAN_OUTS, json.dumps(part))
+        else:
+            _insert(connection, [row for each in part for row in each.rows()])
+
+
+def _copy(connection: sa.Connection, rows: Sequence[Row], *, has_details: bool) -> bool:
+    """Write rows by PostgreSQL's COPY, with one look-up for each subscription; False if COPY cannot be used."""
+    names = list({row[2] for row in rows})
+    may_copy, found = engines.execute(connection, _BEFORE_COPY, names).fetchone()
+    if not may_copy:
+        return False
+    columns, complete = list(COLUMNS), list[tuple[Any, ...]](rows)
+    if has_details:
+        columns.append("details")
+        complete = [row if len(row) > len(COLUMNS) else (*row, None) for row in complete]
+    if endpoints := {name: endpoint for name, endpoint in zip(names, found, strict=True) if endpoint is not None}:
+        columns.append("endpoint")
+        complete = [(*row, endpoints.get(row[2])) for row in complete]
+    types = ["int8", *("text" for _ in columns[1:])]
+    engines.copy(connection, f"notification ({', '.join(columns)})", types, complete)
+    return True
 
 
 def with_details(row: Row, details: str) -> Row:
@@ -201,16 +256,24 @@ def details_size(row: Row) -> int:
     return len(row[5]) if len(row) == 6 else 0
 
 
-def _parts(rows: Sequence[Row]) -> Iterator[Sequence[object]]:
-    """Rows of notifications, as many together as one statement may have."""
+def _row_size(row: Row) -> int:
+    return len(row[1]) + len(row[2]) + len(row[3] or "") + details_size(row)
+
+
+def _fan_out_size(fan_out: FanOut) -> int:
+    return len(fan_out.document_id) + sum(map(len, fan_out.subscription_ids))
+
+
+def _parts(items: Sequence[_Item], size_of: Callable[[_Item], int]) -> Iterator[Sequence[_Item]]:
+    """Rows or fan-outs, as many together as one statement may have."""
     start = size = 0
-    for end, row in enumerate(rows, 1):
-        size += len(row[1]) + len(row[2]) + len(row[3] or "") + details_size(row)
+    for end, own in enumerate(map(size_of, items), 1):
+        size += own
         if size > _TEXT_CHARACTERS:
-            yield rows[start:end]
+            yield items[start:end]
             start, size = end, 0
-    if start < len(rows):
-        yield rows[start:]
+    if start < len(items):
+        yield items[start:]
 
 
 def flush(connection: sa.Connection, limit: int | None = None) -> None:
@@ -235,9 +298,9 @@ def flush(connection: sa.Connection, limit: int | None = None) -> None:
 
 def _write_batches(connection: sa.Connection, numbers: Sequence[int]) -> int:
     taken = connection.execute(_TAKE_BATCHES, {"numbers": numbers}) if numbers else ()
-    rows = [row for _, number, name, ids in sorted(taken) for row in FanOut(number, name, json.loads(ids)).rows()]
-    _insert(connection, rows)
-    return len(rows)
+    fan_outs = [FanOut(number, name, json.loads(ids)) for _, number, name, ids in sorted(taken)]
+    _insert_fan_outs(connection, fan_outs)
+    return sum(len(each.subscription_ids) for each in fan_outs)
 
 
 def flush_next(database: Database) -> bool:

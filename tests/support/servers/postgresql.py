@@ -124,3 +124,16 @@ def running(**parameters: str) -> Iterator[str]:
     """The URL of a single server that runs for the time being, with further `parameters`."""
     with servers() as made:
         yield made.url("server", **parameters)
+
+
+@contextmanager
+def installed() -> Iterator[str | None]:
+    """As `running`, of the PostgreSQL that is installed, which unlike the package has lz4. None if there is none."""
+    found = sorted(Path("/usr/lib/postgresql").glob("*/bin/initdb")) or [shutil.which("initdb")]
+    if found[-1] is None:
+        yield None
+        return
+    with servers() as made:
+        (made.folder / "programs").symlink_to(Path(found[-1]).resolve().parents[1])
+        made.folder.chmod(0o755)
+        yield made.url("server")

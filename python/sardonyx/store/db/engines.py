@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import errno
 import os
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import closing
 from typing import Any, cast
 
@@ -18,12 +18,17 @@ from sardonyx.store.db.namespace import Namespace, literal
 from sardonyx.store.db.pool import ClosingPool
 from sardonyx.system.locations import redacted
 
-__all__ = ["close", "confine", "create", "enable_wal", "execute", "is_pooled", "private_connection"]
+__all__ = ["close", "confine", "copy", "create", "enable_wal", "execute", "is_pooled", "private_connection"]
 
 _CONNECTIONS = 50
 """Nobody who writes should wait for a connection because others read for long."""
 _BUSY_SECONDS = 30
 """How long a writer waits for others on SQLite."""
+_MAY_USE_LZ4 = """
+SELECT 1 FROM pg_catalog.pg_settings
+WHERE name = 'default_toast_compression' AND source = 'default' AND 'lz4' = ANY (enumvals)
+"""
+"""The server has lz4, and nobody has chosen a compression. With pglz, a document costs it three times as much."""
 
 
 def create(url: str, defaults: Mapping[str, str] | None = None) -> sa.Engine:
@@ -147,15 +152,32 @@ def execute(connection: sa.Connection, statement: str, *parameters: object) -> A
     For those that each published document needs, where SQLAlchemy's layer would cost more than the statement.
     """
     driver: Any = connection.connection.dbapi_connection
-    dialect = connection.dialect
     try:
         return driver.execute(statement, parameters) if parameters else driver.execute(statement)
-    except dialect.loaded_dbapi.Error as error:
-        if is_lost := dialect.is_disconnect(error, driver, None):
-            connection.invalidate(error)
-            connection.engine.dispose()  # after a restart of the server, the idle connections are dead too
-        base = dialect.loaded_dbapi.Error
-        raise sa.exc.DBAPIError.instance(statement, None, error, base, connection_invalidated=is_lost) from error
+    except connection.dialect.loaded_dbapi.Error as error:
+        raise _translated(connection, driver, statement, error) from error
+
+
+def copy(connection: sa.Connection, target: str, types: Sequence[str], rows: Iterable[Sequence[object]]) -> None:
+    """Add rows to `table (columns)` by PostgreSQL's binary COPY; raises as SQLAlchemy does."""
+    driver: Any = connection.connection.dbapi_connection
+    statement = f"COPY {target} FROM STDIN (FORMAT binary)"
+    try:
+        with driver.cursor() as cursor, cursor.copy(statement) as stream:
+            stream.set_types(types)
+            for row in rows:
+                stream.write_row(row)
+    except connection.dialect.loaded_dbapi.Error as error:
+        raise _translated(connection, driver, statement, error) from error
+
+
+def _translated(connection: sa.Connection, driver: Any, statement: str, error: Any) -> Exception:
+    dialect = connection.dialect
+    if is_lost := dialect.is_disconnect(error, driver, None):
+        connection.invalidate(error)
+        connection.engine.dispose()  # after a restart of the server, the idle connections are dead too
+    base = dialect.loaded_dbapi.Error
+    return sa.exc.DBAPIError.instance(statement, None, error, base, connection_invalidated=is_lost)
 
 
 def enable_wal(engine: sa.Engine) -> None:
@@ -180,6 +202,8 @@ def confine(engine: sa.Engine, namespace: Namespace) -> None:
         f"{read_committed}; SET LOCAL sardonyx.is_publishing = 'yes'; "
         f"SET LOCAL sardonyx.publishing_schema = {literal(namespace.schema)}"
     )
+    with engine.connect() as asking:
+        publishing += "; SET LOCAL default_toast_compression = lz4" if executor(asking)(_MAY_USE_LZ4) else ""
 
     @sa.event.listens_for(engine, "begin")
     def begin(connection: sa.Connection) -> None:

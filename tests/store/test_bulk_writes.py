@@ -1,0 +1,100 @@
+"""Many notifications are written in other ways than few, with the same rows as the outcome."""
+
+from pathlib import Path
+
+import pytest
+import sqlalchemy as sa
+
+from sardonyx import Document
+from sardonyx.store import Store, notifications
+from sardonyx.store.db.components import STORE
+from sardonyx.store.notifications import Backlog, FanOut
+from tests.support.databases import sql
+from tests.support.servers import postgresql
+from tests.support.servers.pgbouncer import pooled
+
+NAMES = ["plain", "12", "null", 'a"b\\c', "tab\tand\nline", "{a,b}", "é😀", "\\.", *(f"s{n}" for n in range(70))]
+LOG = "SELECT document, document_id, subscription_id, result, notification_id, details, endpoint FROM notification"
+
+
+def append(store: Store, rows: list[notifications.Row], fan_outs: list[FanOut]) -> None:
+    with store.writing(publishes=True) as connection:
+        notifications.append(connection, Backlog.read(connection), rows, fan_outs)
+
+
+def prepare(store: Store, place: str | Path) -> None:
+    store.publish([Document("1", "<a/>"), Document('d"2', "<b/>")], store.broker())
+    store.register_many((name, "/a") for name in NAMES)
+    sql(place, "UPDATE subscription SET endpoint = 'to ' || subscription_id WHERE subscription_id NOT LIKE 's%'")
+
+
+@pytest.fixture(params=["sqlite", "postgresql"])
+def place(request: pytest.FixtureRequest, tmp_path: Path) -> str | Path:
+    return request.getfixturevalue("database") if request.param == "postgresql" else tmp_path / "store.db"
+
+
+def test_rows_and_fan_outs_keep_their_values_order_and_endpoints(place: str | Path) -> None:
+    rows: list[notifications.Row] = [(None, "", "plain", "", "id", '{"kind":"absence"}')]
+    rows += [(1, "1", name, f"<r>{name}</r>", f"id {name}") for name in NAMES]
+    fan_outs = [FanOut(2, 'd"2', NAMES[::-1]), FanOut(1, "1", ["removed", "12"])]
+    with Store(place) as store:
+        prepare(store, place)
+        append(store, rows, fan_outs)
+    expected = [(*row, None)[:6] for row in (*rows, *fan_outs[0].rows(), *fan_outs[1].rows())]
+    endpoints = {name: f"to {name}" for name in NAMES if name[0] != "s"}
+    assert sql(place, f"{LOG} ORDER BY number") == [(*row, endpoints.get(row[2])) for row in expected]
+
+
+def test_a_row_without_its_document_fails_the_transaction(place: str | Path) -> None:
+    with Store(place) as store:
+        prepare(store, place)
+        with pytest.raises(sa.exc.IntegrityError):
+            append(store, [], [FanOut(1, "1", NAMES), FanOut(3, "3", NAMES)])
+        assert sql(place, LOG) == []
+        append(store, [], [FanOut(1, "1", NAMES)])
+
+
+def test_policies_and_rules_of_the_user_still_apply(database: str) -> None:
+    with Store(database) as store:
+        prepare(store, database)
+    role = f"writer_{sql(database, 'SELECT current_database()')[0][0]}"
+    sql(
+        database,
+        f"CREATE ROLE {role} LOGIN",
+        f"GRANT ALL ON {', '.join(STORE.tables)}, notification_number_seq TO {role}",
+        "ALTER TABLE notification ENABLE ROW LEVEL SECURITY",
+        "CREATE POLICY everything ON notification USING (true)",
+    )
+    with Store(database.replace("postgres@", f"{role}@")) as store:
+        append(store, [], [FanOut(1, "1", NAMES)])
+    sql(
+        database,
+        "CREATE TABLE audit (name text)",
+        "CREATE RULE audited AS ON INSERT TO notification DO ALSO INSERT INTO audit VALUES (NEW.subscription_id)",
+    )
+    with Store(database) as store:
+        append(store, [], [FanOut(2, "2", NAMES)])
+    assert (len(sql(database, LOG)), len(sql(database, "TABLE audit"))) == (2 * len(NAMES), len(NAMES))
+
+
+@pytest.mark.slow
+def test_documents_get_lz4_unless_a_compression_is_chosen() -> None:
+    with postgresql.installed() as url:
+        if url is None or not sql(url, "SELECT 1 FROM pg_settings WHERE 'lz4' = ANY (enumvals)"):
+            pytest.skip("no PostgreSQL with lz4 is installed")
+        for name in ("default", "chosen"):
+            with Store(url) as store:
+                store.publish([Document(name, f"<a>{5000 * 'x'}</a>")], store.broker())
+                with store.writing() as connection:
+                    assert connection.exec_driver_sql("SHOW default_toast_compression").scalar() == "pglz"
+            sql(url, "ALTER DATABASE postgres SET default_toast_compression = pglz")
+        assert sql(url, "SELECT pg_column_compression(payload) FROM document ORDER BY number") == [("lz4",), ("pglz",)]
+
+
+@pytest.mark.slow
+def test_many_rows_through_pgbouncer(database: str) -> None:
+    with pooled(database) as url, Store(url) as store:
+        prepare(store, database)
+        for _ in range(7):  # beyond the threshold at which the driver would prepare a statement
+            append(store, [], [FanOut(1, "1", NAMES)])
+    assert len(sql(database, LOG)) == 7 * len(NAMES)
