@@ -43,8 +43,9 @@ _Rows = Sequence[dict[str, Any]]
 
 
 def _server_seconds(connection: psycopg.Connection[Any]) -> float:
-    """CPU time so far of the server's processes for all clients."""
-    pids = connection.execute("SELECT pid FROM pg_stat_activity WHERE backend_type = 'client backend'").fetchall()
+    """CPU time so far of the server's processes for the clients of this database."""
+    clients = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'client backend' AND datname = current_database()"
+    pids = connection.execute(clients).fetchall()
     return sum(int(Path(f"/proc/{pid}/schedstat").read_text(encoding="ascii").split()[0]) for (pid,) in pids) / 1e9
 
 
