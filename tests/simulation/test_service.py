@@ -24,6 +24,10 @@ def test_a_crash_moves_no_due_time_of_a_join_that_names_no_stream():
     check_mixes(ServiceRunner(), [436])
 
 
+def test_a_stream_with_a_slow_clock_keeps_no_quiet_period_of_other_streams():
+    check_mixes(ServiceRunner(), [9])
+
+
 @pytest.mark.soak
 @pytest.mark.parametrize("first", range(0, 500, 20))
 def test_many_mixes(first):

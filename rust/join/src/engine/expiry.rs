@@ -2,6 +2,8 @@
 
 use super::Engine;
 use crate::plan::population::Population;
+use crate::plan::stream_sets::StreamSetId;
+use crate::state::State;
 use crate::time::watermarks::StreamSlot;
 use std::cmp::Reverse;
 
@@ -44,14 +46,14 @@ impl Engine {
         for (set, watermark) in moved.sets.iter().copied() {
             self.watching().end_watches(set, watermark);
             if !self.deadlines.watches.silences.is_empty() {
-                self.deadlines.watches.silences.expire(set, self.judged_until(watermark));
+                self.deadlines.watches.silences.expire(set, self.judged_until(Some(set), watermark));
             }
             self.totals.expire(set, watermark, &mut self.state.timers);
             if self.quiet.len() > 0 {
-                self.quiet.expire(set, self.judged_until(watermark), &mut self.state.timers);
+                self.quiet.expire(set, self.judged_until(Some(set), watermark), &mut self.state.timers);
             }
             if !self.state.missed.is_empty() {
-                self.state.missed.expire(set, self.judged_until(watermark));
+                self.state.missed.expire(set, self.judged_until(Some(set), watermark));
             }
         }
         if !self.state.missed.is_empty() && population.late_readers.is_empty() {
@@ -61,13 +63,18 @@ impl Engine {
             && !moved.sets.is_empty()
             && let Some(watermark) = self.state.watermarks.lowest()
         {
-            self.state.possible_losses.expire(self.judged_until(watermark));
+            self.state.possible_losses.expire(self.judged_until(None, watermark));
         }
     }
 
     /// The windows that end before this time have been judged at a watermark, although pauses postpone their timers.
-    fn judged_until(&self, watermark: i64) -> i64 {
-        let fired_until = self.deadlines.fired_until(&self.state.timers, watermark);
+    /// These are the windows of one stream set, or else of all.
+    fn judged_until(&self, set: Option<StreamSetId>, watermark: i64) -> i64 {
+        let State { timers, watermarks, .. } = &self.state;
+        let fired_until = match set.and_then(|id| watermarks.set(id)) {
+            Some(set) => self.deadlines.fired_until_of(timers, watermarks, set, watermark),
+            None => self.deadlines.fired_until(timers, watermark),
+        };
         fired_until.saturating_sub(self.deadlines.pauses.longest_delay(watermark))
     }
 

@@ -19,7 +19,7 @@ use crate::state::possible_losses::of_definition;
 use crate::state::tuple::Tuple;
 use crate::state::values::{TupleId, ValueId};
 use crate::time::timers::{Task, Timer, Timers};
-use crate::time::watermarks::Watermarks;
+use crate::time::watermarks::{SetTime, Watermarks};
 use sardonyx_index::bytes;
 use sardonyx_index::bytes::{Reader, Writer};
 use std::collections::{BTreeMap, BTreeSet};
@@ -88,6 +88,14 @@ impl Frontiers {
     /// The time after which all replies to the requests of a block's stream are kept.
     fn kept_after(&self, read: &Read) -> Option<i64> {
         self.kept_since.map(|since| self.kept_for.get(read).map_or(since, |own| since.max(*own)))
+    }
+
+    /// No late request of a stream with an earlier timestamp opens a deadline; None if no late request does.
+    fn earliest_late_request(&self, stream: Option<&str>) -> Option<i64> {
+        // Each stream that has both requests and a source is in `kept_for`.
+        let read = stream.map(Arc::from);
+        let may_have_requests = self.kept_for.contains_key(&read) || !self.all.iter().any(|own| own.feeds(stream));
+        self.kept_after(&read).filter(|_| may_have_requests)
     }
 
     /// Whether all replies to a request with a stream and a timestamp are kept.
@@ -399,5 +407,21 @@ impl Deadlines {
     pub(crate) fn fired_until(&self, timers: &Timers, watermark: i64) -> i64 {
         let open = self.first_due(timers).filter(|_| self.frontiers.is_used);
         open.into_iter().chain(self.frontiers.kept_since).fold(watermark, i64::min)
+    }
+
+    /// The same for one stream set, whatever the streams that cannot reach it do.
+    pub(crate) fn fired_until_of(
+        &self,
+        timers: &Timers,
+        watermarks: &Watermarks,
+        set: &SetTime,
+        watermark: i64,
+    ) -> i64 {
+        if !self.frontiers.is_used {
+            return watermark;
+        }
+        let open = set.upstream.iter().chain([&set.id]).filter_map(|id| self.first_due_of(timers, *id));
+        let late = watermarks.inputs(set).filter_map(|stream| self.frontiers.earliest_late_request(stream));
+        open.chain(late).fold(watermark, i64::min)
     }
 }
