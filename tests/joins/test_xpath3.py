@@ -254,6 +254,11 @@ def test_a_blank_value_or_a_word_is_unreadable(condition, good, bad):
     assert (is_warned_of(condition, good), is_warned_of(condition, bad)) == (False, True)
 
 
+def test_digits_with_several_points_are_unreadable():
+    values = ["1.250", "1.", ".5", "1.250.000", "10.05.2026", "."]
+    assert [is_warned_of("p < q", value) for value in values] == [False] * 3 + [True] * 3
+
+
 @pytest.mark.parametrize("condition", ["translate(p, '-', '') < q", "xs:date(substring(p, 1, 10)) < xs:date(q)"])
 def test_a_blank_value_is_unreadable_after_a_function_on_text(condition):
     assert [is_warned_of(condition, value) for value in ("2026-05-10T10", "")] == [False, True]

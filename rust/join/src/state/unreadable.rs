@@ -69,6 +69,12 @@ fn is_date(text: &str) -> bool {
     }
 }
 
+/// Whether a text is digits with at most one point among them, as most numbers are.
+fn is_plain_number(text: &str) -> bool {
+    let mut others = text.bytes().filter(|byte| !byte.is_ascii_digit());
+    others.next().is_none_or(|first| first == b'.' && text.len() > 1 && others.next().is_none())
+}
+
 fn misreading(conversion: Conversion, text: &str) -> Option<Misreading> {
     let is_unreadable = match conversion {
         Conversion::Computed { is_typed: false } => text == NOT_A_NUMBER,
@@ -80,7 +86,7 @@ fn misreading(conversion: Conversion, text: &str) -> Option<Misreading> {
             let text = if is_typed { typed_parts(text).filter(is_text)?.1 } else { text };
             match converter {
                 _ if text.is_empty() => expected < Expected::Empty,
-                Some(Converter::XPath1) if text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'.')) => false,
+                Some(Converter::XPath1) if is_plain_number(text) => false,
                 _ if text.trim().is_empty() => expected < Expected::Blank,
                 Some(Converter::XPath1) if is_date(text) => return Some(Misreading::DateAsNumber),
                 Some(Converter::XPath1) if expected < Expected::Words => to_number(text).is_nan(),
@@ -146,11 +152,15 @@ impl UnreadableValues {
         }
         let warned = Warned { time, version: population.version(), values: self.values };
         self.warned.insert((conversion, misreading), warned);
-        let converts = |id: &QueryId| {
-            let condition = population.queries()[*id].key.condition.as_ref();
-            condition.is_some_and(|own| conversions_of(population, &own.form).any(|own| own == conversion))
+        // Many subscriptions share a form, which is read once.
+        let mut forms: HashMap<*const Form, bool, FixedState> = HashMap::default();
+        let mut converts = |id: &QueryId| {
+            population.queries()[*id].key.condition.as_ref().is_some_and(|own| {
+                let read = || conversions_of(population, &own.form).any(|own| own == conversion);
+                *forms.entry(Arc::as_ptr(&own.form)).or_insert_with(read)
+            })
         };
-        let affected = population.subscriptions().iter().filter(|(_, own)| own.steps.iter().any(converts));
+        let affected = population.subscriptions().iter().filter(|(_, own)| own.steps.iter().any(&mut converts));
         self.new.extend(affected.map(|(_, own)| (misreading, own.id.clone())));
     }
 }
