@@ -53,6 +53,7 @@ __all__ = [
     "release_memory",
     "restore_lookups",
     "search_habit",
+    "search_needs_option",
     "search_spans",
     "searches",
     "selected_parts",
@@ -131,6 +132,9 @@ def searches(table: Any) -> list[str]:
 
 def search_habit(search: str) -> tuple[str, str] | None:
     """How a search follows a habit of other search boxes, as a predicate, and the search that was probably meant."""
+
+def search_needs_option(search: str) -> bool:
+    """Whether the option `prefixes` changes what a search finds in a document."""
 
 def search_spans(text: str, search: str) -> list[tuple[int, int]]:
     """The slices of a `visible_text` that are wanted terms of a search, ascending; `ValueError` if malformed."""

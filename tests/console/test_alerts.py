@@ -346,3 +346,27 @@ def test_words_and_constants_get_a_warning_and_the_offer_of_a_search(operator):
         assert operator.subscribe("a", query)["warnings"] == []
         assert "hint offer" not in operator.get("/subscriptions/a")
         assert "hint offer" not in operator.ask("POST", "/try", data={"query": query}).text
+
+
+@pytest.mark.parametrize(
+    ("words", "has_option"),
+    [
+        *((words, True) for words in ("pyth*", "東京", "rain -とうきょう", '"関東、京都"', "กรุงเทพ")),
+        *((words, False) for words in ("python", "py*on", "café", "현대", "東 OR 京", "東 京")),
+    ],
+)
+def test_an_alert_has_the_option_only_where_it_matters(words, has_option):
+    assert ("'prefixes'" in Formats.of(None).subscription("a", words, False, None).query) == has_option
+
+
+def test_only_a_new_alert_heeds_punctuation_in_scripts_without_spaces(operator):
+    old = Formats.of(Profile.load("rss")).subscription("old", "東京", True, "news", has_prefixes=False)
+    operator.subscribe("old", old.query, namespaces=old.namespaces, stream="news")
+    send(operator, words="東京", name="new", stream="news", look="title")
+    operator.publish_many(
+        "news", {name: rss(item(name, text)) for name, text in (("a", "関東、京都"), ("b", "東京都"))}
+    )
+    assert (operator.told("old"), operator.told("new")) == (["a", "b"], ["b"])
+    assert shown(operator, "old") | {"changes": "new"} == shown(operator, "new")
+    send(operator, **shown(operator, "old") | {"words": "東京 OR 大阪"})
+    assert shown(operator, "old")["words"] == "東京 OR 大阪"

@@ -419,6 +419,14 @@ def test_spans_are_the_wanted_terms_in_characters():
         _core.search_spans(text, "")
 
 
+def test_letters_that_punctuation_parts_are_not_shown_for_the_term():
+    assert _core.search_spans("関東、京都と東京", "東京") == [(6, 8)]
+    assert _core.search_spans("関東、京都", "東京") == [(1, 4)]  # what a search without the option has found
+    broker = Broker()
+    broker.register("s", "/t[sx:search(., '東京 OR 大阪', 'prefixes')]")
+    assert '大阪"' in str(broker.explain("s", f"<t>関東、京都{'の' * 100}大阪</t>"))
+
+
 WORDS = ["ab", "cd", "Éf", "ef", "gh", "현대"]
 GAPS = [" ", " ", " ", ", ", "", "가 ", "<b/>", "<p/>", "<x/>", "&lt;i>", "&lt;p>", "&amp;nbsp;", " http://x/"]
 NODES = ["t", "*", ".", "t | d", "t[1]", "*[@k = 'a']", "//t", "/r/i/d", "@k", ".//text()", "string(t)", "../i/t", "x"]

@@ -84,6 +84,7 @@ fn _core(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(search::search_spans, module)?)?;
     module.add_function(wrap_pyfunction!(search::searches, module)?)?;
     module.add_function(wrap_pyfunction!(search::search_habit, module)?)?;
+    module.add_function(wrap_pyfunction!(search::search_needs_option, module)?)?;
     module.add_function(wrap_pyfunction!(memory::release_memory, module)?)?;
     Ok(())
 }

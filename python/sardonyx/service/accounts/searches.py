@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 
-from sardonyx._core import search_habit, search_spans
+from sardonyx._core import search_habit, search_needs_option, search_spans
 from sardonyx.errors import InvalidFieldError
 from sardonyx.inputs.feeds.formats import ROOTS
 from sardonyx.model import Subscription
@@ -90,7 +90,7 @@ class Formats:
     def subscription(
         self, name: str, words: str, only_title: bool, stream: str | None, *, has_prefixes: bool = True
     ) -> Subscription:
-        """The filter for the result of `read_words`. Alerts of release 0.3.0 have no prefixes.
+        """The filter for the result of `read_words`. Alerts of release 0.3.0 lack the option `prefixes`.
 
         >>> Formats.of(Profile.load("cap")).subscription("a", "storm", True, None).query
         "/cap:alert/cap:info[sx:search(cap:headline | cap:event, 'storm')]"
@@ -98,8 +98,8 @@ class Formats:
         # A string of XPath 1.0 cannot hold both kinds of quotation marks.
         language = "xpath3" if "'" in words and '"' in words else "xpath"
         literal = f'"{words}"' if "'" in words and language == "xpath" else "'" + words.replace("'", "''") + "'"
-        # Without a `*` the option changes nothing, and sites of that release could not read the filter.
-        literal += ", 'prefixes'" if has_prefixes and "*" in words else ""
+        # Sites of that release cannot read the option, so it is left out where it changes nothing.
+        literal += ", 'prefixes'" if has_prefixes and search_needs_option(words) else ""
         query = "\n| ".join(
             f"{each.within}[sx:search({each.title if only_title else each.text}, {literal})]" for each in self.searches
         )

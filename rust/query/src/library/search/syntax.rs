@@ -142,17 +142,21 @@ impl<'s> Search<'s> {
         terms.into_iter().filter(|term| words.contains(&term.pattern) != term.is_wanted).collect()
     }
 
-    /// The bytes of a [visible text](super::visible_text) that are wanted terms in the loose reading, ascending and apart.
+    /// The bytes of a [visible text](super::visible_text) that are wanted terms, ascending and apart.
     pub fn spans(&self, text: &str) -> Vec<Range<usize>> {
         let (words, places) = located_words(&text.replace('\n', BREAK));
         let place = |at: usize| &places[places.partition_point(|(start, _)| *start <= at) - 1].1;
         let mut spans = Vec::new();
-        for Term { pattern, .. } in self.terms().into_iter().filter(|term| term.is_wanted) {
-            let pattern = &loose_pattern(pattern);
+        for term in self.terms().into_iter().filter(|term| term.is_wanted) {
+            let is_term = |span: &Range<usize>| {
+                term.reading == Reading::Loose
+                    || searched_words(&text[span.clone()], term.reading).contains(&term.pattern)
+            };
+            let pattern = &loose_pattern(&term.pattern);
             // Neighbours share the space between them, so that one is not part of what is looked for.
             let (sought, length) = (pattern.trim_end(), pattern.trim_end().len());
             let found = memmem::find_iter(words.as_bytes(), sought).filter(|at| words[*at..].starts_with(pattern));
-            spans.extend(found.map(|at| place(at + 1).start..place(at + length - 1).end));
+            spans.extend(found.map(|at| place(at + 1).start..place(at + length - 1).end).filter(is_term));
         }
         spans.sort_by_key(|span| span.start);
         spans.dedup_by(|later, earlier| {
