@@ -181,3 +181,19 @@ def test_refusals_say_what_to_write(query, advice):
 def test_a_failed_cast_of_an_rss_date_names_the_function_that_reads_it():
     broker, _ = registered("/a[xs:dateTime(t) < current-dateTime()]", 1, "xpath3")
     assert "parse-ietf-date()" in str(broker.explain("0", "<a><t>Mon, 04 May 2026 13:30:00 +0200</t></a>"))
+
+
+@pytest.mark.parametrize(
+    ("frame", "terms"), [("//l[{}]", 1), pytest.param("/o[l[{}] and @k]", 12, marks=pytest.mark.soak)]
+)
+def test_columns_judge_more_records_than_one_formula_holds(frame, terms):
+    """Rows are satisfied by the first record, by the last, at the borders of windows, and by none."""
+    count = 70_000 if terms == 1 else 20_000
+    places = [0, 4_999, 5_000, 32_767, 32_768, count - 1, count, *range(3, 3 * count, count // 9)]
+    near = "(@x - {0}) * (@x - {0}) + (@x - {0}) * (@x - {0}) < 0.5"
+    condition = " or ".join([near] * terms)
+    broker = Broker()
+    broker.register_many((str(place), frame.format(condition.format(place))) for place in places)
+    document = "<o k='1'>" + "".join(f"<l x='{n}'/>" for n in range(count)) + "</o>"
+    assert matches(broker, document) == sorted({place for place in places if place < count})
+    assert broker.stats()["verified_rows"] == 0

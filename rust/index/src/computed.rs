@@ -120,6 +120,11 @@ impl<'a> Computed<'a> {
         self.records.is_empty()
     }
 
+    /// How many there are.
+    pub fn len(&self) -> usize {
+        self.records.len().saturating_sub(1)
+    }
+
     /// How a value is found.
     pub fn finding(&self, number: u32) -> Finding {
         match self.records[number as usize].finding {

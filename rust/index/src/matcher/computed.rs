@@ -15,7 +15,7 @@ use sardonyx_query::eval::{Computed, EvaluateError, Evaluator};
 use smallvec::SmallVec;
 
 /// The parts of a budget that one value may cost at all nodes together, and that all of them may. Where they cost more,
-/// those who wait for them are evaluated one by one.
+/// those who wait for them are evaluated one by one. Very few values divide the share of all among them.
 const SHARE_OF_ONE: u64 = 16;
 const SHARE_OF_ALL: u64 = 4;
 /// Bytes of text that are looked up for what a unit of the evaluator costs.
@@ -75,9 +75,10 @@ impl Computing {
     }
 
     /// What a value may still cost.
-    fn allowance(&self, number: u32, budget: &Budget) -> u64 {
+    fn allowance(&self, index: &Index<'_>, number: u32, budget: &Budget) -> u64 {
         let spent = self.costs.get(&number).copied().unwrap_or(0);
-        (budget.limit() / SHARE_OF_ONE).saturating_sub(spent).min(self.left(budget))
+        let share = SHARE_OF_ONE.min(SHARE_OF_ALL * index.computed.len() as u64);
+        (budget.limit() / share).saturating_sub(spent).min(self.left(budget))
     }
 
     fn charge(&mut self, number: u32, cost: u64, budget: &mut Budget) {
@@ -188,7 +189,7 @@ impl Walker {
             let cost = 1 + length / BYTES_OF_A_UNIT + converting;
             if text.len() <= SHORT_TEXT {
                 short_costs += cost;
-            } else if cost <= self.computing.allowance(*number, budget) {
+            } else if cost <= self.computing.allowance(index, *number, budget) {
                 self.computing.charge(*number, cost, budget);
             } else {
                 return self.give_up(*state);
@@ -256,7 +257,7 @@ impl Walker {
             self.arrive(state, node);
             return self.look_up(index, &probe("", Some(place)));
         }
-        let allowance = self.computing.allowance(number, source.budget);
+        let allowance = self.computing.allowance(index, number, source.budget);
         let (query, constants) = index.computed.get(number, &index.strings);
         source.evaluator.allow(allowance);
         let (value, mut cost) = match allowance {

@@ -15,7 +15,7 @@ use crate::{Signature, View};
 use formula::Formula;
 use sardonyx_query::eval::Evaluator;
 use scan::{Scan, Scratch};
-use specialise::Specialiser;
+use specialise::{Specialiser, Window};
 use std::ops::Range;
 
 /// Fewer candidates of a plain signature are verified faster than their formula is made.
@@ -63,24 +63,59 @@ impl Columns {
         let count: usize = rows.clone().map(|rows| rows.len()).sum();
         let Some(table) = Columns::table_for(view, signature, count) else { return false };
         // The rows may spend together what each may spend alone, but have to leave others their turns.
-        let limit = budget.allowance().saturating_mul(count as u64).min(budget.left() / 2);
+        let mut left = budget.allowance().saturating_mul(count as u64).min(budget.left() / 2);
         let (constants, first) = (view.table_constants(signature), signature.rows.start);
         self.candidates.clear();
         self.candidates.extend(rows.map(|rows| rows.start - first..rows.end - first));
-        let candidates = (&self.candidates[..], count);
-        let (root, cost) = Specialiser::new(&mut self.formula, (table, &constants), candidates, evaluator, limit).run();
-        let scan = Scan {
-            formula: &self.formula,
-            table,
-            constants: &constants,
-            scratch: &mut self.scratch,
-            found: &mut |rows, is_satisfied| found(first + rows.start..first + rows.end, is_satisfied),
-            steps_left: scan::steps(limit.saturating_sub(cost)),
-        };
-        budget.charge(cost + scan.run(root, &self.candidates));
+        // The candidates that no window has satisfied so far, if one has. Formulas are made for all candidates, so that
+        // every window divides the same step.
+        let (mut open, mut window): (Option<Vec<Range<u32>>>, _) = (None, Window::FIRST);
+        loop {
+            let candidates = (&self.candidates[..], count);
+            let specialiser = Specialiser::new(&mut self.formula, (table, &constants), candidates, evaluator, left);
+            let (root, cost, next) = specialiser.run(window);
+            let mut judged = Vec::new();
+            let scan = Scan {
+                formula: &self.formula,
+                table,
+                constants: &constants,
+                scratch: &mut self.scratch,
+                found: &mut |rows, is_satisfied| {
+                    judged.extend(next.map(|_| rows.clone()));
+                    found(first + rows.start..first + rows.end, is_satisfied);
+                },
+                steps_left: scan::steps(left.saturating_sub(cost)),
+            };
+            let rows = open.as_deref().unwrap_or(&self.candidates);
+            let cost = cost + scan.run(root, rows);
+            budget.charge(cost);
+            let Some((next, rows)) =
+                next.map(|next| (next, without(rows, &judged))).filter(|(_, rows)| !rows.is_empty())
+            else {
+                break;
+            };
+            (open, window, left) = (Some(rows), next, left.saturating_sub(cost));
+        }
         if self.memory_bytes() > MAX_KEPT_BYTES {
             *self = Columns::default();
         }
         true
     }
+}
+
+/// Some rows without others. Both ascend.
+fn without(rows: &[Range<u32>], others: &[Range<u32>]) -> Vec<Range<u32>> {
+    let (mut left, mut others) = (Vec::new(), others.iter().peekable());
+    for Range { mut start, end } in rows.iter().cloned() {
+        while let Some(other) = others.peek().filter(|other| other.start < end) {
+            left.extend((start < other.start).then_some(start..other.start));
+            start = start.max(other.end);
+            if other.end > end {
+                break;
+            }
+            others.next();
+        }
+        left.extend((start < end).then_some(start..end));
+    }
+    left
 }

@@ -12,12 +12,15 @@ mod numbers;
 mod paths;
 mod times;
 mod values;
+mod windows;
+
+pub(super) use windows::Window;
 
 use super::formula::{ALWAYS, Condition, Conditions, Formula, NEVER, OPAQUE, Source, Term};
 use crate::table::{Class, Column, Constants, Measure, Mode, Part, Table};
 use sardonyx_document::Document;
 use sardonyx_query::eval::{EvaluateError, Evaluator, Focus};
-use sardonyx_query::ir::cells::{Binder, CompareOp, ConstantRef, Expr, Function, Query, Type};
+use sardonyx_query::ir::cells::{Binder, CompareOp, ConstantRef, Expr, Function, PathStart, Query, Type};
 use sardonyx_query::library::{self, Atomic, Environment, Failure, Item, Meter, Outcome, Sequence, effective_boolean};
 use smallvec::SmallVec;
 use std::ops::Range;
@@ -90,6 +93,9 @@ pub(super) struct Specialiser<'s, 'd> {
     variables: Vec<(u32, Values<'d>)>,
     /// Inside of [`Expr::Fails`]: where some part raises an error, also one that a filter ignores.
     errors: Option<Conditions>,
+    window: Window,
+    /// Whether the next condition or path may be [divided](windows); whoever reads this clears it.
+    is_divisible: bool,
 }
 
 impl<'s, 'd> Specialiser<'s, 'd> {
@@ -113,13 +119,23 @@ impl<'s, 'd> Specialiser<'s, 'd> {
             row: SmallVec::new(),
             variables: Vec::new(),
             errors: None,
+            window: Window::FIRST,
+            is_divisible: false,
         }
     }
 
-    /// The condition under which the document satisfies a row, and what finding it has cost.
-    pub(super) fn run(mut self) -> (Condition, u64) {
-        let root = self.root().ok().filter(|_| !self.formula.is_too_large());
-        (root.unwrap_or(OPAQUE), self.meter.cost)
+    /// The condition under which a window of the document satisfies a row, what finding it has cost, and the window that
+    /// is to be tried for the other rows, if any is.
+    pub(super) fn run(mut self, window: Window) -> (Condition, u64, Option<Window>) {
+        self.window = window;
+        let (root, next) = match self.root() {
+            _ if self.formula.is_too_large() => {
+                self.window.smaller().map_or((OPAQUE, None), |next| (NEVER, Some(next)))
+            }
+            Ok(root) => (root, self.window.next()),
+            Err(_) => (OPAQUE, None),
+        };
+        (root, self.meter.cost, next)
     }
 
     fn root(&mut self) -> Specialised<Condition> {
@@ -127,6 +143,8 @@ impl<'s, 'd> Specialiser<'s, 'd> {
         let mut variants = Conditions::new();
         for (number, row) in table.variants.iter().enumerate() {
             self.row = self.constants.of_row(*row as usize);
+            self.window.begin_variant();
+            self.is_divisible = true;
             let holds = self.condition(table.root(), &Context::of(Item::Node(0)), true)?;
             let is_variant = table.variant_column.map_or(ALWAYS, |column| {
                 let column = Term::Column(Source { column, is_coded: false });
@@ -197,6 +215,7 @@ impl<'s, 'd> Specialiser<'s, 'd> {
     }
 
     fn transparent_condition(&mut self, part: &Part, context: &Context<'d>, wanted: bool) -> Specialised<Condition> {
+        let is_divisible = std::mem::take(&mut self.is_divisible) && wanted;
         self.charge(PART_COST)?;
         if part.mode == Mode::Uniform {
             let focus = context.focus();
@@ -209,6 +228,7 @@ impl<'s, 'd> Specialiser<'s, 'd> {
                 let is_any = matches!(junction, Expr::Or(..)) == wanted;
                 let mut conditions = Conditions::new();
                 for member in members {
+                    self.is_divisible = is_divisible;
                     let condition = self.condition(member, context, wanted)?;
                     if condition == is_any.into() {
                         return Ok(condition);
@@ -221,7 +241,13 @@ impl<'s, 'd> Specialiser<'s, 'd> {
                 return self.condition(operand, context, !wanted);
             }
             (Expr::Hinted(..) | Expr::Call(Function::Boolean, _) | Expr::Apply(Function::Boolean, _), [operand]) => {
+                self.is_divisible = is_divisible;
                 return self.condition(operand, context, wanted);
+            }
+            (Expr::Path(start @ (PathStart::Root | PathStart::Context), first), predicates) if is_divisible => {
+                self.charge(PART_COST)?;
+                let nodes = self.path((start, first), predicates, context, true)?;
+                return self.effective(nodes, wanted);
             }
             (Expr::Fails(_), [operand]) => return self.fails(operand, context, wanted),
             (Expr::Compare(op, ..), [a, b]) => return self.converting_comparison(op, a, b, context, wanted),
@@ -338,10 +364,10 @@ impl<'s, 'd> Specialiser<'s, 'd> {
     fn computed_values(&mut self, part: &Part, context: &Context<'d>) -> Specialised<Values<'d>> {
         let mut fails = Conditions::new();
         let mut values = match (self.query.expr(part.expr), &part.operands[..]) {
-            (Expr::Path(start, first), operands) => return self.path(start, first, operands, context),
+            (Expr::Path(start, first), operands) => return self.path((start, first), operands, context, false),
             (Expr::Filter(..), [primary, predicates @ ..]) => {
                 let mut values = self.values(primary, context)?;
-                self.filter(&mut values.items, predicates)?;
+                self.filter(&mut values.items, predicates, false)?;
                 return Ok(values);
             }
             (Expr::Union(..), [a, b]) => {

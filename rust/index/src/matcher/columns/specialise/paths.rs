@@ -25,13 +25,14 @@ fn item_of<'d>(operand: &Operand<'d>) -> Specialised<Item<'d>> {
 }
 
 impl<'d> Specialiser<'_, 'd> {
-    /// A path; `operands` are its start, if that is an expression, and the predicates of its steps.
+    /// A path; `operands` are its start, if that is an expression, and the predicates of its steps. If it
+    /// `is_divisible`, only the nodes of the current window are given.
     pub(super) fn path(
         &mut self,
-        start: PathStart,
-        first: StepId,
+        (start, first): (PathStart, StepId),
         mut operands: &[Part],
         context: &Context<'d>,
+        is_divisible: bool,
     ) -> Specialised<Values<'d>> {
         let mut values = match start {
             PathStart::Root => Values::single(Operand::Known(Item::Node(0)), NEVER),
@@ -43,7 +44,7 @@ impl<'d> Specialiser<'_, 'd> {
         for step in self.query.steps(first) {
             let predicates;
             (predicates, operands) = operands.split_at(self.query.list(step.predicates).count());
-            values.items = self.step(&values.items, step, predicates)?;
+            values.items = self.step(&values.items, step, predicates, is_divisible)?;
         }
         Ok(values)
     }
@@ -72,13 +73,19 @@ impl<'d> Specialiser<'_, 'd> {
         Ok(Some(&nodes[last..]))
     }
 
-    fn step(&mut self, from: &Items<'d>, step: Step, predicates: &[Part]) -> Specialised<Items<'d>> {
+    fn step(
+        &mut self,
+        from: &Items<'d>,
+        step: Step,
+        predicates: &[Part],
+        is_divisible: bool,
+    ) -> Specialised<Items<'d>> {
         let mut found = Items::new();
         if predicates.iter().any(|predicate| self.query.facts(predicate.expr).is_positional()) {
             for (has_node, node) in from {
                 let mut selected = Items::new();
                 self.follow(node_of(node)?, step, |id| selected.push((ALWAYS, Operand::Known(Item::Node(id)))))?;
-                self.filter(&mut selected, predicates)?;
+                self.filter(&mut selected, predicates, false)?;
                 found.extend(selected.into_iter().map(|(held, node)| (self.formula.and(*has_node, held), node)));
             }
             self.sort_nodes(&mut found)?;
@@ -96,7 +103,10 @@ impl<'d> Specialiser<'_, 'd> {
             }
             self.sort_nodes(&mut found)?;
         }
-        self.filter(&mut found, predicates)?;
+        if is_divisible && !predicates.is_empty() {
+            self.window.narrow(&mut found);
+        }
+        self.filter(&mut found, predicates, is_divisible)?;
         Ok(found)
     }
 
@@ -186,7 +196,12 @@ impl<'d> Specialiser<'_, 'd> {
 
     /// Applies predicates to the items of a sequence.
     #[inline]
-    pub(super) fn filter(&mut self, items: &mut Items<'d>, predicates: &[Part]) -> Specialised<()> {
+    pub(super) fn filter(
+        &mut self,
+        items: &mut Items<'d>,
+        predicates: &[Part],
+        are_divisible: bool,
+    ) -> Specialised<()> {
         for predicate in predicates {
             let contexts = self.contexts(items, self.query.facts(predicate.expr).is_positional())?;
             for ((has_item, _), context) in items.iter_mut().zip(&contexts) {
@@ -196,7 +211,10 @@ impl<'d> Specialiser<'_, 'd> {
                         Err(Stop::Opaque) if self.errors.is_none() => OPAQUE,
                         held => held?,
                     },
-                    _ => self.condition(predicate, context, true)?,
+                    _ => {
+                        self.is_divisible = are_divisible;
+                        self.condition(predicate, context, true)?
+                    }
                 };
                 *has_item = self.formula.and(*has_item, held);
             }
