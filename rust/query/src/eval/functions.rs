@@ -1,7 +1,7 @@
 //! Calls with the conversions of XPath 1.0 (§4); what they do with text is in the [`library`](crate::library).
 
 use super::value::{NodeList, NodeRef};
-use super::{Context, Evaluation};
+use super::{Context, Evaluation, Evaluator};
 use crate::ir::cells::{ExprId, Function, ListId, Type};
 use crate::library::search::Reading;
 use crate::library::xpath1_number::round;
@@ -76,7 +76,11 @@ impl<'d> Evaluation<'_, 'd> {
                 let wanted = self.text(arguments, 1, context)?;
                 let option = self.flags(arguments, 2, context)?;
                 let words = self.searched_words(self.argument(arguments, 0), Reading::of_option(&option), context)?;
-                search::satisfies(&words, &wanted, &option, &mut self.evaluator.meter)?
+                let Evaluator { searched, meter, .. } = &mut *self.evaluator;
+                match wanted {
+                    Text::Borrowed(wanted) => searched.satisfy(&words, wanted, &option, meter)?,
+                    _ => search::satisfies(&words, &wanted, &option, meter)?,
+                }
             }
             Function::Lang => {
                 let wanted = self.text(arguments, 0, context)?;

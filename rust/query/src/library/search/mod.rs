@@ -3,6 +3,7 @@
 //! Nodes become their visible text (`visible`, `html`), and that becomes words with a space around each (`tokens`). A
 //! term of a search (`syntax`) is a substring of these words, so the index looks it up as it does any other.
 
+mod compiled;
 pub mod html;
 mod syntax;
 #[cfg(test)]
@@ -16,12 +17,18 @@ pub(crate) use tokens::{loose_pattern, stem};
 pub use visible::{visible_text, visible_text_of};
 
 use super::{Environment, Failure, Function, Item, Meter, Outcome, Text, atomize};
+use compiled::CompiledSearch;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use sardonyx_document::NodeId;
+use std::rc::Rc;
 
 /// The words that are kept for one document take no more bytes than this.
 const KEPT_BYTES: usize = 32 << 20;
+/// A search of so many bytes is compiled. The terms of a shorter one are found faster one by one.
+const LONG_SEARCH: usize = 256;
+/// A compiled search takes about so many bytes for each byte of its text.
+const COMPILED_BYTES: usize = 10;
 
 /// How a search reads its text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -53,11 +60,14 @@ impl Reading {
     }
 }
 
-/// The words of the nodes of one document that have been searched.
+/// The words of the nodes of one document that have been searched, and the long searches that were used.
 #[derive(Debug, Default)]
 pub struct SearchedNodes {
     words: HashMap<(NodeId, Reading), Text<'static>, FixedState>,
+    /// By the address and length of their text, and whether they have prefixes.
+    searches: HashMap<(usize, usize, bool), Rc<CompiledSearch>, FixedState>,
     bytes: usize,
+    search_bytes: usize,
 }
 
 impl SearchedNodes {
@@ -81,6 +91,24 @@ impl SearchedNodes {
             all.push_str(&words);
         }
         Ok(all.into())
+    }
+
+    /// [`satisfies`] for a search whose text stays where it is as long as this value lives. A long one is read only once.
+    pub(crate) fn satisfy(&mut self, words: &str, search: &str, option: &str, meter: &mut Meter) -> Outcome<bool> {
+        if search.len() < LONG_SEARCH || !matches!(option, "" | PREFIXES) {
+            return satisfies(words, search, option, meter);
+        }
+        let key = (search.as_ptr().addr(), search.len(), option == PREFIXES);
+        if let Some(compiled) = self.searches.get(&key) {
+            return compiled.holds(words, meter);
+        }
+        let compiled = CompiledSearch::of(search, option, meter)?;
+        // Words must not crowd out the searches, which cost more to read again.
+        if self.search_bytes < KEPT_BYTES {
+            self.search_bytes += COMPILED_BYTES * search.len();
+            self.searches.insert(key, compiled.clone());
+        }
+        compiled.holds(words, meter)
     }
 
     fn words_of<'d>(
