@@ -1,5 +1,6 @@
 """Work that transformations must not do: plans that a document has nothing for, and values computed again."""
 
+import pyarrow as pa
 import pytest
 
 from sardonyx import Broker, _core
@@ -102,3 +103,26 @@ def test_many_plans_that_are_tried_one_by_one_are_reported(form: str, is_reporte
     rows = [{"id": str(n), "query": form.format(n=n), "language": "xquery"} for n in range(COUNT)]
     warnings = Broker().register_many(rows).warnings
     assert [f"{COUNT} queries have this form" in warning for warning in warnings] == [True] * is_reported
+
+
+@pytest.mark.parametrize(
+    "form",
+    [
+        "for $l at $i in //line let $p := //line[$i - 1] where $l/price - $p/price > {n} return $l/sku",
+        "for $l at $i in /o/line where $l/price - (/o/line)[$i - 1]/price > {n} return $l/sku",
+        "for $l at $i in //line where $l/price * $i > {n} * 10 return $i",
+        "for $l at $i in //line where $i > {n} return $l/sku",
+    ],
+)
+def test_conditions_on_positions_are_looked_up(form: str) -> None:
+    rows = [{"subscription_id": str(n), "query": form.format(n=n)} for n in range(40)]
+    shared, naive = (engine.transformations(rows, strategy=strategy) for strategy in ("shared", "naive"))
+    for prices in ((), (5,), (5, 9, 8, 20, 3), (5, "", 7), (1, 3, "x", 9), (1, "2</price><price>3", 9)):
+        payload = "<o>" + "".join(f"<line><sku>s</sku><price>{price}</price></line>" for price in prices) + "</o>"
+        found, expected = (index.match_batch(pa.array([payload.encode()])) for index in (shared, naive))
+        for own, right in zip(found, expected, strict=True):
+            own, right = (sorted(pa.record_batch(table).to_pylist(), key=str) for table in (own, right))
+            assert own == right, payload
+        if all(isinstance(price, int) for price in prices):
+            candidates = shared.profile_transformations([_core.Document.parse(payload)])["candidates"]
+            assert candidates == len(pa.record_batch(found[0]))

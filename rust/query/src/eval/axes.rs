@@ -105,7 +105,7 @@ impl Evaluation<'_, '_> {
 
     /// What the evaluation may still spend. A step stops there, because an attempt that is cut short pays no more.
     #[inline]
-    fn units_left(&self) -> u64 {
+    pub(super) fn units_left(&self) -> u64 {
         self.evaluator.meter.limit.saturating_sub(self.evaluator.meter.cost)
     }
 

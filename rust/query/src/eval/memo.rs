@@ -9,6 +9,7 @@
 //! constants is its address, which is unique while the evaluator lives, and common to all signatures of a segment.
 
 use super::value::{Closed, NodeRef, Nodes};
+use super::value_index::ValueIndexes;
 use super::{Context, Evaluation, Map};
 use crate::ir::cells::{ConstantRef, Expr, ExprId};
 use crate::library::{Failure, Item, Outcome, Sequence, Text};
@@ -106,6 +107,7 @@ pub(super) struct SharedMemo<'d> {
     bytes: usize,
     /// Addresses of the calls that were costly once; only these are looked up.
     costly: HashSet<u64, foldhash::fast::FixedState>,
+    pub(super) indexes: ValueIndexes,
 }
 
 fn given<'d, T: Memoised<'d>>(known: &Outcome<Known<'d>>) -> Outcome<T> {

@@ -3,7 +3,8 @@
 //! It is the oracle of every matcher, so it follows the recommendations step by step on node-sets in document order.
 //! Each of the four types of XPath 1.0 has an entry of its own (`typed`), and there is one for the sequences of 3.1
 //! (`sequences`). What keeps it fast: axes run from whole sets and visit nothing twice; only steps with positional
-//! predicates run node by node; values that can be asked for again are memoised (`memo`).
+//! predicates run node by node; values that can be asked for again are memoised (`memo`); equalities that are asked again
+//! and again are looked up (`value_index`).
 //!
 //! Filters are evaluated *leniently*: a dynamic error makes a condition unknown, which `and`, `or`, `not` and quantifiers
 //! treat by Kleene's logic, and for which a predicate drops the item. So the answer does not depend on the order in which
@@ -21,6 +22,7 @@ mod sequences;
 pub mod tree_axes;
 mod typed;
 mod value;
+mod value_index;
 
 pub use compare::compare_numbers;
 pub use program::{Focus, Host, Program};

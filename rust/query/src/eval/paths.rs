@@ -3,12 +3,12 @@
 use super::memo::{Key, Known};
 use super::value::{NodeList, NodeRef, Nodes};
 use super::{Context, Evaluation, axes};
-use crate::ir::cells::{ConstantRef, Expr, ExprId, NONE, NumberType, PathStart, Step, StepId, Type};
+use crate::ir::cells::{Axis, ConstantRef, Expr, ExprId, ListId, NONE, NumberType, PathStart, Step, StepId, Type};
 use crate::ir::semantics::{is_positional_list, reads_name_only};
 use crate::library::compare::numeric_order;
-use crate::library::{Atomic, Item, Outcome, effective_boolean};
+use crate::library::{Atomic, Failure, Item, Outcome, effective_boolean};
 use sardonyx_document::NodeKind;
-use std::cmp::Ordering;
+use std::cmp::{Ordering, Reverse};
 
 /// What is asked of a key whose nodes are a context, see [`Evaluation::context_nodes`].
 const CONTEXT_ENTRY: u8 = 8;
@@ -25,6 +25,8 @@ struct Prefix {
     /// The step of that predicate, and how many predicates come before it there.
     last: StepId,
     predicates: usize,
+    /// Whether that predicate [picks](Evaluation::picked) a child by its position.
+    picks: bool,
 }
 
 impl<'d> Evaluation<'_, 'd> {
@@ -41,9 +43,14 @@ impl<'d> Evaluation<'_, 'd> {
             PathStart::Context => (one(self.context_node(context)?), first),
             PathStart::Expr(primary) => (self.nodes_or(primary, context, NO_NODES.0, NO_NODES.1)?, first),
             PathStart::Root => match self.prefix(first) {
+                Some(prefix) if prefix.picks => match self.picked_children(first, &prefix)? {
+                    Some(nodes) => (Nodes::Own(nodes), self.query.step(prefix.last).next),
+                    None => (one(NodeRef::ROOT), first),
+                },
                 Some(prefix) => {
                     let step = self.query.step(prefix.last);
-                    let mut nodes = self.context_nodes(first, &prefix)?.into_own();
+                    let nodes = self.context_nodes(first, &prefix)?;
+                    let mut nodes = self.kept_by_value(nodes, step.predicates, Some(step))?;
                     self.charge(nodes.len() as u64 / 8)?;
                     for predicate in self.query.list(step.predicates).skip(prefix.predicates) {
                         let most = if step.next == NONE { most } else { usize::MAX };
@@ -78,9 +85,11 @@ impl<'d> Evaluation<'_, 'd> {
             }
             (at, count) = (step.next, count + 1);
         }
-        let (last, step) =
-            last.filter(|(_, step)| count <= CONTEXT_STEPS && !is_positional_list(query, step.predicates))?;
-        let predicates = query.list(step.predicates).count() - 1;
+        let (last, step) = last.filter(|_| count <= CONTEXT_STEPS)?;
+        let (predicates, picks) = (query.list(step.predicates).count() - 1, is_positional_list(query, step.predicates));
+        if picks && !(predicates == 0 && step.axis == Axis::Child && self.picking(step.predicates).is_some()) {
+            return None;
+        }
         if last == first && predicates == 0 && axes::is_exclusive(step.axis) {
             return None;
         }
@@ -95,7 +104,7 @@ impl<'d> Evaluation<'_, 'd> {
                 }
             }
             if at == last {
-                return Some(Prefix { key, last, predicates });
+                return Some(Prefix { key, last, predicates, picks });
             }
             at = step.next;
         }
@@ -119,6 +128,39 @@ impl<'d> Evaluation<'_, 'd> {
         Ok(Nodes::Shared(nodes))
     }
 
+    /// The nodes of a beginning such as `//line[$i - 1]`; `None` if the predicate gives no integer.
+    fn picked_children(&mut self, first: StepId, prefix: &Prefix) -> Outcome<Option<NodeList>> {
+        let (all, document) = (self.context_nodes(first, prefix)?.into_shared(), self.document);
+        if all.nodes.is_empty() {
+            return Ok(Some(NodeList::new()));
+        }
+        let Some(place) = self.picked(self.query.step(prefix.last).predicates)? else { return Ok(None) };
+        if all.siblings.get().is_none() {
+            self.charge(2 * all.nodes.len() as u64)?;
+        }
+        let siblings = all.siblings.get_or_init(|| {
+            let (mut nodes, parent) = (all.nodes.to_vec(), |node: &NodeRef| document.node(node.id()).parent);
+            nodes.sort_by_key(parent);
+            let mut siblings: Vec<NodeList> =
+                nodes.chunk_by(|a, b| parent(a) == parent(b)).map(NodeList::from).collect();
+            siblings.sort_by_key(|nodes| Reverse(nodes.len()));
+            siblings
+        });
+        let mut picked: NodeList = siblings.iter().map_while(|nodes| nodes.get(place).copied()).collect();
+        self.charge(1 + picked.len() as u64)?;
+        axes::in_order(&mut picked);
+        Ok(Some(picked))
+    }
+
+    /// The first of some predicates, if it may be a position that a variable gives.
+    #[inline]
+    fn picking(&self, predicates: ListId) -> Option<ExprId> {
+        self.query.list(predicates).next().filter(|predicate| {
+            let facts = self.query.facts(*predicate);
+            facts.has_variables() && facts.kind() == Type::Any && !facts.uses_context() && !facts.uses_position()
+        })
+    }
+
     /// One step from nodes in document order, with the first `count` of its predicates. Stops early once `most` nodes
     /// are found, where it can.
     pub(super) fn step(&mut self, nodes: &[NodeRef], step: Step, count: usize, most: usize) -> Outcome<NodeList> {
@@ -126,7 +168,11 @@ impl<'d> Evaluation<'_, 'd> {
         let list = || query.list(step.predicates).take(count);
         let exclusive = axes::is_exclusive(step.axis);
         if !list().any(|predicate| query.facts(predicate).is_positional()) {
-            let mut found = self.axis_from_set(nodes, step.axis, step.test, usize::MAX)?;
+            let narrowed = if count == usize::MAX && self.is_large() { self.step_by_value(nodes, step)? } else { None };
+            let mut found = match narrowed {
+                Some(found) => found,
+                None => self.axis_from_set(nodes, step.axis, step.test, usize::MAX)?,
+            };
             let again = !exclusive && self.nesting > 0;
             let mut list = list().peekable();
             while let Some(predicate) = list.next() {
@@ -157,6 +203,19 @@ impl<'d> Evaluation<'_, 'd> {
         match self.constant(slot) {
             ConstantRef::Number(value) => (value as usize).max(1), // saturates
             ConstantRef::String(digits) => digits.parse().unwrap_or(1).max(1),
+        }
+    }
+
+    /// If the first of some predicates is an integer that a variable gives, as in `$lines[$i - 1]`: the place of the one
+    /// item that passes it, counted from 0. There is an item to which it applies.
+    pub(super) fn picked(&mut self, predicates: ListId) -> Outcome<Option<usize>> {
+        let Some(predicate) = self.picking(predicates) else { return Ok(None) };
+        match self.items(predicate, Context::of(NodeRef::ROOT)).as_deref() {
+            Ok([Item::Atomic(Atomic::Integer(position))]) => {
+                Ok(Some(usize::try_from(position.saturating_sub(1)).unwrap_or(usize::MAX)))
+            }
+            Err(Failure::CostLimit) => Err(Failure::CostLimit),
+            _ => Ok(None),
         }
     }
 

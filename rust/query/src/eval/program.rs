@@ -78,6 +78,16 @@ impl<'d> Evaluator<'d> {
         self.variables.get(slot as usize).cloned().unwrap_or_else(|| Ok(Sequence::new()))
     }
 
+    /// The same without a copy; `other` if there is no slot.
+    #[inline]
+    pub(super) fn bound_or<'v>(&'v self, slot: Option<u32>, other: &'v [Item<'d>]) -> Outcome<&'v [Item<'d>]> {
+        match slot.map(|slot| self.variables.get(slot as usize)) {
+            None => Ok(other),
+            Some(None) => Ok(&[]),
+            Some(Some(value)) => value.as_deref().map_err(Clone::clone),
+        }
+    }
+
     /// The value of a program.
     ///
     /// # Errors

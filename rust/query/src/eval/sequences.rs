@@ -166,8 +166,8 @@ impl<'d> Evaluation<'_, 'd> {
     }
 
     fn filter(&mut self, primary: ExprId, predicates: ListId, context: Context) -> Outcome<Sequence<'d>> {
-        let mut items = self.sequence(primary, context)?;
-        for predicate in self.query.list(predicates) {
+        let (mut items, applied) = self.narrowed(primary, predicates, context)?;
+        for predicate in self.query.list(predicates).skip(applied) {
             let size = items.len();
             items = self.nested(size, self.nesting > 0, |run| {
                 let mut kept = Sequence::new();
@@ -180,6 +180,38 @@ impl<'d> Evaluation<'_, 'd> {
             })?;
         }
         Ok(items)
+    }
+
+    /// The items of an expression without those that some predicates are known to drop, and how many of the predicates
+    /// need not be applied any more. A variable is read in place, since a loop may filter it again and again.
+    fn narrowed(&mut self, primary: ExprId, predicates: ListId, context: Context) -> Outcome<(Sequence<'d>, usize)> {
+        let slot = if let Expr::Variable(slot) = self.query.expr(primary) { Some(slot) } else { None };
+        let computed = match slot {
+            Some(_) => Items::Own(Sequence::new()),
+            None => self.items(primary, context)?,
+        };
+        let count = self.evaluator.bound_or(slot, &computed)?.len();
+        if count > 1
+            && let Some(place) = self.picked(predicates)?
+        {
+            return Ok((self.evaluator.bound_or(slot, &computed)?.get(place).cloned().into_iter().collect(), 1));
+        }
+        if let Some(passing) = self.passing_by_value(predicates, count, None)? {
+            // The predicates decide about what is no node of the document.
+            let may_pass = |item: &&Item<'d>| match item {
+                Item::Node(node) => passing.binary_search(&NodeRef::tree(*node)).is_ok(),
+                _ => true,
+            };
+            self.charge(count as u64 / 4)?;
+            return Ok((self.evaluator.bound_or(slot, &computed)?.iter().filter(may_pass).cloned().collect(), 0));
+        }
+        match computed {
+            Items::Own(items) if slot.is_none() => Ok((items, 0)),
+            _ => {
+                self.charge(count as u64)?;
+                Ok((self.evaluator.bound_or(slot, &computed)?.iter().cloned().collect(), 0))
+            }
+        }
     }
 
     /// The values of an expression at each item, one after the other.

@@ -3,7 +3,7 @@
 use super::memo::Memoised;
 use super::value::{NodeList, NodeRef, Nodes, number_is_true};
 use super::{Context, Evaluation, axes};
-use crate::ir::cells::{ArithmeticOp, Binder, ConstantRef, Expr, ExprId, Function, Type};
+use crate::ir::cells::{ArithmeticOp, Binder, CompareOp, ConstantRef, Expr, ExprId, Function, Type};
 use crate::library::xpath1_number::{self, to_number};
 use crate::library::{Atomic, Failure, Item, Outcome, Text, effective_boolean};
 
@@ -27,6 +27,15 @@ impl<'d> Evaluation<'_, 'd> {
         match self.query.expr(expr) {
             Expr::Or(a, b) => self.either(a, b, true, context),
             Expr::And(a, b) => self.either(a, b, false, context),
+            equality @ (Expr::Compare(CompareOp::Equal, a, b) | Expr::General(CompareOp::Equal, a, b))
+                if self.is_large() && self.query.cells[b as usize].slot().is_none() =>
+            {
+                match self.equals_by_value(a, b, context)? {
+                    Some(held) => Ok(held),
+                    None if matches!(equality, Expr::Compare(..)) => self.compare(CompareOp::Equal, a, b, context),
+                    None => self.general(CompareOp::Equal, a, b, context),
+                }
+            }
             Expr::Compare(op, a, b) => self.compare(op, a, b, context),
             Expr::General(op, a, b) => self.general(op, a, b, context),
             Expr::Value(op, a, b) => Ok(self.value_comparison(op, a, b, context)? == Some(true)),
@@ -170,8 +179,13 @@ impl<'d> Evaluation<'_, 'd> {
         Ok(Nodes::Own(match self.query.expr(expr) {
             Expr::Path(start, first) => return self.path(start, first, context, usize::MAX),
             Expr::Filter(primary, predicates) if self.type_of(primary) == Type::NodeSet => {
-                let mut nodes = self.nodes(primary, context)?.into_own();
-                for predicate in self.query.list(predicates) {
+                let all = self.nodes(primary, context)?;
+                let place = if all.len() > 1 { self.picked(predicates)? } else { None };
+                let mut nodes = match place {
+                    Some(place) => all.get(place).copied().into_iter().collect(),
+                    None => self.kept_by_value(all, predicates, None)?,
+                };
+                for predicate in self.query.list(predicates).skip(usize::from(place.is_some())) {
                     self.retain(&mut nodes, predicate, self.nesting > 0, usize::MAX)?;
                 }
                 nodes

@@ -145,6 +145,8 @@ pub(super) struct Closed<'r> {
     pub(super) strings: OnceCell<HashSet<&'r str, foldhash::fast::FixedState>>,
     /// Its least and greatest number; `None` if no string-value is a number.
     pub(super) range: OnceCell<Option<(f64, f64)>>,
+    /// Its nodes by parent, the most numerous siblings first.
+    pub(super) siblings: OnceCell<Vec<NodeList>>,
 }
 
 /// A node-set during evaluation.
@@ -175,7 +177,9 @@ impl<'r> Nodes<'r> {
 
     pub(super) fn into_shared(self) -> Rc<Closed<'r>> {
         match self {
-            Nodes::Own(nodes) => Rc::new(Closed { nodes, strings: OnceCell::new(), range: OnceCell::new() }),
+            Nodes::Own(nodes) => {
+                Rc::new(Closed { nodes, strings: OnceCell::new(), range: OnceCell::new(), siblings: OnceCell::new() })
+            }
             Nodes::Shared(closed) => closed,
         }
     }

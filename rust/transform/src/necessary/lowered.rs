@@ -15,7 +15,7 @@ use sardonyx_query::ir::cells::{
 };
 use sardonyx_query::ir::symbols::{DocumentSymbols, Symbols};
 use sardonyx_query::library::{ArithmeticOp, AtomicType, Item, ItemType, Returns, regex};
-use sardonyx_query::syntax::xquery::ast::{Clause, Expr, Flwor, Slot, TypeOp};
+use sardonyx_query::syntax::xquery::ast::{Clause, Expr, Flwor, Literal, Slot, TypeOp};
 use sardonyx_query::syntax::xquery::lower::{Lowering, is_long};
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
@@ -131,8 +131,18 @@ impl<'e> Translator<'e, '_> {
         let (mut used, mut needed) = (BTreeSet::new(), Vec::new());
         expr.add_variables(&mut used);
         for clause in clauses.iter().rev() {
-            // A position stays unbound, and so is not lowered.
             let (own, value) = match clause {
+                // `for $i in 1 to count(S) let $x := S[$i]`. Only a sequence without variables is computed once for all
+                // positions; the position of any other stays unbound, and so is not lowered.
+                Clause::For { slot, position: Some(position), sequence }
+                    if used.contains(position) && !has_variables(sequence) =>
+                {
+                    let item = Expr::Filter(Box::new(sequence.clone()), vec![Expr::Variable(*position)]);
+                    needed.splice(..0, used.contains(slot).then_some(Clause::Let { slot: *slot, value: item }));
+                    let (one, count) = (Literal::Integer(1), Expr::Call(Function::Count, vec![sequence.clone()]));
+                    let positions = Expr::Range(Box::new(Expr::Literal(one)), Box::new(count));
+                    (Clause::For { slot: *position, position: None, sequence: positions }, sequence)
+                }
                 Clause::For { slot, sequence, .. } if used.contains(slot) => {
                     (Clause::For { slot: *slot, position: None, sequence: sequence.clone() }, sequence)
                 }
@@ -379,6 +389,12 @@ impl<'e> Translator<'e, '_> {
         let program = Program { query: own, constants: &self.builder.constants, host: None, is_repeated: false };
         moments.iter().try_fold(None, |_, document| evaluated(program, document).map(Some))?
     }
+}
+
+fn has_variables(expr: &Expr) -> bool {
+    let mut variables = BTreeSet::new();
+    expr.add_variables(&mut variables);
+    !variables.is_empty()
 }
 
 fn evaluated(program: Program<'_>, document: &Document) -> Option<Constants> {
