@@ -38,7 +38,7 @@ def test_records_are_compared_with_others_in_linear_time(query: str, holds: bool
 
 @pytest.mark.parametrize(
     "members",
-    ["//l[c = $c]", "/o/l[$c = c and x >= 0]", "//l[k][c = $c][x]", "(//l)[c = $c]", "//c[. = $c]/.."],
+    ["//l[c = $c]", "/o/l[$c = c and x >= 0]", "//l[k][c = $c][x]", "(//l)[c = $c]", "$all[c = $c]", "//c[. = $c]/.."],
 )
 def test_grouping_by_distinct_values_is_linear(members: str) -> None:
     broker = Broker(LINEAR)

@@ -62,6 +62,16 @@ impl<'d> Evaluation<'_, 'd> {
         self.document.len() >= 4 * WIDE
     }
 
+    /// The first step of a path from the context item.
+    #[inline]
+    fn relative_steps(&self, expr: ExprId) -> Option<StepId> {
+        match self.query.expr(expr) {
+            Expr::Path(PathStart::Context, first) => Some(first),
+            Expr::Path(PathStart::Expr(start), first) if self.query.expr(start) == Expr::ContextItem => Some(first),
+            _ => None,
+        }
+    }
+
     fn descent(&self, first: StepId) -> Option<Descent> {
         let mut descent = Descent::new();
         for step in self.query.steps(first) {
@@ -108,9 +118,8 @@ impl<'d> Evaluation<'_, 'd> {
         let facts = self.query.facts(values);
         let key = match self.query.expr(key) {
             _ if !facts.has_variables() || facts.uses_context() || facts.uses_position() => return None,
-            Expr::Path(PathStart::Context, first) => self.descent(first)?,
             Expr::ContextItem => Descent::new(),
-            _ => return None,
+            _ => self.descent(self.relative_steps(key)?)?,
         };
         Some(Equality { key, values })
     }
@@ -181,7 +190,7 @@ impl<'d> Evaluation<'_, 'd> {
     #[inline(never)]
     pub(super) fn equals_by_value(&mut self, a: ExprId, b: ExprId, context: Context) -> Outcome<Option<bool>> {
         for (path, other) in [(b, a), (a, b)] {
-            let Expr::Path(PathStart::Context, mut at) = self.query.expr(path) else { continue };
+            let Some(mut at) = self.relative_steps(path) else { continue };
             let is_comparable = !matches!(self.type_of(other), Type::Number | Type::Boolean);
             if at == NONE || !context.node.is_in_tree() || !is_comparable {
                 continue;
