@@ -280,6 +280,15 @@ def test_a_late_document_concerns_all_values_of_a_key_that_it_does_not_determine
     assert [each.uncertainty for each in broker.advance(at(10_100))] == ["unread_input"]
 
 
+def test_two_values_that_an_absence_compares_with_one_may_differ() -> None:
+    pair = "/r[@host->a][@v->v] JOIN{v = w, 1 h} /t[@host->c][@v->w]"
+    broker = broker_with(pair + " NOT FOLLOWED BY{a = b and c = b, 1 s} /s[@host->b] QUIET{a, 1 h}")
+    broker.joins.use_clock()
+    late, timely = (Document(f"t{n}", '<t host="B" v="1"/>', timestamp=at(n)) for n in (50, 101))
+    broker.publish_many([reading(0), Document("ahead", "<e/>", timestamp=at(100)), late, timely])
+    assert [each.uncertainty for each in broker.advance(at(1000))] == ["unread_input"]
+
+
 @pytest.mark.parametrize("host", ["Z", "Z" * 100])
 def test_a_late_reply_makes_only_its_own_absence_uncertain(host: str) -> None:
     broker = broker_with("/t[@host->a][@to->c] NOT FOLLOWED BY{a = b, 1 h} /r[@host->b] QUIET{c, 1 h}")

@@ -6,7 +6,7 @@ use super::population::Population;
 use super::query::{QueryKey, QuietOperand, Subscription};
 use super::shared::SharedMap;
 use super::stream_sets::StreamSetId;
-use sardonyx_query::syntax::xscl::ast::Normal;
+use sardonyx_query::syntax::xscl::ast::{Normal, OperatorKind};
 use smallvec::SmallVec;
 
 /// How some subscriptions read the tuples of one pattern. Each field follows from one subscription alone, so what is
@@ -92,9 +92,11 @@ impl Population {
                 Reading::Text(normal) => self.term(&steps[..count], is_left, operand, normal),
                 _ => None,
             };
-            side(true, self.parts.edges[edge].left).zip(side(false, self.parts.edges[edge].right))
+            let (left, right) = (side(true, self.parts.edges[edge].left)?, side(false, self.parts.edges[edge].right)?);
+            // The result of an absence has no right document, so it says nothing of two terms that are compared with one.
+            Some([Some((left, right)), (steps[count - 1].kind != OperatorKind::Absence).then_some((right, left))])
         });
-        let equalities: Vec<(Term, Term)> = sides.flat_map(|(left, right)| [(left, right), (right, left)]).collect();
+        let equalities: Vec<(Term, Term)> = sides.flatten().flatten().collect();
         let value = |term: &Term| (term.block, self.parts.operands[term.operand].definition, term.normal);
         let class = |key: &QuietOperand| {
             let is_left = last.left.is_some() && last.outputs[key.place].is_left;
