@@ -59,8 +59,6 @@ class JoinOutline(NamedTuple):
     """Those after `HAVING`: the place of the aggregate, the operator and the constant."""
     formula: Formula | None
     """How they are joined."""
-    needs_whole_window: bool
-    """Whether a comparison, such as "fewer than", may hold because documents are missing."""
     is_quiet: bool
     """Whether it has a quiet period."""
     has_constructor: bool
@@ -107,7 +105,6 @@ def outline_of(index: _core.Index, subscription_id: str) -> JoinOutline | None:
         tuple((name, operand and _node(operand)) for name, operand in found["aggregates"]),
         tuple(found["comparisons"]),
         found["formula"],
-        found["needs_whole_window"],
         found["is_quiet"],
         found["has_constructor"],
         found["reads_derived"],

@@ -111,7 +111,6 @@ pub(crate) fn outline_dict<'py>(py: Python<'py>, outline: &Outline) -> PyResult<
     let comparisons = outline.comparisons.iter().map(|(place, operator, constant)| (*place, *operator, &**constant));
     dict.set_item("comparisons", comparisons.collect::<Vec<_>>())?;
     dict.set_item("formula", outline.formula.as_ref().map(|own| formula(py, own)).transpose()?)?;
-    dict.set_item("needs_whole_window", outline.needs_whole_window)?;
     dict.set_item("is_quiet", outline.is_quiet)?;
     dict.set_item("has_constructor", outline.has_constructor)?;
     Ok(dict)

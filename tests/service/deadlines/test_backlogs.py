@@ -9,6 +9,7 @@ import pytest
 from sardonyx import Broker, Document, JoinSettings
 from sardonyx.service.publishing.totals import may_affect
 from sardonyx.store.details import Outage
+from sardonyx.store.lookup import Lookup
 from tests.service.deadlines.conftest import GRACE, UNSHIPPED, Rig, at, for_both_owners, order, ship
 from tests.service.deadlines.inputs import SHIPPED, Feed, kinds, pending, rebuild, seconds, send, start, take_over
 
@@ -211,6 +212,8 @@ def test_a_count_that_falls_during_downtime_is_uncertain(rig):
         ("count(distinct a) >= 2 and min(a) <= 1 or max(a) < 0", [[]]),
         ("count() >= 2 and avg(a) > 1 or max(a) < 0", [["down"]]),
         ("count() >= 3 or count() >= 1 and count() < 2", [["down"]]),
+        ("avg(a) > 1", [["down"]]),
+        ("max(a) > 1", [[]]),
     ],
 )
 def test_a_total_is_certain_if_its_window_has_reached_all_that_it_asks(rig, having, causes):
@@ -236,6 +239,33 @@ def test_downtime_after_the_window_of_a_total_matters_only_if_documents_may_be_d
     restart(past, end=Rig.stop)
     past.idle(400)
     assert doubts(past) == {"o1": causes}
+
+
+def test_a_rising_count_is_certain_whatever_its_result_shows(rig):
+    rig.start()
+    rig.subscribe("SELECT <many/> FROM shop/order GROUP{1 min} HAVING count() >= 2")
+    rig.publish(order(1))
+    restart(rig)
+    rig.publish(order(2, 5))
+    rig.idle(72 + GRACE)
+    assert doubts(rig) == {"o2": []}
+
+
+@pytest.mark.parametrize(("before", "held", "counts"), [(30, 0, True), (30, 200, True), (99, 200, False)])
+def test_a_refused_document_counts_from_the_start_of_the_window_of_a_total(past, monkeypatch, before, held, counts):
+    start(past, shop := Feed(past, "shop"))
+    past.subscribe("shop/order[id->a] GROUP{1 min} HAVING avg(a) > 1")
+    now, missed = past.clock.now(), Lookup.missed
+    # A dead letter has the time of the machine's clock.
+    then = now - timedelta(seconds=before)
+    monkeypatch.setattr(Lookup, "missed", lambda *args: [each._replace(refused_at=then) for each in missed(*args)])
+    past.publish(Document("broken", "<order>", "shop"), replace(order(2), timestamp=now, arrival=now))
+    shop.is_up = not held
+    past.idle(held, shop.poll)
+    assert not past.told()
+    shop.is_up = True
+    past.idle(18 + GRACE, shop.poll)
+    assert ("refused" in doubts(past)["o2"]) == counts
 
 
 @pytest.mark.parametrize(("dated", "matters"), [(["shop"], False), ([], True)])

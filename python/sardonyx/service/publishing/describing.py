@@ -102,7 +102,7 @@ class Describer:
     def _tells_of_a_lack(self, notification: Notification) -> bool:
         """Whether it is an absence, or a total such as "fewer than", which a missing document can cause."""
         join = self._join(notification.subscription_id) if notification.kind == "total" else None
-        if join is None or not join.outline.needs_whole_window:
+        if join is None:
             return notification.kind == "absence"
         return may_rest_on_a_lack(join.outline, _key_and_totals(notification.result)[1])
 
@@ -191,7 +191,7 @@ class Describer:
                 arrival = arrivals.get(said[each.notification_id].document or 0)
                 since = max(arrival or join.paused.opened(each.due), _LONG_AGO) - _ROUNDING
                 if each.kind == "total":  # its document may be the last of the window
-                    since = min(since, datetime.fromtimestamp(max(join.opened, 0), UTC) - _ROUNDING)
+                    since = min(since, self._start_of_total(join, each.due, arrival) - _ROUNDING)
                 opened.append((each, join, arrival, since))
         missed = self._missed(min(since for *_, since in opened), letters) if opened else []
         retried = self._retried(
@@ -203,6 +203,12 @@ class Describer:
             doubts = chain(islice(filter(None, lost), 1), retried.get(each.notification_id, ()), during)
             if outages := tuple(dict.fromkeys((*doubts, *said[each.notification_id].outages)))[:_OUTAGES]:
                 said[each.notification_id] = replace(said[each.notification_id], outages=outages)
+
+    def _start_of_total(self, join: _Join, due: datetime, arrival: datetime | None) -> datetime:
+        """When the window of a total began by the clock. With old data, the timestamps do not tell."""
+        start = datetime.fromtimestamp(max(join.opened, 0), UTC)
+        is_on_time = arrival is not None and arrival - due <= self._settings.lateness + self._settings.grace
+        return min(start, max(join.paused.opened(due), _LONG_AGO)) if is_on_time else start
 
     def _during(self, notification: Notification, join: _Join, arrival: datetime | None) -> Iterator[Outage]:
         """The outages that may have hidden a document from an absence or a total."""

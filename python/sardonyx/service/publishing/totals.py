@@ -25,7 +25,10 @@ def may_rest_on_a_lack(outline: JoinOutline, totals: Sequence[str]) -> bool:
 
     `totals` are the aggregates of the result. Without them, any comparison may have decided.
     """
-    if outline.formula is None or outline.has_constructor or len(totals) != len(outline.aggregates):
+    lasting = [(outline.aggregates[place][0], sign[0]) in _LASTING for place, sign, _ in outline.comparisons]
+    if outline.formula is None or all(lasting):
+        return False
+    if outline.has_constructor or len(totals) != len(outline.aggregates):
         return True
 
     def is_reached(formula: Formula) -> bool:
@@ -33,8 +36,7 @@ def may_rest_on_a_lack(outline: JoinOutline, totals: Sequence[str]) -> bool:
             word, operands = formula
             return (all if word == "and" else any)(map(is_reached, operands))
         place, sign, constant = outline.comparisons[formula]
-        is_lasting = (outline.aggregates[place][0], sign[0]) in _LASTING
-        return is_lasting and bool(totals[place] and _OPERATORS[sign](Decimal(totals[place]), Decimal(constant)))
+        return lasting[formula] and bool(totals[place] and _OPERATORS[sign](Decimal(totals[place]), Decimal(constant)))
 
     return not is_reached(outline.formula)
 

@@ -32,8 +32,6 @@ pub struct Outline {
     pub comparisons: Vec<(usize, &'static str, Box<str>)>,
     /// How they are joined.
     pub formula: Option<Formula>,
-    /// Whether a comparison waits for a whole window, and so may hold because documents are missing.
-    pub needs_whole_window: bool,
     /// Whether it has a quiet period.
     pub is_quiet: bool,
     /// Whether `SELECT` has a constructor.
@@ -63,7 +61,6 @@ pub fn outline(population: &Population, subscription: &Subscription) -> Outline 
         aggregates: aggregates.map(|own| (own.function, own.value.map(|operand| node(operand.at)))).collect(),
         comparisons: comparisons.map(|own| (own.aggregate, own.operator(), own.threshold.clone())).collect(),
         formula: total.map(|total| total.having.formula.clone()),
-        needs_whole_window: total.is_some_and(|total| total.having.needs_whole_window()),
         is_quiet: parsed.quiet.is_some(),
         has_constructor: matches!(parsed.select, Select::Construct { .. }),
         blocks: parsed.blocks.iter().map(block).collect(),

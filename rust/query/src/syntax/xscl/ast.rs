@@ -178,11 +178,6 @@ pub struct Having {
 }
 
 impl Having {
-    /// Whether any comparison [waits for a whole window](Aggregate::needs_whole_window).
-    pub fn needs_whole_window(&self) -> bool {
-        self.comparisons.iter().any(|own| self.aggregates[own.aggregate].function.needs_whole_window(own.is_below))
-    }
-
     /// The comparison, if all that is asked is whether one count or sum rises past a threshold.
     pub fn rising_total(&self) -> Option<&Comparison> {
         let ([aggregated], [comparison]) = (&self.aggregates[..], &self.comparisons[..]) else { return None };
