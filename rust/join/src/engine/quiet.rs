@@ -52,8 +52,13 @@ impl Owner {
     }
 
     fn is_in(&self, population: &Population) -> bool {
-        population.find(&self.id).is_some_and(|own| own.since == self.since)
+        is_registered(population, &self.id, self.since)
     }
+}
+
+/// Whether a population has had the subscription with an id since a version.
+fn is_registered(population: &Population, id: &str, since: u64) -> bool {
+    population.find(id).is_some_and(|own| own.since == since)
 }
 
 /// Results of one key, each at most a period after the one before. A single result is a burst too.
@@ -263,7 +268,7 @@ impl QuietPeriods {
     }
 
     fn drop_orphans(&mut self, population: &Population, timers: &mut Timers) {
-        if self.owners.keys().all(|(id, since)| population.find(id).is_some_and(|own| own.since == *since)) {
+        if self.owners.keys().all(|(id, since)| is_registered(population, id, *since)) {
             return;
         }
         let gone = self.bursts.iter().filter(|(_, burst)| !burst.owner.is_in(population)).map(|(name, _)| *name);
