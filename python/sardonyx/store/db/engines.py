@@ -177,7 +177,8 @@ def _translated(connection: sa.Connection, driver: Any, statement: str, error: A
         connection.invalidate(error)
         connection.engine.dispose()  # after a restart of the server, the idle connections are dead too
     base = dialect.loaded_dbapi.Error
-    return sa.exc.DBAPIError.instance(statement, None, error, base, connection_invalidated=is_lost)
+    made: Exception = sa.exc.DBAPIError.instance(statement, None, error, base, connection_invalidated=is_lost)
+    return made
 
 
 def enable_wal(engine: sa.Engine) -> None:

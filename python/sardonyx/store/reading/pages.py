@@ -153,6 +153,7 @@ def _row_bytes(row: Any) -> int:
 def _rows(connection: sa.Connection, query: sa.Executable, most_bytes: int | None, longest: int | None) -> list[Any]:
     """The rows up to the first that is sure not to fit: SQLite may have to read each result to know its size."""
     rows, used = [], 0
+    row: Any
     with connection.execute(query) as found:
         for row in map(_Row._make, found):
             rows.append(row)
