@@ -9,6 +9,7 @@ from aiohttp import web
 
 from sardonyx import Document, Subscription
 from sardonyx.service.accounts import endpoints
+from sardonyx.service.delivery import starts
 from sardonyx.store import Delivery
 from tests.service.clock import SimulatedClock
 from tests.service.conftest import listening, make, soon
@@ -23,6 +24,25 @@ def documents(count, size):
 
 async def subscribe(service, name, endpoint=None):
     await asyncio.to_thread(service.register, Subscription(name, "<r>{/a}</r>", "xquery"), Delivery(endpoint))
+
+
+def test_an_endpoint_that_waits_for_room_lets_those_start_that_hold_it(opened, monkeypatch):
+    """The host has one slot. The first result is too large to be shared, and the others fill the buffer."""
+    monkeypatch.setattr(starts, "_LONGEST_SECONDS", 3600)
+    settings = {"webhooks": {"concurrency": 4}, "limits": {"buffered_bytes": 4 * 500_000}}
+
+    async def run():
+        async with opened(**settings) as service, receiving() as receiver:
+            for name in ("a1", "b1", "b2"):
+                await endpoints.put(service, name, receiver.url)
+                subscription = Subscription(name, f"for $x in /{name[0]} return <r>{{$x}}</r>", "xquery")
+                await asyncio.to_thread(service.register, subscription, Delivery(name))
+            sizes = {"a": 300_000, "b": 200_000}
+            await service.publish_many([Document(it, f"<{it}>{size * 'x'}</{it}>", "s") for it, size in sizes.items()])
+            await soon(lambda: len(receiver.taken) == 3)
+            assert receiver.documents() == ["b", "b", "a"]
+
+    asyncio.run(run())
 
 
 def test_a_failing_endpoint_holds_up_no_other(opened):

@@ -175,15 +175,18 @@ class Follower:
         self.position = number
         self.rest()
 
-    async def take(self, limit: int = 100, *, waits: bool = True) -> list[Entry]:
+    async def take(
+        self, limit: int = 100, *, waits: bool = True, on_delay: Callable[[], object] | None = None
+    ) -> list[Entry]:
         """The next notifications; waits for one if there is none. Empty at the end of the service.
 
-        They may be fewer than `limit` although more follow, since they are bounded in bytes too.
+        They may be fewer than `limit` although more follow, since they are bounded in bytes too. `on_delay` is called
+        if the buffer has no room for them soon.
         """
         self._taken.release()
         while not self._log.is_closed:
             if self._is_behind:
-                found = await self._read(limit)
+                found = await self._read(limit, on_delay)
             else:
                 found, self._inbox = self._inbox[:limit], self._inbox[limit:]
                 self._taken.resize(sum(entry.size for entry in found))
@@ -205,7 +208,7 @@ class Follower:
     async def _page(self, after: int, limit: int, most_bytes: int) -> Page:
         return await self._log.read(after, limit, self._key, most_bytes, all_payloads=self.needs_documents)
 
-    async def _read(self, limit: int) -> list[Entry]:
+    async def _read(self, limit: int, on_delay: Callable[[], object] | None) -> list[Entry]:
         async def read(most_bytes: int) -> Page:
             # What comes from now on is offered, and goes on where this ends.
             self._is_behind = False
@@ -216,7 +219,7 @@ class Follower:
 
         rewinds = self._log.rewinds
         try:
-            page = await self._taken.read(read, _TAKEN_BYTES)
+            page = await self._taken.read(read, _TAKEN_BYTES, on_delay)
         except BaseException:
             self.fall_behind()
             raise

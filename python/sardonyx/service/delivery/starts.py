@@ -9,7 +9,7 @@ from collections.abc import Callable
 __all__ = ["StartQueue"]
 
 _LONGEST_SECONDS = 15.0
-"""A worker that waits for something else, such as room in its owner's buffer, keeps its slot no longer than this."""
+"""A worker that waits for something else, such as a change of its endpoint, keeps its slot no longer than this."""
 
 
 class StartQueue:

@@ -45,7 +45,8 @@ class Worker:
     ) -> None:  # fmt: skip
         """The worker holds `sending` while it awaits an answer, and notes a delivery before it awaits anything else.
 
-        Up to `empty_up_to` the log has nothing for it. `on_wait` gets its id before it sleeps, and after each answer.
+        Up to `empty_up_to` the log has nothing for it. `on_wait` gets its id before it sleeps, after each answer, and
+        while it waits for room in its owner's buffer, which endpoints that have not started yet may hold.
         """
         self._on_wait = on_wait
         self._sending = sending
@@ -124,7 +125,8 @@ class Worker:
     async def _deliver(self, follower: Follower) -> bool:
         """Send what is next; False if there is nothing."""
         if not self._waiting:
-            self._waiting.extend(await follower.take(_MOST, waits=False))
+            on_delay = partial(self._on_wait, self.progress.endpoint_id)
+            self._waiting.extend(await follower.take(_MOST, waits=False, on_delay=on_delay))
             if not self._waiting:
                 return False
         if self._waiting[0].number in self._ahead:

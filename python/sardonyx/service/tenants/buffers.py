@@ -16,6 +16,8 @@ __all__ = ["FREE_BYTES", "Buffer", "Buffers", "Lease", "in_parts"]
 
 FREE_BYTES = 32 * 1024
 """What each reader may hold whatever the others do, so that small notifications never wait for room."""
+_DELAY_SECONDS = 0.25
+"""Room that other readers only reserve for a read is back sooner."""
 
 
 class Buffer:
@@ -38,9 +40,10 @@ class Buffer:
         """Whether so many more bytes fit now, and nobody waits."""
         return not self._waiting and self.used + size <= self.limit
 
-    async def take(self, size: int) -> None:
-        """Take bytes when there is room, in the order of arrival."""
+    async def take(self, size: int, on_delay: Callable[[], object] | None = None) -> None:
+        """Take bytes when there is room, in the order of arrival. `on_delay` is called if that is not soon."""
         turn = asyncio.Event()
+        timer = None if on_delay is None else asyncio.get_running_loop().call_later(_DELAY_SECONDS, on_delay)
         self._waiting.append(turn)
         try:
             while self._waiting[0] is not turn or (self.used and self.used + size > self.limit):
@@ -48,6 +51,8 @@ class Buffer:
                 await turn.wait()
             self.used += size
         finally:
+            if timer is not None:
+                timer.cancel()
             self._waiting.remove(turn)
             self.give_back(0)
 
@@ -100,11 +105,14 @@ class Lease:
         """Hold nothing."""
         self.resize(0)
 
-    async def read(self, read: Callable[[int], Awaitable[Page]], most_bytes: int = PART_BYTES) -> Page:
+    async def read(
+        self, read: Callable[[int], Awaitable[Page]], most_bytes: int = PART_BYTES,
+        on_delay: Callable[[], object] | None = None,
+    ) -> Page:  # fmt: skip
         """Replace what is held by a page, which `read` makes within a number of bytes.
 
         The page has up to `most_bytes`, and fewer while the buffer is full. If the next notification is larger, the
-        page has that one alone, once there is room for it.
+        page has that one alone, once there is room for it; `on_delay` is that of `Buffer.take`.
         """
         self.release()
         try:
@@ -115,7 +123,7 @@ class Lease:
             while page.next_bytes and not page.notifications:
                 self.release()
                 if counted := _counted(page.next_bytes):
-                    await self._buffer.take(counted)
+                    await self._buffer.take(counted, on_delay)
                 self.size = page.next_bytes
                 async with self._buffer.reading:
                     page = await read(self.size)
