@@ -253,11 +253,11 @@ def http_api_page() -> str:
         service = Service(ServiceSettings(data=Path(folder)))
         openapi = create_app(service).openapi()
         asyncio.run(service.close())
-    parts = [f"# HTTP API\n\n{NOTE}\n{HTTP_API}"]
+    sections: dict[str, list[str]] = {}
     for path, operations in openapi["paths"].items():
         for method, operation in operations.items():
-            if (heading := f"## {operation['tags'][0].capitalize()}\n") not in parts:
-                parts.append(heading)
+            tag = operation["tags"][0]
+            parts = sections.setdefault(tag, [f"## {tag.capitalize()}\n"])
             facts = [f"Scope: `{needed(method.upper(), path)}`"]
             if "requestBody" in operation:
                 facts.append(f"Body: {content_of(operation['requestBody'])}")
@@ -266,7 +266,11 @@ def http_api_page() -> str:
             given = [each for each in operation.get("parameters", ()) if each["in"] != "path"]
             fields = {each["name"] + (":" if each["in"] == "header" else ""): each["schema"] for each in given}
             parts += field_table("parameter or header", fields, [each["name"] for each in given if each["required"]])
-    parts.append("## Schemas\n")
+    parts = [
+        f"# HTTP API\n\n{NOTE}\n{HTTP_API}",
+        *(part for each in sections.values() for part in each),
+        "## Schemas\n",
+    ]
     for name, schema in sorted(openapi["components"]["schemas"].items()):
         parts += [f"### {name}\n", *field_table("field", schema["properties"], schema.get("required", []))]
     return "\n".join(parts)

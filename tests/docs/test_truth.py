@@ -117,6 +117,14 @@ def test_every_command_and_setting_is_documented(generate: ModuleType, repositor
             assert doc in settings
 
 
+def test_routes_stand_under_their_own_heading(repository: Path) -> None:
+    """The routes of one heading may be added at several places."""
+    sections = (repository / "docs" / "reference" / "http-api.md").read_text().split("\n## ")
+    for name in ("subscriptions", "endpoints"):
+        headings = {each.partition("\n")[0] for each in sections if re.search(rf"### `\w+ /v1/{name}(\.jsonl)?`", each)}
+        assert headings == {name.capitalize()}
+
+
 def test_commands_in_pages_exist(repository: Path, generate: ModuleType) -> None:
     """Each `sardonyx ...` of a page names a command, and options that its help knows."""
     helps = dict(generate.commands(generate.command_line))
