@@ -98,3 +98,19 @@ def test_many_rows_through_pgbouncer(database: str) -> None:
         for _ in range(7):  # beyond the threshold at which the driver would prepare a statement
             append(store, [], [FanOut(1, "1", NAMES)])
     assert len(sql(database, LOG)) == 7 * len(NAMES)
+
+
+def test_many_rows_go_to_the_chosen_schema_and_fire_row_triggers(database: str) -> None:
+    sql(database, "CREATE TABLE notification (own text)", "CREATE TABLE audit (place serial, name text)")
+    with Store(database, schema="Our Store") as store:
+        store.publish([Document("1", "<a/>")], store.broker())
+        sql(
+            database,
+            "CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS "
+            "'BEGIN INSERT INTO public.audit (name) VALUES (NEW.subscription_id); RETURN NEW; END'",
+            'CREATE TRIGGER noted AFTER INSERT ON "Our Store".notification FOR EACH ROW EXECUTE FUNCTION note()',
+        )
+        append(store, [], [FanOut(1, "1", NAMES)])
+    logged = sql(database, 'SELECT subscription_id FROM "Our Store".notification ORDER BY number')
+    assert logged == sql(database, "SELECT name FROM audit ORDER BY place") == [(name,) for name in NAMES]
+    assert sql(database, "TABLE notification") == []
