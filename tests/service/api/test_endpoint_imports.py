@@ -14,7 +14,7 @@ from fastapi.testclient import TestClient
 
 from sardonyx.service.accounts import endpoint_imports
 from sardonyx.store import tables
-from tests.service.api.test_imports import ARROW, CSV, JSON, LINES, PARQUET, XLSX, YAML, arrow, parquet
+from tests.service.api.files import ARROW, CSV, JSON, LINES, PARQUET, XLSX, YAML, arrow, parquet
 from tests.service.conftest import client_of, make
 from tests.support.workbooks import workbook
 
@@ -83,6 +83,20 @@ def test_every_format_stores_what_a_put_stores(service, client):
         assert client.get("/v1/subscriptions.jsonl").text == notices
 
 
+def test_times_as_spreadsheets_write_them(client):
+    times = {"8:00": "08:00", "18:00:00": "18:00", "08:00:00 AM": "08:00", "6:30\u202fPM": "18:30"}
+    times |= {"12:00:00 AM": "00:00", "12:05 pm": "12:05"}
+    rows = "".join(f"e{at},{HOOK},{cell}\r\n" for at, cell in enumerate(times))
+    assert send(client, CSV, f"\ufeffID,URL,Digest at\r\n{rows},,\r\n")["refused"] == []
+    assert [each["digest_at"] for each in client.get("/v1/endpoints").json()] == [[each] for each in times.values()]
+
+
+def test_headers_as_a_map(service, client):
+    headers = pa.array([[("X-Team", "sales")]], pa.map_(pa.string(), pa.string()))
+    send(client, PARQUET, parquet(pa.table({"id": ["a"], "url": [HOOK], "headers": headers})))
+    assert json.loads(stored(service)["a"]["headers"]) == {"X-Team": "sales"}
+
+
 def test_an_export_has_no_secret_and_can_be_imported(service, client, tmp_path):
     send(client, LINES, lines(*ROWS))
     before, export = stored(service), client.get("/v1/endpoints.jsonl").text
@@ -98,6 +112,8 @@ def test_an_export_has_no_secret_and_can_be_imported(service, client, tmp_path):
         (warning,) = answer["warnings"]
         assert warning.startswith("endpoints.jsonl:1: the endpoint 'a' has no headers")
         assert other.get("/v1/endpoints.jsonl").text == export.replace('["X-Team"]', "[]")
+        other.put("/v1/endpoints/a", json={"url": HOOK, "headers": {}}).raise_for_status()
+        assert send(other, LINES, export)["warnings"] == [warning]
 
 
 def test_an_absent_field_stays_and_an_empty_one_is_cleared(service, client):
@@ -121,16 +137,23 @@ def test_each_refused_row_has_its_place_and_stops_nothing(client):
         ({"url": None, "channel": "none"}, "there is no channel"),
         ({"secret": "hunter2"}, "secret: String should match"),
         ({"headers": "hunter2"}, "headers must be a JSON object"),
+        ({"headers": ["ab"]}, "headers must be a JSON object"),
+        ({"headers": '""'}, "headers must be a JSON object"),
         ({"headers": {"Host": "hunter2"}}, "reserved"),
         ({"headers": {"X-Team": 1}}, "headers: "),
         ({"owner": "nobody"}, "must be another endpoint"),
         ({"digest_at": "25:00"}, "digest_at has the time"),
+        ({"digest_at": "13:00 AM"}, "digest_at has the time"),
+        ({"digest_at": "08:00:30"}, "digest_at has the time"),
+        ({"url": 100_000 * "x"}, "must start with https://"),
+        ({"endpoint_id": 100_000 * "x"}, "not a valid endpoint name"),
+        ({"endpoint_id": ".."}, "clients remove"),
         ({"time_zone": "Zurich"}, "Europe/Zurich"),
         ({"ulr": HOOK}, "unknown field 'ulr'"),
         ({"endpoint_id": "a b"}, "not a valid endpoint name"),
         ({"endpoint_id": "@nobody:a"}, "not a valid endpoint name"),
         ({"endpoint_id": None}, "endpoint_id must be"),
-        ({"endpoint_id": "good"}, "given again at endpoints.jsonl:21"),
+        ({"endpoint_id": "good"}, "given again at endpoints.jsonl:28"),
     ]
     rows = [{"endpoint_id": f"e{at}", "url": HOOK, **fields} for at, (fields, _) in enumerate(wrong)]
     answer = send(client, LINES, lines(*rows, [], {"id": "good", "url": HOOK}))
@@ -139,6 +162,7 @@ def test_each_refused_row_has_its_place_and_stops_nothing(client):
         assert reason in said.pop(f"endpoints.jsonl:{line}")
     assert (said, answer["imported"], answer["refused_count"]) == ({}, 1, len(wrong) + 1)
     assert "hunter2" not in json.dumps(answer)
+    assert len(json.dumps(answer)) < 20_000
     assert [each["endpoint_id"] for each in client.get("/v1/endpoints").json()] == ["good"]
 
 

@@ -14,7 +14,6 @@ from typing import Any
 import polars as pl
 import pyarrow as pa
 import pyarrow.csv
-import pyarrow.parquet as pq
 import pytest
 import yaml
 from fastapi.testclient import TestClient
@@ -24,12 +23,10 @@ from sardonyx.store.subscriptions import Registration
 from sardonyx.subscriptions import columns
 from sardonyx.subscriptions.options import FileLimits, Limit, ReadOptions
 from sardonyx.subscriptions.readers import READERS
+from tests.service.api.files import ARROW, CSV, JSON, LINES, PARQUET, XLSX, YAML, arrow, parquet
 from tests.service.conftest import make
 from tests.support.workbooks import workbook
 
-CSV, JSON, LINES, YAML = "text/csv", "application/json", "application/x-ndjson", "application/yaml"
-PARQUET, ARROW = "application/vnd.apache.parquet", "application/vnd.apache.arrow.stream"
-XLSX = "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet"
 POINT = {"type": "Point", "coordinates": [9.25, 47.5]}
 OPTIONS = {"endpoint": "hook", "area": POINT, "delay_seconds": 1.5, "expect_every_seconds": 3600}
 OPTIONS |= {"once_per": "/*/@id", "once_per_seconds": 60}
@@ -56,18 +53,6 @@ def send(client: TestClient, kind: str, content: str | bytes, **params: str) -> 
 def exported(client: TestClient, **params: str) -> dict[str, Any]:
     rows = map(json.loads, client.get("/v1/subscriptions.jsonl", params=params).content.splitlines())
     return {row.pop("subscription_id"): row for row in rows}
-
-
-def parquet(table: pa.Table, **options: Any) -> bytes:
-    pq.write_table(table, out := io.BytesIO(), compression="zstd", store_schema=False, **options)
-    return out.getvalue()
-
-
-def arrow(table: pa.Table, compression: str | None = "zstd") -> bytes:
-    options = pa.ipc.IpcWriteOptions(compression=compression)
-    with pa.ipc.new_stream(out := io.BytesIO(), table.schema, options=options) as writer:
-        writer.write_table(table)
-    return out.getvalue()
 
 
 def every_format(rows: list[dict[str, Any]]) -> list[tuple[str, str | bytes]]:

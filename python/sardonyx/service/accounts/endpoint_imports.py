@@ -26,6 +26,8 @@ __all__ = ["EndpointRow", "Imported", "Refused", "put_many"]
 _PART_ROWS = 1000
 _CHECKING_THREADS = 8
 """Checking a URL may wait for a name server."""
+_SHOWN_CHARACTERS = 500
+"""Of each end of a refusal, which may quote a cell of megabytes."""
 
 
 class EndpointRow(NamedTuple):
@@ -135,7 +137,8 @@ class _Import:
                     continue
                 planner.take_room(values, before)
             except (SettingsError, QuotaError) as error:
-                self._report.refused.append(Refused(error.kind, error.message, row.endpoint_id, row.source))
+                message = _shortened(error.message)
+                self._report.refused.append(Refused(error.kind, message, row.endpoint_id[:200], row.source))
                 continue
             (new if before is None else changed)[name] = values
             self._note(row, before, values)
@@ -161,7 +164,7 @@ class _Import:
     def _note(self, row: EndpointRow, before: Any, values: Mapping[str, Any]) -> None:
         if values.get("secret") and row.destination.secret is None:
             self._report.secrets[row.endpoint_id] = values["secret"]
-        if row.had_headers and row.destination.headers is None and not (before and before.headers):
+        if row.had_headers and row.destination.headers is None and (before and before.headers) in (None, "{}"):
             self._warn(row, "has no headers, since an export does not show their values; give them in `headers`")
         if "owner" in row.options and self._account.scope.stored(row.options["owner"]) != (before and before.owner):
             self._new_owners.append(row)
@@ -211,6 +214,11 @@ class _Import:
         return {
             name: refused[each.subscription_id] for name, each in notices.items() if each.subscription_id in refused
         }
+
+
+def _shortened(message: str) -> str:
+    is_short = len(message) <= 2 * _SHOWN_CHARACTERS
+    return message if is_short else f"{message[:_SHOWN_CHARACTERS]}...{message[-_SHOWN_CHARACTERS:]}"
 
 
 def _parts(rows: Sequence[EndpointRow]) -> Iterator[Sequence[EndpointRow]]:

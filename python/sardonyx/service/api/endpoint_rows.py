@@ -26,8 +26,8 @@ ENDPOINTS = RowKind(
 )
 _EXPORTED = tuple(name for name in _FIELDS if name not in ("secret", "headers"))
 _OPTIONS = ("owner", "digest_at", "quiet_hours", "time_zone")
-_SECONDS = re.compile(r"(?<=:\d\d):00$")
-"""A spreadsheet adds them to a time."""
+_TIME = re.compile(r"\b([0-9]{1,2}):([0-9]{2})(?::00)?(?:\s*([AP])M)?\b", re.IGNORECASE)
+"""A spreadsheet adds seconds to a time, and in some locales AM or PM."""
 
 
 def line_of(endpoint: records.EndpointState) -> bytes:
@@ -67,6 +67,8 @@ def _row(name: str, cells: Mapping[str, str | None], source: str) -> EndpointRow
     """Raises `ValueError`."""
     if not name or "\0" in name:
         raise ValueError("endpoint_id must be a name of letters, digits, '.', '_' and '-'")
+    if name.rpartition(":")[2] in (".", ".."):
+        raise ValueError("endpoint_id must not be '.' or '..', which clients remove from a URL")
     given = {key: _parsed(key, cell) for key in EndpointFields.model_fields if (cell := cells.get(key)) is not None}
     try:
         fields = EndpointFields.model_validate(given)
@@ -84,13 +86,31 @@ def _parsed(name: str, cell: str) -> Any:
         raise ValueError(f"{name} has the character U+0000, which cannot be stored")
     cell = cell.strip()
     if name == "digest_at" and not cell.startswith("["):
-        return [_SECONDS.sub("", each) for each in cell.replace(",", " ").replace(";", " ").split()]
+        return _TIME.sub(_plain_time, cell).replace(",", " ").replace(";", " ").split()
     if name not in ("digest_at", "headers") or not cell:
         return cell or None
     try:
         value = json.loads(cell)
-        # Arrow gives a map as pairs, and a struct with null for the names of other rows.
-        return value if name == "digest_at" else {key: it for key, it in dict(value).items() if it is not None}
+        return value if name == "digest_at" else _headers(value)
     except (ValueError, TypeError, RecursionError):
         needed = "times such as 08:00 18:00" if name == "digest_at" else 'a JSON object such as {"X-Team": "sales"}'
         raise ValueError(f"{name} must be {needed}") from None
+
+
+def _plain_time(found: re.Match[str]) -> str:
+    """A time as a PUT gives it.
+
+    >>> _TIME.sub(_plain_time, "8:00:00 12:30 AM 12:00:00 PM 6:15pm 13:00 AM")
+    '8:00 0:30 12:00 18:15 13:00 AM'
+    """
+    hour, minute, half = found.groups()
+    if half is None:
+        return f"{hour}:{minute}"
+    return f"{int(hour) % 12 + 12 * (half in 'Pp')}:{minute}" if 1 <= int(hour) <= 12 else found[0]
+
+
+def _headers(value: object) -> dict[str, Any]:
+    """Arrow gives a map as pairs, and a struct with null for the names of other rows. Raises as `dict` does."""
+    if not (isinstance(value, dict) or (isinstance(value, list) and all(isinstance(it, list) for it in value))):
+        raise TypeError("neither an object nor pairs")
+    return {key: it for key, it in dict(value).items() if it is not None}
