@@ -59,6 +59,35 @@ def test_an_item_is_picked_by_its_position_at_once(previous: str) -> None:
     assert broker.match_batch([LINES]).matches["result"].to_pylist() == [str(RECORDS - 1)]
 
 
+@pytest.mark.parametrize(
+    ("query", "language", "holds"),
+    [
+        ("//l[c = ../../h/c]", "xpath", False),
+        ("//l[c = ../../long/c]", "xpath", False),
+        ("//l[c = ../following-sibling::long/c]", "xpath3", False),
+        ("//l[../../h/c = /o/codes/z]", "xpath", False),
+        ("//l[../../long/c = /o/codes/z]", "xpath", False),
+        ("count(//l[x = ../../codes/z]) = 1000", "xpath", True),
+        ("some $l in //l satisfies $l/../../long[c = $l/c]", "xpath3", False),
+        ("every $l in //l satisfies //l[c = $l/c]", "xpath3", True),
+    ],
+)
+def test_a_value_that_all_records_have_is_not_looked_up_for_a_short_path(
+    query: str, language: str, holds: bool
+) -> None:
+    lines = "".join(f"<l><c>USD</c><x>{n}</x></l>" for n in range(RECORDS))
+    codes = "".join(f"<z>{n}</z>" for n in range(RECORDS))
+    broker = Broker(BrokerSettings(limits=Limits(cost_limit=600 * RECORDS)))
+    broker.register_many([("s", query, language)])
+    document = f"<o><h><c>EUR</c></h><ls>{lines}</ls><long>{'<c>EUR</c>' * 20}</long><codes>{codes}</codes></o>"
+    assert broker.match(document) == ["s"] * holds
+
+
+def test_the_document_node_is_no_child_of_itself() -> None:
+    query = "let $all := (/, //l) for $v in (1 to 9) ! 'x' return count($all/node()[o/@k = $v])"
+    assert engine.evaluate(query, LINES.replace("<o>", "<o k='x'>")).text == " ".join("0" * 9)
+
+
 def nested_document(chance: random.Random) -> bytes:
     """Some hundred nodes, with few names and values."""
 

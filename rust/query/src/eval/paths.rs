@@ -50,10 +50,10 @@ impl<'d> Evaluation<'_, 'd> {
                 Some(prefix) => {
                     let step = self.query.step(prefix.last);
                     let nodes = self.context_nodes(first, &prefix)?;
-                    let mut nodes = self.kept_by_value(nodes, step.predicates, Some(step))?;
+                    let most = if step.next == NONE { most } else { usize::MAX };
+                    let mut nodes = self.kept_by_value(nodes, step.predicates, Some(step), most)?;
                     self.charge(nodes.len() as u64 / 8)?;
                     for predicate in self.query.list(step.predicates).skip(prefix.predicates) {
-                        let most = if step.next == NONE { most } else { usize::MAX };
                         self.retain(&mut nodes, predicate, false, most)?;
                     }
                     (Nodes::Own(nodes), step.next)

@@ -196,7 +196,7 @@ impl<'d> Evaluation<'_, 'd> {
         {
             return Ok((self.evaluator.bound_or(slot, &computed)?.get(place).cloned().into_iter().collect(), 1));
         }
-        if let Some(passing) = self.passing_by_value(predicates, count, None)? {
+        if let Some(passing) = self.passing_by_value(predicates, (count, usize::MAX), None)? {
             // The predicates decide about what is no node of the document.
             let may_pass = |item: &&Item<'d>| match item {
                 Item::Node(node) => passing.binary_search(&NodeRef::tree(*node)).is_ok(),

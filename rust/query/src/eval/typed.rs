@@ -183,7 +183,7 @@ impl<'d> Evaluation<'_, 'd> {
                 let place = if all.len() > 1 { self.picked(predicates)? } else { None };
                 let mut nodes = match place {
                     Some(place) => all.get(place).copied().into_iter().collect(),
-                    None => self.kept_by_value(all, predicates, None)?,
+                    None => self.kept_by_value(all, predicates, None, usize::MAX)?,
                 };
                 for predicate in self.query.list(predicates).skip(usize::from(place.is_some())) {
                     self.retain(&mut nodes, predicate, self.nesting > 0, usize::MAX)?;

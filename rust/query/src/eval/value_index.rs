@@ -2,9 +2,9 @@
 //!
 //! `//l[c = $c]` in a loop, and `k = preceding-sibling::l/k` at each record, would read all records each time. Once such
 //! steps have covered the document a few times, its `c` or `k` elements are hashed by value. The nodes of the step are then
-//! found from those with the value, by going up.
+//! found from those with the value, by going up. Where a scan would look at fewer nodes than have the value, it is kept.
 
-use super::tree_axes::passes;
+use super::tree_axes::{Spent, Visits, passes, walk};
 use super::value::{NodeList, NodeRef, Nodes};
 use super::{Context, Evaluation, Map, axes};
 use crate::ir::cells::{Axis, CompareOp, Expr, ExprId, ListId, NONE, NodeTest, PathStart, Step, StepId, Type};
@@ -19,6 +19,12 @@ use std::rc::Rc;
 
 /// An axis that spans fewer nodes is followed faster than a value is looked up.
 const WIDE: usize = 64;
+/// The same for steps that look at so few nodes, whatever they span.
+const FEW: usize = 16;
+/// No key has more steps.
+const KEY_STEPS: usize = 16;
+/// A scan that ends at the first node that passes is taken to look at such a part of the nodes.
+const EARLY_END: usize = 32;
 /// An index is made once steps have spanned the document so many times, which is about what making it costs.
 const PASSES: u64 = 4;
 /// Cost of a node in an index, and of finding a value in it.
@@ -53,6 +59,16 @@ struct Probe<'p> {
     test: NodeTest,
     key: &'p [(Axis, NodeTest)],
     span: Range<NodeId>,
+    scan: Scan<'p>,
+}
+
+/// What is looked at without an index.
+#[derive(Clone, Copy)]
+enum Scan<'p> {
+    /// The axis of the probe from some nodes, and its key from there.
+    From(&'p [NodeRef]),
+    /// So many items.
+    Items(usize),
 }
 
 impl<'d> Evaluation<'_, 'd> {
@@ -76,7 +92,7 @@ impl<'d> Evaluation<'_, 'd> {
         let mut descent = Descent::new();
         for step in self.query.steps(first) {
             match (step.axis, step.test) {
-                _ if step.predicates != NONE => return None,
+                _ if step.predicates != NONE || descent.len() == KEY_STEPS => return None,
                 (Axis::SelfAxis, NodeTest::Node) => {}
                 (Axis::Child | Axis::Attribute, NodeTest::Name(_) | NodeTest::Any) | (Axis::Child, NodeTest::Text) => {
                     descent.push((step.axis, step.test));
@@ -136,39 +152,43 @@ impl<'d> Evaluation<'_, 'd> {
         let document = self.document;
         let is_reached = |node: NodeId| match from {
             [context] => is_on_axis(document, context.id(), axis, node),
-            _ => from.binary_search(&NodeRef::tree(document.node(node).parent)).is_ok(),
+            _ => node != 0 && from.binary_search(&NodeRef::tree(document.node(node).parent)).is_ok(),
         };
-        let found = self.nodes_by_value(&Probe { axis, test, key: &key, span }, values)?;
+        let found = self.nodes_by_value(&Probe { axis, test, key: &key, span, scan: Scan::From(from) }, values)?;
         Ok(found.map(|found| found.into_iter().filter(|node| is_reached(node.id())).collect()))
     }
 
     /// All nodes of the document that pass the equality among some predicates, in document order; `None` if the `count`
-    /// items to which these apply have to be looked at. With a `step`, these are nodes of that step.
+    /// items to which these apply have to be looked at. With a `step`, these are nodes of that step. Of those
+    /// that pass, `most` are needed.
     #[inline]
     pub(super) fn passing_by_value(
         &mut self,
         predicates: ListId,
-        count: usize,
+        (count, most): (usize, usize),
         step: Option<Step>,
     ) -> Outcome<Option<NodeList>> {
         let (axis, test) = step.map_or((Axis::SelfAxis, NodeTest::Node), |step| (step.axis, step.test));
         match (count >= WIDE && axis != Axis::Namespace).then(|| self.equality_among(predicates)).flatten() {
             Some(Equality { key, values }) => {
-                self.nodes_by_value(&Probe { axis, test, key: &key, span: self.whole_span() }, values)
+                let scan = Scan::Items(if most == 1 { count / EARLY_END } else { count });
+                self.nodes_by_value(&Probe { axis, test, key: &key, span: self.whole_span(), scan }, values)
             }
             None => Ok(None),
         }
     }
 
-    /// Some nodes, without those that an index shows to fail the equality among some predicates.
+    /// Some nodes, without those that an index shows to fail the equality among some predicates. Of those that pass,
+    /// `most` are needed.
     #[inline]
     pub(super) fn kept_by_value(
         &mut self,
         nodes: Nodes<'d>,
         predicates: ListId,
         step: Option<Step>,
+        most: usize,
     ) -> Outcome<NodeList> {
-        Ok(match self.passing_by_value(predicates, nodes.len(), step)? {
+        Ok(match self.passing_by_value(predicates, (nodes.len(), most), step)? {
             Some(passing) => passing.into_iter().filter(|node| nodes.binary_search(node).is_ok()).collect(),
             None => nodes.into_own(),
         })
@@ -176,14 +196,18 @@ impl<'d> Evaluation<'_, 'd> {
 
     fn nodes_by_value(&mut self, probe: &Probe<'_>, values: ExprId) -> Outcome<Option<NodeList>> {
         let Some(entries) = self.index_for(probe)? else { return Ok(None) };
-        let Some(texts) = self.compared_texts(values, Context::of(NodeRef::ROOT))? else { return Ok(None) };
+        let Some(texts) = self.compared_texts(probe, values, Context::of(NodeRef::ROOT))? else { return Ok(None) };
+        let equal = texts.iter().map(|text| self.equal_entries(&entries, probe, text).len()).sum();
+        if self.scans_fewer(probe, equal) {
+            return self.charge(ENTRY * texts.len() as u64).map(|()| None);
+        }
         let mut found = NodeList::new();
-        self.look_up(&entries, probe, &texts, |node| {
+        let ended = self.look_up(&entries, probe, &texts, |node| {
             found.push(NodeRef::tree(node));
             false
         })?;
         axes::in_order(&mut found);
-        Ok(Some(found))
+        Ok(ended.map(|_| found))
     }
 
     /// Whether `a = b`, if one of them is a path such as `preceding-sibling::l/k` or `../l/k` that an index answers.
@@ -210,11 +234,12 @@ impl<'d> Evaluation<'_, 'd> {
             }
             let Some(key) = self.descent(step.next) else { continue };
             let (axis, span) = (step.axis, self.span(NodeRef::tree(from), step.axis));
-            let probe = Probe { axis, test: step.test, key: &key, span };
+            let start = [NodeRef::tree(from)];
+            let probe = Probe { axis, test: step.test, key: &key, span, scan: Scan::From(&start) };
             let Some(entries) = self.index_for(&probe)? else { continue };
-            let Some(texts) = self.compared_texts(other, context)? else { continue };
+            let Some(texts) = self.compared_texts(&probe, other, context)? else { continue };
             let document = self.document;
-            return self.look_up(&entries, &probe, &texts, |node| is_on_axis(document, from, axis, node)).map(Some);
+            return self.look_up(&entries, &probe, &texts, |node| is_on_axis(document, from, axis, node));
         }
         Ok(None)
     }
@@ -240,17 +265,57 @@ impl<'d> Evaluation<'_, 'd> {
         }
     }
 
-    /// The texts that an operand of `=` gives; `None` if it fails, or gives anything else.
-    fn compared_texts(&mut self, expr: ExprId, context: Context) -> Outcome<Option<SmallVec<[Text<'d>; 1]>>> {
+    /// Whether the scan of a probe looks at fewer than so many nodes. Finding out looks at no more.
+    fn scans_fewer(&self, probe: &Probe<'_>, count: usize) -> bool {
+        match probe.scan {
+            Scan::Items(items) => items < count,
+            Scan::From(from) => {
+                let (step, visits) = ((probe.axis, probe.test), Visits::new(count as u64));
+                from.len() < count && from.iter().all(|node| self.scan(node.id(), step, probe.key, &visits).is_ok())
+            }
+        }
+    }
+
+    /// Takes a visit for each node that a step and those of a key look at.
+    fn scan(
+        &self,
+        from: NodeId,
+        (axis, test): (Axis, NodeTest),
+        key: &[(Axis, NodeTest)],
+        visits: &Visits,
+    ) -> Result<bool, Spent> {
+        walk(self.document, from, axis, visits, |node| match key {
+            [next, rest @ ..] if passes(self.evaluator.symbols, self.document.node(node), axis, test) => {
+                self.scan(node, *next, rest, visits)
+            }
+            _ => Ok(false),
+        })
+    }
+
+    /// The texts that an operand of `=` gives; `None` if it fails, gives anything else, or more than the scan looks at.
+    fn compared_texts(
+        &mut self,
+        probe: &Probe<'_>,
+        expr: ExprId,
+        context: Context,
+    ) -> Outcome<Option<SmallVec<[Text<'d>; 1]>>> {
         let mut texts = SmallVec::new();
         let mut read = |run: &mut Self| {
             if run.type_of(expr) == Type::NodeSet {
-                for node in run.nodes(expr, context)?.iter() {
+                let nodes = run.nodes(expr, context)?;
+                if run.scans_fewer(probe, nodes.len()) {
+                    return Ok(false);
+                }
+                for node in nodes.iter() {
                     texts.push(Text::Borrowed(run.string_of(*node)?));
                 }
                 return Ok(true);
             }
-            for item in run.items(expr, context)?.iter() {
+            let items = run.items(expr, context)?;
+            if run.scans_fewer(probe, items.len()) {
+                return Ok(false);
+            }
+            for item in items.iter() {
                 let (Atomic::String(text) | Atomic::Untyped(text)) = run.atom(item)? else { return Ok(false) };
                 texts.push(text);
             }
@@ -266,6 +331,9 @@ impl<'d> Evaluation<'_, 'd> {
     fn index_for(&mut self, probe: &Probe<'_>) -> Outcome<Option<Entries>> {
         let (axis, test) = probe.key.last().copied().unwrap_or((probe.axis, probe.test));
         if probe.span.len() < WIDE || !matches!(test, NodeTest::Name(_) | NodeTest::Text) {
+            return Ok(None);
+        }
+        if matches!(probe.scan, Scan::From(_)) && self.scans_fewer(probe, FEW) {
             return Ok(None);
         }
         let (document, symbols, left) = (self.document, self.evaluator.symbols, self.units_left());
@@ -293,24 +361,38 @@ impl<'d> Evaluation<'_, 'd> {
         Ok(Some(entries))
     }
 
-    /// Calls `visit` for the nodes of a probe that have one of some texts, until it says true; whether it did.
+    /// The entries within the span of a probe that have the hash of a text.
+    fn equal_entries<'e>(
+        &mut self,
+        entries: &'e [(u64, NodeId)],
+        probe: &Probe<'_>,
+        text: &str,
+    ) -> &'e [(u64, NodeId)] {
+        let hash = self.evaluator.memo.indexes.state.get_or_insert_default().hash_one(text);
+        let first = |node: NodeId| entries.partition_point(|entry| *entry < (hash, node));
+        &entries[first(probe.span.start)..first(probe.span.end)]
+    }
+
+    /// Calls `visit` for the nodes of a probe that have one of some texts, until it says true; whether it did. `None` once
+    /// it has looked at more entries than the scan looks at nodes.
     fn look_up(
         &mut self,
         entries: &[(u64, NodeId)],
         probe: &Probe<'_>,
         texts: &[Text<'d>],
         mut visit: impl FnMut(NodeId) -> bool,
-    ) -> Outcome<bool> {
-        let (document, symbols) = (self.document, self.evaluator.symbols);
-        let state = self.evaluator.memo.indexes.state.get_or_insert_default().clone();
+    ) -> Outcome<Option<bool>> {
+        let (document, symbols, mut seen) = (self.document, self.evaluator.symbols, 0_usize);
         let up = |node: NodeId, (axis, test): &(Axis, NodeTest)| {
             passes(symbols, document.node(node), *axis, *test).then(|| document.node(node).parent)
         };
         for text in texts {
             self.charge(ENTRY + text.len() as u64 / 16)?;
-            let hash = state.hash_one(text.as_str());
-            let equal = &entries[entries.partition_point(|entry| *entry < (hash, probe.span.start))..];
-            for (_, found) in equal.iter().take_while(|entry| **entry < (hash, probe.span.end)) {
+            for (_, found) in self.equal_entries(entries, probe, text) {
+                seen += 1;
+                if seen > FEW && seen.is_power_of_two() && self.scans_fewer(probe, seen) {
+                    return Ok(None);
+                }
                 self.charge(1 + probe.key.len() as u64)?;
                 let node = probe.key.iter().rev().try_fold(*found, up);
                 let Some(node) = node.filter(|node| passes(symbols, document.node(*node), probe.axis, probe.test))
@@ -319,11 +401,11 @@ impl<'d> Evaluation<'_, 'd> {
                 };
                 self.charge_text(text.len())?;
                 if document.string_value(*found) == text.as_str() && visit(node) {
-                    return Ok(true);
+                    return Ok(Some(true));
                 }
             }
         }
-        Ok(false)
+        Ok(Some(false))
     }
 }
 
