@@ -28,6 +28,8 @@ RESPELLED_TOTAL = 344
 """The seed of a scenario that registers a running total again, in another spelling."""
 RESENT_TO_A_NEW_JOIN = 724
 """The seed of a scenario that sends a document again after a join of a slower stream was added."""
+SAME_FAILURE_TWICE = 880
+"""The seed of a scenario with rules, in which two documents with one id lead to the same dead letter."""
 LATE = JoinSettings(lateness=timedelta(seconds=3))
 
 
@@ -94,7 +96,7 @@ each_generator = pytest.mark.parametrize("make", [scenario_over_time, scenario_w
 
 
 def scenarios(count, make):
-    for seed in dict.fromkeys((*range(SEED, SEED + count), RESPELLED_TOTAL, RESENT_TO_A_NEW_JOIN)):
+    for seed in dict.fromkeys((*range(SEED, SEED + count), RESPELLED_TOTAL, RESENT_TO_A_NEW_JOIN, SAME_FAILURE_TWICE)):
         made = make(seed, pauses=True)
         try:
             without_ties(made, most=600)

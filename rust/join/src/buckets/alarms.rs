@@ -26,7 +26,7 @@ use crate::engine::outcome::Outcome;
 use crate::plan::parts::SourceId;
 use crate::plan::population::Population;
 use crate::plan::stream_sets::StreamSetId;
-use crate::state::found::Failure;
+use crate::state::found::{Failure, Reason};
 use crate::state::partition::Partition;
 use crate::state::possible_losses::PossibleLoss;
 use crate::time::timers::Task;
@@ -165,9 +165,17 @@ pub(super) fn loaded_key(mark: u64) -> u64 {
     xxh3_64_with_seed(&mark.to_le_bytes(), Kind::Loaded as u64)
 }
 
-fn failure_id(failure: &Failure) -> [u8; 16] {
+/// The id of a failure at a due time. Release 0.3.0 and earlier stored all ids without that time.
+fn failure_id_at(failure: &Failure, due: Option<i64>) -> [u8; 16] {
     let Failure { subscription_id, document_id, error, .. } = failure;
-    xxh3_128(format!("{subscription_id:?} {document_id:?} {error}").as_bytes()).to_le_bytes()
+    let due = due.map(|due| format!(" {due}")).unwrap_or_default();
+    xxh3_128(format!("{subscription_id:?} {document_id:?} {error}{due}").as_bytes()).to_le_bytes()
+}
+
+/// Documents may share an id, so the failures of their results are told apart by their due times.
+fn failure_id(failure: &Failure) -> [u8; 16] {
+    let is_of_result = matches!(failure.error, Reason::Result(_) | Reason::Summand(_));
+    failure_id_at(failure, failure.due.filter(|_| is_of_result))
 }
 
 impl Shard {
@@ -191,7 +199,7 @@ impl Shard {
         let plan = self.plan.clone();
         let set_of =
             |id: &str| plan.population().find(id).map(|own| plan.population().queries()[own.last_step()].stream_set);
-        outcome.failures.retain(|failure| !self.has_told(&failure_id(failure)));
+        outcome.failures.retain(|own| !self.has_told(&failure_id(own)) && !self.has_told(&failure_id_at(own, None)));
         for failure in &outcome.failures {
             set_of(&failure.subscription_id).into_iter().for_each(|set| self.tell(failure_id(failure), set, end));
         }

@@ -75,6 +75,7 @@ pub(crate) fn tell_fired(
     outcome.failures.extend(fired.failures);
     for failure in &mut outcome.failures {
         (failure.number, failure.document_id) = (number, failure.document_id.take().or(fired.document_id.clone()));
+        failure.due = Some(time);
     }
     outcome
 }
@@ -98,6 +99,7 @@ pub(crate) fn tell_released(
     });
     for failure in &mut outcome.failures {
         failure.document_id = failure.document_id.take().or(notification.documents.last().cloned());
+        failure.due = Some(notification.time);
     }
     outcome
 }

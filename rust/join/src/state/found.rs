@@ -180,6 +180,8 @@ pub struct Failure {
     pub error: Reason,
     /// If a timer failed, the id of the document that it was about.
     pub document_id: Option<Arc<str>>,
+    /// The due time of that timer.
+    pub(crate) due: Option<i64>,
 }
 
 impl Failure {
@@ -191,7 +193,7 @@ impl Failure {
 
     /// The failure of a subscription on the document with a number.
     pub fn new(number: u32, subscription_id: Arc<str>, error: Reason) -> Failure {
-        Failure { number, subscription_id, error, document_id: None }
+        Failure { number, subscription_id, error, document_id: None, due: None }
     }
 }
 
