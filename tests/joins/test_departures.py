@@ -9,7 +9,7 @@ from xml.etree.ElementTree import fromstring
 import pytest
 
 from sardonyx import Notification
-from tests.joins.test_monitoring_rules import START, at, broker_with, reading
+from tests.joins.readings import START, at, broker_with, reading
 from tests.support.oracles.join_queries import Aggregate, Comparison, Group, Junction, Message
 from tests.support.oracles.totals import Share, crossing, written
 

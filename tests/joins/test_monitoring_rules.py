@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import replace
-from datetime import UTC, datetime, timedelta
+from datetime import timedelta
 from itertools import permutations
 from pathlib import Path
 from random import Random
@@ -14,24 +14,10 @@ import pytest
 from sardonyx import Broker, BrokerSettings, Document, JoinSettings, Limits, Notification
 from sardonyx.joins.progress import InputProgress
 from sardonyx.model import to_microseconds
+from tests.joins.readings import START, at, broker_with, reading
 
-START = datetime(2026, 5, 4, tzinfo=UTC)
 READING = "/r[@host->h][@v->v]"
 HOT = "/r[@v > 100][@host->a] NOT FOLLOWED BY{a = b, 10 min} /r[@v <= 100][@host->b]"
-
-
-def at(second: float) -> datetime:
-    return START + timedelta(seconds=second)
-
-
-def reading(second: float, value: object = 1, host: str = "A", name: str = "") -> Document:
-    return Document(name or f"{host}{second}", f'<r host="{host}" v="{value}"/>', timestamp=at(second))
-
-
-def broker_with(*queries: str, lateness: float = 0) -> Broker:
-    broker = Broker(BrokerSettings(joins=JoinSettings(lateness=timedelta(seconds=lateness)), threads=1))
-    assert not broker.register_many((f"q{number}", query, "xscl") for number, query in enumerate(queries)).refused
-    return broker
 
 
 def notified(query: str, documents: Iterable[Document], until: float = 10**6) -> list[Notification]:

@@ -89,8 +89,10 @@ def measure(queries, documents, language="xpath"):
     for count in (300, 1200):
         broker = Broker()
         report = broker.register_many((str(n), query, language) for n, query in enumerate(queries[:count]))
-        broker.match_batch(documents, threads=1)
-        work.append(broker.stats()["verified_rows"] / len(documents))
+        matches, stats = broker.match_batch(documents, threads=1).matches.num_rows, broker.stats()
+        # Circuits decide rows without evaluating them, but still one by one if no two rows share a signature.
+        rejected = max(stats["decided_rows"] - matches, 0) if stats["signatures"] >= count else 0
+        work.append((stats["verified_rows"] + rejected) / len(documents))
     return is_reported(report.warnings), work[1] > max(3 * work[0], 100)
 
 
