@@ -24,7 +24,7 @@ from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.endpoint_imports import EndpointRow, Imported, put_many
 from sardonyx.service.accounts.imports import with_options
 from sardonyx.service.api.endpoint_rows import ENDPOINTS, line_of, read_rows
-from sardonyx.service.api.models import EndpointImportState, ImportState, Refusal
+from sardonyx.service.api.models import EndpointImportState, EndpointRefusal, ImportState, Refusal
 from sardonyx.service.problems import Problem, documented
 from sardonyx.service.settings import RequestLimits
 from sardonyx.store import Delivery
@@ -125,12 +125,7 @@ def router() -> APIRouter:
         report, private = await files.read(request, account, ReadOptions(Defaults(stream=stream)), register)
         return {
             "registered": report.registered,
-            "refused_count": len(report.refused),
-            "refused": [
-                {name: _public(getattr(letter, name), private) for name in Refusal.model_fields}
-                for letter in report.refused[:_SHOWN]
-            ],
-            "warnings": [_public(warning, private) for warning in _shown(report.warnings)],
+            **_complaints(report, Refusal, private),
             "version": report.generation,
         }
 
@@ -166,12 +161,7 @@ def router() -> APIRouter:
         await put_many(account, rows, report)
         return {
             "imported": report.count,
-            "refused_count": len(report.refused),
-            "refused": [
-                {name: _public(value, private) for name, value in each._asdict().items()}
-                for each in report.refused[:_SHOWN]
-            ],
-            "warnings": [_public(warning, private) for warning in _shown(tuple(report.warnings))],
+            **_complaints(report, EndpointRefusal, private),
             "secrets": report.secrets,
         }
 
@@ -222,6 +212,20 @@ async def _receive(request: Request, path: Path, account: Account, allowed: Requ
                 ReadOptions(limits=limits).check(path, size=file.tell() + len(part))
                 await run_in_threadpool(file.write, part)
     return limits
+
+
+def _complaints(
+    report: RegisterReport | Imported, model: type[Refusal | EndpointRefusal], private: str
+) -> dict[str, Any]:
+    """The refusals and warnings of an import, for its response. Each refusal has the fields of `model`."""
+    return {
+        "refused_count": len(report.refused),
+        "refused": [
+            {name: _public(getattr(each, name), private) for name in model.model_fields}
+            for each in report.refused[:_SHOWN]
+        ],
+        "warnings": [_public(warning, private) for warning in _shown(tuple(report.warnings))],
+    }
 
 
 def _public(value: Any, private: str) -> Any:
