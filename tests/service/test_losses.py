@@ -14,7 +14,7 @@ from sardonyx.relational import install
 from sardonyx.service.accounts import endpoints
 from sardonyx.service.settings import SourceSettings
 from sardonyx.store import Delivery
-from sardonyx.store.maintenance import retention
+from sardonyx.store.service.maintenance import retention
 from tests.service.clock import SimulatedClock
 from tests.service.conftest import client_of, listening, make, soon
 from tests.service.receiver import receiving

@@ -20,9 +20,9 @@ from sardonyx.relational import install
 from sardonyx.service.accounts import endpoints
 from sardonyx.service.api import notifications
 from sardonyx.store import Delivery, Store, tables
-from sardonyx.store.delivery.claim import Claim
-from sardonyx.store.maintenance import counting, retention
 from sardonyx.store.reading import search
+from sardonyx.store.service.delivery.claim import Claim
+from sardonyx.store.service.maintenance import counting, retention
 from tests.service.conftest import Open, make, soon
 from tests.service.receiver import receiving
 from tests.support import manual
@@ -36,7 +36,7 @@ def test_documents_that_others_insert(
     opened: Open, database: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A document is matched by whoever writes it; subscriptions of the service count in the database too."""
-    monkeypatch.setattr("sardonyx.store.delivery.lock._PATIENCE_SECONDS", 0.1)
+    monkeypatch.setattr("sardonyx.store.service.delivery.lock._PATIENCE_SECONDS", 0.1)
 
     async def run() -> None:
         async with opened(store=database) as service, receiving() as receiver:
@@ -116,7 +116,7 @@ def test_an_acknowledged_change_applies_to_the_next_insert(database: str, tmp_pa
 
 def test_upkeep(database: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """Matches are counted in parts, silence is found, and old documents go, with a gap for whoever lacks them."""
-    monkeypatch.setattr("sardonyx.store.maintenance.counting._WRITTEN_AT_A_TIME", 1)
+    monkeypatch.setattr("sardonyx.store.service.maintenance.counting._WRITTEN_AT_A_TIME", 1)
     with Store(database) as store:
         with store.writing() as writing:
             writing.execute(sa.insert(tables.endpoint).values(endpoint_id="e", url="", secret="", cursor=1))
@@ -184,7 +184,7 @@ def test_two_services_in_two_schemas_behind_pgbouncer(
     opened: Open, database: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Each has its store to itself, and leaves nothing in the pool's sessions."""
-    monkeypatch.setattr("sardonyx.store.delivery.lock._PATIENCE_SECONDS", 0.3)
+    monkeypatch.setattr("sardonyx.store.service.delivery.lock._PATIENCE_SECONDS", 0.3)
 
     async def run(url: str) -> None:
         other = make(tmp_path / "other", store=url, schema="two")

@@ -15,7 +15,7 @@ from sardonyx.errors import SettingsError
 from sardonyx.relational import install, listen
 from sardonyx.relational.listening import START
 from sardonyx.store import Store
-from sardonyx.store.delivery.horizon import Horizon
+from sardonyx.store.horizon import Horizon
 from tests.support.databases import empty_database, sql
 
 

@@ -72,17 +72,17 @@ NAMES: dict[str, dict[str, tuple[str, str]]] = {
     "sardonyx.service.tenants.quotas": _moved("service.tenants.throttle", "Throttle ThrottledError"),
     "sardonyx.service.sources": _adapted("sources", run="create_app"),
     "sardonyx.service.summary": {
-        **_moved("store.reading.activity", "Activity activity"),
+        **_moved("store.service.activity", "Activity activity"),
         **_moved("store.records", "SourceState"),
-        "brought": ("store.reading.activity:batch_sizes", "sardonyx.store.reading.activity.batch_sizes"),
+        "brought": ("store.service.activity:batch_sizes", "sardonyx.store.service.activity.batch_sizes"),
         "sources": ("store.reading.queries:Queries.sources", "Service.sources"),
     },
     "sardonyx.service.upkeep": {
-        **_moved("store.maintenance.counting", "Silence silent"),
-        "told": ("store.maintenance.counting:mark_reported", "Service.watch"),
+        **_moved("store.service.maintenance.counting", "Silence silent"),
+        "told": ("store.service.maintenance.counting:mark_reported", "Service.watch"),
         "forget": (
-            "store.maintenance.retention:delete_dead_letter",
-            "sardonyx.store.maintenance.retention.delete_dead_letter",
+            "store.service.maintenance.retention:delete_dead_letter",
+            "sardonyx.store.service.maintenance.retention.delete_dead_letter",
         ),
         **_adapted("upkeep", delete_old="Service.tidy"),
     },

@@ -6,7 +6,7 @@ from datetime import datetime
 from typing import Any
 
 from sardonyx.store import Store
-from sardonyx.store.maintenance import retention
+from sardonyx.store.service.maintenance import retention
 
 
 def delete_old(store: Store, settings: Any, now: datetime, gaps: dict[str, int]) -> None:

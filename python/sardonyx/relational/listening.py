@@ -17,7 +17,7 @@ from sardonyx.store.db.catalog import Catalog
 from sardonyx.store.db.components import INSTALLATION
 from sardonyx.store.db.failures import DATABASE_ERRORS, is_disconnect
 from sardonyx.store.db.namespace import identifier
-from sardonyx.store.delivery.horizon import Horizon, check_sequence
+from sardonyx.store.horizon import Horizon, check_sequence
 
 __all__ = ["START", "Position", "check_listening", "listen"]
 

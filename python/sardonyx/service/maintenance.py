@@ -14,9 +14,9 @@ from sardonyx.service.wiring import Stages
 from sardonyx.store import notifications
 from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.db.fence import DisplacedError
-from sardonyx.store.maintenance import retention
-from sardonyx.store.maintenance.counting import count_matches, mark_reported, silent
 from sardonyx.store.reading.history import last_document
+from sardonyx.store.service.maintenance import retention
+from sardonyx.store.service.maintenance.counting import count_matches, mark_reported, silent
 
 __all__ = ["Maintenance"]
 

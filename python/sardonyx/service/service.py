@@ -18,10 +18,10 @@ from sardonyx.service.publishing.upgrade import adopt_stored
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.service.wiring import Stages
 from sardonyx.store.db.fence import DisplacedError
-from sardonyx.store.delivery.claim import Claim
-from sardonyx.store.delivery.lock import ServiceLock
-from sardonyx.store.outbox import Outbox
 from sardonyx.store.records import Published
+from sardonyx.store.service.delivery.claim import Claim
+from sardonyx.store.service.delivery.lock import ServiceLock
+from sardonyx.store.service.outbox import Outbox
 
 __all__ = ["Service"]
 

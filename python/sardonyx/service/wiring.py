@@ -26,12 +26,12 @@ from sardonyx.service.sources.supervisor import Supervisor
 from sardonyx.service.tenants.keys import Keys, read_key_file
 from sardonyx.service.tenants.registry import Tenants
 from sardonyx.store import suspension
-from sardonyx.store.delivery.claim import Claim
-from sardonyx.store.delivery.lock import ServiceLock
-from sardonyx.store.maintenance.opening import open_store
 from sardonyx.store.reading import search
 from sardonyx.store.reading.queries import Queries
 from sardonyx.store.records import Published
+from sardonyx.store.service.delivery.claim import Claim
+from sardonyx.store.service.delivery.lock import ServiceLock
+from sardonyx.store.service.maintenance.opening import open_store
 
 __all__ = ["Stages"]
 

@@ -18,7 +18,7 @@ from sardonyx.kafka import clients
 from sardonyx.routing.kafka.control.registrations import unregister
 from sardonyx.routing.kafka.data.outbox import route
 from sardonyx.routing.records import SERVICE
-from sardonyx.store.outbox import Outbox
+from sardonyx.store.service.outbox import Outbox
 from tests.routing.kafka_sites import Sites, until
 from tests.routing.service.site_checks import frequent_checks as frequent_checks
 from tests.routing.service_sites import registered, site_file

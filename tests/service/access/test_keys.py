@@ -8,7 +8,7 @@ from unittest import mock
 from fastapi.testclient import TestClient
 
 from sardonyx.service import Service
-from sardonyx.store import keys
+from sardonyx.store.service import keys
 
 
 def test_pages_add_up_to_the_whole_list(client: TestClient, service: Service) -> None:

@@ -6,7 +6,7 @@ from datetime import timedelta
 
 from sardonyx import Document
 from sardonyx.service.contracts.sources import Batch, Source, SourceError
-from sardonyx.store import join_snapshots
+from sardonyx.store.service import join_snapshots
 from tests.service.deadlines.conftest import UNSHIPPED
 from tests.service.scripted_sources import Given
 

@@ -12,7 +12,7 @@ from sardonyx.service.contracts.messages import Message
 from sardonyx.service.contracts.sources import Batch
 from sardonyx.service.publishing.deadlines import Due
 from sardonyx.store import join_advances, tables
-from sardonyx.store.maintenance import retention
+from sardonyx.store.service.maintenance import retention
 from tests.service.deadlines.conftest import GRACE, UNSHIPPED, Rig, at, for_both_owners, on_both, order, ship
 from tests.service.deadlines.inputs import (
     SHIPPED,

@@ -10,7 +10,7 @@ import pytest
 import requests
 
 from sardonyx import Broker
-from sardonyx.store import join_snapshots
+from sardonyx.store.service import join_snapshots
 from tests.service.deadlines.conftest import GRACE, UNSHIPPED, Rig, for_both_owners, on_both, order, ship
 from tests.service.deadlines.inputs import Depot, certain, other, seconds, send, start_with, undated
 from tests.service.process import serving

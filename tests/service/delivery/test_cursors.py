@@ -11,8 +11,8 @@ from sardonyx import Subscription
 from sardonyx.service import ServiceSettings
 from sardonyx.service.operations.backup import backup, restore
 from sardonyx.store import Store
-from sardonyx.store.delivery.log_end import LogEnd
-from sardonyx.store.maintenance.counting import count_matches
+from sardonyx.store.service.delivery.log_end import LogEnd
+from sardonyx.store.service.maintenance.counting import count_matches
 from tests.service.conftest import listening, make, soon
 from tests.service.event_streams import events, publish
 from tests.service.receiver import receiving

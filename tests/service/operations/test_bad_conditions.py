@@ -30,7 +30,7 @@ from sardonyx.service.operations.backup import backup, restore
 from sardonyx.service.problems import problem_of
 from sardonyx.service.tenants.keys import Keys
 from sardonyx.store import Delivery, Store, match_waiting, tables
-from sardonyx.store.maintenance import retention
+from sardonyx.store.service.maintenance import retention
 from tests.service.clock import SimulatedClock
 from tests.service.conftest import Open, client_of, listening, make
 

@@ -11,7 +11,7 @@ import sqlalchemy as sa
 
 from sardonyx import Document, Subscription
 from sardonyx.store import Store, tables
-from sardonyx.store.maintenance import retention
+from sardonyx.store.service.maintenance import retention
 from tests.service.clock import SimulatedClock
 from tests.service.conftest import make, soon
 

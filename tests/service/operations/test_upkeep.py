@@ -21,8 +21,8 @@ from sardonyx.service import Service, ServiceSettings
 from sardonyx.service.accounts import endpoints
 from sardonyx.service.operations.backup import backup, restore
 from sardonyx.store import Delivery, Store, tables
-from sardonyx.store.maintenance import counting
-from sardonyx.store.maintenance.counting import count_matches
+from sardonyx.store.service.maintenance import counting
+from sardonyx.store.service.maintenance.counting import count_matches
 from tests.service.clock import SimulatedClock
 from tests.service.conftest import Open
 
@@ -68,7 +68,7 @@ def test_silence_is_told_once(opened: Open) -> None:
 
 def test_an_interrupted_count_goes_on(opened: Open, monkeypatch: pytest.MonkeyPatch) -> None:
     """No match is counted twice, and none is left out."""
-    monkeypatch.setattr("sardonyx.store.maintenance.counting._WRITTEN_AT_A_TIME", 1)
+    monkeypatch.setattr("sardonyx.store.service.maintenance.counting._WRITTEN_AT_A_TIME", 1)
     add = counting._add
 
     def interrupted(store: Store, rows: Sequence[sa.Row[Any]]) -> None:
@@ -83,7 +83,7 @@ def test_an_interrupted_count_goes_on(opened: Open, monkeypatch: pytest.MonkeyPa
             await service.publish_many([Document(str(number), "<a/>") for number in range(3)])
             await service.log.catch_up()
             with monkeypatch.context() as patched:
-                patched.setattr("sardonyx.store.maintenance.counting._add", interrupted)
+                patched.setattr("sardonyx.store.service.maintenance.counting._add", interrupted)
                 with pytest.raises(InterruptedError):
                     count_matches(service.store, service.log.end)
             assert [each.match_count for each in service.subscriptions()] == [3, 0, 0]
@@ -98,7 +98,7 @@ def test_an_interrupted_count_goes_on(opened: Open, monkeypatch: pytest.MonkeyPa
 
 def test_counts_take_turns(opened: Open, monkeypatch: pytest.MonkeyPatch) -> None:
     """A count that begins while another one goes on adds nothing twice."""
-    monkeypatch.setattr("sardonyx.store.maintenance.counting._WRITTEN_AT_A_TIME", 1)
+    monkeypatch.setattr("sardonyx.store.service.maintenance.counting._WRITTEN_AT_A_TIME", 1)
 
     async def run() -> None:
         async with opened() as service:
@@ -119,7 +119,7 @@ def test_counts_take_turns(opened: Open, monkeypatch: pytest.MonkeyPatch) -> Non
 
 def test_silence_knows_what_is_not_counted(opened: Open, monkeypatch: pytest.MonkeyPatch) -> None:
     """While many documents match, counts come later; nobody is told of a silence meanwhile."""
-    monkeypatch.setattr("sardonyx.store.maintenance.counting._FEW", 0)
+    monkeypatch.setattr("sardonyx.store.service.maintenance.counting._FEW", 0)
 
     async def run() -> None:
         clock = SimulatedClock()
@@ -159,7 +159,7 @@ def test_other_processes_change_subscriptions(opened: Open) -> None:
 
 def test_one_process_delivers(opened: Open, monkeypatch: pytest.MonkeyPatch) -> None:
     """A second one on the same folder is refused."""
-    monkeypatch.setattr("sardonyx.store.delivery.lock._PATIENCE_SECONDS", 0.1)
+    monkeypatch.setattr("sardonyx.store.service.delivery.lock._PATIENCE_SECONDS", 0.1)
 
     async def run() -> None:
         async with opened():

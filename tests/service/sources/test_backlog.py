@@ -12,7 +12,7 @@ from sardonyx.errors import SettingsError
 from sardonyx.service import ServiceSettings
 from sardonyx.service.contracts.sources import SourceSettings
 from sardonyx.store import Delivery
-from sardonyx.store.outbox import Outbox
+from sardonyx.store.service.outbox import Outbox
 from tests.service.backlogs import LONG_AGO, OLD, following, received, told
 from tests.service.clock import SimulatedClock
 from tests.service.conftest import client_of, make

@@ -12,7 +12,7 @@ from sardonyx.errors import SettingsError
 from sardonyx.service.problems import problem_of
 from sardonyx.store import Store
 from sardonyx.store.db.fence import DisplacedError
-from sardonyx.store.delivery.claim import Claim
+from sardonyx.store.service.delivery.claim import Claim
 from tests.service.conftest import client_of, make, soon
 from tests.service.standby.node import end_lock_session, holders
 from tests.support.databases import ADVISORY_WAITS, sql
@@ -33,7 +33,7 @@ def url(request, database):
 
 @pytest.fixture
 def no_heartbeat(monkeypatch):
-    monkeypatch.setattr("sardonyx.store.delivery.lock.HEARTBEAT_SECONDS", 3600)
+    monkeypatch.setattr("sardonyx.store.service.delivery.lock.HEARTBEAT_SECONDS", 3600)
 
 
 @pytest.fixture
@@ -93,11 +93,11 @@ def test_a_takeover_waits_for_open_writes_and_refuses_later_ones(database, url, 
 @pytest.mark.usefixtures("no_heartbeat")
 def test_a_frozen_process_loses_its_lock_and_its_open_write(database, claimed, monkeypatch):
     monkeypatch.setattr("sardonyx.store.db.fence._DRAIN_TIMEOUT", "100ms")
-    monkeypatch.setattr("sardonyx.store.delivery.lock._LEASE_SECONDS", 0.5)
+    monkeypatch.setattr("sardonyx.store.service.delivery.lock._LEASE_SECONDS", 0.5)
     old, claim = claimed()
     with closing(old.engine.connect()) as connection:
         connection.exec_driver_sql(INSERT.format("frozen"))
-        monkeypatch.setattr("sardonyx.store.delivery.lock._LEASE_SECONDS", 60)
+        monkeypatch.setattr("sardonyx.store.service.delivery.lock._LEASE_SECONDS", 60)
         new, _ = claimed()
         with pytest.raises(sa.exc.DBAPIError):
             connection.commit()
@@ -106,7 +106,7 @@ def test_a_frozen_process_loses_its_lock_and_its_open_write(database, claimed, m
 
 
 def test_a_lock_that_nobody_took_is_regained(database, claimed, monkeypatch):
-    monkeypatch.setattr("sardonyx.store.delivery.lock.HEARTBEAT_SECONDS", 0.05)
+    monkeypatch.setattr("sardonyx.store.service.delivery.lock.HEARTBEAT_SECONDS", 0.05)
     store, claim = claimed()
     end_lock_session(database)
     write(store, "meanwhile")

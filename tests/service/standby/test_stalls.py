@@ -11,7 +11,7 @@ from sardonyx import Document
 from sardonyx.service.contracts.backoff import Backoff
 from sardonyx.service.delivery.stalls import Stalls
 from sardonyx.store.db.failures import DATABASE_ERRORS
-from sardonyx.store.delivery import endpoints, log_end
+from sardonyx.store.service.delivery import endpoints, log_end
 from tests.service.conftest import listening, make, soon
 from tests.service.event_streams import publish
 from tests.service.receiver import receiving

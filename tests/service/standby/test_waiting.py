@@ -79,7 +79,7 @@ def test_ctrl_c_frees_the_port(database, tmp_path, monkeypatch):
 
 
 def test_without_the_flag_a_second_process_is_refused_before_it_writes(database, tmp_path, monkeypatch):
-    monkeypatch.setattr("sardonyx.store.delivery.lock._PATIENCE_SECONDS", 0.1)
+    monkeypatch.setattr("sardonyx.store.service.delivery.lock._PATIENCE_SECONDS", 0.1)
     with holding(database), unchanged(database, may_add=False), pytest.raises(SettingsError, match="--standby"):
         run(ServiceSettings(data=tmp_path, store=database, port=0), pytest.fail)
 

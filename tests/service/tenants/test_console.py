@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from sardonyx.store.maintenance import counting
+from sardonyx.store.service.maintenance import counting
 from tests.service.tenants.conftest import on_both
 from tests.service.tenants.visitor import Visitor, text_of
 

@@ -3,8 +3,8 @@
 from unittest.mock import AsyncMock
 
 from sardonyx.service.maintenance import Maintenance
-from sardonyx.store.maintenance.counting import count_matches
-from sardonyx.store.reading import matches
+from sardonyx.store.service import matches
+from sardonyx.store.service.maintenance.counting import count_matches
 from tests.service.tenants.conftest import on_both
 
 

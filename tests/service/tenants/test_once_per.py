@@ -9,7 +9,7 @@ import sqlalchemy as sa
 
 from sardonyx import Document, Subscription, _core
 from sardonyx.store import Delivery, Store, once, tables
-from sardonyx.store.maintenance.counting import count_matches, silent
+from sardonyx.store.service.maintenance.counting import count_matches, silent
 from tests.service.tenants.conftest import COSTLY, JOIN, on_both, order
 from tests.support import manual
 from tests.support.formats import FAR, HERE, NEAR, THERE, alert, cancel, refer

@@ -1,6 +1,6 @@
 """A tenant is told of each suspension once."""
 
-from sardonyx.store.maintenance.counting import count_matches
+from sardonyx.store.service.maintenance.counting import count_matches
 from tests.service.tenants.conftest import on_both
 
 

@@ -53,13 +53,13 @@ from sardonyx.service.tenants.registry import Owner
 from sardonyx.service.tenants.sizes import too_long_to_explain
 from sardonyx.service.wiring import Stages
 from sardonyx.store import Delivery as Wishes
-from sardonyx.store.keys import Key
 from sardonyx.store.lookup import Lookup
-from sardonyx.store.maintenance import retention
 from sardonyx.store.reading.queries import Queries
 from sardonyx.store.records import Backtest, Published, Registered, SourceState
 from sardonyx.store.reference_data.admission import NO_AREA
 from sardonyx.store.scope import NOTICES
+from sardonyx.store.service.keys import Key
+from sardonyx.store.service.maintenance import retention
 from sardonyx.store.subscriptions import Registration, RegistrationPolicy
 from sardonyx.store.tenants import Holdings
 from sardonyx.subscriptions import read

@@ -14,10 +14,10 @@ from sardonyx.service.contracts.transports import Destination, Endpoint, Outgoin
 from sardonyx.service.delivery.attempts import Attempt
 from sardonyx.service.delivery.channels import OpenChannel
 from sardonyx.service.wiring import Stages
-from sardonyx.store import channels
-from sardonyx.store.channels import StoredChannel
-from sardonyx.store.delivery import endpoints
 from sardonyx.store.scope import tenant_of
+from sardonyx.store.service import channels
+from sardonyx.store.service.channels import StoredChannel
+from sardonyx.store.service.delivery import endpoints
 
 __all__ = ["NAME", "ChannelConflictError", "Described", "described", "forget_tenant", "put", "remove", "test"]
 

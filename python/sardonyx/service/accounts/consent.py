@@ -13,8 +13,8 @@ from sardonyx.service.contracts.transports import CONFIRMATION_DAYS
 from sardonyx.service.delivery.attempts import Attempt, Supervised
 from sardonyx.service.tenants.throttle import ThrottledError
 from sardonyx.service.wiring import Stages
-from sardonyx.store.delivery import confirmations, endpoints
 from sardonyx.store.scope import tenant_of
+from sardonyx.store.service.delivery import confirmations, endpoints
 
 __all__ = [
     "TooManyConfirmationsError",

@@ -17,8 +17,8 @@ from sardonyx.service.accounts.destination import Destination, check_destination
 from sardonyx.service.accounts.imports import with_options
 from sardonyx.service.schedules import Schedule
 from sardonyx.store import Store
-from sardonyx.store.delivery import endpoints as stored
 from sardonyx.store.scope import prefix_in
+from sardonyx.store.service.delivery import endpoints as stored
 from sardonyx.subscriptions.tabular import SubscriptionBatch, table_of
 
 __all__ = ["EndpointRow", "Imported", "Refused", "put_many"]

@@ -19,10 +19,10 @@ from sardonyx.service.delivery.attempts import Attempt
 from sardonyx.service.schedules import Schedule
 from sardonyx.service.tenants.admission import EndpointRoom
 from sardonyx.store import Delivery, Store
-from sardonyx.store.delivery import endpoints, log
 from sardonyx.store.reading.queries import as_endpoint
 from sardonyx.store.records import EndpointState
 from sardonyx.store.scope import NOTICES, prefix_in
+from sardonyx.store.service.delivery import endpoints, log
 from sardonyx.store.tenants import Holdings
 
 __all__ = ["Planner", "ask_to_confirm", "notices_about", "pause", "put", "remove", "resume", "tell_owner", "test"]

@@ -9,9 +9,9 @@ from sardonyx.errors import SettingsError
 from sardonyx.service.accounts import channels, sources
 from sardonyx.service.accounts.account import Account
 from sardonyx.store import suspension, tenants
-from sardonyx.store.delivery import endpoints
 from sardonyx.store.documents import is_storable
 from sardonyx.store.scope import NOTICES, Scope, Tenant
+from sardonyx.store.service.delivery import endpoints
 from sardonyx.store.tenants import Holdings
 
 __all__ = ["NAME", "put", "remove"]

@@ -15,9 +15,9 @@ from sardonyx.service.console.rendering import Pages
 from sardonyx.service.delivery.digests import Rest, read
 from sardonyx.service.delivery.text import cut, excerpt, one_line, plain
 from sardonyx.service.service import Service
-from sardonyx.store.delivery.digests import extent
 from sardonyx.store.records import StoredNotification
 from sardonyx.store.scope import tenant_of
+from sardonyx.store.service.delivery.digests import extent
 
 __all__ = ["router"]
 

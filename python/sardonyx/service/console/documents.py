@@ -29,10 +29,10 @@ from sardonyx.service.console.source_text import as_text, attachment, lines
 from sardonyx.service.console.summary import profile_of, streams
 from sardonyx.service.delivery import timed
 from sardonyx.service.service import Service
-from sardonyx.store.reading.activity import activity
 from sardonyx.store.reading.queries import MANY
 from sardonyx.store.records import StoredDocument
 from sardonyx.store.scope import NOTICES
+from sardonyx.store.service.activity import activity
 
 __all__ = ["router"]
 

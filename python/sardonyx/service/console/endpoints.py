@@ -18,7 +18,7 @@ from sardonyx.service.accounts.consent import TooManyConfirmationsError
 from sardonyx.service.console.rendering import Pages, place, route_class
 from sardonyx.service.delivery.attempts import Attempt
 from sardonyx.service.schedules import time_zones
-from sardonyx.store.reading.activity import batch_sizes
+from sardonyx.store.service.activity import batch_sizes
 
 __all__ = ["router"]
 

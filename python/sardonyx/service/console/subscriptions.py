@@ -27,8 +27,8 @@ from sardonyx.service.service import Service
 from sardonyx.service.tenants.throttle import ThrottledError
 from sardonyx.store.details import Details
 from sardonyx.store.once import DEFAULT_SECONDS
-from sardonyx.store.reading.matches import Matches, matches_of
 from sardonyx.store.records import Backtest, StoredSubscription
+from sardonyx.store.service.matches import Matches, matches_of
 
 __all__ = ["router"]
 

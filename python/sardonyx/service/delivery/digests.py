@@ -9,9 +9,9 @@ from dataclasses import dataclass
 from typing import Any
 
 from sardonyx.store import Store
-from sardonyx.store.delivery import endpoints, log
 from sardonyx.store.records import StoredNotification
 from sardonyx.store.scope import prefix_in, without_prefix
+from sardonyx.store.service.delivery import endpoints, log
 
 __all__ = ["Rest", "read"]
 

@@ -23,10 +23,10 @@ from sardonyx.service.delivery.starts import StartQueue
 from sardonyx.service.delivery.worker import Tell, Worker
 from sardonyx.service.schedules import Schedule
 from sardonyx.store import Store
-from sardonyx.store.channels import end_backoff
 from sardonyx.store.db.failures import DATABASE_ERRORS
-from sardonyx.store.delivery import endpoints
-from sardonyx.store.delivery.endpoints import Progress
+from sardonyx.store.service.channels import end_backoff
+from sardonyx.store.service.delivery import endpoints
+from sardonyx.store.service.delivery.endpoints import Progress
 
 __all__ = ["Dispatcher"]
 

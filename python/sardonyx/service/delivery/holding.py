@@ -13,8 +13,8 @@ from sardonyx.service.delivery.journal import Journal
 from sardonyx.service.delivery.log import Entry, Log
 from sardonyx.service.schedules import Schedule
 from sardonyx.store import Store
-from sardonyx.store.delivery import digests
-from sardonyx.store.delivery.endpoints import Progress
+from sardonyx.store.service.delivery import digests
+from sardonyx.store.service.delivery.endpoints import Progress
 
 __all__ = ["Holding"]
 

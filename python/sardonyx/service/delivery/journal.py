@@ -14,8 +14,8 @@ from sardonyx.service.delivery.log import Entry
 from sardonyx.service.delivery.stalls import Stalls
 from sardonyx.store import Store
 from sardonyx.store.db.fence import DisplacedError
-from sardonyx.store.delivery import endpoints
-from sardonyx.store.delivery.endpoints import Outcomes, Progress
+from sardonyx.store.service.delivery import endpoints
+from sardonyx.store.service.delivery.endpoints import Outcomes, Progress
 
 _WRITE_SECONDS = 0.1
 """After a crash, what was delivered in this time is delivered again."""

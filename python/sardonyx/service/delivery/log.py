@@ -19,12 +19,12 @@ from sardonyx.service.delivery.stalls import Stalls
 from sardonyx.service.delivery.timed import fields_of
 from sardonyx.service.tenants.buffers import FREE_BYTES, Buffer, Buffers, Lease
 from sardonyx.store import Store
-from sardonyx.store.delivery import log
-from sardonyx.store.delivery.log import Filter
-from sardonyx.store.delivery.log_end import LogEnd
 from sardonyx.store.reading.pages import Page
 from sardonyx.store.records import StoredNotification
 from sardonyx.store.scope import EVERYTHING, Scope, prefix_in, without_prefix
+from sardonyx.store.service.delivery import log
+from sardonyx.store.service.delivery.log import Filter
+from sardonyx.store.service.delivery.log_end import LogEnd
 
 __all__ = ["Entry", "Follower", "Log", "as_fields", "filter_of"]
 

@@ -17,7 +17,7 @@ from sardonyx.service.delivery.health import Health
 from sardonyx.service.delivery.holding import Holding
 from sardonyx.service.delivery.journal import Journal
 from sardonyx.service.delivery.log import Entry, Follower, Log
-from sardonyx.store.delivery.endpoints import Progress
+from sardonyx.store.service.delivery.endpoints import Progress
 
 __all__ = ["Tell", "Worker"]
 

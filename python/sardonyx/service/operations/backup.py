@@ -9,8 +9,8 @@ from pathlib import Path
 from sardonyx.errors import SettingsError
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.store.db.namespace import identifier
-from sardonyx.store.delivery import claim
-from sardonyx.store.maintenance.backup import copy_store, identity
+from sardonyx.store.service.delivery import claim
+from sardonyx.store.service.maintenance.backup import copy_store, identity
 from sardonyx.system.folders import numbered
 from sardonyx.system.locations import local_path
 

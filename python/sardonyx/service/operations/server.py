@@ -29,7 +29,7 @@ from sardonyx.service.settings import ServiceSettings
 from sardonyx.service.tenants.keys import read_key_file
 from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.db.fence import DisplacedError
-from sardonyx.store.delivery.lock import ServiceLock
+from sardonyx.store.service.delivery.lock import ServiceLock
 from sardonyx.system.memory import tune_garbage_collector
 from sardonyx.system.shutdown import end_within
 

@@ -18,7 +18,7 @@ from sardonyx.service.operations.listener import Listener
 from sardonyx.service.service import Service
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.store.db.failures import DATABASE_ERRORS, failure_of
-from sardonyx.store.delivery.lock import HEARTBEAT_SECONDS, ServiceLock
+from sardonyx.store.service.delivery.lock import HEARTBEAT_SECONDS, ServiceLock
 from sardonyx.system.shutdown import end_within
 
 __all__ = ["stand_by"]

@@ -20,11 +20,11 @@ from sardonyx.model import Document, to_microseconds
 from sardonyx.service.publishing.tenant_joins import TenantJoins
 from sardonyx.settings import BrokerSettings, microseconds
 from sardonyx.store.join_advances import Advance
-from sardonyx.store.join_snapshots import OPERATOR
-from sardonyx.store.join_state import JoinMemory, tenant_key
 from sardonyx.store.matching import Matches
-from sardonyx.store.operator_joins import OperatorJoins
 from sardonyx.store.scope import prefix_in
+from sardonyx.store.service.join_snapshots import OPERATOR
+from sardonyx.store.service.join_state import JoinMemory, tenant_key
+from sardonyx.store.service.operator_joins import OperatorJoins
 
 __all__ = ["Complete", "Deadlines", "Due"]
 

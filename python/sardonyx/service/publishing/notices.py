@@ -15,10 +15,10 @@ from sardonyx.service.clock import Clock
 from sardonyx.service.tenants.registry import Owner, Tenants
 from sardonyx.store import Store, suspension
 from sardonyx.store.details import Outage
-from sardonyx.store.maintenance.counting import Silence
 from sardonyx.store.reading.queries import Queries
 from sardonyx.store.records import StoredSubscription
 from sardonyx.store.scope import NOTICES, Scope
+from sardonyx.store.service.maintenance.counting import Silence
 from sardonyx.store.suspension import Suspension
 
 __all__ = ["TIE", "Notices", "has_tie"]

@@ -41,13 +41,13 @@ from sardonyx.store.db.failures import is_disconnect
 from sardonyx.store.db.fence import fence_of
 from sardonyx.store.documents import arrived, runs
 from sardonyx.store.join_advances import Advance
-from sardonyx.store.join_snapshots import OPERATOR
 from sardonyx.store.lookup import Lookup
 from sardonyx.store.matching import Matches, Select
-from sardonyx.store.operator_joins import OperatorJoins
 from sardonyx.store.publishing import PublishPolicy, Transaction
 from sardonyx.store.records import Published
 from sardonyx.store.scope import tenant_of
+from sardonyx.store.service.join_snapshots import OPERATOR
+from sardonyx.store.service.operator_joins import OperatorJoins
 from sardonyx.store.waiting import is_overtaken
 from sardonyx.system.group_commit import GroupCommit
 from sardonyx.system.serial_thread import SerialThread

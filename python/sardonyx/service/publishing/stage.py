@@ -29,11 +29,11 @@ from sardonyx.service.tenants.budgets import FairMatcher
 from sardonyx.service.tenants.registry import Tenants
 from sardonyx.store import Store
 from sardonyx.store.details import Outage
-from sardonyx.store.maintenance.opening import start_id_rule
 from sardonyx.store.matching import Matches
-from sardonyx.store.operator_joins import OperatorJoins
 from sardonyx.store.records import Published
 from sardonyx.store.scope import NOTICES, prefix_in
+from sardonyx.store.service.maintenance.opening import start_id_rule
+from sardonyx.store.service.operator_joins import OperatorJoins
 
 __all__ = ["Publishing"]
 

@@ -24,10 +24,11 @@ from sardonyx.service.publishing.tenant_engine import TenantEngine
 from sardonyx.service.quotas import within
 from sardonyx.service.tenants.admission import Extent
 from sardonyx.service.tenants.registry import Tenants
-from sardonyx.store import Store, join_snapshots
-from sardonyx.store.join_state import AddJoins, JoinMemory
+from sardonyx.store import Store
 from sardonyx.store.matching import BrokerMatcher, Matches
 from sardonyx.store.scope import prefix_in
+from sardonyx.store.service import join_snapshots
+from sardonyx.store.service.join_state import AddJoins, JoinMemory
 from sardonyx.store.tenants import Holdings, Registration
 from sardonyx.subscriptions import tabular
 

@@ -21,8 +21,8 @@ from sardonyx.service.publishing.pauses import Pauses
 from sardonyx.settings import JoinSettings, microseconds
 from sardonyx.store import Store, uptime
 from sardonyx.store.details import Outage
-from sardonyx.store.join_state import tenant_key
 from sardonyx.store.scope import NOTICES
+from sardonyx.store.service.join_state import tenant_key
 
 __all__ = ["OpenDeadlines", "Pending", "Timekeeper"]
 

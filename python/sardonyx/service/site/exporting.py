@@ -20,7 +20,7 @@ from sardonyx.service.connectors.kafka.source import KafkaLink
 from sardonyx.service.contracts.sources import Batch
 from sardonyx.service.site.receiving import mark
 from sardonyx.service.wiring import Stages
-from sardonyx.store.outbox import Outbox, Outgoing
+from sardonyx.store.service.outbox import Outbox, Outgoing
 
 __all__ = ["Exporter"]
 

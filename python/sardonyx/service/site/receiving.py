@@ -20,7 +20,7 @@ from sardonyx.service.contracts.messages import Message
 from sardonyx.service.contracts.sources import Batch
 from sardonyx.service.site.progress import SiteReports
 from sardonyx.service.sources.context import Context
-from sardonyx.store import outbox
+from sardonyx.store.service import outbox
 
 __all__ = ["Receiver", "mark"]
 

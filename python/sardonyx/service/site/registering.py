@@ -16,7 +16,7 @@ from sardonyx.service.connectors.kafka.source import KafkaLink
 from sardonyx.service.contracts.sources import Batch
 from sardonyx.service.site.wanted import Wanted
 from sardonyx.service.wiring import Stages
-from sardonyx.store import outbox
+from sardonyx.store.service import outbox
 
 __all__ = ["Registrar"]
 

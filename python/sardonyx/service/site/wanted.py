@@ -14,9 +14,9 @@ from sardonyx.model import Subscription
 from sardonyx.routing.interests import EVERYTHING, conditions
 from sardonyx.service.publishing.references import References
 from sardonyx.service.wiring import Stages
-from sardonyx.store import outbox
 from sardonyx.store.interests import read_active
 from sardonyx.store.lookup import Lookup
+from sardonyx.store.service import outbox
 from sardonyx.subscriptions import tabular
 from sardonyx.subscriptions.lookups import weakened
 

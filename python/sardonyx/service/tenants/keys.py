@@ -16,8 +16,9 @@ from sardonyx.service.clock import Clock
 from sardonyx.service.quotas import exceeded
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.service.tenants.links import Grant, Links
-from sardonyx.store import Store, keys
-from sardonyx.store.keys import NO_PARENT, SESSION_NAME, Key
+from sardonyx.store import Store
+from sardonyx.store.service import keys
+from sardonyx.store.service.keys import NO_PARENT, SESSION_NAME, Key
 from sardonyx.system import durable
 
 __all__ = ["SCOPES", "Key", "Keys", "needed", "read_key_file"]

@@ -9,7 +9,7 @@ from datetime import datetime, timedelta
 from typing import NamedTuple
 
 from sardonyx.service.clock import Clock
-from sardonyx.store.keys import Key
+from sardonyx.store.service.keys import Key
 
 __all__ = ["LINK_LIFETIME", "Grant", "Links"]
 

@@ -7,7 +7,8 @@ import logging
 from sardonyx.errors import MissingExtraError, SettingsError
 from sardonyx.service.connectors.apprise.fields import fields_of
 from sardonyx.service.delivery.channels import Channels
-from sardonyx.store import Store, channels
+from sardonyx.store import Store
+from sardonyx.store.service import channels
 
 __all__ = ["open_stored"]
 

@@ -16,7 +16,7 @@ from sardonyx.service.contracts.messages import Message
 from sardonyx.service.contracts.sources import Batch, Source
 from sardonyx.service.sources.context import Context
 from sardonyx.service.sources.named_streams import NamedStreams
-from sardonyx.store import kafka_offsets, outbox
+from sardonyx.store.service import kafka_offsets, outbox
 
 __all__ = ["KafkaLink", "TopicSource"]
 

@@ -6,8 +6,8 @@ import threading
 
 from sardonyx.store import Store
 from sardonyx.store.db.catalog import Execute, executor
-from sardonyx.store.delivery.horizon import Horizon, sequence_sql
-from sardonyx.store.delivery.log import number_before
+from sardonyx.store.horizon import Horizon, sequence_sql
+from sardonyx.store.service.delivery.log import number_before
 
 __all__ = ["LogEnd"]
 

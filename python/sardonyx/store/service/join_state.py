@@ -23,13 +23,14 @@ from sardonyx.joins.progress import InputProgress
 from sardonyx.joins.reception import Reception
 from sardonyx.model import DeadLetter, Document, to_microseconds
 from sardonyx.settings import JoinSettings
-from sardonyx.store import Store, join_advances, join_snapshots
+from sardonyx.store import Store, join_advances
 from sardonyx.store.db.fence import fence_of
 from sardonyx.store.documents import write_letters
 from sardonyx.store.join_advances import Advance, Logged
-from sardonyx.store.join_snapshots import Snapshot
 from sardonyx.store.reading import history
 from sardonyx.store.scope import tenant_of
+from sardonyx.store.service import join_snapshots
+from sardonyx.store.service.join_snapshots import Snapshot
 from sardonyx.store.tenants import Registration
 
 __all__ = ["AddJoins", "JoinMemory", "tenant_key"]

@@ -15,7 +15,7 @@ from sardonyx.store.db import engines
 from sardonyx.store.db.catalog import Catalog
 from sardonyx.store.db.database import has_extras
 from sardonyx.store.db.schema import has_store, is_own_file, schemas_with_stores
-from sardonyx.store.delivery.horizon import check_sequence
+from sardonyx.store.horizon import check_sequence
 from sardonyx.store.reading import search
 
 __all__ = ["open_store", "start_id_rule"]

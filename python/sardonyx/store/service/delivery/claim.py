@@ -14,7 +14,7 @@ from sardonyx.store import Store
 from sardonyx.store.db.catalog import executor
 from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.db.fence import DisplacedError, Fence
-from sardonyx.store.delivery.lock import ServiceLock, open_lock_file
+from sardonyx.store.service.delivery.lock import ServiceLock, open_lock_file
 
 __all__ = ["Claim", "alone"]
 

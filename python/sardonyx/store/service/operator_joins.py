@@ -14,10 +14,10 @@ from sardonyx.document_batches import processors
 from sardonyx.model import Document
 from sardonyx.store import SavedIndex, Store, join_advances
 from sardonyx.store.db.fence import fence_of
-from sardonyx.store.join_snapshots import OPERATOR, Snapshot
-from sardonyx.store.join_state import AddJoins, JoinMemory
 from sardonyx.store.reading.history import last_document
 from sardonyx.store.scope import NOTICES, prefix_in
+from sardonyx.store.service.join_snapshots import OPERATOR, Snapshot
+from sardonyx.store.service.join_state import AddJoins, JoinMemory
 from sardonyx.store.tenants import Holdings, Registration
 from sardonyx.system import durable
 from sardonyx.system.folders import numbered

@@ -15,8 +15,8 @@ from sardonyx.model import DeadLetter, Document
 from sardonyx.store import tables
 from sardonyx.store.db.catalog import executor
 from sardonyx.store.db.database import Database
-from sardonyx.store.delivery.horizon import Horizon
 from sardonyx.store.documents import as_bytes, write_letters
+from sardonyx.store.horizon import Horizon
 from sardonyx.store.scope import NOTICES, prefix_in
 
 __all__ = ["Outbox", "Outgoing", "has_joined", "is_shared", "note_joined", "note_received"]
