@@ -60,10 +60,14 @@ class Connection:
         """Make the last calls, and end the thread. Waits only briefly."""
         for work in last:
             self.submit(work)
+        with suppress(TimeoutError):
+            await asyncio.wait_for(asyncio.shield(asyncio.wrap_future(self.end())), _CLOSE_SECONDS)
+
+    def end(self) -> Future[None]:
+        """Disconnect after the earlier calls, and end the thread, without waiting for that."""
         done = self.submit(self._disconnect)
         self._calls.put(None)
-        with suppress(TimeoutError):
-            await asyncio.wait_for(asyncio.shield(asyncio.wrap_future(done)), _CLOSE_SECONDS)
+        return done
 
     def describe(self, topic: str) -> Topic:
         """For `call`. Raises `KafkaException` with the cause, such as a refused connection or password."""

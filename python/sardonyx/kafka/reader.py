@@ -53,11 +53,15 @@ class Reader:
         """The topic's id, and the offsets that `commit` would commit. Any thread may ask between two calls."""
         return self._topic.topic_id, dict(self._offsets)
 
-    def open(self, skips_history: bool = False, stored: Mapping[str, Mapping[int, int]] | None = None) -> None:
+    def open(
+        self, skips_history: bool = False, stored: Mapping[str, Mapping[int, int]] | None = None,
+        ignores_committed: bool = False,
+    ) -> None:  # fmt: skip
         """Go to the committed offsets; without any, to the oldest record, or to the end if it `skips_history`.
 
         `stored` has, by topic id, the offsets up to which the caller has the records. They replace committed offsets
-        that are missing or further ahead, except those that an operator has set with Kafka's tools.
+        that are missing or further ahead, except those that an operator has set with Kafka's tools. If it
+        `ignores_committed`, they replace all: another reader may have got further than it has committed.
         """
         self.close()
         name, topic = self._name, self._connection.describe(self._name)
@@ -72,7 +76,10 @@ class Reader:
         if stored and topic.topic_id not in stored:
             LOG.warning("the topic %s was re-created; records of the former one that were unread are lost", name)
             self.has_lost = True
-        known = self._starts(places, topic.topic_id, stored or {})
+        if ignores_committed and stored:
+            known = dict(stored.get(topic.topic_id, {}))
+        else:
+            known = self._starts(places, topic.topic_id, stored or {})
         if skips_history and not known:
             known = {each.partition: consumer.get_watermark_offsets(each, clients.WAIT_S)[1] for each in places}
         positions = {each.partition: known.get(each.partition) for each in places}

@@ -46,6 +46,9 @@ __all__ = [
     "notification_batch",
     "once_key",
     "outage",
+    "pipeline",
+    "pipeline_document",
+    "pipeline_offset",
     "shared_result",
     "single_watermark",
     "source",
@@ -674,3 +677,52 @@ outage = Table(
     Column("until", MOMENT),
 )
 """When a source was not read, in the order of `place`. The empty `source` is the service itself."""
+
+pipeline = Table(
+    "sardonyx_pipeline",
+    metadata,
+    *(Column(name, Text, primary_key=True) for name in ("source_id", "stream")),
+    Column("options", Text, nullable=False),
+    Column("is_revoked", Boolean, nullable=False),
+    Column("run", Text, unique=True),
+    *(Column(name, Text) for name in ("error", "topic_id")),
+    *(Column(name, MOMENT) for name in ("reported_at", "completed_until", "lost_at")),
+    Column("interval_seconds", Double),
+    Column("end_offsets", NUMBER),
+    *(
+        Column(name, NUMBER, nullable=False, server_default="0")
+        for name in ("batches", "documents", "stored", "duplicates", "dead_letters", "notifications")
+    ),
+)
+"""The sources that the service leaves to Spark; see `pipelines.Pipeline`. Only the driver with the token `run` may
+publish one. `end_offsets` is the sum of the ends of its topic's partitions."""
+
+pipeline_offset = Table(
+    "sardonyx_pipeline_offset",
+    metadata,
+    *(Column(name, Text, primary_key=True) for name in ("source_id", "stream")),
+    Column("partition", Integer, primary_key=True, autoincrement=False),
+    Column("next_offset", NUMBER, nullable=False),
+)
+"""How far Spark has published the partitions of a topic."""
+
+pipeline_document = Table(
+    "sardonyx_pipeline_document",
+    metadata,
+    Column(
+        "document", NUMBER, ForeignKey("document.number", ondelete="CASCADE"), primary_key=True, autoincrement=False
+    ),
+    *(Column(name, Text) for name in ("source_id", "stream")),
+    *(Column(name, NUMBER) for name in ("batch", "time_us")),
+)
+"""The documents that Spark has stored. Joins meet them where an advance names them, not in the order of their numbers.
+
+While one waits for the joins, it has the key of its pipeline, its batch, and its event time."""
+
+_is_unjoined = pipeline_document.c.source_id.is_not(None)
+Index(
+    "sardonyx_pipeline_document_unjoined",
+    *(pipeline_document.c[name] for name in ("source_id", "stream", "time_us", "document")),
+    sqlite_where=_is_unjoined,
+    postgresql_where=_is_unjoined,
+)
