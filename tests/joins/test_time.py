@@ -96,6 +96,27 @@ def test_what_lies_ahead_within_the_limit_makes_nothing_late(clock: Clock) -> No
     assert told(broker, y("now", clock.now), y("late", clock.later(-1))) == ([("soon", "now")], ["late_document"])
 
 
+@pytest.mark.parametrize(
+    "removed",
+    [
+        "/s[id->k] GROUP{k, 1 s} HAVING count() >= 2",
+        "/s->whole",
+        "/s[line->a] JOIN{a = b, 1 s} /s[line->b]",
+    ],
+)
+def test_a_removed_join_makes_no_document_late(clock: Clock, removed: str) -> None:
+    """Its pattern nodes stay as the parents of those of another join, which has no witness in the old document."""
+    broker = joining("/s[line[x->p][z->u]] JOIN{p = q and u = v, 1 s} /s[line[y->q][z->v]]")
+    broker.register("removed", removed, language="xscl")
+    old = Document("old", "<s><id>1</id><line/></s>", timestamp=clock.later(-HOUR))
+    assert told(broker, Document("new", "<s><line><x>1</x><z/></line></s>", timestamp=clock.now))[1] == []
+    assert told(broker, old)[1] == ["late_document"]
+    broker.unregister("removed")
+    assert told(broker, old) == ([], [])
+    reply = Document("reply", "<s><line><y>1</y><z/></line></s>", timestamp=clock.now)
+    assert told(broker, reply)[0] == [("new", "reply")]
+
+
 def test_a_document_that_was_too_early_is_not_remembered(clock: Clock) -> None:
     broker = joining()
     tomorrow = x("x", clock.later(DAY))

@@ -7,6 +7,7 @@ use super::parts::{DefinitionId, DefinitionKey, OperandId, Parts, Reading, Sourc
 use super::paths::{Bounds, PathId, Paths, join};
 use super::query::{Held, LATER, Output, QueryKey, QuietOperand, Side, Test, Total};
 use super::reduce::{Reduced, is_reflexive, reduce};
+use super::shared::Numbers;
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
 use sardonyx_query::syntax::xpath::error::XPathError;
@@ -28,7 +29,7 @@ pub(crate) struct Compiled {
     pub(crate) repeats: bool,
     pub(crate) held: Held,
     /// Definitions that documents have to be searched for.
-    pub(crate) wanted: Vec<DefinitionId>,
+    pub(crate) wanted: Numbers,
 }
 
 /// The blocks of one subscription, reduced.
@@ -316,7 +317,7 @@ pub(crate) fn pair(
     outputs_of: &dyn Fn(u32) -> Vec<Output>,
     mut held: Held,
 ) -> Compiled {
-    let mut wanted = Vec::new();
+    let mut wanted = Numbers::new();
     for equality in &operator.equalities {
         let sides = [(left, equality.left), (right, equality.right)];
         let [a, b] = sides.map(|(tuple, side)| {

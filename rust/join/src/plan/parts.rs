@@ -140,6 +140,9 @@ pub struct Definition {
     pub from_root: Option<PathId>,
     /// Whether it is one of the filters by which a document finds the definitions that it has nodes for.
     pub is_listed: bool,
+    /// How often queries want documents to be searched for it. Without any it is not listed, even if it is the parent
+    /// of a listed definition: a document that has only the parent has no witness.
+    pub(crate) wanted_by: u32,
     /// The smallest bound that any of its queries has, for each threshold from the root's path down to its own.
     pub(crate) loosest: Way,
     /// Its place among the definitions of its source.
@@ -257,6 +260,7 @@ impl Parts {
             operands: Numbers::new(),
             from_root,
             is_listed: false,
+            wanted_by: 0,
             loosest: Way::new(),
             place,
             users: 1,
@@ -321,14 +325,13 @@ impl Parts {
         }
     }
 
-    /// One user less of a definition; whether it was the last, and it was listed.
-    pub fn drop_definition(&mut self, id: DefinitionId) -> bool {
+    /// One user less of a definition.
+    pub fn drop_definition(&mut self, id: DefinitionId) {
         let definition = &mut self.definitions[id];
         definition.users -= 1;
         if definition.users > 0 {
-            return false;
+            return;
         }
-        let was_listed = definition.is_listed;
         let key = definition.key.clone();
         let source = &mut self.sources[key.source];
         source.free_slots.push(definition.slot);
@@ -339,7 +342,6 @@ impl Parts {
         }
         self.definitions.remove(id);
         self.definition_ids.remove_mut(&key);
-        was_listed
     }
 
     /// One user less of a source.

@@ -599,12 +599,13 @@ impl Population {
 
     /// The query that a step is, one more user counted.
     pub(super) fn step(&mut self, step: Compiled) -> QueryId {
-        self.wanted.extend(step.wanted);
         if let Some(known) = self.query_ids.get(&step.key).copied() {
             self.drop_parts(&step.held);
             self.queries[known].users += 1;
             return known;
         }
+        step.wanted.iter().for_each(|id| self.parts.definitions[*id].wanted_by += 1);
+        self.wanted.extend_from_slice(&step.wanted);
         let mut key = step.key;
         let form = key.condition.as_mut().map(|condition| self.forms.acquire(condition));
         let query = Query {
@@ -623,6 +624,7 @@ impl Population {
             found: None,
             versions: SmallVec::new(),
             held: step.held,
+            wanted: step.wanted,
             users: 1,
         };
         let outdated = self.parts.loosen(&query);
@@ -669,7 +671,7 @@ impl Population {
         for id in wanted {
             // Some may have gone again with the subscription that was replaced.
             let Some(definition) = self.parts.definitions.get(id) else { continue };
-            if definition.from_root.is_none() || definition.is_listed {
+            if definition.from_root.is_none() || definition.is_listed || definition.wanted_by == 0 {
                 continue;
             }
             let way = std::iter::successors(Some(definition), |at| self.parts.definitions.get(at.key.parent?));
@@ -739,17 +741,20 @@ impl Population {
         }
         key.condition.iter().for_each(|condition| self.forms.release(condition));
         self.query_ids.remove_mut(key);
+        for id in &query.wanted {
+            let definition = &mut self.parts.definitions[*id];
+            definition.wanted_by -= 1;
+            if definition.wanted_by == 0 && std::mem::take(&mut definition.is_listed) {
+                self.unlisted.push(*id);
+            }
+        }
         self.drop_parts(&query.held);
     }
 
     pub(super) fn drop_parts(&mut self, held: &Held) {
         held.edges.iter().for_each(|edge| self.parts.drop_edge(*edge));
         held.operands.iter().for_each(|operand: &OperandId| self.parts.drop_operand(*operand));
-        for definition in held.definitions.iter().rev() {
-            if self.parts.drop_definition(*definition) {
-                self.unlisted.push(*definition);
-            }
-        }
+        held.definitions.iter().rev().for_each(|definition| self.parts.drop_definition(*definition));
         held.sources.iter().for_each(|source| self.parts.drop_source(*source));
     }
 }

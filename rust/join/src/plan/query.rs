@@ -200,6 +200,8 @@ pub struct Query {
     /// how many these are. Sorted.
     pub(crate) versions: SmallVec<[(u64, bool, u32); 1]>,
     pub(crate) held: Held,
+    /// Definitions that documents have to be searched for.
+    pub(crate) wanted: Numbers,
     pub(crate) users: u32,
 }
 
