@@ -17,6 +17,7 @@ from sardonyx.model import Namespaces
 __all__ = [
     "ConversionChecker",
     "Document",
+    "Entities",
     "FieldReader",
     "Index",
     "JoinBucket",
@@ -34,6 +35,7 @@ __all__ = [
     "__version__",
     "check",
     "clause_outline",
+    "concatenated",
     "conditions",
     "container_format",
     "decode",
@@ -46,6 +48,7 @@ __all__ = [
     "is_added_for_lookups",
     "is_json",
     "join_in_step",
+    "json_texts",
     "notification_ids",
     "parse_count",
     "parse_timestamp",
@@ -356,6 +359,7 @@ class Index:
         trees: Sequence[Tree | None] | None = None,
         fields: FieldReader | None = None,
         size_limit: int | None = None,
+        checker: ConversionChecker | None = None,
     ) -> tuple[Any, ...]:
         """Match an Arrow array of binary or string documents, with the subscriptions of a view or of this moment.
 
@@ -368,7 +372,8 @@ class Index:
         what `routing.route_batch` gives, those that could not be evaluated among them. `arrivals_us` is one
         `arrival_us` for all, or an int64 array; the clock is read once, for those that have none. A document with
         an entry in `trees` is not parsed again. With `fields`, two more batches come last: a row of values for each
-        document, and the errors of fields (`document`, `field`, `value`, `kind`, `message`), ordered by row.
+        document, and the errors of fields (`document`, `field`, `value`, `kind`, `message`), ordered by row. With
+        `checker`, what its `unreadable` gives follows the batches.
 
         With `size_limit`, no further document is begun once the notifications have that size: the bytes of their
         results, and 100 for each. A last item then has the number of rows that were matched, and that size.
@@ -505,10 +510,37 @@ class View:
 class FieldReader:
     """Reads typed fields for `Index.match_batch`.
 
-    Each field of the Arrow `schema` is the value of the filter in `index` that has the field's name as its id.
+    Each field of the Arrow `schema` is the value of the filter in `index` that has the field's name as its id. The id
+    of a struct's member is `struct.member`. By id, `notations` has the format, the transitions of the time zone (since
+    when which offset holds, in seconds) and the decimal mark. A wrong format raises `ValueError(id, fault)`.
     """
 
-    def __new__(cls, index: Index, schema: Any) -> FieldReader: ...
+    def __new__(
+        cls,
+        index: Index,
+        schema: Any,
+        notations: Mapping[str, tuple[str | None, Sequence[tuple[int, int]] | None, str | None]] | None = None,
+    ) -> FieldReader: ...
+
+@final
+class Entities:
+    """The name and the replacement text of each internal general entity of a DTD."""
+
+    def __new__(cls, texts: Sequence[tuple[str, str]]) -> Entities: ...
+    def declare(self, payload: bytes) -> bytes | None:
+        """A document in a superset of ASCII, with the declarations that it uses and lacks; None if it lacks none."""
+    def declare_each(self, records: Any) -> Any:
+        """The same for a binary Arrow array. Documents that lack nothing stay, and so do nulls."""
+
+def concatenated(parts: Sequence[Any]) -> Any:
+    """Row by row, constants and the texts of Arrow arrays of `large_string`, or dictionaries of these, without nulls."""
+
+def json_texts(values: Any) -> Any:
+    """Each value of an Arrow array of the types of fields as JSON in ASCII, spaced as `json.dumps` does.
+
+    Decimals keep all their digits, and a `float32` has the fewest that identify it. Times, infinities and NaN are
+    strings.
+    """
 
 @final
 class ConversionChecker:
@@ -1058,5 +1090,6 @@ class Splitter:
         Columns: `record` (uint64, number from 0), `offset` and `end` (uint64, bytes), `payload` (binary; null for a
         record that could not be cut out), and why not: `kind` and `message` (string), and its `line` (uint64).
         If a record leaves out declarations of the DOCTYPE, `kept` (uint64) is the size of its own DOCTYPE, and the last
-        `doctype` (binary) that was not null, in this batch or an earlier one, is the whole DOCTYPE.
+        `doctype` (binary) that was not null, in this batch or an earlier one, is the whole DOCTYPE. `has_open_section`
+        (bool) says that a CDATA section or a comment begins inside another.
         """

@@ -481,7 +481,7 @@ impl Index {
 
     #[pyo3(signature = (
         payloads, streams=None, threads=1, matcher="inverted", view=None, sharing=1, routing=None, arrivals_us=None,
-        trees=None, fields=None, size_limit=None
+        trees=None, fields=None, size_limit=None, checker=None
     ))]
     #[allow(clippy::too_many_arguments)] // they are Python's
     fn match_batch<'py>(
@@ -498,16 +498,20 @@ impl Index {
         trees: Option<Trees>,
         fields: Option<&FieldReader>,
         size_limit: Option<usize>,
+        checker: Option<&conversion_errors::ConversionChecker>,
     ) -> PyResult<Bound<'py, PyTuple>> {
-        let also = Also { routing, fields: fields.map(|reader| &reader.0), joins: None };
+        let also = Also { routing, fields, checker, joins: None };
         let matcher = Matcher::named(matcher)?;
         let batch = Batch::new(payloads, streams, arrivals_us, trees);
         let size_limit = size_limit.map(SizeLimit::new);
-        let (tables, rows, _) = work(py, || {
+        let (tables, rows, _, unreadable) = work(py, || {
             let view = view.map_or_else(|| self.subscriptions.view(), |view| view.0.clone());
             batch.read(|rows| self.match_inputs(&view, rows, threads, matcher, sharing, also, size_limit.as_ref()))
         })?;
         let mut tables = tables.iter().map(|table| table.to_pyarrow(py)).collect::<PyResult<Vec<_>>>()?;
+        if checker.is_some() {
+            tables.push(unreadable.into_pyobject(py)?);
+        }
         if let Some(size_limit) = size_limit {
             tables.push((rows, size_limit.size()).into_pyobject(py)?.into_any());
         }

@@ -10,6 +10,7 @@ mod arrow;
 mod conditions;
 mod decompose;
 mod document;
+mod entities;
 mod errors;
 mod fields;
 mod gil;
@@ -31,6 +32,7 @@ mod restructuring;
 mod search;
 mod settings;
 mod splitter;
+mod texts;
 mod transformations;
 mod trees;
 
@@ -40,6 +42,7 @@ use pyo3::prelude::*;
 fn _core(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add("__version__", env!("CARGO_PKG_VERSION"))?;
     module.add_class::<document::Document>()?;
+    module.add_class::<entities::Entities>()?;
     module.add_class::<fields::FieldReader>()?;
     module.add_class::<index::Index>()?;
     module.add_class::<index::conversion_errors::ConversionChecker>()?;
@@ -85,6 +88,8 @@ fn _core(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(search::searches, module)?)?;
     module.add_function(wrap_pyfunction!(search::search_habit, module)?)?;
     module.add_function(wrap_pyfunction!(search::search_needs_option, module)?)?;
+    module.add_function(wrap_pyfunction!(texts::concatenated, module)?)?;
+    module.add_function(wrap_pyfunction!(texts::json_texts, module)?)?;
     module.add_function(wrap_pyfunction!(memory::release_memory, module)?)?;
     Ok(())
 }

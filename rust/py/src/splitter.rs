@@ -2,7 +2,7 @@
 
 use crate::errors::{Failed, Fields, work};
 use crate::settings::AllLimits;
-use arrow_array::builder::{BinaryBuilder, StringBuilder, UInt64Builder};
+use arrow_array::builder::{ArrayBuilder, BinaryBuilder, BooleanBuilder, StringBuilder, UInt64Builder};
 use arrow_array::{ArrayRef, RecordBatch};
 use arrow_pyarrow::ToPyArrow;
 use pyo3::exceptions::PyValueError;
@@ -69,6 +69,8 @@ struct State {
     failed: Option<SplitterError>,
     /// The last value of the column `doctype`.
     doctype: Arc<[u8]>,
+    /// The rows and bytes of the last batch, to make room for the next.
+    last_size: (usize, usize),
 }
 
 #[pymethods]
@@ -89,7 +91,7 @@ impl Splitter {
         let raised = Arc::default();
         let records = core::Splitter::new(PythonFile { file, raised: Arc::clone(&raised) }, selection, limits.document);
         Ok(Splitter {
-            state: Mutex::new(State { records, failed: None, doctype: Arc::default() }),
+            state: Mutex::new(State { records, failed: None, doctype: Arc::default(), last_size: (0, 0) }),
             batch_bytes,
             raised,
         })
@@ -122,8 +124,9 @@ impl Splitter {
         if let Some(error) = state.failed.take() {
             return Err(error.into());
         }
-        let (mut numbers, mut offsets) = (UInt64Builder::new(), UInt64Builder::new());
-        let (mut ends, mut payloads) = (UInt64Builder::new(), BinaryBuilder::new());
+        let (rows, room) = state.last_size;
+        let [mut numbers, mut offsets, mut ends] = [(); 3].map(|()| UInt64Builder::with_capacity(rows));
+        let (mut payloads, mut open_sections) = (BinaryBuilder::with_capacity(rows, room), BooleanBuilder::new());
         let (mut kinds, mut messages) = (StringBuilder::new(), StringBuilder::new());
         let (mut lines, mut bytes) = (UInt64Builder::new(), 0);
         let (mut kept, mut doctypes) = (UInt64Builder::new(), BinaryBuilder::new());
@@ -134,9 +137,7 @@ impl Splitter {
                     bytes += record.payload.len();
                     payloads.append_value(&record.payload);
                     ends.append_value(record.end);
-                    kinds.append_null();
-                    messages.append_null();
-                    lines.append_null();
+                    open_sections.append_value(record.has_open_section);
                     (record.number, record.offset, record.trimmed)
                 }
                 Some(Err(error)) => {
@@ -149,24 +150,36 @@ impl Splitter {
                     bytes += fields.message.len();
                     ends.append_null();
                     payloads.append_null();
+                    open_sections.append_value(false);
+                    let before = numbers.len() - kinds.len();
+                    lines.append_nulls(before);
+                    kinds.append_nulls(before);
+                    messages.append_nulls(before);
                     lines.append_option(fields.line);
                     kinds.append_value(fields.kind);
                     messages.append_value(fields.message);
                     (number, offset, None)
                 }
             };
-            numbers.append_value(number - 1);
-            offsets.append_value(offset);
-            kept.append_option(trimmed.as_ref().map(|trimmed| trimmed.kept_bytes as u64));
-            match trimmed.filter(|trimmed| !Arc::ptr_eq(&trimmed.doctype, &state.doctype)) {
-                Some(trimmed) => {
+            if let Some(trimmed) = trimmed {
+                kept.append_nulls(numbers.len() - kept.len());
+                kept.append_value(trimmed.kept_bytes as u64);
+                if !Arc::ptr_eq(&trimmed.doctype, &state.doctype) {
                     bytes += trimmed.doctype.len();
+                    doctypes.append_nulls(numbers.len() - doctypes.len());
                     doctypes.append_value(&trimmed.doctype);
                     state.doctype = trimmed.doctype;
                 }
-                None => doctypes.append_null(),
             }
+            numbers.append_value(number - 1);
+            offsets.append_value(offset);
         }
+        // Columns that are mostly null are filled only up to their last value.
+        let rows = numbers.len();
+        [&mut kinds, &mut messages].into_iter().for_each(|texts| texts.append_nulls(rows - texts.len()));
+        [&mut lines, &mut kept].into_iter().for_each(|counts| counts.append_nulls(rows - counts.len()));
+        doctypes.append_nulls(rows - doctypes.len());
+        state.last_size = (rows + rows / 8, self.batch_bytes.min(bytes) / 8 * 9);
         let columns: Vec<(&str, ArrayRef, bool)> = vec![
             ("record", Arc::new(numbers.finish()), false),
             ("offset", Arc::new(offsets.finish()), false),
@@ -177,6 +190,7 @@ impl Splitter {
             ("line", Arc::new(lines.finish()), true),
             ("kept", Arc::new(kept.finish()), true),
             ("doctype", Arc::new(doctypes.finish()), true),
+            ("has_open_section", Arc::new(open_sections.finish()), false),
         ];
         let batch = RecordBatch::try_from_iter_with_nullable(columns)
             .map_err(|error| Failed::Python(PyValueError::new_err(error.to_string())))?;

@@ -17,6 +17,7 @@ use sardonyx_document::{Document, Locator, NodeId, NodeKind, Source};
 use sardonyx_index::population::{CapacityError, Removed, SnapshotSegment};
 use sardonyx_index::{Dialect, bulk};
 use sardonyx_join::filter_of;
+use sardonyx_query::ir::symbols::{DocumentSymbols, SymbolCache};
 use sardonyx_query::syntax::xpath::parser::{QueryLimits, StaticContext};
 use sardonyx_query::syntax::{xquery, xscl};
 use std::collections::{BTreeMap, BTreeSet};
@@ -62,6 +63,10 @@ pub struct Findings {
     pub is_cut_short: bool,
 }
 
+/// What one thread remembers of the names of earlier documents. It serves one [`ConversionChecker`].
+#[derive(Debug, Default)]
+pub struct Worker(Vec<(SymbolCache, DocumentSymbols)>);
+
 /// The conversions of the filters, and of the conditions in joins, of one moment. Threads may share it.
 #[derive(Debug)]
 pub struct ConversionChecker {
@@ -90,12 +95,13 @@ impl ConversionChecker {
     }
 
     /// The unreadable values of a document; the search costs at most `cost_limit`.
-    pub fn find(&self, document: &Document, stream: Option<&str>, cost_limit: u64) -> Findings {
+    pub fn find(&self, worker: &mut Worker, document: &Document, stream: Option<&str>, cost_limit: u64) -> Findings {
         let (mut left, mut is_cut_short) = (cost_limit, false);
         let mut groups: BTreeMap<(String, String), Group> = BTreeMap::new();
         let all = self.filters.iter().map(|screens| (screens, false)).chain(self.blocks.iter().map(|it| (it, true)));
-        for (screens, are_blocks) in all.filter(|(screens, _)| !screens.is_empty()) {
-            is_cut_short |= !screens.search(document, stream, &mut left, &mut |id, mut unread| {
+        worker.0.resize_with(self.filters.len() + 1, Default::default);
+        for ((screens, are_blocks), names) in all.filter(|(screens, _)| !screens.is_empty()).zip(&mut worker.0) {
+            is_cut_short |= !screens.search(names, document, stream, &mut left, &mut |id, mut unread| {
                 if are_blocks {
                     unread.fault.advice = unread.fault.advice.map(advice_for_joins);
                 }

@@ -3,18 +3,17 @@
 use super::follow::{Follower, Unread, located};
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
-use sardonyx_document::{Document, NodeId, NodeKind};
+use sardonyx_document::{Document, Node, NodeId, NodeKind};
 use sardonyx_index::population::SnapshotSegment;
 use sardonyx_index::{ANY_STREAM, Comparand, Segment, Signature, Value};
 use sardonyx_query::eval::{EvaluateError, Evaluator};
 use sardonyx_query::ir::cells::{CompareOp, Expr, ExprId, NodeTest, Query, Type};
 use sardonyx_query::ir::display::Printer;
-use sardonyx_query::ir::symbols::{DocumentSymbols, Symbol};
+use sardonyx_query::ir::symbols::{DocumentSymbols, Symbol, SymbolCache};
 use sardonyx_query::lint::conversions::{Conversion, Hop, Origin, find_conversions};
 use sardonyx_query::lint::converter::Converter;
 use smallvec::SmallVec;
 use std::cell::OnceCell;
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::OnceLock;
 
 /// For the suspects of one screen in one document, the search follows at most so many subscriptions.
@@ -187,23 +186,25 @@ impl Screens {
     /// Reports unreadable values, each with the id of a subscription that reads it. Gives whether it found all.
     pub(super) fn search(
         &self,
+        (cache, symbols): &mut (SymbolCache, DocumentSymbols),
         document: &Document,
         stream: Option<&str>,
         left: &mut u64,
         report: &mut dyn FnMut(&str, Unread<'_>),
     ) -> bool {
         let segment = &*self.part.segment;
-        let symbols = DocumentSymbols::new(document, segment.symbols());
+        symbols.fill_cached(document, segment.symbols(), cache);
         let mut search = Search {
             screens: self,
-            evaluator: Evaluator::new(document, &symbols, *left),
+            evaluator: Evaluator::new(document, symbols, *left),
             stream: stream.and_then(|name| segment.stream_number(name)),
             strings: OnceCell::new(),
             left,
         };
         let mut is_complete = true;
-        for (place, nodes) in self.contexts(document, &symbols) {
-            match search.screen(&self.screens[place], &nodes, report) {
+        for own in self.contexts(document, symbols).chunk_by(|a, b| a.0 == b.0) {
+            let nodes: SmallVec<[NodeId; 16]> = own.iter().map(|(_, node)| *node).collect();
+            match search.screen(&self.screens[own[0].0 as usize], &nodes, report) {
                 Ok(found_all) => is_complete &= found_all,
                 Err(_) => return false,
             }
@@ -211,30 +212,40 @@ impl Screens {
         is_complete
     }
 
-    /// The nodes at which each screen is tried, by its place.
-    fn contexts(&self, document: &Document, symbols: &DocumentSymbols) -> BTreeMap<usize, Vec<NodeId>> {
-        let of_name = |name: usize| -> SmallVec<[usize; 4]> {
-            let passed = std::iter::once(&symbols.expanded[name]).chain(symbols.others(name));
-            passed.filter_map(|symbol| self.named.get(symbol)).flatten().copied().collect()
-        };
-        let by_name: Vec<_> = (0..document.names().len()).map(of_name).collect();
-        let mut contexts: BTreeMap<usize, Vec<NodeId>> = BTreeMap::new();
-        let mut wildcards = Vec::new();
+    /// The place of each screen with each node at which it is tried, sorted.
+    fn contexts(&self, document: &Document, symbols: &DocumentSymbols) -> Vec<(u32, NodeId)> {
+        let (mut named, mut ends) = (Vec::new(), vec![0]);
+        for (name, expanded) in symbols.expanded.iter().enumerate() {
+            for places in std::iter::once(expanded).chain(symbols.others(name)).filter_map(|it| self.named.get(it)) {
+                named.extend_from_slice(places);
+            }
+            ends.push(named.len());
+        }
+        let (mut contexts, mut wildcards) = (Vec::new(), Vec::new());
         for &place in &self.unnamed {
             match self.screens[place].origin {
-                Origin::Root | Origin::Unknown => drop(contexts.insert(place, vec![0])),
+                Origin::Root | Origin::Unknown => contexts.push((place as u32, 0)),
                 _ => wildcards.push(place),
             }
         }
         for (id, node) in (0..).zip(document.nodes()) {
-            for &place in by_name[node.name as usize].iter().chain(&wildcards) {
-                if is_of_kind(self.screens[place].origin, node.kind) {
-                    contexts.entry(place).or_default().push(id);
-                }
+            for places in [&named[ends[node.name as usize]..ends[node.name as usize + 1]], &wildcards] {
+                let tried = places.iter().filter(|place| is_of_kind(self.screens[**place].origin, node.kind));
+                tried.for_each(|place| contexts.push((*place as u32, id)));
             }
         }
+        contexts.sort_unstable();
         contexts
     }
+}
+
+/// What follows the items at the start that `are_before`, in time that grows with the logarithm of their number.
+fn skipping<T>(items: &[T], are_before: impl Fn(&T) -> bool) -> &[T] {
+    let mut bound = 1;
+    while items.get(bound).is_some_and(&are_before) {
+        bound *= 2;
+    }
+    &items[bound / 2 + items[bound / 2..bound.min(items.len())].partition_point(are_before)..]
 }
 
 /// Whether a node of some kind may come from an origin, apart from its name.
@@ -277,8 +288,8 @@ struct Search<'s, 'd> {
     screens: &'d Screens,
     evaluator: Evaluator<'d>,
     stream: Option<u32>,
-    /// The segment's strings that are values of nodes.
-    strings: OnceCell<BTreeSet<u32>>,
+    /// The segment's strings that are values of nodes, sorted.
+    strings: OnceCell<Vec<u32>>,
     left: &'s mut u64,
 }
 
@@ -340,24 +351,42 @@ impl<'d> Search<'_, 'd> {
 
     /// The subscriptions whose ways may be open in this document; it stops behind [`MOST_FOLLOWED`].
     fn open(&self, ways: &Ways) -> Vec<u32> {
-        let (segment, document, all) =
-            (&*self.screens.part.segment, self.evaluator.document(), &ways.subscriptions[..]);
-        let mut runs = vec![all];
-        if all.first().is_some_and(|(key, _)| key.is_some()) {
-            let view = segment.view();
-            let values = (0..document.len() as NodeId).filter_map(|node| view.find_string(document.string_value(node)));
-            let strings = self.strings.get_or_init(|| values.collect());
-            let run_of = |string: &u32| {
-                let start = all.partition_point(|(key, _)| *key < Some(*string));
-                &all[start..all.partition_point(|(key, _)| *key <= Some(*string))]
-            };
-            runs = strings.iter().map(run_of).collect();
+        let (segment, mut rest) = (&*self.screens.part.segment, &ways.subscriptions[..]);
+        let has_keys = matches!(rest, [(Some(_), _), ..]);
+        let mut strings = if has_keys { self.strings() } else { &[] };
+        let mut open = Vec::new();
+        while let Some(&(key, subscription)) = rest.first().filter(|_| open.len() <= MOST_FOLLOWED) {
+            if has_keys {
+                strings = skipping(strings, |string| Some(*string) < key);
+                let Some(&string) = strings.first() else { break };
+                if key != Some(string) {
+                    rest = skipping(rest, |(key, _)| *key < Some(string));
+                    continue;
+                }
+            }
+            let wanted = segment.stream_of(subscription);
+            if wanted == ANY_STREAM || Some(wanted) == self.stream {
+                open.push(subscription);
+            }
+            rest = &rest[1..];
         }
-        let reads_stream = |subscription: &u32| {
-            let wanted = segment.stream_of(*subscription);
-            wanted == ANY_STREAM || Some(wanted) == self.stream
-        };
-        let subscriptions = runs.into_iter().flatten().map(|(_, subscription)| *subscription);
-        subscriptions.filter(reads_stream).take(MOST_FOLLOWED + 1).collect()
+        open
+    }
+
+    fn strings(&self) -> &[u32] {
+        self.strings.get_or_init(|| {
+            let (view, document) = (self.screens.part.segment.view(), self.evaluator.document());
+            // A text node that is all the text of its parent adds nothing.
+            let is_repeated = |node: &Node| {
+                let parent = document.node(node.parent);
+                node.kind == NodeKind::Text && (node.start, node.end) == (parent.start, parent.end)
+            };
+            let nodes = (0..).zip(document.nodes()).filter(|(_, node)| !is_repeated(node));
+            let mut strings: Vec<u32> =
+                nodes.filter_map(|(id, _)| view.find_string(document.string_value(id))).collect();
+            strings.sort_unstable();
+            strings.dedup();
+            strings
+        })
     }
 }

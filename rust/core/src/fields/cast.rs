@@ -1,6 +1,8 @@
 //! From text to the types of Spark's columns. A text that a type cannot hold is refused; exact types never round.
 
-use sardonyx_document::timestamps::{Written, parse_written};
+use super::Cell;
+use super::notation::{Notation, plain_number};
+use sardonyx_document::timestamps::{MOMENTS, TimeError, Written, parse_written};
 use sardonyx_query::library::number::{parse_double, parse_float};
 use std::borrow::Cow;
 use std::fmt;
@@ -30,25 +32,8 @@ pub enum Scalar {
     LocalTimestamp,
 }
 
-/// The value of a field.
-#[derive(Clone, Debug, PartialEq)]
-pub enum Cell {
-    /// It is missing, or could not be cast.
-    Null,
-    /// A string.
-    Text(String),
-    /// A truth value.
-    Boolean(bool),
-    /// An integer, a decimal in units of its last digit, or days or microseconds since 1970. It fits its type.
-    Whole(i128),
-    /// A floating-point number that fits its type.
-    Floating(f64),
-    /// The elements of an array.
-    Array(Vec<Cell>),
-}
-
 /// Why a text cannot be cast. The message follows the quoted text.
-type Reason = Cow<'static, str>;
+pub(super) type Reason = Cow<'static, str>;
 
 impl fmt::Display for Scalar {
     /// The name in Spark.
@@ -71,23 +56,49 @@ impl fmt::Display for Scalar {
 }
 
 impl Scalar {
-    /// The value of a text. Except for strings, surrounding white space is ignored, and a blank text is null.
-    pub(super) fn cast(self, text: &str) -> Result<Cell, Reason> {
-        let trimmed = text.trim_matches([' ', '\t', '\n', '\r']);
-        match self {
-            Scalar::String => Ok(Cell::Text(text.to_owned())),
+    /// The value of a text. A string is appended to `strings`. For the other types, surrounding white space is ignored,
+    /// and a blank text is null.
+    pub(super) fn cast(self, text: &str, notation: &Notation, strings: &mut String) -> Result<Cell, Reason> {
+        let trimmed = text.trim_ascii();
+        match (self, notation.decimal_mark) {
+            (Scalar::String, _) => {
+                strings.push_str(text);
+                Ok(Cell::Text(strings.len() - text.len()..strings.len()))
+            }
             _ if trimmed.is_empty() => Ok(Cell::Null),
-            Scalar::Boolean if trimmed == "1" || trimmed.eq_ignore_ascii_case("true") => Ok(Cell::Boolean(true)),
-            Scalar::Boolean if trimmed == "0" || trimmed.eq_ignore_ascii_case("false") => Ok(Cell::Boolean(false)),
-            Scalar::Boolean => Err("is no boolean: write true, false, 1 or 0".into()),
-            Scalar::Integer(bits) => self.exact(trimmed, 0, -(1 << (bits - 1)), (1 << (bits - 1)) - 1),
+            (Scalar::Boolean, _) if trimmed == "1" || trimmed.eq_ignore_ascii_case("true") => Ok(Cell::Boolean(true)),
+            (Scalar::Boolean, _) if trimmed == "0" || trimmed.eq_ignore_ascii_case("false") => Ok(Cell::Boolean(false)),
+            (Scalar::Boolean, _) => Err("is no boolean: write true, false, 1 or 0".into()),
+            (Scalar::Date | Scalar::Timestamp | Scalar::LocalTimestamp, _) => self.time(trimmed, notation),
+            (_, Some(mark)) => self.number(&plain_number(trimmed, mark)?).map_err(|reason| match &*reason {
+                NO_NUMBER => format!("is no number with the decimal_mark {mark:?}").into(),
+                _ => reason,
+            }),
+            (_, None) => self.number(trimmed).map_err(|reason| {
+                let is_read_with = |mark| plain_number(trimmed, mark).is_ok_and(|plain| parse_double(&plain).is_some());
+                match [',', '.'].map(|mark| reason == NO_NUMBER && is_read_with(mark)) {
+                    [false, false] => reason,
+                    [true, true] => format!("{reason}, or give the field a decimal_mark").into(),
+                    [true, false] => format!("{reason}, or give the field the decimal_mark ','").into(),
+                    [false, true] => format!("{reason}, or give the field the decimal_mark '.'").into(),
+                }
+            }),
+        }
+    }
+
+    fn number(self, text: &str) -> Result<Cell, Reason> {
+        match self {
+            Scalar::Integer(bits) => {
+                let (least, greatest) = (-(1 << (bits - 1)), (1 << (bits - 1)) - 1);
+                let plain = text.parse::<i64>().ok().map(i128::from).filter(|it| (least..=greatest).contains(it));
+                plain.map_or_else(|| self.exact(text, 0, least, greatest), |number| Ok(Cell::Whole(number)))
+            }
             Scalar::Decimal(precision, scale) => {
                 let largest = 10i128.pow(precision.into()) - 1;
-                self.exact(trimmed, scale, -largest, largest)
+                self.exact(text, scale, -largest, largest)
             }
-            Scalar::Float => self.floating(trimmed, parse_float(trimmed).map(f64::from)),
-            Scalar::Double => self.floating(trimmed, parse_double(trimmed)),
-            Scalar::Date | Scalar::Timestamp | Scalar::LocalTimestamp => self.time(trimmed),
+            Scalar::Float => self.floating(text, parse_float(text).map(f64::from)),
+            _ => self.floating(text, parse_double(text)),
         }
     }
 
@@ -129,12 +140,23 @@ impl Scalar {
         Ok(Cell::Floating(number))
     }
 
-    fn time(self, text: &str) -> Result<Cell, Reason> {
-        let Written { local, zone } = parse_written(text).map_err(|error| error.to_string())?;
-        let time = match self {
-            Scalar::Date if local % DAY != 0 => Err("has a time of day; use the type timestamp"),
-            Scalar::Date => Ok(local / DAY),
-            Scalar::LocalTimestamp if zone.is_some() => Err("has a time zone; use the type timestamp"),
+    fn time(self, text: &str, notation: &Notation) -> Result<Cell, Reason> {
+        let Written { local, zone } = match &notation.format {
+            Some(format) => format.read(text).ok_or_else(|| format!("is no date in the format \"{format}\""))?,
+            None => parse_written(text).map_err(|error| match error {
+                TimeError::NoDate | TimeError::Ambiguous(_) if may_have_format(text) => {
+                    format!("{error}; or give the field a format, such as dd/MM/yyyy")
+                }
+                _ => error.to_string(),
+            })?,
+        };
+        let time = match (self, zone, &notation.time_zone) {
+            (Scalar::Date, ..) if local % DAY != 0 => Err("has a time of day; use the type timestamp"),
+            (Scalar::Date, ..) => Ok(local / DAY),
+            (Scalar::LocalTimestamp, Some(_), _) => Err("has a time zone; use the type timestamp"),
+            (_, None, Some(time_zone)) => Some(local - time_zone.offset_of(local)?)
+                .filter(|instant| MOMENTS.contains(instant))
+                .ok_or("is no timestamp of the years 1 to 9999"),
             _ => Ok(local - zone.unwrap_or(0)),
         };
         Ok(Cell::Whole(time?.into()))
@@ -143,6 +165,11 @@ impl Scalar {
     fn out_of_range(self) -> Reason {
         format!("is outside the range of {self}; use a wider type").into()
     }
+}
+
+/// Whether some format may read a text. Counts of seconds or milliseconds since 1970 have none.
+fn may_have_format(text: &str) -> bool {
+    !(matches!(text.len(), 9 | 10 | 13) && text.bytes().all(|byte| byte.is_ascii_digit()))
 }
 
 const NO_NUMBER: &str = "is no number: write digits, with a point before decimal places";

@@ -1,23 +1,23 @@
 //! The values of a few expressions on one document. The expressions are the filters of a small index.
 
-use sardonyx_document::Document;
+use sardonyx_document::{Document, NodeId};
 use sardonyx_index::Snapshot;
 use sardonyx_index::budget::Budget;
-use sardonyx_index::matcher::Failure;
-use sardonyx_index::population::Segment as _;
-use sardonyx_query::eval::{EvaluateError, Evaluator, NodeRef, Value};
-use sardonyx_query::ir::cells::{ConstantRef, Query};
+use sardonyx_query::eval::{EvaluateError, Evaluator, Focus, NodeRef, Value};
+use sardonyx_query::ir::cells::{ConstantRef, Query, Type};
 use sardonyx_query::ir::symbols::{DocumentSymbols, SymbolCache};
-use sardonyx_query::library::{DynamicError, Item};
+use sardonyx_query::library::{Atomic, Item};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 /// One item of an expression's value.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) enum Selected {
     /// A node of the document.
     Node(NodeRef),
-    /// A computed string, number or other value, as text.
+    /// A computed string.
     Text(String),
+    /// A computed number, date or other value, as XPath writes it.
+    Typed(String),
     /// The computed number NaN.
     NotANumber,
 }
@@ -30,14 +30,19 @@ impl Selected {
                 Some(number) => document.namespaces(node.id())[number].1,
                 None => document.string_value(node.id()),
             },
-            Selected::Text(text) => text,
+            Selected::Text(text) | Selected::Typed(text) => text,
             Selected::NotANumber => "NaN",
         }
     }
-}
 
-/// The items of an expression's value, or the dynamic error because of which there are none.
-pub(super) type Selection = Result<Vec<Selected>, DynamicError>;
+    /// The node of the tree that it is.
+    pub(super) fn node(&self) -> Option<NodeId> {
+        match self {
+            Selected::Node(node) if !node.is_namespace() => Some(node.id()),
+            _ => None,
+        }
+    }
+}
 
 /// Keeps the workers that no thread is using.
 #[derive(Debug, Default)]
@@ -50,6 +55,8 @@ impl Workers {
         idle.filter(|worker| worker.snapshot.as_ptr() == Arc::as_ptr(snapshot)).unwrap_or_else(|| Worker {
             snapshot: Arc::downgrade(snapshot),
             names: snapshot.segments.iter().map(|_| Default::default()).collect(),
+            items: Vec::new(),
+            text_bytes: 0,
         })
     }
 
@@ -63,78 +70,110 @@ impl Workers {
 pub struct Worker {
     snapshot: Weak<Snapshot>,
     /// By segment: the name tests that the names of earlier documents passed, and those of the current document.
-    names: Vec<(SymbolCache, DocumentSymbols)>,
+    pub(super) names: Vec<(SymbolCache, DocumentSymbols)>,
+    /// Room for the items of values.
+    pub(super) items: Vec<Selected>,
+    /// The room for texts that the next record begins with.
+    pub(super) text_bytes: usize,
 }
 
 impl Worker {
-    /// Hands the value of each expression to `take`, with its segment and number, and returns the expressions that have
-    /// no value. If `cost_limit` does not suffice for all, the most expensive expressions fail.
-    pub(super) fn evaluate(
-        &mut self,
-        snapshot: &Snapshot,
-        document: &Document,
-        cost_limit: u64,
-        mut take: impl FnMut(usize, u32, Selection),
-    ) -> Vec<Failure> {
-        let mut waiting = Vec::new();
-        for (segment, (part, (cache, symbols))) in snapshot.segments.iter().zip(&mut self.names).enumerate() {
+    /// Looks up the names of the next document.
+    pub(super) fn begin(&mut self, snapshot: &Snapshot, document: &Document) {
+        for (part, (cache, symbols)) in snapshot.segments.iter().zip(&mut self.names) {
             symbols.fill_cached(document, part.segment.symbols(), cache);
-            let live = (0..part.segment.subscription_count()).filter(|number| !part.removed.contains(*number));
-            waiting.extend(live.map(|subscription| (segment, subscription)));
         }
-        let mut budget = Budget::new(cost_limit, waiting.len());
-        let (mut failures, mut constants) = (Vec::new(), Vec::new());
-        loop {
-            waiting.retain(|&(segment, subscription)| {
-                let view = snapshot.segments[segment].segment.view();
-                let row = view.row_of(subscription);
-                let signature = view.signature_of(row);
-                view.constants(&signature, row, &mut constants);
-                let mut evaluator = Evaluator::new(document, &self.names[segment].1, budget.allowance());
-                let outcome = select(&mut evaluator, view.source(&signature), &constants);
-                budget.charge(evaluator.cost());
-                match outcome {
-                    Ok(selection) => take(segment, subscription, selection),
-                    Err(EvaluateError::CostLimit { .. }) => return true,
-                    Err(error) => failures.push(Failure { segment, subscription, error }),
-                }
-                false
-            });
-            if waiting.is_empty() || !budget.next_round_for(waiting.len()) {
-                break;
-            }
-        }
-        let error = EvaluateError::CostLimit { limit: cost_limit };
-        failures.extend(waiting.into_iter().map(|(segment, subscription)| Failure { segment, subscription, error }));
-        failures
     }
 }
 
-fn select<'d>(
-    evaluator: &mut Evaluator<'d>,
-    query: Query<'d>,
-    constants: &[ConstantRef<'d>],
-) -> Result<Selection, EvaluateError> {
-    let document = evaluator.document();
-    let items: Vec<Selected> = if query.facts(query.root).kind().is_sequence() {
-        let items = evaluator.items_at(query, query.root, constants, &Item::Node(NodeRef::ROOT.id()))?;
-        let selected = |item: &Item<'_>| match item {
-            Item::Node(node) => Selected::Node(NodeRef::tree(*node)),
-            Item::Atomic(value) if value.is_nan() => Selected::NotANumber,
-            Item::Atomic(value) => Selected::Text(value.to_text().as_str().to_owned()),
-            Item::Constructed(fragment) => Selected::Text(fragment.text(document)),
-        };
-        items.iter().flatten().map(selected).collect()
-    } else {
-        match evaluator.value(query, constants, NodeRef::ROOT)? {
-            Value::Nodes(nodes) => nodes.into_iter().map(Selected::Node).collect(),
-            Value::String(text) => vec![Selected::Text(text)],
-            Value::Number(number) if number.is_nan() => vec![Selected::NotANumber],
-            other => other.to_text().into_iter().map(Selected::Text).collect(),
+/// Runs `attempt` with each number below `count` and an allowance; it gives its cost. Returns the numbers that failed.
+/// If `cost_limit` does not suffice for all, the most expensive fail.
+pub(super) fn within_budget(
+    count: usize,
+    cost_limit: u64,
+    mut attempt: impl FnMut(usize, u64) -> (u64, Result<(), EvaluateError>),
+) -> Vec<(usize, EvaluateError)> {
+    let (mut budget, mut failures) = (Budget::new(cost_limit, count), Vec::new());
+    let mut must_wait = |number: usize, budget: &mut Budget| {
+        let (cost, outcome) = attempt(number, budget.allowance());
+        budget.charge(cost);
+        match outcome {
+            Ok(()) => {}
+            Err(EvaluateError::CostLimit { .. }) => return true,
+            Err(error) => failures.push((number, error)),
         }
+        false
     };
-    Ok(match evaluator.ignored_error() {
-        Some(error) if items.is_empty() => Err(error.clone()),
-        _ => Ok(items),
-    })
+    let mut waiting: Vec<usize> = (0..count).filter(|number| must_wait(*number, &mut budget)).collect();
+    while !waiting.is_empty() && budget.next_round_for(waiting.len()) {
+        waiting.retain(|number| must_wait(*number, &mut budget));
+    }
+    failures.extend(waiting.into_iter().map(|number| (number, EvaluateError::CostLimit { limit: cost_limit })));
+    failures
+}
+
+/// The node at which an expression is evaluated, and its place among the elements of an array.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Context {
+    pub(super) node: NodeId,
+    pub(super) position: usize,
+    pub(super) size: usize,
+}
+
+impl Context {
+    pub(super) const ROOT: Context = Context { node: 0, position: 1, size: 1 };
+}
+
+/// One expression on one document. What does not depend on the context is computed once for all contexts.
+pub(super) struct Evaluation<'d> {
+    pub(super) evaluator: Evaluator<'d>,
+    query: Query<'d>,
+    constants: Vec<ConstantRef<'d>>,
+}
+
+impl<'d> Evaluation<'d> {
+    pub(super) fn new(
+        snapshot: &'d Snapshot,
+        (segment, subscription): (usize, u32),
+        document: &'d Document,
+        symbols: &'d DocumentSymbols,
+    ) -> Evaluation<'d> {
+        let (view, mut constants) = (snapshot.segments[segment].segment.view(), Vec::new());
+        let row = view.row_of(subscription);
+        let signature = view.signature_of(row);
+        view.constants(&signature, row, &mut constants);
+        Evaluation { evaluator: Evaluator::new(document, symbols, 0), query: view.source(&signature), constants }
+    }
+
+    /// Appends the items of the value. The evaluator then knows the cost, and any dynamic error.
+    pub(super) fn select(&mut self, at: Context, allowance: u64, out: &mut Vec<Selected>) -> Result<(), EvaluateError> {
+        let Evaluation { evaluator, query, constants } = self;
+        let (query, Context { node, position, size }) = (*query, at);
+        let (document, kind) = (evaluator.document(), query.facts(query.root).kind());
+        let number = |number: f64| match Value::Number(number).to_text() {
+            Some(text) if !number.is_nan() => Selected::Typed(text),
+            _ => Selected::NotANumber,
+        };
+        evaluator.allow(allowance);
+        if kind.is_sequence() || (node != 0 && kind != Type::NodeSet) {
+            let focus = Focus { item: Item::Node(node), position, size };
+            let items = evaluator.items_in(query, query.root, constants, &focus)?;
+            out.extend(items.iter().flatten().map(|item| match item {
+                Item::Node(node) => Selected::Node(NodeRef::tree(*node)),
+                Item::Atomic(value) if value.is_nan() => Selected::NotANumber,
+                Item::Atomic(Atomic::Double(value)) if kind == Type::Number => number(*value),
+                Item::Atomic(Atomic::String(text) | Atomic::Untyped(text)) => Selected::Text(text.as_str().to_owned()),
+                Item::Atomic(value) => Selected::Typed(value.to_text().as_str().to_owned()),
+                Item::Constructed(fragment) => Selected::Text(fragment.text(document)),
+            }));
+            return Ok(());
+        }
+        match evaluator.evaluate_expr(query, query.root, constants, NodeRef::tree(node), position, size)? {
+            Value::Nodes(nodes) => out.extend(nodes.into_iter().map(Selected::Node)),
+            Value::String(text) => out.push(Selected::Text(text)),
+            Value::Number(value) => out.push(number(value)),
+            Value::Boolean(truth) => out.push(Selected::Typed(truth.to_string())),
+        }
+        Ok(())
+    }
 }

@@ -1,9 +1,10 @@
 //! The first node of each of a few filters, as profiles read them.
 
-use super::expressions::{Selected, Workers};
+use super::expressions::{Context, Evaluation, Selected, Workers, within_budget};
 use sardonyx_document::{Document, Locator, NodeKind, Source};
 use sardonyx_index::Snapshot;
 use sardonyx_index::matcher::Failure;
+use sardonyx_index::population::Segment as _;
 use sardonyx_query::eval::NodeRef;
 use std::sync::Arc;
 
@@ -26,14 +27,27 @@ impl FirstNodes {
         cost_limit: u64,
     ) -> Result<Vec<FirstNode>, Failure> {
         let (mut worker, mut found) = (self.0.take(snapshot), Vec::new());
-        let failures = worker.evaluate(snapshot, document, cost_limit, |segment, subscription, selection| {
-            if let Ok([Selected::Node(node), ..]) = selection.as_deref() {
-                found.push(describe(snapshot.segments[segment].segment.ids().get(subscription), document, *node));
+        worker.begin(snapshot, document);
+        let mut places = Vec::new();
+        for (segment, part) in snapshot.segments.iter().enumerate() {
+            let live = (0..part.segment.subscription_count()).filter(|number| !part.removed.contains(*number));
+            places.extend(live.map(|subscription| (segment, subscription)));
+        }
+        let failures = within_budget(places.len(), cost_limit, |number, allowance| {
+            let (segment, subscription) = places[number];
+            let mut evaluation = Evaluation::new(snapshot, places[number], document, &worker.names[segment].1);
+            let mut items = Vec::new();
+            let outcome = evaluation.select(Context::ROOT, allowance, &mut items);
+            if let [Selected::Node(node), ..] = items[..] {
+                found.push(describe(snapshot.segments[segment].segment.ids().get(subscription), document, node));
             }
+            (evaluation.evaluator.cost(), outcome)
         });
         self.0.give_back(worker);
         found.sort_unstable();
-        failures.into_iter().next().map_or(Ok(found), Err)
+        failures.first().map_or(Ok(found), |&(number, error)| {
+            Err(Failure { segment: places[number].0, subscription: places[number].1, error })
+        })
     }
 }
 

@@ -5,33 +5,61 @@
 mod cast;
 mod expressions;
 mod first_nodes;
+mod nodes;
+mod notation;
+mod paths;
+mod reading;
 
-pub use cast::{Cell, Scalar};
+pub use cast::Scalar;
 pub use expressions::Worker;
 pub use first_nodes::{FirstNode, FirstNodes};
+pub use notation::{Notation, TimeZone};
 
-use expressions::{Selected, Workers};
+use expressions::Workers;
+use paths::{Anchor, Path};
 use sardonyx_document::Document;
 use sardonyx_index::Snapshot;
-use sardonyx_index::population::Segment as _;
-use sardonyx_query::eval::EvaluateError;
 use sardonyx_transform::results::Limits;
+use std::ops::Range;
 use std::sync::Arc;
 
-/// An error quotes at most so many characters of a value.
-const QUOTED_CHARACTERS: usize = 200;
-/// What a value weighs beside its text, in bytes.
-const VALUE_BYTES: u64 = 32;
-
-/// A column of a table.
+/// A column of a table, or a member of a struct in one.
 #[derive(Clone, Debug)]
 pub struct Field {
-    /// Its name, which is the id of its expression in the index.
+    /// Its name after those of the structs around it, as in `lines.amount`. It is the id of its expression in the index.
     pub name: String,
-    /// The type of its values.
-    pub scalar: Scalar,
-    /// Whether it is an array of all values.
+    /// What each item of the expression's value becomes.
+    pub kind: Kind,
+    /// Whether it is an array of all items.
     pub is_array: bool,
+}
+
+/// The type of a field, or of the elements of its array.
+#[derive(Clone, Debug)]
+pub enum Kind {
+    /// A value that is cast from a text in some notation.
+    Scalar(Scalar, Notation),
+    /// Members, whose expressions are evaluated at the item. The range has their numbers among all fields.
+    Struct(Range<usize>),
+}
+
+/// The value of a field. Ranges and numbers are places in its [`Record`].
+#[derive(Clone, Debug, PartialEq)]
+pub enum Cell {
+    /// It is missing, or could not be cast.
+    Null,
+    /// A string.
+    Text(Range<usize>),
+    /// A truth value.
+    Boolean(bool),
+    /// An integer, a decimal in units of its last digit, or days or microseconds since 1970. It fits its type.
+    Whole(i128),
+    /// A floating-point number that fits its type.
+    Floating(f64),
+    /// The cells of the elements of an array.
+    Array(Range<usize>),
+    /// The cell of the first member of a struct, which the others follow.
+    Struct(usize),
 }
 
 /// Why a field, or an element of its array, is null although the document may have a value.
@@ -50,10 +78,22 @@ pub struct FieldError {
 /// The fields of one document.
 #[derive(Debug)]
 pub struct Record {
-    /// A value for each field.
+    /// A value for each column, and then the values inside these.
     pub cells: Vec<Cell>,
+    /// The strings of all cells.
+    pub text: String,
     /// In the order of the fields.
     pub errors: Vec<FieldError>,
+}
+
+/// How the items of a field are found.
+#[derive(Debug)]
+struct Expression {
+    /// The segment and the subscription.
+    place: (usize, u32),
+    path: Option<Path>,
+    /// Set if the elements of an array may share the value.
+    shared_by: Option<Anchor>,
 }
 
 /// Reads typed fields from documents; to be shared between threads.
@@ -61,24 +101,32 @@ pub struct Record {
 pub struct Fields {
     snapshot: Arc<Snapshot>,
     fields: Vec<Field>,
-    /// By segment and subscription, the number of the field.
-    numbers: Vec<Vec<Option<usize>>>,
+    columns: usize,
+    /// By field.
+    expressions: Vec<Expression>,
     workers: Workers,
 }
 
 impl Fields {
-    /// The expression of each field is the filter of its name in `snapshot`.
-    pub fn new(snapshot: Arc<Snapshot>, fields: Vec<Field>) -> Fields {
-        let numbers = snapshot.segments.iter().map(|part| {
-            let ids = part.segment.ids();
-            let number = |subscription| fields.iter().position(|field| field.name == ids.get(subscription));
-            (0..part.segment.subscription_count()).map(number).collect()
-        });
-        let numbers = numbers.collect();
-        Fields { snapshot, fields, numbers, workers: Workers::default() }
+    /// The first fields are the `columns`, and the others members of structs. The expression of each field is the filter
+    /// of its name in `snapshot`; `None` if one is missing.
+    pub fn new(snapshot: Arc<Snapshot>, fields: Vec<Field>, columns: usize) -> Option<Fields> {
+        let expression = |(number, field): (usize, &Field)| {
+            let mut parts = snapshot.segments.iter().enumerate();
+            let place = parts.find_map(|(segment, part)| Some((segment, part.find(&field.name)?)))?;
+            let view = snapshot.segments[place.0].segment.view();
+            let query = view.source(&view.signature_of(view.row_of(place.1)));
+            let path = Path::of(query);
+            let anchor = path.as_ref().map(|path| path.anchor);
+            let anchor = anchor.or(query.facts(query.root).is_closed().then_some(Anchor::Root));
+            let shared_by = anchor.filter(|anchor| number >= columns && *anchor != Anchor::Above(0));
+            Some(Expression { place, path, shared_by })
+        };
+        let expressions = fields.iter().enumerate().map(expression).collect::<Option<_>>()?;
+        Some(Fields { snapshot, fields, columns, expressions, workers: Workers::default() })
     }
 
-    /// The fields, in the order of a record's cells.
+    /// All fields, by their numbers.
     pub fn fields(&self) -> &[Field] {
         &self.fields
     }
@@ -95,94 +143,7 @@ impl Fields {
 
     /// The fields of a document. `limits` bound the cost and the size of all fields together.
     pub fn read(&self, worker: &mut Worker, document: &Document, limits: Limits) -> Record {
-        let mut record = Record { cells: vec![Cell::Null; self.fields.len()], errors: Vec::new() };
-        let mut bytes_left = limits.output_bytes;
-        let failures = worker.evaluate(&self.snapshot, document, limits.cost, |segment, subscription, selection| {
-            let Some(number) = self.numbers[segment][subscription as usize] else { return };
-            let items = match selection {
-                Ok(items) => items,
-                Err(error) => {
-                    let reason = format!("{}: {}", error.code, error.message);
-                    return record.errors.push(self.error(number, None, "dynamic_error", &reason));
-                }
-            };
-            let reported = record.errors.len();
-            match self.cell(number, &items, document, &mut bytes_left, &mut record.errors) {
-                Some(cell) => record.cells[number] = cell,
-                None => {
-                    let limit = limits.output_bytes;
-                    let reason = format!("the fields exceed {limit} bytes, the limit of one document (output_bytes)");
-                    record.errors.truncate(reported);
-                    record.errors.push(self.error(number, None, "cost_limit", &reason));
-                }
-            }
-        });
-        for failure in failures {
-            if let Some(number) = self.numbers[failure.segment][failure.subscription as usize] {
-                let is_cost = matches!(failure.error, EvaluateError::CostLimit { .. });
-                let kind = if is_cost { "cost_limit" } else { "dynamic_error" };
-                record.errors.push(self.error(number, None, kind, &failure.error.to_string()));
-            }
-        }
-        record.errors.sort_by_key(|error| error.field);
-        record
-    }
-
-    /// The value of a field. If its texts and errors exceed `bytes_left`, there is none, and no bytes are taken.
-    fn cell(
-        &self,
-        number: usize,
-        items: &[Selected],
-        document: &Document,
-        bytes_left: &mut u64,
-        errors: &mut Vec<FieldError>,
-    ) -> Option<Cell> {
-        let Field { scalar, is_array, .. } = self.fields[number];
-        let mut left = *bytes_left;
-        let mut cast = |item: &Selected| {
-            let text = item.text(document);
-            left = left.checked_sub(VALUE_BYTES + text.len() as u64)?;
-            let cell = match item {
-                Selected::NotANumber => Err("was computed from a value that is missing or is no number".into()),
-                _ => scalar.cast(text),
-            };
-            cell.or_else(|reason| {
-                let value = start_of(text);
-                let reason = format!("{value:?} {reason}");
-                left = left.checked_sub(reason.len() as u64).ok_or(())?;
-                errors.push(self.error(number, Some(value), "cast", &reason));
-                Ok::<_, ()>(Cell::Null)
-            })
-            .ok()
-        };
-        let cell = match items {
-            [] => Cell::Null,
-            _ if is_array => Cell::Array(items.iter().map(cast).collect::<Option<_>>()?),
-            [only] => cast(only)?,
-            [first, second, ..] => {
-                let (count, first, second) = (items.len(), start_of(first.text(document)), second.text(document));
-                let reason = format!(
-                    "there are {count} values, beginning with {first:?} and {:?}; use the type array<{scalar}>, or \
-                     select one value, as in (path)[1]",
-                    start_of(second)
-                );
-                errors.push(self.error(number, Some(first), "cast", &reason));
-                Cell::Null
-            }
-        };
-        *bytes_left = left;
-        Some(cell)
-    }
-
-    fn error(&self, field: usize, value: Option<String>, kind: &'static str, reason: &str) -> FieldError {
-        FieldError { field, value, kind, message: format!("field {:?}: {reason}", self.fields[field].name) }
-    }
-}
-
-/// A text as errors quote it.
-fn start_of(text: &str) -> String {
-    match text.char_indices().nth(QUOTED_CHARACTERS) {
-        Some((end, _)) => format!("{}…", &text[..end]),
-        None => text.to_owned(),
+        worker.begin(&self.snapshot, document);
+        reading::read(self, worker, document, limits)
     }
 }

@@ -74,6 +74,12 @@ pub(super) fn section_end(bytes: &[u8]) -> Option<usize> {
     memchr::memmem::find(&bytes[opening.len()..], closing).map(|at| opening.len() + at + closing.len())
 }
 
+/// Whether more CDATA sections or comments begin than end. A section that is quoted in another ends in two parts.
+pub(super) fn has_open_section(record: &[u8]) -> bool {
+    let count = |text: &str| memchr::memmem::find_iter(record, text).count();
+    count("<![CDATA[") > count("]]><![CDATA[") + count("]]>") || count("<!--") > count("-->")
+}
+
 /// Offset after the document type declaration at the start of `bytes`, even if a declaration in it lacks its `>`.
 pub(super) fn doctype_end(bytes: &[u8]) -> Option<usize> {
     const WITH_LITERALS: [&[u8]; 3] = [b"<!ATTLIST", b"<!ENTITY", b"<!NOTATION"];
@@ -114,7 +120,7 @@ impl Declarations {
     /// Reads them from a start tag.
     pub(super) fn of(tag: &[u8]) -> Result<Self, String> {
         let mut found = Declarations::default();
-        if memchr::memmem::find(tag, b"xmlns").is_none() {
+        if !memchr::memchr_iter(b'x', tag).any(|at| tag[at..].starts_with(b"xmlns")) {
             return Ok(found);
         }
         let inside = tag.strip_suffix(b"/>").or(tag.strip_suffix(b">")).unwrap_or(tag);
@@ -163,7 +169,8 @@ impl Declarations {
                 continue;
             }
             let colon = if prefix.is_empty() { "" } else { ":" };
-            out.extend_from_slice(format!(" xmlns{colon}{prefix}={quote}{value}{quote}").as_bytes());
+            let quote = if *quote == '"' { "\"" } else { "'" };
+            [" xmlns", colon, prefix, "=", quote, value, quote].iter().for_each(|part| out.extend(part.as_bytes()));
         }
     }
 }

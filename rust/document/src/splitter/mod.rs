@@ -2,7 +2,8 @@
 //!
 //! A record is a selected element, with everything in it; selected elements inside it are part of it.
 //! Its bytes stay as they are (decoded to UTF-8), with two additions that keep its meaning: namespace declarations of
-//! its ancestors that it lacks, and the declarations of the internal subset that affect it.
+//! its ancestors that it lacks, and the declarations of the internal subset that affect it. If the [`Selection`]
+//! asks for ancestors, their start and end tags surround it instead, with their attributes and declarations.
 //!
 //! The source may be several documents of one encoding, each with or without a prolog. Between the records it need not
 //! be XML: a banner, the prefixes of a log and SGML without end tags are skipped. Records after a broken one are read.
@@ -26,7 +27,9 @@ use super::limits::{Doctype, Limits};
 use cuts::{Cut, cuts};
 use doctype::DocumentType;
 pub use doctype::Trimmed;
-use markup::{Declarations, TagEnd, bytes_without_name, closes, doctype_end, name_of, raw_name, tag_end};
+use markup::{
+    Declarations, TagEnd, bytes_without_name, closes, doctype_end, has_open_section, name_of, raw_name, tag_end,
+};
 use record::Open;
 pub use selection::Selection;
 use window::Window;
@@ -44,6 +47,8 @@ pub struct Record {
     pub payload: Vec<u8>,
     /// Set if it leaves out declarations.
     pub trimmed: Option<Trimmed>,
+    /// Whether a CDATA section or a comment begins inside another, so that the record may have been cut off there.
+    pub has_open_section: bool,
 }
 
 /// The kind of a [`SplitterError`].
@@ -82,6 +87,8 @@ pub struct SplitterError {
 struct Element {
     name: Box<str>,
     declarations: Declarations,
+    /// Its start tag, if records get their ancestors.
+    tag: Box<[u8]>,
 }
 
 /// Iterates over the records of a source; see the module.
@@ -97,6 +104,8 @@ pub struct Splitter<R> {
     record: Option<Open>,
     ready: Option<Result<Record, SplitterError>>,
     records: u64,
+    /// The room that the payload of the next record begins with.
+    payload_bytes: usize,
     /// The first [`KNOWN_NAMES`] different names of records.
     names: Vec<Box<str>>,
     /// The records ahead that are known to have no end tag, ascending.
@@ -127,6 +136,9 @@ const KNOWN_NAMES: usize = 16;
 /// from a record that was cut off.
 const LOOKAHEAD_BYTES: usize = 1 << 20;
 
+/// A record begins with room for at most so many bytes.
+const USUAL_RECORD_BYTES: usize = 16 << 10;
+
 type Step = Result<(), SplitterError>;
 
 impl<R: Read> Splitter<R> {
@@ -145,6 +157,7 @@ impl<R: Read> Splitter<R> {
             record: None,
             ready: None,
             records: 0,
+            payload_bytes: 0,
             names: Vec::new(),
             cuts: Vec::new(),
             skipped: None,
@@ -331,7 +344,11 @@ impl<R: Read> Splitter<R> {
         self.take(opening);
         loop {
             let rest = self.window.rest();
-            if let Some(at) = memchr::memmem::find(rest, end) {
+            let found = memchr::memmem::find(rest, end);
+            if let Some(record) = &mut self.record {
+                record.may_nest_sections |= found.is_none_or(|at| memchr::memchr(b'<', &rest[..at]).is_some());
+            }
+            if let Some(at) = found {
                 self.take(at + end.len());
                 return Ok(());
             }
@@ -434,7 +451,8 @@ impl<R: Read> Splitter<R> {
             Err(message) => (Declarations::default(), Some(message)),
         };
         self.root_seen = true;
-        self.ancestors.push(Element { name, declarations });
+        let tag = if self.selection.has_ancestors { tag.into() } else { Box::default() };
+        self.ancestors.push(Element { name, declarations, tag });
         let selected = self.selection.selects(&self.ancestors, self.window.offset());
         let element = self.ancestors.pop_if(|_| selected || is_empty);
         if let Some(element) = element.filter(|_| selected) {
@@ -467,11 +485,15 @@ impl<R: Read> Splitter<R> {
         self.ancestors.len() < open
     }
 
-    fn start_record(&mut self, end: usize, is_empty: bool, Element { name, declarations }: Element) {
+    fn start_record(&mut self, end: usize, is_empty: bool, Element { name, declarations, .. }: Element) {
         self.records += 1;
         let name_bytes = name.len() + 1;
-        let mut payload = self.window.rest()[..name_bytes].to_vec();
-        declarations.push_missing(self.ancestors.iter().rev().map(|ancestor| &ancestor.declarations), &mut payload);
+        let mut payload = Vec::with_capacity(self.payload_bytes);
+        payload.extend_from_slice(&self.window.rest()[..name_bytes]);
+        if !self.selection.has_ancestors {
+            let outer = self.ancestors.iter().rev().map(|ancestor| &ancestor.declarations);
+            declarations.push_missing(outer, &mut payload);
+        }
         if self.names.len() < KNOWN_NAMES && !self.names.contains(&name) {
             self.names.push(name.clone());
         }
@@ -499,19 +521,29 @@ impl<R: Read> Splitter<R> {
 
     fn finish_record(&mut self) {
         let Some(mut record) = self.record.take() else { return };
+        let has_open_section = record.may_nest_sections && has_open_section(&record.payload);
+        let ancestors = if self.selection.has_ancestors && !record.dropped { &self.ancestors[..] } else { &[] };
+        if !ancestors.is_empty() {
+            let starts = ancestors.iter().map(|ancestor| &*ancestor.tag);
+            let ends = ancestors.iter().rev().flat_map(|ancestor| ["</", &ancestor.name, ">"]).map(str::as_bytes);
+            record.payload = starts.chain([&*record.payload]).chain(ends).collect::<Vec<_>>().concat();
+        }
+        let root = ancestors.first().map_or(&record.name, |outermost| &outermost.name);
         let doctype = self.doctype.as_ref().filter(|_| !record.dropped);
-        let trimmed = doctype.and_then(|doctype| doctype.declare(&record.name, &mut record.payload));
+        let trimmed = doctype.and_then(|doctype| doctype.declare(root, &mut record.payload));
+        self.payload_bytes = (record.payload.len() / 2 * 3).min(USUAL_RECORD_BYTES);
         let (Open { number, offset, .. }, limit) = (&record, self.limits.document_bytes);
         self.ready = Some(if record.dropped || record.payload.len() > limit {
             let message = format!("record {number} has more bytes than the setting document_bytes allows, {limit}");
             Err(record.error(SplitterErrorKind::Limit, message))
         } else if let Some(error) = self.wrong_encoding.as_ref().filter(|_| !record.payload.is_ascii()) {
             Err(record.error(error.kind, error.message.clone()))
-        } else if simdutf8::basic::from_utf8(&record.payload).is_err() {
+        } else if self.window.has_faults && simdutf8::basic::from_utf8(&record.payload).is_err() {
             let message = format!("the record has bytes that are not well-formed {}", self.window.encoding());
             Err(record.error(SplitterErrorKind::Encoding, message))
         } else {
-            Ok(Record { number: *number, offset: *offset, end: self.window.offset(), payload: record.payload, trimmed })
+            let (number, offset, end) = (*number, *offset, self.window.offset());
+            Ok(Record { number, offset, end, payload: record.payload, trimmed, has_open_section })
         });
     }
 }

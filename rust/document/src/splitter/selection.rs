@@ -4,7 +4,11 @@ use super::Element;
 
 /// Which elements a [`super::Splitter`] cuts out.
 #[derive(Debug)]
-pub struct Selection(Rule);
+pub struct Selection {
+    rule: Rule,
+    /// Whether each record is put inside the tags of its ancestors.
+    pub(super) has_ancestors: bool,
+}
 
 #[derive(Debug)]
 enum Rule {
@@ -20,13 +24,15 @@ struct Path {
 
 /// A pattern: paths separated by `|`, of steps separated by `/`. A path that starts with `/` starts at a document
 /// element. A step is `*`, a qualified name as written, a local name whatever the prefix, or `{uri}local`.
+/// The pattern may end with ` with ancestors`.
 impl From<&str> for Selection {
     fn from(pattern: &str) -> Self {
-        let paths = separated(pattern, '|').map(|path| Path {
+        let alone = pattern.trim_end().strip_suffix(" with ancestors");
+        let paths = separated(alone.unwrap_or(pattern), '|').map(|path| Path {
             absolute: path.starts_with('/') && !path.starts_with("//"),
             steps: separated(path.trim_start_matches('/'), '/').map(String::from).collect(),
         });
-        Selection(Rule::Paths(paths.collect()))
+        Selection { rule: Rule::Paths(paths.collect()), has_ancestors: alone.is_some() }
     }
 }
 
@@ -34,14 +40,14 @@ impl From<&str> for Selection {
 impl From<Vec<u64>> for Selection {
     fn from(mut offsets: Vec<u64>) -> Self {
         offsets.sort_unstable();
-        Selection(Rule::Offsets(offsets))
+        Selection { rule: Rule::Offsets(offsets), has_ancestors: false }
     }
 }
 
 impl Selection {
     /// Whether the last of the open elements, which starts at `offset`, is a record.
     pub(super) fn selects(&self, open: &[Element], offset: u64) -> bool {
-        match &self.0 {
+        match &self.rule {
             Rule::Offsets(offsets) => offsets.binary_search(&offset).is_ok(),
             Rule::Paths(paths) => paths.iter().any(|path| {
                 let Some(above) = open.len().checked_sub(path.steps.len()) else { return false };
@@ -53,7 +59,7 @@ impl Selection {
 
     /// Whether a path ends in this name, whatever its namespace. A wildcard names nothing.
     pub(super) fn names(&self, name: &[u8]) -> bool {
-        let Rule::Paths(paths) = &self.0 else { return false };
+        let Rule::Paths(paths) = &self.rule else { return false };
         let local = name.rsplit(|byte| *byte == b':').next().unwrap_or(name);
         let mut last_steps = paths.iter().filter_map(|path| path.steps.last()?.rsplit('}').next());
         last_steps.any(|step| step != "*" && [name, local].contains(&step.as_bytes()))

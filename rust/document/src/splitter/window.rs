@@ -1,8 +1,8 @@
 //! A sliding window of decoded text over a source of bytes.
 
-use std::io::Read;
+use std::io::{self, Read};
 
-use encoding_rs::{Decoder, DecoderResult};
+use encoding_rs::{Decoder, DecoderResult, UTF_8};
 
 use super::super::encoding::{Charset, check_declaration, detect};
 use super::{SplitterError, SplitterErrorKind};
@@ -19,6 +19,8 @@ enum Decoding {
     Unknown,
     Ascii,
     Latin1,
+    /// With the number of bytes at the start of [`Window::raw`] that begin a character of the next chunk.
+    Utf8(usize),
     Known(Decoder),
 }
 
@@ -26,7 +28,12 @@ enum Decoding {
 pub(super) struct Window<R> {
     source: R,
     decoding: Decoding,
+    /// Room for the bytes of one chunk.
     raw: Vec<u8>,
+    /// How many bytes the source has given.
+    read_bytes: u64,
+    /// Whether any byte has been [`ILL_FORMED`].
+    pub(super) has_faults: bool,
     text: Vec<u8>,
     at: usize,
     /// Offset of `text[0]` in the decoded source.
@@ -48,6 +55,8 @@ impl<R: Read> Window<R> {
             source,
             decoding: Decoding::Unknown,
             raw: Vec::new(),
+            read_bytes: 0,
+            has_faults: false,
             text: Vec::new(),
             at: 0,
             base: 0,
@@ -113,25 +122,44 @@ impl<R: Read> Window<R> {
         }
         let start = matches!(self.decoding, Decoding::Unknown);
         // The window grows with what could not be consumed, so that a long tag costs few passes over it.
-        let wanted = if start { HEAD_BYTES } else { CHUNK_BYTES.max(self.text.len()) };
-        self.raw.clear();
-        let read = self.source.by_ref().take(wanted as u64).read_to_end(&mut self.raw);
-        self.ended = read.is_ok() && self.raw.len() < wanted;
+        // Otherwise it reads to the end of a chunk, so that a source with chunks of this size need not cut them.
+        let to_chunk_end = CHUNK_BYTES - (self.read_bytes % CHUNK_BYTES as u64) as usize;
+        let wanted = if start { HEAD_BYTES } else { to_chunk_end.max(self.text.len()) };
+        let (filled, read) = self.read(wanted);
         let mut skipped = 0;
         if start {
-            let found = detect(&self.raw).map_err(|e| self.error(SplitterErrorKind::Encoding, e.message))?;
+            let found = detect(&self.raw[..filled]).map_err(|e| self.error(SplitterErrorKind::Encoding, e.message))?;
             skipped = found.mark_bytes;
             self.decoding = match found.charset {
                 Charset::Ascii => Decoding::Ascii,
                 Charset::Latin1 => Decoding::Latin1,
+                Charset::Known(encoding) if encoding == UTF_8 => Decoding::Utf8(0),
                 Charset::Known(encoding) => Decoding::Known(encoding.new_decoder_without_bom_handling()),
             };
         }
-        self.decode(skipped);
+        self.decode(skipped, filled);
         let read =
             read.map_err(|error| self.error(SplitterErrorKind::Io, format!("the source cannot be read: {error}")));
         self.failed = read.err();
         Ok(true)
+    }
+
+    /// Reads `wanted` bytes, unless the source ends or fails. Gives how many bytes of [`Self::raw`] are filled.
+    fn read(&mut self, wanted: usize) -> (usize, io::Result<()>) {
+        let mut filled = if let Decoding::Utf8(carried) = self.decoding { carried } else { 0 };
+        let end = filled + wanted;
+        self.raw.resize(end.max(self.raw.len()), 0);
+        while filled < end && !self.ended {
+            match self.source.read(&mut self.raw[filled..end]) {
+                Ok(count) => {
+                    (filled, self.ended) = (filled + count, count == 0);
+                    self.read_bytes += count as u64;
+                }
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) => return (filled, Err(error)),
+            }
+        }
+        (filled, Ok(()))
     }
 
     /// Refuses the XML declaration in the next `bytes` if it contradicts the encoding of the source.
@@ -164,18 +192,34 @@ impl<R: Read> Window<R> {
             Decoding::Unknown => None,
             Decoding::Ascii => Some(Charset::Ascii),
             Decoding::Latin1 => Some(Charset::Latin1),
+            Decoding::Utf8(_) => Some(Charset::Known(UTF_8)),
             Decoding::Known(decoder) => Some(Charset::Known(decoder.encoding())),
         }
     }
 
-    fn decode(&mut self, skipped: usize) {
-        let mut raw = &self.raw[skipped..];
+    fn decode(&mut self, skipped: usize, filled: usize) {
+        let mut raw = &self.raw[skipped..filled];
         match &mut self.decoding {
             Decoding::Unknown => {}
             Decoding::Ascii => {
+                self.has_faults |= !raw.is_ascii();
                 self.text.extend(raw.iter().map(|byte| if byte.is_ascii() { *byte } else { ILL_FORMED }))
             }
             Decoding::Latin1 => self.text.extend_from_slice(encoding_rs::mem::decode_latin1(raw).as_bytes()),
+            Decoding::Utf8(carried) => {
+                while let Err(error) = simdutf8::compat::from_utf8(raw) {
+                    let (valid, rest) = raw.split_at(error.valid_up_to());
+                    self.text.extend_from_slice(valid);
+                    let Some(faulty) = error.error_len().or(self.ended.then_some(rest.len())) else {
+                        *carried = rest.len();
+                        return self.raw.copy_within(filled - *carried..filled, 0);
+                    };
+                    self.text.push(ILL_FORMED);
+                    (raw, self.has_faults) = (&rest[faulty..], true);
+                }
+                self.text.extend_from_slice(raw);
+                *carried = 0;
+            }
             Decoding::Known(decoder) => {
                 let room = decoder.max_utf8_buffer_length_without_replacement(raw.len()).unwrap_or(raw.len() * 4 + 8);
                 let mut end = self.text.len();
@@ -188,7 +232,7 @@ impl<R: Read> Window<R> {
                         break;
                     }
                     self.text[end] = ILL_FORMED;
-                    end += 1;
+                    (end, self.has_faults) = (end + 1, true);
                 }
                 self.text.truncate(end);
             }

@@ -4,12 +4,12 @@ use super::{SECOND, TimeError, Written, millionths};
 use chrono::{NaiveDate, NaiveTime, Weekday};
 use std::ops::RangeInclusive;
 
-const MINUTE: i64 = 60 * SECOND;
-const HOUR: i64 = 60 * MINUTE;
+pub(super) const MINUTE: i64 = 60 * SECOND;
+pub(super) const HOUR: i64 = 60 * MINUTE;
 
-const DAYS: [&str; 7] = ["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"];
+pub(super) const DAYS: [&str; 7] = ["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"];
 #[rustfmt::skip]
-const MONTHS: [&str; 12] = [
+pub(super) const MONTHS: [&str; 12] = [
     "january", "february", "march", "april", "may", "june",
     "july", "august", "september", "october", "november", "december",
 ];
@@ -56,29 +56,33 @@ pub(super) fn parse(text: &str) -> Result<i64, TimeError> {
 
 /// The same, with the zone apart.
 pub(super) fn parse_written(text: &str) -> Result<Written, TimeError> {
-    let mut reader = Reader { rest: text.as_bytes(), error: TimeError::Unknown, zone: None };
+    let mut reader = Reader::new(text);
     let time = if reader.digits() >= 4 { reader.year_first() } else { reader.year_last() };
     let time = time.filter(|_| reader.rest.is_empty()).ok_or(reader.error)?;
     Ok(Written { local: time + reader.zone.unwrap_or(0), zone: reader.zone })
 }
 
-fn midnight(date: NaiveDate) -> i64 {
+pub(super) fn midnight(date: NaiveDate) -> i64 {
     date.and_time(NaiveTime::MIN).and_utc().timestamp_micros()
 }
 
-fn date(year: i64, month: i64, day: i64) -> Option<NaiveDate> {
+pub(super) fn date(year: i64, month: i64, day: i64) -> Option<NaiveDate> {
     NaiveDate::from_ymd_opt(year as i32, month as u32, day as u32)
 }
 
-struct Reader<'t> {
-    rest: &'t [u8],
+pub(super) struct Reader<'t> {
+    pub(super) rest: &'t [u8],
     /// What to report if the text is not read to its end.
     error: TimeError,
     /// The offset from UTC, once one has been read.
-    zone: Option<i64>,
+    pub(super) zone: Option<i64>,
 }
 
 impl<'t> Reader<'t> {
+    pub(super) fn new(text: &'t str) -> Self {
+        Reader { rest: text.as_bytes(), error: TimeError::Unknown, zone: None }
+    }
+
     /// `2026-05-04T13:30:00Z`, `20260504T133000Z`, `20260504133000+0200`, `2026-W19-1`, `2026/05/04 13:30`.
     fn year_first(&mut self) -> Option<i64> {
         let year = self.number(4..=4)?;
@@ -95,7 +99,12 @@ impl<'t> Reader<'t> {
             let day = date(year, month, self.number(1..=2)?)?;
             (self.digits() == 0).then_some(day)?
         } else {
-            date(year, self.number(2..=2)?, self.number(2..=2)?)?
+            let day = date(year, self.number(2..=2)?, self.number(2..=2)?)?;
+            // FIX writes `20260504-13:30:00`. Without seconds, that would be a zone.
+            if let [b'-', b'0'..=b'2', _, b':', _, _, b':', ..] = self.rest {
+                self.take(1);
+            }
+            day
         };
         self.time_and_zone(day)
     }
@@ -225,7 +234,7 @@ impl<'t> Reader<'t> {
     }
 
     /// The offset from UTC: a name, a number, or both as in `GMT+0200 (CEST)`. Without any it is 0.
-    fn zone(&mut self) -> Option<i64> {
+    pub(super) fn zone(&mut self) -> Option<i64> {
         let before = self.rest;
         self.spaces();
         let name = self.word();
@@ -284,12 +293,12 @@ impl<'t> Reader<'t> {
     }
 
     /// How many digits come next.
-    fn digits(&self) -> usize {
+    pub(super) fn digits(&self) -> usize {
         self.rest.iter().take_while(|byte| byte.is_ascii_digit()).count()
     }
 
     /// Takes as many digits as there are and `length` allows.
-    fn number(&mut self, length: RangeInclusive<usize>) -> Option<i64> {
+    pub(super) fn number(&mut self, length: RangeInclusive<usize>) -> Option<i64> {
         let count = self.digits().min(*length.end());
         let digits = (count >= *length.start()).then(|| self.take(count))?;
         Some(digits.iter().fold(0, |sum, digit| sum * 10 + i64::from(digit - b'0')))
@@ -307,11 +316,11 @@ impl<'t> Reader<'t> {
         self.take(self.rest.iter().take_while(|byte| bytes.contains(byte)).count())
     }
 
-    fn one_of(&mut self, bytes: &[u8]) -> Option<u8> {
+    pub(super) fn one_of(&mut self, bytes: &[u8]) -> Option<u8> {
         self.rest.first().is_some_and(|byte| bytes.contains(byte)).then(|| self.take(1)[0])
     }
 
-    fn take(&mut self, count: usize) -> &'t [u8] {
+    pub(super) fn take(&mut self, count: usize) -> &'t [u8] {
         let (taken, rest) = self.rest.split_at(count);
         self.rest = rest;
         taken

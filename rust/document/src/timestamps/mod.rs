@@ -3,9 +3,12 @@
 //! Every event time that arrives as text is read here. A text with two plausible meanings is refused, not guessed.
 
 mod calendar;
+mod format;
 mod numbers;
 #[cfg(test)]
 mod tests;
+
+pub use format::DateFormat;
 
 use std::ops::RangeInclusive;
 

@@ -7,8 +7,8 @@ use crate::arrow::{Chunks, Row};
 use crate::errors::work;
 use crate::trees::Trees;
 use pyo3::prelude::*;
-use sardonyx_core::conversion_errors::{self, Findings, Unreadable};
-use sardonyx_document::Limits;
+use sardonyx_core::conversion_errors::{self, Findings, Unreadable, Worker};
+use sardonyx_document::{Document, Limits};
 use sardonyx_index::matcher::process_documents;
 
 /// Name, problem, count, examples (value, path, advice) and subscription ids.
@@ -19,6 +19,13 @@ fn values(Unreadable { name, problem, count, examples, subscription_ids }: Unrea
     (name, problem, count, examples.collect(), subscription_ids)
 }
 
+/// The row of a document, its unreadable values, and whether the search was cut short.
+pub(crate) type Reported = (usize, Vec<Values>, bool);
+
+pub(super) fn reported(row: usize, Findings { unreadable, is_cut_short }: Findings) -> Reported {
+    (row, unreadable.into_iter().map(values).collect(), is_cut_short)
+}
+
 /// The places where the subscriptions of one moment convert text.
 #[pyclass(frozen, module = "sardonyx._core")]
 #[derive(Debug)]
@@ -26,6 +33,14 @@ pub(crate) struct ConversionChecker {
     checker: conversion_errors::ConversionChecker,
     limits: Limits,
     cost_limit: u64,
+}
+
+impl ConversionChecker {
+    /// The findings of a document, if it has any.
+    pub(super) fn find(&self, worker: &mut Worker, document: &Document, stream: Option<&str>) -> Option<Box<Findings>> {
+        let findings = self.checker.find(worker, document, stream, self.cost_limit);
+        (findings != Findings::default()).then(|| Box::new(findings))
+    }
 }
 
 #[pymethods]
@@ -51,7 +66,7 @@ impl ConversionChecker {
         threads: usize,
         arrivals_us: Option<Arrivals>,
         trees: Option<Trees>,
-    ) -> PyResult<Vec<(usize, Vec<Values>, bool)>> {
+    ) -> PyResult<Vec<Reported>> {
         let batch = Batch::new(payloads, streams, arrivals_us, trees);
         work(py, || {
             batch.read(|rows| {
@@ -59,15 +74,13 @@ impl ConversionChecker {
                     &present(rows),
                     &self.limits,
                     threads,
-                    || (),
-                    |(), document, stream| self.checker.find(document, stream, self.cost_limit),
+                    Worker::default,
+                    |worker, document, stream| self.find(worker, document, stream),
                     drop,
                 );
                 let numbers = (0..rows.len()).filter(|number| matches!(rows[*number], Row::Present(_)));
-                let found = numbers.zip(outcomes).filter_map(|(number, outcome)| {
-                    let Findings { unreadable, is_cut_short } = outcome.ok().filter(|it| *it != Findings::default())?;
-                    Some((number, unreadable.into_iter().map(values).collect(), is_cut_short))
-                });
+                let found =
+                    numbers.zip(outcomes).filter_map(|(number, outcome)| Some(reported(number, *outcome.ok()??)));
                 Ok(found.collect())
             })
         })

@@ -1,10 +1,11 @@
 //! Matching documents against an index: one, its selected nodes, a batch.
 
 use super::Index;
+use super::conversion_errors::{ConversionChecker, Reported, reported};
 use crate::arrow::Row;
 use crate::document::MatchedNode;
 use crate::errors::{Failed, Fields, arrow_error};
-use crate::fields::FieldTable;
+use crate::fields::{FieldReader, FieldTable};
 use crate::matchers::Matcher;
 use crate::matches::{ErrorTable, MatchTable};
 use crate::settings::Payload;
@@ -12,7 +13,8 @@ use crate::transformations::ResultTable;
 use arrow_array::RecordBatch;
 use pyo3::prelude::*;
 use pyo3::types::PyString;
-use sardonyx_core::fields::{self, Record};
+use sardonyx_core::conversion_errors::{self, Findings};
+use sardonyx_core::fields::Record;
 use sardonyx_core::subscriptions::View;
 use sardonyx_document::{Document, Locator, Parsed, Source};
 use sardonyx_index::Snapshot;
@@ -52,17 +54,20 @@ pub(crate) struct Also<'a> {
     /// The filters of targets.
     pub(crate) routing: Option<&'a Index>,
     /// The fields to read.
-    pub(crate) fields: Option<&'a fields::Fields>,
+    pub(crate) fields: Option<&'a FieldReader>,
+    /// What looks for values that subscriptions cannot read.
+    pub(crate) checker: Option<&'a ConversionChecker>,
     /// The session whose joins will get the documents.
     pub(crate) joins: Option<&'a Session>,
 }
 
 /// What is found out about a document of a batch: matches, results of transformations, the targets that want it, its
-/// fields, and what joins need of it.
-type Found = (Matches, Vec<Transformed>, Option<Matches>, Option<Record>, Option<Extract>);
+/// fields, what joins need of it, and its unreadable values.
+type Found = (Matches, Vec<Transformed>, Option<Matches>, Option<Record>, Option<Extract>, Option<Box<Findings>>);
 
-/// The tables of a batch, how many rows they cover, and what joins need of each readable document, with its row.
-type Matched = (Vec<RecordBatch>, usize, Vec<(u32, Extract)>);
+/// The tables of a batch, how many rows they cover, what joins need of each readable document, with its row, and the
+/// documents with unreadable values.
+type Matched = (Vec<RecordBatch>, usize, Vec<(u32, Extract)>, Vec<Reported>);
 
 /// Matches, errors, and trees with their rows.
 type Routed = (RecordBatch, RecordBatch, Vec<(u32, Parsed)>);
@@ -273,13 +278,13 @@ impl Index {
         threads: usize,
         matcher: Matcher,
         sharing: u64,
-        Also { routing, fields, joins }: Also<'_>,
+        Also { routing, fields: field_reader, checker, joins }: Also<'_>,
         size_limit: Option<&SizeLimit>,
     ) -> Result<Matched, Failed> {
         let limits = self.transform_limits().shared_by(sharing);
         let (snapshot, transformations) = (&*view.filters, &*view.transformations);
         let routes = routing.map(|index| (&index.matchers.routing, index.subscriptions.view().filters));
-        let present = present(rows);
+        let (present, fields) = (present(rows), field_reader.map(|reader| &reader.fields));
         let outcomes = process_first_documents(
             &present,
             &self.limits.document,
@@ -291,11 +296,12 @@ impl Index {
                     self.matchers.worker(matcher, snapshot),
                     transformations.workers(),
                     router,
-                    fields.map(fields::Fields::worker),
+                    fields.map(|fields| fields.worker()),
                     joins.map(|_| view.joins.worker()),
+                    conversion_errors::Worker::default(),
                 )
             },
-            |(worker, transformers, router, reader, joiner), document, stream| {
+            |(worker, transformers, router, reader, joiner, checking), document, stream| {
                 let routed = routes.as_ref().zip(router.as_mut());
                 let wanted = routed.map(|((routing, snapshot), own)| routing.route(own, snapshot, document, stream));
                 let matches = self.matchers.match_document(worker, snapshot, document, stream, sharing);
@@ -307,9 +313,10 @@ impl Index {
                 let extract = joins
                     .zip(joiner.as_mut())
                     .map(|(session, own)| session.extract(&view.joins, own, document, stream));
-                (matches, transformed, wanted, record, extract)
+                let findings = checker.and_then(|checker| checker.find(checking, document, stream));
+                (matches, transformed, wanted, record, extract, findings)
             },
-            |(worker, transformers, router, reader, joiner)| {
+            |(worker, transformers, router, reader, joiner, _)| {
                 if let Some(own) = joiner {
                     view.joins.give_back(own);
                 }
@@ -329,7 +336,8 @@ impl Index {
         let rows = present_rows.nth(outcomes.len()).map_or(rows, |(first_left, _)| &rows[..first_left]);
         let mut table = MatchTable::new(snapshot);
         let mut wanted_by = routes.as_ref().map(|(_, snapshot)| MatchTable::new(snapshot));
-        let mut records = fields.map(|fields| FieldTable::new(fields.fields(), rows.len()));
+        let mut records = field_reader.map(|reader| FieldTable::new(reader, rows.len()));
+        let mut unreadable = Vec::new();
         let mut errors = ErrorTable::default();
         let mut extracts = Vec::with_capacity(joins.map_or(0, |_| rows.len()));
         let mut outcomes = outcomes.into_iter();
@@ -347,7 +355,8 @@ impl Index {
                 }
             };
             match outcome {
-                Some(Ok((matches, transformed, wanted, record, extract))) => {
+                Some(Ok((matches, transformed, wanted, record, extract, findings))) => {
+                    unreadable.extend(findings.map(|findings| reported(number as usize, *findings)));
                     extracts.extend(extract.map(|extract| (number, extract)));
                     if let Some((table, record)) = records.as_mut().zip(record) {
                         table.set(number, record);
@@ -373,6 +382,6 @@ impl Index {
         let mut tables = vec![matches, errors.finish().map_err(arrow_error)?];
         tables.extend(wanted_by.map(|table| table.finish(threads)).transpose().map_err(arrow_error)?);
         tables.extend(records.map(FieldTable::finish).transpose().map_err(arrow_error)?.into_iter().flatten());
-        Ok((tables, rows.len(), extracts))
+        Ok((tables, rows.len(), extracts, unreadable))
     }
 }

@@ -26,11 +26,12 @@ impl JoinState {
         Matching(matcher, sharing, routing): &Matching,
     ) -> Result<(Published, Vec<RecordBatch>), Failed> {
         let matcher = Matcher::named(matcher)?;
-        let also = Also { routing: routing.as_ref().map(Py::get), fields: None, joins: Some(&self.session) };
+        let also =
+            Also { routing: routing.as_ref().map(Py::get), fields: None, checker: None, joins: Some(&self.session) };
         let rows = columns.rows()?;
         let given = columns.given_of(&rows, None)?;
         let take_apart = |view: &View| match index.match_inputs(view, &rows, threads, matcher, *sharing, also, None) {
-            Ok((tables, _, extracts)) => {
+            Ok((tables, _, extracts, _)) => {
                 let mut taken = TakenApart { messages: Vec::with_capacity(extracts.len()), unreadable: Vec::new() };
                 for (number, extract) in extracts {
                     if let Some(given) = &given[number as usize] {

@@ -1,0 +1,82 @@
+//! How the documents write the numbers and times of a field.
+
+use super::cast::Reason;
+use sardonyx_document::timestamps::DateFormat;
+use std::sync::Arc;
+
+const SECOND: i64 = 1_000_000;
+/// No offset from UTC is as large, in seconds.
+const DAY: i64 = 86_400;
+/// After 400 years, the calendar repeats with its weekdays.
+const CYCLE: i64 = 146_097 * DAY;
+/// The start of the year 2101. From then on, all zones follow yearly rules.
+const REGULAR_SINCE: i64 = 4_133_980_800;
+
+/// The options of a field. Without them, numbers and times are read as XML Schema and other standards write them.
+#[derive(Clone, Debug, Default)]
+pub struct Notation {
+    /// The only form of dates and times.
+    pub format: Option<DateFormat>,
+    /// The zone of times that state none, in place of UTC.
+    pub time_zone: Option<TimeZone>,
+    /// `.` or `,`. With it, digits may also be grouped.
+    pub decimal_mark: Option<char>,
+}
+
+impl Notation {
+    /// What of it applies to the numbers and times that XPath writes.
+    pub(super) fn for_computed(&self) -> Notation {
+        Notation { time_zone: self.time_zone.clone(), ..Notation::default() }
+    }
+}
+
+/// A number with a decimal mark and perhaps groups of three digits, in the notation of XML Schema.
+pub(super) fn plain_number(text: &str, mark: char) -> Result<String, Reason> {
+    let is_separator = |c: char| c != mark && matches!(c, '.' | ',' | ' ' | '\'' | '\u{A0}' | '\u{202F}' | '\u{2019}');
+    let (whole, decimals) = text.split_once(mark).map_or((text, None), |(whole, decimals)| (whole, Some(decimals)));
+    let is_grouped = |separator: char| {
+        let mut groups = whole.trim_start_matches(['+', '-']).split(separator);
+        let first = groups.next().filter(|first| (1..=3).contains(&first.len()) && !first.starts_with('0'));
+        let are_digits = |group: &str| group.bytes().all(|byte| byte.is_ascii_digit());
+        first.is_some_and(are_digits) && groups.all(|group| group.len() == 3 && are_digits(group))
+    };
+    let has_other_mark = decimals.is_some_and(|decimals| decimals.contains(['.', ',']));
+    if has_other_mark || !whole.chars().find(|c| is_separator(*c)).is_none_or(is_grouped) {
+        return Err(format!("is no number with the decimal_mark {mark:?}").into());
+    }
+    let mut plain = whole.replace(is_separator, "");
+    plain.extend(decimals.into_iter().flat_map(|decimals| [".", decimals]));
+    Ok(plain)
+}
+
+/// The offsets of a time zone from UTC.
+#[derive(Clone, Debug)]
+pub struct TimeZone(Arc<[(i64, i64)]>);
+
+impl TimeZone {
+    /// Takes each instant from which an offset holds, and that offset, in seconds and in order, through the year 2501.
+    /// The first offset also holds before its instant.
+    pub fn new(transitions: Vec<(i64, i64)>) -> TimeZone {
+        TimeZone(transitions.into())
+    }
+
+    fn offset_at(&self, instant: i64) -> i64 {
+        let later = self.0.partition_point(|(start, _)| *start <= instant);
+        self.0.get(later.saturating_sub(1)).map_or(0, |(_, offset)| *offset)
+    }
+
+    /// The offset of a local time, both in microseconds.
+    pub(super) fn offset_of(&self, local: i64) -> Result<i64, Reason> {
+        let local = local.div_euclid(SECOND);
+        let local = if local < REGULAR_SINCE { local } else { REGULAR_SINCE + (local - REGULAR_SINCE) % CYCLE };
+        let fitting = [local - DAY, local + DAY]
+            .map(|near| Some(self.offset_at(near)).filter(|offset| self.offset_at(local - offset) == *offset));
+        match fitting {
+            [Some(before), Some(after)] if before != after => {
+                Err("occurs twice in the time_zone, since the clocks go back; use the type timestamp_ntz".into())
+            }
+            [Some(offset), _] | [_, Some(offset)] => Ok(offset * SECOND),
+            [None, None] => Err("does not occur in the time_zone, since the clocks go forward".into()),
+        }
+    }
+}
