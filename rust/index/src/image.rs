@@ -19,6 +19,7 @@ use xxhash_rust::xxh3::xxh3_64;
 /// predicates: files with a lower one are compiled again when they are loaded.
 pub const LAYOUT: u64 = 6;
 const HEAD_BYTES: usize = HEADER_BYTES + Section::ALL.len() * 16;
+const _: () = assert!(HEAD_BYTES.is_multiple_of(8));
 
 macro_rules! sections {
     ($($(#[$meta:meta])* $name:ident),* $(,)?) => {
@@ -129,7 +130,8 @@ enum Storage {
 #[derive(Debug)]
 pub struct Image {
     storage: Storage,
-    table: Vec<(usize, usize)>,
+    /// Offset and length of each section, which lies within the storage and begins on an 8-byte border.
+    table: [(usize, usize); Section::ALL.len()],
     byte_count: usize,
 }
 
@@ -163,7 +165,7 @@ impl ImageWriter {
 
     /// Lays everything out.
     pub fn finish(self) -> Image {
-        let mut table = vec![(HEAD_BYTES, 0); Section::ALL.len()];
+        let mut table = [(HEAD_BYTES, 0); Section::ALL.len()];
         let mut at = HEAD_BYTES;
         for (section, part) in &self.parts {
             let length = part.bytes().len();
@@ -187,6 +189,7 @@ impl ImageWriter {
 }
 
 impl Image {
+    #[inline(always)]
     fn bytes(&self) -> &[u8] {
         match &self.storage {
             Storage::Owned(words) => bytemuck::cast_slice(words),
@@ -210,13 +213,14 @@ impl Image {
     }
 
     /// A section as values.
-    ///
-    /// # Panics
-    /// If the length is not a multiple of the value's size, which opening has ruled out.
-    #[inline]
+    #[inline(always)]
+    #[allow(unsafe_code)] // each match takes some thirty sections, and checking them again slows small documents
     pub fn section<T: Pod>(&self, section: Section) -> &[T] {
+        const { assert!(size_of::<T>() > 0 && align_of::<T>() <= 8) };
         let (start, length) = self.table[section as usize];
-        bytemuck::cast_slice(&self.bytes()[start..start + length])
+        // SAFETY: `ImageWriter::finish` and `Image::open` see to it that the section lies within the bytes, at an
+        // address that is a multiple of 8. Any bytes are a valid `Pod`.
+        unsafe { std::slice::from_raw_parts(self.bytes().as_ptr().add(start).cast(), length / size_of::<T>()) }
     }
 
     /// Writes the image and a catalog to a file, atomically. Returns the checksum of the file's content.
@@ -244,7 +248,14 @@ impl Image {
             return Err(Malformed("the checksum of its head does not match"));
         }
         let entry = |place: usize| (word(bytes, place) as usize, word(bytes, place + 8) as usize);
-        let table = (HEADER_BYTES..HEAD_BYTES).step_by(16).map(entry).collect();
+        let table = std::array::from_fn(|number| entry(HEADER_BYTES + 16 * number));
+        let is_sound = |(start, length): &(usize, usize)| {
+            let section = bytes.get(*start..).and_then(|rest| rest.get(..*length));
+            section.is_some_and(|section| section.as_ptr().addr().is_multiple_of(8))
+        };
+        if !table.iter().all(is_sound) {
+            return Err(Malformed("a section lies outside the file"));
+        }
         let byte_count = bytes.len();
         Ok(Image { storage: Storage::Mapped(file), table, byte_count })
     }

@@ -361,6 +361,9 @@ fn transform_as_planned(
     document: &Document,
     limits: Limits,
 ) -> Vec<Transformed> {
+    if snapshot.segments.is_empty() {
+        return Vec::new();
+    }
     let plans = snapshot.segments.iter().map(|part| part.segment.plan_count()).sum();
     let mut budgets = Budgets::new(limits, plans);
     let mut parts: Vec<(&SnapshotSegment<Segment>, &mut Worker)> =

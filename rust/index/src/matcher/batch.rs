@@ -107,33 +107,39 @@ pub fn process_first_documents<W, T: Send>(
     let taken = if size_limit.is_some() { 1 } else { CHUNK };
     let threads = threads.clamp(1, documents.len().div_ceil(CHUNK).max(1));
     let expected = if size_limit.is_some() { 0 } else { documents.len() / threads };
-    let read = |parser: &mut Parser| {
-        let mut own = worker();
-        let mut done: Vec<(usize, Result<T, DocumentError>)> = Vec::with_capacity(expected);
-        while size_limit.is_none_or(|own| own.size() < own.limit) {
-            let start = next.fetch_add(taken, Ordering::Relaxed);
-            if start >= documents.len() {
-                break;
+    let read =
+        |parser: &mut Parser| {
+            let mut own = worker();
+            // The outcomes, and where among the documents each run of them starts.
+            let (mut done, mut starts) = (Vec::with_capacity(expected), Vec::new());
+            while size_limit.is_none_or(|own| own.size() < own.limit) {
+                let start = next.fetch_add(taken, Ordering::Relaxed);
+                if start >= documents.len() {
+                    break;
+                }
+                starts.push(start);
+                done.extend(documents[start..].iter().take(taken).map(|input| {
+                    with_tree(parser, input, limits, |document| process(&mut own, document, input.stream))
+                }));
             }
-            for (number, input) in documents.iter().enumerate().skip(start).take(taken) {
-                let outcome = with_tree(parser, input, limits, |document| process(&mut own, document, input.stream));
-                done.push((number, outcome));
-            }
-        }
-        give_back(own);
-        done
-    };
+            give_back(own);
+            (done, starts)
+        };
     let work = || Parser::with_cached(limits, read);
     if threads == 1 {
-        return work().into_iter().map(|(_, outcome)| outcome).collect();
+        return work().0;
     }
-    let mut done: Vec<(usize, Result<T, DocumentError>)> = std::thread::scope(|scope| {
+    let (mut outcomes, mut runs) = (Vec::new(), Vec::new());
+    std::thread::scope(|scope| {
         let handles: Vec<_> = (0..threads).map(|_| scope.spawn(work)).collect();
-        handles
-            .into_iter()
-            .flat_map(|handle| handle.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
-            .collect()
+        for (thread, handle) in handles.into_iter().enumerate() {
+            let (done, starts) = handle.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+            runs.extend(starts.into_iter().map(|start| (start, thread)));
+            outcomes.push(done.into_iter());
+        }
     });
-    done.sort_unstable_by_key(|(number, _)| *number);
-    done.into_iter().map(|(_, outcome)| outcome).collect()
+    runs.sort_unstable();
+    let mut done = Vec::with_capacity(outcomes.iter().map(ExactSizeIterator::len).sum());
+    runs.into_iter().for_each(|(_, thread)| done.extend(outcomes[thread].by_ref().take(taken)));
+    done
 }

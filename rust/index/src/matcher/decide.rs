@@ -60,8 +60,7 @@ const DECIDE_BATCH: usize = 64;
 const VERIFY_BATCH: usize = 64;
 
 /// The runs that a document leads to without a posting that would say where.
-fn without_posting<'a>(predicates: &PredicateIndex<'a>, walker: &'a Walker) -> impl Iterator<Item = &'a RowRun> {
-    let predicates = *predicates;
+fn without_posting<'a>(predicates: &'a PredicateIndex<'a>, walker: &'a Walker) -> impl Iterator<Item = &'a RowRun> {
     let in_range = walker.ranges.iter().flat_map(move |(list, value)| {
         let list = &predicates.ranges[list as usize];
         predicates.satisfied(list, value)
@@ -183,8 +182,8 @@ pub(super) struct Decisions {
 /// Decides the candidates of one document in one segment.
 pub(super) struct Decider<'a> {
     segment: &'a Segment,
-    view: View<'a>,
-    predicates: PredicateIndex<'a>,
+    view: &'a View<'a>,
+    predicates: &'a PredicateIndex<'a>,
     /// What the document hits.
     walker: &'a Walker,
     /// Whether all computed values are known.
@@ -203,8 +202,9 @@ pub(super) struct Decider<'a> {
 }
 
 impl<'a> Decider<'a> {
+    #[inline]
     pub(super) fn new(
-        index: &Index<'a>,
+        index: &'a Index<'a>,
         walker: &'a Walker,
         document: &'a Document,
         symbols: &'a DocumentSymbols,
@@ -217,8 +217,8 @@ impl<'a> Decider<'a> {
         kept.wanted_lists.clear(index.predicates.posting_count());
         Decider {
             segment: index.segment,
-            view: index.view,
-            predicates: index.predicates,
+            view: &index.view,
+            predicates: &index.predicates,
             walker,
             is_sure: walker.computing.unknown().is_empty(),
             document,
@@ -254,7 +254,7 @@ impl<'a> Decider<'a> {
     }
 
     /// Decides all runs that the document leads to.
-    pub(super) fn run_all(mut self) -> Decisions {
+    pub(super) fn run_all(&mut self) -> Decisions {
         let (walker, predicates, view) = (self.walker, self.predicates, self.view);
         self.kept.rows_seen.reserve(view.row_count() as usize);
         self.out.rows.candidates += walker.found.rows;
@@ -262,7 +262,7 @@ impl<'a> Decider<'a> {
         let mut waiting = Waiting::default();
         // Neighbours in a range list are mostly neighbouring rows, whose subscriptions are looked up once.
         let mut settled = 0..0;
-        for run in without_posting(&predicates, walker) {
+        for run in without_posting(predicates, walker) {
             if run.is_settled() && self.tally.is_none() {
                 if settled.end != run.row {
                     self.settle(std::mem::replace(&mut settled, run.rows()));
@@ -270,7 +270,7 @@ impl<'a> Decider<'a> {
                 settled.end = run.rows().end;
                 continue;
             }
-            let (test, _) = Test::new(run, &predicates, &view);
+            let (test, _) = Test::new(run, predicates, view);
             if !test.passes(&walker.hit) {
                 self.out.rows.guarded += 1;
             } else if test.decides(&walker.repeated) && self.is_sure {
@@ -288,7 +288,9 @@ impl<'a> Decider<'a> {
         if waiting.others.len() + waiting.pairs.len() > 0 {
             self.decide_others(&waiting);
         }
-        self.judge_deferred();
+        if !self.kept.deferred.is_empty() {
+            self.judge_deferred();
+        }
         self.verify_waiting();
         self.kept.rows_seen.clear();
         self.tell();
@@ -296,7 +298,7 @@ impl<'a> Decider<'a> {
             let undecided = std::mem::take(&mut self.out.undecided);
             self.out.undecided = undecided.into_iter().filter(|row| self.matters(*row..*row + 1)).collect();
         }
-        self.out
+        std::mem::take(&mut self.out)
     }
 
     /// Verifies the rows that wait for a value that cost too much, unless another one has satisfied them.
@@ -503,7 +505,7 @@ impl<'a> Decider<'a> {
     fn judge_deferred(&mut self) {
         let (view, mut deferred) = (self.view, std::mem::take(&mut self.kept.deferred));
         deferred.sort_unstable_by_key(|(_, rows)| rows.start);
-        if !deferred.is_empty() && !self.segment.circuits().records.is_empty() {
+        if !self.segment.circuits().records.is_empty() {
             self.decide_by_circuits(&mut deferred);
         }
         for group in deferred.chunk_by(|a, b| a.0 == b.0) {
@@ -524,7 +526,7 @@ impl<'a> Decider<'a> {
             };
             if count < MIN_TABLE_ROWS
                 || !self.kept.columns.judge(
-                    (&view, &view.signature(number)),
+                    (view, &view.signature(number)),
                     rows.clone(),
                     evaluator,
                     self.budget,

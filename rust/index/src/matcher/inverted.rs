@@ -77,9 +77,10 @@ impl SegmentCaches {
         if self.walker.is_overrun {
             return Decisions { undecided: (0..index.view.row_count()).collect(), ..Decisions::default() };
         }
-        let decide = Decider::new(&index, &self.walker, document, &self.symbols, &mut self.kept, budget, satisfied);
-        let decisions = decide.run_all();
-        self.walker.expected = decisions.satisfied.len();
+        let decisions =
+            Decider::new(&index, &self.walker, document, &self.symbols, &mut self.kept, budget, satisfied).run_all();
+        // Rather too many than too few, since growing copies them.
+        self.walker.expected = decisions.satisfied.len().max(self.walker.expected * 7 / 8);
         decisions
     }
 

@@ -3,6 +3,7 @@
 use super::postponed::Verdicts;
 use crate::{ANY_STREAM, Snapshot};
 use sardonyx_query::eval::EvaluateError;
+use smallvec::SmallVec;
 use std::ops::Range;
 
 /// A subscription whose expression could not be evaluated on a document.
@@ -22,7 +23,7 @@ pub struct Failure {
 #[derive(Clone, Debug, Default)]
 pub struct Matches {
     /// Segment number and ranges of subscriptions in it; segments without any are left out.
-    pub segments: Vec<(u32, Vec<Range<u32>>)>,
+    pub segments: SmallVec<[(u32, Vec<Range<u32>>); 1]>,
     /// Subscriptions that could not be judged.
     pub failures: Vec<Failure>,
 }

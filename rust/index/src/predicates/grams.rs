@@ -175,7 +175,6 @@ impl Grams {
     }
 
     /// Calls `found` for each constant of a bucket and a width that a text starts with; returns the steps that this took.
-    #[cold]
     #[inline(never)]
     fn confirm(
         &self,

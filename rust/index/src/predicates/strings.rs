@@ -6,6 +6,8 @@ use xxhash_rust::xxh3::xxh3_64;
 const EMPTY: u32 = u32::MAX;
 /// Strings that are looked up together; at most 256.
 const BATCH: usize = 64;
+/// So few strings are looked up one by one, which saves clearing the arrays of a batch.
+const FEW: usize = 4;
 
 /// Strings under construction.
 #[derive(Debug)]
@@ -181,6 +183,12 @@ impl<'a> Strings<'a> {
     #[inline]
     pub fn find_all<'t, T>(&self, items: &[T], text: impl Fn(&T) -> &'t [u8], mut found: impl FnMut(&T, u32)) {
         let Some(mask) = self.slots.len().checked_sub(1) else { return };
+        if items.len() <= FEW {
+            for item in items {
+                self.find_hashed(text(item), xxh3_64(text(item))).into_iter().for_each(|number| found(item, number));
+            }
+            return;
+        }
         for items in items.chunks(BATCH) {
             let (mut hashes, mut numbers, mut starts) = ([0; BATCH], [0; BATCH], [0; BATCH]);
             for (hash, item) in hashes.iter_mut().zip(items) {

@@ -106,7 +106,7 @@ impl<'a> Decider<'a> {
     fn estimate_columns(&mut self, groups: &mut [Group<'_, 'a>]) {
         let (view, wanted_lists) = (self.view, &mut self.kept.wanted_lists);
         let has_columns = |group: &&mut Group<'_, 'a>| {
-            Columns::table_for(&view, &group.signature, group.count as usize).is_some()
+            Columns::table_for(view, &group.signature, group.count as usize).is_some()
                 && !view.is_row_wise(&group.signature)
         };
         let groups: Vec<&mut Group<'_, 'a>> = groups.iter_mut().filter(has_columns).collect();
