@@ -14,9 +14,9 @@ from pathlib import Path
 from benchmarks.measure import Figure, median_ms, median_ratio
 from sardonyx.model import Document, Subscription
 from sardonyx.profiles import Profile
+from sardonyx.publishing.areas.selection import Areas, select
 from sardonyx.service import Service, ServiceSettings
 from sardonyx.service.accounts import tenants as management
-from sardonyx.service.areas.selection import Areas, select
 from sardonyx.store import Delivery
 from sardonyx.store.scope import Tenant
 

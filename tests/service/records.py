@@ -13,10 +13,10 @@ from contextlib import aclosing
 from fastapi.testclient import TestClient
 
 from sardonyx import Subscription
+from sardonyx.inputs.messages import Message
 from sardonyx.service import create_app
 from sardonyx.service.connectors.feed.source import FeedSettings
 from sardonyx.service.connectors.folder import FolderSettings
-from sardonyx.service.contracts.messages import Message
 from sardonyx.service.contracts.sources import Batch, Source, SourceSettings
 from tests.service.conftest import make
 from tests.support.feeds import Poller, serving, stored

@@ -3,8 +3,8 @@
 import asyncio
 from typing import Any
 
+from sardonyx.inputs.messages import Message
 from sardonyx.service.contracts.backoff import Backoff
-from sardonyx.service.contracts.messages import Message
 from sardonyx.service.contracts.sources import Batch, Source, SourceSettings
 from tests.service.conftest import make
 from tests.support.feeds import stored

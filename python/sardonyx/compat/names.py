@@ -65,7 +65,7 @@ NAMES: dict[str, dict[str, tuple[str, str]]] = {
     },
     "sardonyx.subscriptions": _moved("broker", "check load_index open_broker"),
     "sardonyx.service.access": _moved("service.tenants.keys", "Key Keys"),
-    "sardonyx.service.areas": _moved("service.areas.selection", "Areas select"),
+    "sardonyx.service.areas": _moved("publishing.areas.selection", "Areas select"),
     "sardonyx.service.channels.settings": _moved("service.settings", "ChannelSettings"),
     "sardonyx.service.delivery": {"Delivery": ("service.delivery.dispatcher:Dispatcher", "Service.delivery")},
     "sardonyx.service.publishing": _moved("service.publishing.publisher", "BusyError Publisher"),

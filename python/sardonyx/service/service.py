@@ -149,7 +149,7 @@ class Service(Account, OldService):
 
     def suspend(self, reasons: Mapping[str, str], up_to_version: int | None) -> None:
         """Suspend subscriptions, by stored id, unless they changed after a version. It takes effect at `refresh`."""
-        self.stages.publishing.notices.suspend(reasons, up_to_version)
+        self.stages.publishing.population.suspend(reasons, self.clock.now(), up_to_version)
 
     def catch_up(self) -> None:
         """Match the documents that wait for delayed subscriptions now, and hold their notifications."""

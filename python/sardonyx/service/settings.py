@@ -12,7 +12,6 @@ from pathlib import Path
 from typing import Annotated, Any, Self
 from urllib.parse import urlsplit
 
-import yaml
 from pydantic import (
     AfterValidator,
     BeforeValidator,
@@ -27,12 +26,10 @@ from pydantic_core import PydanticCustomError
 
 from sardonyx.compat.connector_settings import ChannelSettings, SourceSettings
 from sardonyx.errors import SettingsError
+from sardonyx.publishing.settings import PublishingSettings, StreamRules, read_file
 from sardonyx.service import contracts
-from sardonyx.service.quotas import Quotas
 from sardonyx.service.schedules import zone_named
-from sardonyx.settings import BrokerSettings, Settings
-from sardonyx.store.reference_data.settings import LookupSettings
-from sardonyx.store.scope import Tenant
+from sardonyx.settings import Settings
 from sardonyx.system.locations import local_path
 
 __all__ = ["ChannelSettings", "RequestLimits", "ServiceSettings", "SourceSettings", "StreamSettings", "WebhookSettings"]
@@ -43,32 +40,10 @@ _Source = Annotated[contracts.SourceSettings, WrapValidator(SourceSettings.accep
 _Channel = Annotated[contracts.ChannelSettings, WrapValidator(ChannelSettings.accept), SerializeAsAny(), _ANY_KEYS]
 
 
-class StreamSettings(Settings, frozen=True):
+class StreamSettings(StreamRules, frozen=True):
     """A stream: the format of its documents, where they come from, and how long they are kept."""
 
-    profile: str | None = Field(default=None, description="The format of its documents, such as `cap`.")
     sources: tuple[_Source, ...] = Field(default=(), description="Where documents come from, besides the API.")
-    keep_days: float | None = Field(default=30, gt=0, description="Retention of documents, in days. `null`: unlimited.")
-    events: bool | None = Field(
-        default=None,
-        description="Whether equal messages are separate events. A retry then needs an id or an idempotency key. "
-        "`null`: no, and a dead letter says when a join may have lost an event.",
-    )
-    unwrap: bool | None = Field(
-        default=None,
-        description="Whether the profile's envelopes are unwrapped. `null`: yes, except that HTTP "
-        "publishing keeps an SBDH whole, and any envelope for which the publisher gives an id.",
-    )
-    follow_references: bool = Field(
-        default=True, description="Whether updates and cancellations reach the recipients of their alert."
-    )
-    follow_without_result: bool = Field(
-        default=False, description="Whether they also reach a transformation whose result for them is empty."
-    )
-    geocodes: Path | None = Field(default=None, description="A GeoJSON file with the areas that geocodes stand for.")
-    geocode_properties: Mapping[str, str] = Field(
-        default_factory=dict, description="For a code system, the property that holds its codes, if the names differ."
-    )
 
 
 class RequestLimits(Settings, frozen=True):
@@ -167,13 +142,8 @@ class WebhookSettings(Settings, frozen=True):
     )
 
 
-class ServiceSettings(Settings, frozen=True, serialize_by_alias=True, validate_by_name=True):
-    """How `sardonyx serve` works.
-
-    >>> settings = ServiceSettings(streams={"alerts": {"profile": "cap"}})
-    >>> settings.port, settings.streams["alerts"].keep_days
-    (8484, 30)
-    """
+class _ProcessSettings(Settings, frozen=True):
+    """The settings that only the serving process needs. As the last base class, it puts them first in the manual."""
 
     data: _Folder = Field(default=Path("sardonyx-data"), description="The data folder; it is created if missing.")
     store: str | None = Field(
@@ -204,8 +174,6 @@ class ServiceSettings(Settings, frozen=True, serialize_by_alias=True, validate_b
         "those in the environment variable `FORWARDED_ALLOW_IPS`, or else localhost.",
     )
     limits: RequestLimits = Field(default_factory=RequestLimits, description="Limits on HTTP requests.")
-    quotas: Quotas = Field(default_factory=Quotas, description="The default quotas of each tenant.")
-    streams: Mapping[str, StreamSettings] = Field(default_factory=dict, description="Streams by name.")
     allowed_networks: tuple[IPv4Network | IPv6Network, ...] = Field(
         default=(),
         description="Internal networks that endpoints and feeds may be in, such as `10.1.0.0/16`. Public addresses are "
@@ -220,21 +188,23 @@ class ServiceSettings(Settings, frozen=True, serialize_by_alias=True, validate_b
         repr=False,
         description="Kafka clusters by name, each with settings of librdkafka. `${NAME}` is an environment variable.",
     )
-    lookups: Mapping[str, LookupSettings] = Field(
-        default_factory=dict, description="Reference data by name, which filters read with `sx:lookup`."
-    )
     site: Path | None = Field(
         default=None,
         description="The YAML file of a site. The service then exchanges documents with all sites of its network.",
     )
-    result_copies_bytes: int | None = Field(
-        default=None,
-        ge=0,
-        description="If the copies of equal results would take more bytes for one document and owner, each is stored "
-        "once, and `notification.result` is null there for readers in SQL. None: no limit in a `store`; in the data "
-        "folder 64 MiB, and 1 MiB for a tenant.",
-    )
-    broker: BrokerSettings = Field(default_factory=BrokerSettings, description="How documents are matched.")
+
+
+class ServiceSettings(
+    PublishingSettings, _ProcessSettings, frozen=True, serialize_by_alias=True, validate_by_name=True
+):
+    """How `sardonyx serve` works.
+
+    >>> settings = ServiceSettings(streams={"alerts": {"profile": "cap"}})
+    >>> settings.port, settings.streams["alerts"].keep_days
+    (8484, 30)
+    """
+
+    streams: Mapping[str, StreamSettings] = Field(default_factory=dict, description="Streams by name.")
 
     @model_validator(mode="after")
     def _schema_needs_postgresql(self) -> Self:
@@ -273,27 +243,23 @@ class ServiceSettings(Settings, frozen=True, serialize_by_alias=True, validate_b
         return self.store or str(self.data / "sardonyx.db")
 
     @property
-    def keep_days(self) -> dict[str, float | None]:
-        """The retention of each stream that has settings."""
-        return {name: stream.keep_days for name, stream in self.streams.items()}
+    def is_in_data_folder(self) -> bool:
+        """Whether the store is the file in the data folder."""
+        return self.store is None
 
     @property
-    def event_streams(self) -> frozenset[str]:
-        """The streams in which equal messages are separate events."""
-        return frozenset(name for name, stream in self.streams.items() if stream.events)
+    def publishing(self) -> PublishingSettings:
+        """What a process needs that only publishes: without the store, sources, channels and their credentials."""
+        streams = {
+            name: StreamRules(**{field: getattr(each, field) for field in StreamRules.model_fields})
+            for name, each in self.streams.items()
+        }
+        fields = {name: getattr(self, name) for name in PublishingSettings.model_fields}
+        return PublishingSettings(**{**fields, "streams": streams})
 
     def stream(self, name: str | None) -> StreamSettings:
         """The settings of a stream; the default ones for a stream that has none."""
         return self.streams.get(name or "", _DEFAULT_STREAM)
-
-    def quotas_of(self, tenant: Tenant) -> Quotas:
-        """The default quotas with a tenant's own. Raises `SettingsError` for an invalid one."""
-        if not tenant.quotas:
-            return self.quotas
-        try:
-            return Quotas(**{**self.quotas.model_dump(), **tenant.quotas})
-        except SettingsError as error:
-            raise SettingsError(f"quotas.{error.message}") from None
 
     @classmethod
     def read(cls, path: str | os.PathLike[str] | None = None, **given: Any) -> Self:
@@ -302,13 +268,5 @@ class ServiceSettings(Settings, frozen=True, serialize_by_alias=True, validate_b
         >>> ServiceSettings.read(port=9000).port
         9000
         """
-        said: Any = {}
-        if path is not None:
-            try:
-                with open(path, encoding="utf-8") as file:
-                    said = yaml.safe_load(file) or {}
-            except (OSError, UnicodeDecodeError, yaml.YAMLError) as error:
-                raise SettingsError(f"{os.fspath(path)}: {error}") from None
-            if not isinstance(said, dict):
-                raise SettingsError(f"{os.fspath(path)}: it must be a mapping of settings to values")
+        said = {} if path is None else read_file(path)
         return cls(**{**said, **{name: value for name, value in given.items() if value is not None}})

@@ -8,6 +8,8 @@ from collections.abc import Sequence
 from functools import partial
 from operator import attrgetter
 
+from sardonyx.publishing.remarks import Remarks
+from sardonyx.publishing.settings import StreamRules
 from sardonyx.service.clock import Clock
 from sardonyx.service.connectors.apprise.stored import open_stored
 from sardonyx.service.connectors.kafka.cluster import InForce, clusters_of, site_of
@@ -18,7 +20,6 @@ from sardonyx.service.delivery.facts import FactsReader
 from sardonyx.service.delivery.log import Log
 from sardonyx.service.intake.intake import Intake
 from sardonyx.service.metrics import Metrics
-from sardonyx.service.publishing.remarks import Remarks
 from sardonyx.service.publishing.stage import Publishing
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.service.sources.added import AddedFeeds
@@ -69,14 +70,14 @@ class Stages:
         self.keys = Keys(store, settings, clock)
         self.publishing = Publishing(store, settings, self.tenants, clock, self._committed, is_claimed=lock is not None)
         population, tenant_joins = self.publishing.population, self.publishing.tenant_joins
-        self.intake = Intake(store, settings, self.publishing)
+        self.intake = Intake(self.publishing)
         self.remarks = Remarks(population.streams)
         self.supervisor = Supervisor(settings, store, clock, self.intake)
         self.feeds = AddedFeeds(self.supervisor, self.tenants)
         self.publishing.timekeeper.outages.progress = lambda: self.supervisor.progress(tenant_joins.owners())
         self.identity = self.supervisor.shared.service_id
         self.log = Log(store, self.tenants.buffers_of)
-        streams = ChainMap(dict(settings.streams), population.streams.added)
+        streams = ChainMap[str, StreamRules](dict(settings.streams), population.streams.added)
         self.metrics = Metrics(Queries(store), streams, lambda: population.broker, self.log.stalls)
         self.metrics.watch(lambda: self.supervisor.runners)
         self.facts = FactsReader(store, self.tenants, population)

@@ -93,6 +93,14 @@ def read_areas(connection: sa.Connection, since: int | None) -> dict[str, str | 
     return dict.fromkeys(removed) | {row.subscription_id: row.area for row in connection.execute(rows)}
 
 
+def withdrawn(connection: sa.Connection, since: int) -> set[str]:
+    """The subscriptions that were removed or suspended after a version."""
+    known, gone = tables.subscription.c, tables.unregistered.c
+    removed = sa.select(gone.subscription_id).where(gone.version > since)
+    suspended = sa.select(known.subscription_id).where(known.version > since, known.suspended_at.is_not(None))
+    return set(connection.scalars(sa.union_all(removed, suspended)))
+
+
 def first_with(connection: sa.Connection, option: str, since: int) -> str | None:
     """The id of some subscription with an option, such as `area`, that was registered after a version."""
     known = tables.subscription.c

@@ -45,7 +45,7 @@ class Allowance(Protocol):
     def admit_letters(self, connection: sa.Connection, letters: Sequence[DeadLetter]) -> list[DeadLetter]:
         """Those of the dead letters of matching that are to be written."""
 
-    def charge(self, subscription_id: str, size: int) -> bool:
+    def charge(self, connection: sa.Connection, subscription_id: str, size: int) -> bool:
         """Count other bytes that are stored for a subscription; False if there is no room."""
 
 

@@ -16,6 +16,7 @@ from sardonyx.inputs.trimmed import forms
 from sardonyx.model import DeadLetter, Document, in_utc
 from sardonyx.store import tables
 from sardonyx.store.db import engines
+from sardonyx.store.db.namespace import Lock
 
 LONGEST_MESSAGE = 2000
 """Characters of a dead letter's message, which may quote a document; a longer one ends with an ellipsis."""
@@ -124,8 +125,8 @@ def write_documents(
         values: list[object] = []
         for document in documents[start : start + _INSERT_ROWS]:
             if document.arrival is not arrival:  # most documents share theirs
-                arrival, received_at = document.arrival, _written(document.arrival, dialect)
-            timestamp = document.timestamp and _written(document.timestamp, dialect)
+                arrival, received_at = document.arrival, as_written(document.arrival, dialect)
+            timestamp = document.timestamp and as_written(document.timestamp, dialect)
             payload = as_bytes(document.payload)
             values += (document.document_id, document.stream or "", timestamp, received_at, payload)
             if len(payload) > _LARGE_BYTES:
@@ -149,10 +150,10 @@ def _insert(dialect: str, rows: int) -> str:
     return _INSERT.format(", ".join(rows * [_ROW[dialect]]))
 
 
-def _written(moment: datetime | None, dialect: str) -> datetime | str | None:
+def as_written(moment: datetime | None, dialect: str) -> datetime | str | None:
     """A moment as `tables.MOMENT` gives it to the driver.
 
-    >>> _written(datetime.fromisoformat("0987-05-01T12:00:00+02:00"), "sqlite")
+    >>> as_written(datetime.fromisoformat("0987-05-01T12:00:00+02:00"), "sqlite")
     '0987-05-01 10:00:00.000000'
     """
     if moment is None:
@@ -206,6 +207,7 @@ def quarantine(connection: sa.Connection, document: Document, letter: DeadLetter
     }
     if len(payload or b"") > _LARGE_BYTES:
         connection.info["has_large_parameters"] = True
+    engines.lock(connection, Lock.QUARANTINE)  # another writer may have the same document
     same = sa.select(table.c.number).where(*(table.c[name].is_not_distinct_from(value) for name, value in row.items()))
     # Each statement that binds the payload copies it, and SQLAlchemy's cache would keep a value that is part of one.
     if row["document_id"] is not None and connection.scalar(same.limit(1)):

@@ -1,4 +1,4 @@
-"""Access to somebody else's store, for a process that only follows its subscriptions."""
+"""Access to somebody else's store, for a process that follows its subscriptions or publishes into it."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from sardonyx.store import tables
 from sardonyx.store.changes import first_with
 from sardonyx.store.db.catalog import Catalog
 from sardonyx.store.db.database import has_once_per, has_tenants
-from sardonyx.store.db.schema import check_not_newer, has_store
+from sardonyx.store.db.schema import check_not_newer, has_store, is_current
 from sardonyx.store.store import Store
 from sardonyx.system.locations import redacted
 
-__all__ = ["StoreReader"]
+__all__ = ["StoreReader", "open_served"]
 
 
 class _UnmigratedStore(Store):
@@ -26,6 +26,24 @@ class _UnmigratedStore(Store):
 
     def _migrate(self) -> None:
         """Leave that to the owner: an earlier release cannot open a migrated store."""
+
+
+def open_served(url: str, schema: str | None = None) -> Store:
+    """A service's store, for a further writer. It is never created or upgraded. Raises `SettingsError`."""
+    name = f"the store {redacted(url)}"
+    if not url.startswith(("postgresql://", "postgresql+")):
+        raise SettingsError(
+            f"{name} is a SQLite file, which only the service can write; move it to PostgreSQL, and set `store`"
+        )
+
+    def require_current(catalog: Catalog) -> None:
+        if has_store(catalog):
+            check_not_newer(catalog)
+        if not is_current(catalog):
+            state = "is of an earlier release" if has_store(catalog) else "does not exist"
+            raise SettingsError(f"{name} {state}; check `store` and `schema`, and start this release's service first")
+
+    return Store(url, schema=schema, precheck=require_current)
 
 
 class StoreReader:

@@ -12,9 +12,11 @@ import sqlalchemy as sa
 from sardonyx.store import tables
 from sardonyx.store.changes import as_tables
 from sardonyx.store.db.database import has_tenants, version_of
+from sardonyx.store.once import changed_ids
+from sardonyx.subscriptions.lookups import FUNCTION
 from sardonyx.subscriptions.tabular import FIELDS, SCHEMA
 
-__all__ = ["ActiveChanges", "read_active"]
+__all__ = ["ActiveChanges", "read_active", "read_indirect"]
 
 
 class ActiveChanges(NamedTuple):
@@ -44,3 +46,19 @@ def read_active(connection: sa.Connection, since: int) -> Iterator[ActiveChanges
     current = sa.select(*(known[name] for name in FIELDS)).where(known.version > since, is_active)
     with closing(as_tables(connection, current, SCHEMA)) as registered:
         yield ActiveChanges(version_of(connection), removed, registered, streams)
+
+
+@contextmanager
+def read_indirect(connection: sa.Connection, since: int) -> Iterator[tuple[int, list[str], Iterator[pa.Table]]]:
+    """The version, all ids that changed after another, and those of these subscriptions that are no plain filters.
+
+    These are the active transformations and joins, and the filters with a delay or a look-up.
+    """
+    known = tables.subscription.c
+    is_indirect = (
+        known.language.in_(("xquery", "xscl")) | known.delay_seconds.is_not(None) | known.query.contains(FUNCTION)
+    )
+    current = sa.select(*(known[name] for name in FIELDS)).where(known.version > since, known.suspended_at.is_(None))
+    changed = list(changed_ids(connection, since)) if since else []
+    with closing(as_tables(connection, current.where(is_indirect), SCHEMA)) as registered:
+        yield version_of(connection), changed, registered

@@ -16,7 +16,9 @@ from sardonyx.model import DeadLetter, Document
 from sardonyx.store import notifications, once, tables, withholding
 from sardonyx.store.db import engines
 from sardonyx.store.db.database import Database
-from sardonyx.store.documents import is_storable, write_letters
+from sardonyx.store.db.failures import ConflictError
+from sardonyx.store.db.namespace import Lock
+from sardonyx.store.documents import as_written, is_storable, write_letters
 from sardonyx.store.publishing import UNREADABLE, Transaction
 from sardonyx.store.scope import TENANT_NOTICES
 
@@ -51,6 +53,24 @@ _BY_ALIAS = (
     .order_by(_alias.document.desc())
     .limit(_NAMESAKES)
 )
+_outline = tables.alert_outline.c
+_OUTLINES = sa.select(_outline.document_id, _outline.outline).where(_outline.stream == sa.bindparam("stream"))
+_OUTLINES_BY_IDS = _OUTLINES.where(_outline.document_id.in_(sa.bindparam("ids", expanding=True)))
+# The concatenation keeps a database from reading the whole stream in the order of its index.
+_OUTLINES_BY_ALIAS = (
+    sa.select(_outline.document_id, _outline.outline)
+    .where(_outline.alias == sa.bindparam("alias"), _outline.stream + "" == sa.bindparam("stream"))
+    .order_by(_outline.received_at.desc())
+    .limit(_NAMESAKES)
+)
+_ADD_OUTLINES = {
+    dialect: "INSERT INTO sardonyx_alert_outline (received_at, stream, document_id, alias, outline) "
+    f"SELECT {now}, {', '.join(map(value.format, range(4)))} FROM {rows} WHERE true ON CONFLICT DO NOTHING"
+    for dialect, now, value, rows in (
+        ("sqlite", "?", "json_extract(value, '$[{}]')", "json_each(?)"),
+        ("postgresql", "%s", "value ->> {}", "json_array_elements(%s::json)"),
+    )
+}
 # Plain SQL, since these run in every transaction that publishes an alert.
 _ADD_ALIASES = {
     "sqlite": "INSERT OR IGNORE INTO sardonyx_document_alias (document, alias) "
@@ -67,6 +87,20 @@ _KNOWN_IDS = {
     "postgresql": "SELECT document_id FROM document "
     "WHERE stream = %s AND document_id = ANY(ARRAY(SELECT json_array_elements_text(%s::json)))",
 }
+_OTHERS_ALIASES = """
+SELECT value FROM json_array_elements_text(%s::json)
+WHERE EXISTS (SELECT 1 FROM sardonyx_document_alias WHERE alias = value AND document <> ALL (%s::bigint[]))
+"""
+_REACH = f"""
+SELECT number, (SELECT count(*) FROM notification WHERE document = named.number)
+    + (SELECT count(*) FROM sardonyx_suppressed WHERE document = named.number)
+FROM (
+    SELECT number FROM document WHERE stream = %s AND document_id = ANY (%s::text[])
+    UNION SELECT newest.document FROM unnest(%s::text[]) AS given (name), LATERAL (
+        SELECT document FROM sardonyx_document_alias WHERE alias = name ORDER BY document DESC LIMIT {_NAMESAKES}
+    ) AS newest
+) AS named
+"""
 UNTIMED = ("timestamp", "future_timestamp")
 """The kinds of dead letters about stored documents whose time joins cannot use."""
 _letter = tables.dead_letter.c
@@ -216,20 +250,23 @@ class Lookup:
         """Record, by the numbers of documents, the hashes by which `known_repeat_keys` recognises their repeats."""
         self._add_aliases([(number, _REPEAT + key) for number, key in keys])
 
-    def known_repeat_keys(self, keys: Iterable[str]) -> set[str]:
-        """Those of some keys that a stored document, of any stream, has."""
-        return {alias.removeprefix(_REPEAT) for alias in self._known_aliases([_REPEAT + key for key in keys])}
+    def known_repeat_keys(self, keys: Iterable[str], besides: Collection[int] = ()) -> set[str]:
+        """Those of some keys that a stored document, of any stream, has. `besides` is as in `referenced`."""
+        return {alias.removeprefix(_REPEAT) for alias in self._known_aliases([_REPEAT + key for key in keys], besides)}
 
     def _add_aliases(self, rows: Sequence[tuple[int, str]]) -> None:
         if rows:
             with self._connection(writes=True) as connection:
                 engines.execute(connection, _ADD_ALIASES[connection.dialect.name], json.dumps(rows))
 
-    def _known_aliases(self, aliases: Sequence[str]) -> list[str]:
+    def _known_aliases(self, aliases: Sequence[str], besides: Collection[int]) -> list[str]:
         if not aliases:
             return []
         with self._connection() as connection:
-            found = engines.execute(connection, _KNOWN_ALIASES[connection.dialect.name], json.dumps(aliases))
+            if besides:
+                found = engines.execute(connection, _OTHERS_ALIASES, json.dumps(aliases), list(besides))
+            else:
+                found = engines.execute(connection, _KNOWN_ALIASES[connection.dialect.name], json.dumps(aliases))
             return [alias for (alias,) in found.fetchall()]
 
     def without_aliases(self, stream: str, newest: int) -> Iterator[list[Found]]:
@@ -242,10 +279,59 @@ class Lookup:
         for start in range(0, len(numbers), _NAMESAKES):
             yield list(self._read(_BY_NUMBERS, stream, numbers=numbers[start : start + _NAMESAKES]))
 
-    def referenced(self, ids: Iterable[StatedId]) -> set[StatedId]:
-        """Those of some ids that a stored document, of any stream, refers to."""
+    def referenced(self, ids: Iterable[StatedId], besides: Collection[int] = ()) -> set[StatedId]:
+        """Those of some ids that a stored document, of any stream, refers to.
+
+        On PostgreSQL, `besides` may have the numbers of documents that do not count.
+        """
         wanted = {f">{_digest(*each)}": each for each in ids}
-        return {wanted[alias] for alias in self._known_aliases(list(wanted))}
+        return {wanted[alias] for alias in self._known_aliases(list(wanted), besides)}
+
+    @property
+    def has_rivals(self) -> bool:
+        """Whether other writers may commit during this transaction."""
+        return isinstance(self._source, sa.Connection) and self._source.dialect.name == "postgresql"
+
+    def lock_references(self) -> None:
+        """Within a transaction, wait until no other writer links documents, and keep them from it until the commit."""
+        if isinstance(self._source, sa.Connection):
+            engines.lock(self._source, Lock.REFERENCES)
+
+    def reach(self, stream: str | None, ids: Collection[StatedId]) -> dict[int, int]:
+        """By number, how many recipients the documents have that may state one of some ids. Only on PostgreSQL."""
+        names, aliases = [name for _, name in ids if is_storable(name)], [_digest(*each) for each in ids]
+        with self._connection() as connection:
+            return dict(engines.execute(connection, _REACH, stream or "", names, aliases).fetchall())
+
+    def by_numbers(self, stream: str | None, numbers: Sequence[int]) -> Iterator[Found]:
+        """Those of some documents that a stream has."""
+        for start in range(0, len(numbers), _IDS):
+            yield from self._read(_BY_NUMBERS, stream, numbers=numbers[start : start + _IDS])
+
+    def outlines_by_ids(self, stream: str | None, ids: Iterable[str]) -> dict[str, str]:
+        """By id, the outlines of unwanted alerts."""
+        names, found = list(filter(is_storable, ids)), dict[str, str]()
+        with self._connection() as connection:
+            for start in range(0, len(names), _IDS):
+                asked = {"stream": stream or "", "ids": names[start : start + _IDS]}
+                found.update((name, text) for name, text in connection.execute(_OUTLINES_BY_IDS, asked))
+        return found
+
+    def outlines_by_stated_id(self, stream: str | None, sender: str | None, name: str) -> dict[str, str]:
+        """As `outlines_by_ids`, for the newest of those that state an id."""
+        with self._connection() as connection:
+            asked = {"stream": stream or "", "alias": _digest(sender, name)}
+            return {row.document_id: row.outline for row in connection.execute(_OUTLINES_BY_ALIAS, asked)}
+
+    def add_outlines(self, outlines: Sequence[tuple[Document, StatedId, str]], now: datetime) -> None:
+        """Keep the outlines of some alerts. Raises `ConflictError` if another writer has taken one of their ids."""
+        rows = sorted((each.stream or "", each.document_id, _digest(*stated), text) for each, stated, text in outlines)
+        if rows:
+            with self._connection(writes=True) as connection:
+                dialect = connection.dialect.name
+                added = engines.execute(connection, _ADD_OUTLINES[dialect], as_written(now, dialect), json.dumps(rows))
+                if added.rowcount < len(rows):
+                    raise ConflictError("another writer has an alert with the same id")
 
     def referring_to(self, stream: str | None, stated: Iterable[StatedId]) -> list[Found]:
         """The documents that refer to one of some ids."""
@@ -288,7 +374,7 @@ class Lookup:
     def repeated(self, document: Document, name: str, keys_of: once.KeysOf) -> dict[str, int | None]:
         """As `suppressed` for one subscription, if a document were published now. It writes nothing."""
         with self._connection() as connection:
-            return once.Ledger(connection, keys_of, [(document, None, [name])]).repeats(0)
+            return once.Ledger(connection, keys_of, [(document, None, [name])], only_reads=True).repeats(0)
 
     def suppressed(self, number: int) -> dict[str, int | None]:
         """The subscriptions for which a document was a repeat, each with the number of the earlier document."""

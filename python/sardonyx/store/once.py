@@ -74,6 +74,12 @@ _FIND_KEYS["postgresql"] = (
     "SELECT digest, rule, notified_ms, document FROM sardonyx_once_key "
     "WHERE digest = (value ->> 0)::bigint AND rule = (value ->> 1)::bigint OFFSET 0) AS found"
 )
+# An update that changes nothing still locks the row.
+_CLAIM_KEYS = _statements(
+    "INSERT INTO sardonyx_once_key (digest, rule, notified_ms, document) SELECT {0}, {1}, {2}, {3} FROM {rows} "
+    "ON CONFLICT (digest, rule) DO UPDATE SET document = excluded.document WHERE false RETURNING digest, rule",
+    *4 * ["bigint"],
+)
 _PUT_KEYS = _statements(
     "INSERT INTO sardonyx_once_key (digest, rule, notified_ms, document) SELECT {0}, {1}, {2}, {3} FROM {rows} "
     "WHERE true ON CONFLICT (digest, rule) "
@@ -170,12 +176,14 @@ def suppressed_of(connection: sa.Connection, document: int) -> dict[str, int | N
 class Ledger:
     """Decides the repeats among some documents, inside a transaction. For one thread.
 
-    For each document in turn, ask `repeats`, and `note` who is notified after all. Then `write`.
+    For each document in turn, ask `repeats`, and `note` who is notified after all. Then `write`. On PostgreSQL it
+    locks its keys until the commit, also those that are not stored yet, so concurrent writers take turns with a key.
     """
 
     def __init__(
         self, connection: sa.Connection, keys_of: KeysOf,
         selected: Iterable[tuple[Document, int | None, Sequence[str]]], allowance: Allowance | None = None,
+        *, only_reads: bool = False,
     ) -> None:  # fmt: skip
         """`selected` has each document with its number, if it is stored, and its recipients."""
         self._connection, self._allowance, now = connection, allowance, datetime.now(UTC)
@@ -183,11 +191,23 @@ class Ledger:
         wanted = [(digest, rule.tag) for keys, _, _ in self._documents for own in keys for _, rule, digest in own]
         if len(wanted) > _MANY_KEYS and connection.dialect.name == "sqlite":
             engines.execute(connection, f"PRAGMA cache_size = -{_CACHE_KIB}")
+        claimed = self._claim() if wanted and connection.dialect.name == "postgresql" and not only_reads else {}
+        wanted = [key for key in wanted if key not in claimed] if claimed else wanted
         found = self._run(_FIND_KEYS, wanted).fetchall() if wanted else ()
         self._stored: dict[tuple[int, int], tuple[int, int | None]] = {(row[0], row[1]): row[2:] for row in found}
         self._live = dict(self._stored)
+        self._stored |= claimed
         self._suppressed: list[tuple[int, str, int | None]] = []
         self._totals: Counter[int] = Counter()
+
+    def _claim(self) -> dict[tuple[int, int], tuple[int, int | None]]:
+        """Lock all keys in one order; returns the missing ones, which are inserted as they will most likely be."""
+        first: dict[tuple[int, int], tuple[int, int | None]] = {}
+        for keys, number, arrival in reversed(self._documents):
+            value = (_ms(arrival), number)
+            first.update(((digest, rule.tag), value) for own in keys for _, rule, digest in own)
+        inserted = self._run(_CLAIM_KEYS, [key + first[key] for key in sorted(first)]).fetchall()
+        return {key: first[key] for key in inserted}
 
     def repeats(self, position: int) -> dict[str, int | None]:
         """The recipients of a document that are not to be notified, each with the number of the earlier document."""
@@ -201,7 +221,7 @@ class Ledger:
             if earlier is None or abs(_ms(arrival) - earlier[0]) >= rule.window_ms:
                 continue
             # Without room for this row there is none for the notification, which then becomes a dead letter.
-            if self._allowance is None or self._allowance.charge(name, _KEY_BYTES + len(name)):
+            if self._allowance is None or self._allowance.charge(self._connection, name, _KEY_BYTES + len(name)):
                 found[name] = earlier[1]
                 self._totals[rule.subscription] += 1
                 self._suppressed += [] if number is None else [(number, name, earlier[1])]
@@ -216,14 +236,14 @@ class Ledger:
                 if name in names:
                     self._live[digest, rule.tag] = value
                     if self._allowance is not None:
-                        self._allowance.charge(name, _KEY_BYTES)
+                        self._allowance.charge(self._connection, name, _KEY_BYTES)
 
     def write(self) -> None:
         """Store what has changed."""
         stored, live = self._stored, self._live
         if ended := [(*key, value[0]) for key, value in stored.items() if key not in live]:
             self._run(_DELETE_KEYS, ended)
-        if changed := [key + value for key, value in live.items() if stored.get(key) is not value]:
+        if changed := [key + value for key, value in live.items() if stored.get(key) != value]:
             self._run(_PUT_KEYS, sorted(changed))
         if self._suppressed:
             self._run(_ADD_SUPPRESSED, self._suppressed)

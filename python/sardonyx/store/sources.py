@@ -110,11 +110,10 @@ def last_refusal(store: Store, stream: str | None, kind: str, words: str) -> dat
     return found
 
 
-def date_letters(store: Store, times: Mapping[int, datetime]) -> None:
+def date_letters(connection: sa.Connection, times: Mapping[int, datetime]) -> None:
     """Give dead letters, by number, the event times of their documents."""
-    with store.writing() as connection:
-        for number, moment in times.items():
-            connection.execute(sa.update(dead_letter).where(dead_letter.c.number == number).values(timestamp=moment))
+    for number, moment in times.items():
+        connection.execute(sa.update(dead_letter).where(dead_letter.c.number == number).values(timestamp=moment))
 
 
 def origin_of(store: Store, number: int) -> Origin:

@@ -27,6 +27,7 @@ from sardonyx.model import in_utc
 from sardonyx.store.prefixes import has_prefix, prefix_of
 
 __all__ = [
+    "alert_outline",
     "api_key",
     "attempt",
     "dated_stream",
@@ -61,6 +62,7 @@ __all__ = [
     "tenant",
     "unregistered",
     "uptime",
+    "usage",
     "waiting_document",
     "withheld",
 ]
@@ -220,6 +222,20 @@ document_alias = Table(
 )
 """Hashes of the sender and id that an alert states and, after a `>`, of those that it refers to.
 The alias of the id that the alert is stored under may be empty."""
+
+alert_outline = Table(
+    "sardonyx_alert_outline",
+    metadata,
+    *(Column(name, Text, primary_key=True) for name in ("stream", "document_id")),
+    Column("alias", Text, nullable=False, index=True),
+    Column("outline", Text, nullable=False),
+    Column("received_at", MOMENT, nullable=False),
+    Index(None, "stream", "received_at"),
+)
+"""The alerts that nobody wanted, and that a pipeline or a prefilter has therefore not stored in `document`.
+
+`alias` is that of `document_alias`. `outline` is a JSON object with the alert's id, sender, time and area.
+"""
 
 notification = Table(
     "notification",
@@ -598,6 +614,11 @@ tenant = Table(
 
 The ids of a tenant's subscriptions, endpoints and own streams are stored with the prefix `@TENANT:`.
 """
+
+usage = Table(
+    "sardonyx_usage", metadata, Column("prefix", Text, primary_key=True), Column("full_at", Double, nullable=False)
+)
+"""On PostgreSQL, the POSIX time at which the tenant with a prefix has all of `notification_bytes_per_day` again."""
 
 for _table, _id, _order in (
     (subscription, "subscription_id", "number"),

@@ -186,7 +186,7 @@ def as_subscription(row: Any) -> Subscription:
 
 
 def save(connection: sa.Connection, tenant: Tenant, now: datetime) -> Tenant:
-    """Create or replace a tenant. Registrations that began earlier have ended when this returns."""
+    """Create or replace a tenant, with full quotas. Earlier registrations have ended when this returns."""
     row = {
         "streams": json.dumps(tenant.streams),
         "publish_streams": json.dumps(tenant.publish_streams),
@@ -196,6 +196,7 @@ def save(connection: sa.Connection, tenant: Tenant, now: datetime) -> Tenant:
     connection.execute(sa.select(tables.store.c.version).with_for_update())
     if not connection.execute(sa.update(tables.tenant).filter_by(tenant_id=tenant.tenant_id).values(row)).rowcount:
         connection.execute(sa.insert(tables.tenant).values(tenant_id=tenant.tenant_id, **row))
+    connection.execute(sa.delete(tables.usage).filter_by(prefix=Scope(tenant).prefix))
     return replace(tenant, changed_at=now)
 
 

@@ -23,9 +23,9 @@ from sardonyx.inputs.messages import MessageReader
 from sardonyx.kafka import clients
 from sardonyx.kafka.records import Received, read_record
 from sardonyx.profiles import Profile
+from sardonyx.publishing.identity import fingerprint
 from sardonyx.service import Service, ServiceSettings
 from sardonyx.service.connectors.kafka.source import TopicSource
-from sardonyx.service.publishing.identity import fingerprint
 from tests.routing.service.source_checks import frequent_checks as frequent_checks
 from tests.routing.service_acls import service_acls
 from tests.service.conftest import client_of, make

@@ -1,1 +1,1 @@
-"""Tests of `sardonyx.service.areas`."""
+"""Tests of `sardonyx.publishing.areas`."""

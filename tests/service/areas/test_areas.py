@@ -10,9 +10,9 @@ from fastapi.testclient import TestClient
 from sardonyx import Document, Subscription
 from sardonyx.errors import InvalidFieldError
 from sardonyx.profiles import Profile
+from sardonyx.publishing.areas.geometry import read_area, read_many
+from sardonyx.publishing.areas.selection import Areas, document_area, select
 from sardonyx.service import Service, ServiceSettings
-from sardonyx.service.areas.geometry import read_area, read_many
-from sardonyx.service.areas.selection import Areas, document_area, select
 from sardonyx.store import Delivery
 
 CAP = Profile.load("cap")

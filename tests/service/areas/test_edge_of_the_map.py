@@ -11,7 +11,7 @@ import pytest
 import shapely
 from shapely.geometry import Point, Polygon
 
-from sardonyx.service.areas.geometry import read_area, read_many, shape_of
+from sardonyx.publishing.areas.geometry import read_area, read_many, shape_of
 
 Corner = tuple[float, float]
 

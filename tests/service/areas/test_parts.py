@@ -11,8 +11,8 @@ from lxml import etree
 
 from sardonyx import Document, Subscription
 from sardonyx.profiles import Profile
+from sardonyx.publishing.areas.selection import Areas, select
 from sardonyx.service.accounts import tenants as management
-from sardonyx.service.areas.selection import Areas, select
 from sardonyx.store import Delivery, Store
 from sardonyx.store.scope import Tenant
 

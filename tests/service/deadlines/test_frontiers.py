@@ -8,7 +8,7 @@ from datetime import timedelta
 import pytest
 
 from sardonyx import Document, Subscription
-from sardonyx.service.contracts.messages import Message
+from sardonyx.inputs.messages import Message
 from sardonyx.service.contracts.sources import Batch
 from sardonyx.service.publishing.deadlines import Due
 from sardonyx.store import join_advances, tables

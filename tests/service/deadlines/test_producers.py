@@ -4,9 +4,9 @@ import asyncio
 
 import pytest
 
+from sardonyx.inputs.messages import Message
 from sardonyx.kafka.records import Received
 from sardonyx.service.connectors.kafka.producer import Producer, Report
-from sardonyx.service.contracts.messages import Message
 from sardonyx.service.contracts.sources import Batch, Source
 from tests.service.deadlines.conftest import SPENT, at, payment
 from tests.service.deadlines.inputs import notices, pairs

@@ -9,8 +9,8 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from sardonyx import Document, _core
+from sardonyx.inputs.messages import Message
 from sardonyx.joins.idle import Idle
-from sardonyx.service.contracts.messages import Message
 from sardonyx.service.contracts.sources import Batch, Source, SourceError
 from sardonyx.service.delivery import timed
 from sardonyx.service.publishing.frontiers import ClockHistory

@@ -9,8 +9,9 @@ from typing import Any
 import pytest
 
 from sardonyx import Subscription
+from sardonyx.inputs.messages import Message
+from sardonyx.publishing.intake.policy import FILES
 from sardonyx.service import Service
-from sardonyx.service.contracts.messages import FILES, Message
 from sardonyx.store import Delivery
 from sardonyx.store.records import Published, Registered
 from tests.service.conftest import make

@@ -90,13 +90,13 @@ def test_a_stream_that_neither_unwraps_nor_follows(driver: Driver) -> None:
 
 
 def test_any_alert_counts_where_a_limit_hides_the_blocks(driver: Driver, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("sardonyx.service.areas.parts._COPIES_CHARACTERS", 1)
+    monkeypatch.setattr("sardonyx.publishing.areas.parts._COPIES_CHARACTERS", 1)
     subscribe(driver, MADE)
     assert publish(driver, atom(alert("a", NEAR), MINOR_THERE)) == "here there"
 
 
 def test_references_that_are_not_followed_lose_nothing(driver: Driver, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("sardonyx.service.publishing.references._REFERENCES", 1)
+    monkeypatch.setattr("sardonyx.publishing.references._REFERENCES", 1)
     subscribe(driver, SEVERE)
     assert publish(driver, alert("a", NEAR), atom(update("u", "a", FAR), update("v", "x", FAR))) == EVERYWHERE
 

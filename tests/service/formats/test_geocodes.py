@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from sardonyx.errors import SettingsError
-from sardonyx.service.areas.geocodes import Geocodes
+from sardonyx.publishing.areas.geocodes import Geocodes
 from tests.service.formats.conftest import Driver
 from tests.support.formats import FAR, HERE, NEAR, SEVERE, THERE, alert
 

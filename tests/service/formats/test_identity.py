@@ -6,10 +6,11 @@ import pytest
 from fastapi.testclient import TestClient
 
 from sardonyx import Document
+from sardonyx.inputs.messages import Message
 from sardonyx.profiles import Profile
+from sardonyx.publishing.identity import fingerprint
+from sardonyx.publishing.intake.policy import FILES
 from sardonyx.service import Service
-from sardonyx.service.contracts.messages import FILES, Message
-from sardonyx.service.publishing.identity import fingerprint
 from tests.service.formats.conftest import Driver
 from tests.support.formats import alert, invoice, sbdh, statement
 from tests.support.shared_data import DATA, needs_data

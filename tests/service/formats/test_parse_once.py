@@ -6,7 +6,7 @@ import json
 import pytest
 
 from sardonyx import _core
-from sardonyx.service.publishing.references import References
+from sardonyx.publishing.references import References
 from tests.service.conftest import listening, make, soon
 from tests.service.formats.conftest import STREAMS
 from tests.service.receiver import receiving

@@ -3,7 +3,7 @@
 import asyncio
 
 from sardonyx import Document, Subscription
-from sardonyx.service.publishing import references
+from sardonyx.publishing import references
 from tests.service.conftest import make
 from tests.support.formats import NEAR, alert, edxl, refer
 

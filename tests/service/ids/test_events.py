@@ -106,7 +106,7 @@ def pushed(service, batches, **source):
                 yield Batch(each)
 
     async def run():
-        decoder = service.intake.decoder("pushing", "s", SourceSettings(kafka="main", topic="t", **source))
+        decoder = service.intake.decoder("pushing", "s", source.get("record"), source.get("skip_repeated_records"))
         runner = Runner(service.stages.supervisor.shared, "pushing", "s", lambda _: Pushing(), "it", decoder=decoder)
         await runner.open()
         await runner.read()

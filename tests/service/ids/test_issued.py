@@ -15,9 +15,9 @@ import pytest
 from fastapi.testclient import TestClient
 
 from sardonyx.inputs.messages import NAME, MessageReader
+from sardonyx.publishing.identity import has_stated_id
+from sardonyx.publishing.intake.policy import MESSAGES
 from sardonyx.service import Service, create_app
-from sardonyx.service.contracts.messages import MESSAGES
-from sardonyx.service.publishing.identity import has_stated_id
 from tests.service.conftest import client_of, make
 from tests.service.ids.cases import (
     CASES,

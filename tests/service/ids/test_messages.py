@@ -11,8 +11,8 @@ import pytest
 
 from sardonyx import DeadLetter
 from sardonyx.errors import InvalidFieldError
+from sardonyx.inputs.messages import Message
 from sardonyx.service import Service
-from sardonyx.service.contracts.messages import Message
 from tests.service.conftest import client_of, make
 from tests.service.ids.cases import ALERT, CORRECTED, ORDER, outcomes
 from tests.support.formats import alert, cancel, edxl

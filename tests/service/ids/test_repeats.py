@@ -8,10 +8,9 @@ from datetime import UTC, datetime
 
 import pytest
 
-from sardonyx.inputs.messages import MessageReader
+from sardonyx.inputs.messages import Message, MessageReader
 from sardonyx.kafka.records import Received, read_record
 from sardonyx.service.connectors.folder import FolderSettings
-from sardonyx.service.contracts.messages import Message
 from sardonyx.service.contracts.sources import SourceSettings
 from tests.service.conftest import make
 from tests.service.ids.cases import ALERT, outcomes

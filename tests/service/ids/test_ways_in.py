@@ -10,7 +10,7 @@ from sardonyx import Limits, Subscription
 from sardonyx.inputs.bodies import contents, decoded
 from sardonyx.inputs.documents import FileReader
 from sardonyx.inputs.messages import QUEUES, MessageReader, header_texts
-from sardonyx.service.contracts import Message, SourceSettings
+from sardonyx.service.contracts import Message
 from tests.service.conftest import client_of, make
 from tests.service.ids.pushing import push
 from tests.support.cases.messages import LATIN, assert_read_alike, cases_of, stored_by
@@ -40,7 +40,7 @@ def test_through_the_reader_of_queues(tmp_path):
     reader = service.intake.message_reader(QUEUES, "shop")
     readings = {each.name: reader.read(each.body, header_texts(each.headers.items()), each.name) for each in cases}
     assert [name for name, each in readings.items() if each.ignored] == ["stream", "bad time", "everything"]
-    decoder = service.intake.decoder("queue", "shop", SourceSettings(kafka="main", topic="t"))
+    decoder = service.intake.decoder("queue", "shop", None, None)
     with asyncio.Runner() as runner:
         runner.run(service.intake.publish([each.message for each in readings.values()], "shop", decoder=decoder))
         assert_read_alike("queue", *stored_by(service))

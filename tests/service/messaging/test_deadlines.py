@@ -9,9 +9,9 @@ from types import SimpleNamespace
 import pytest
 
 from sardonyx import Subscription
+from sardonyx.inputs.messages import Message
 from sardonyx.service.connectors.messaging import inbox
 from sardonyx.service.connectors.messaging.mqtt import MqttLink
-from sardonyx.service.contracts.messages import Message
 from tests.service.conftest import soon
 from tests.service.messaging.conftest import following
 from tests.support.queues import Queue, mqtt_client

@@ -8,11 +8,11 @@ from contextlib import aclosing, asynccontextmanager
 import pytest
 
 from sardonyx.errors import InvalidFieldError, SettingsError
+from sardonyx.inputs.messages import Message
 from sardonyx.service import ServiceSettings
 from sardonyx.service.connectors.feed.numbered import NumberedSettings
 from sardonyx.service.connectors.feed.source import FeedSettings
 from sardonyx.service.contracts.backoff import Backoff
-from sardonyx.service.contracts.messages import Message
 from sardonyx.service.contracts.sources import Batch, Source
 from sardonyx.service.sources import links
 from tests.service.conftest import make, soon

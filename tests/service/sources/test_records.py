@@ -9,8 +9,8 @@ import pytest
 
 from sardonyx.errors import SettingsError
 from sardonyx.inputs.documents import FileReader
+from sardonyx.publishing.intake import decoding
 from sardonyx.service import ServiceSettings
-from sardonyx.service.intake import decoding
 from tests.service.records import CHANGED, KINDS, ONE, THREE, TWO, deliver, snapshot
 from tests.support import manual
 from tests.support.containers import zipped

@@ -8,8 +8,8 @@ from datetime import timedelta
 
 import pytest
 
+from sardonyx.inputs.messages import Message
 from sardonyx.model import DeadLetter
-from sardonyx.service.contracts.messages import Message
 from sardonyx.service.contracts.sources import Batch, Source, SourceError
 from sardonyx.service.publishing.publisher import BusyError
 from sardonyx.service.sources import runner

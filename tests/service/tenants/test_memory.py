@@ -14,7 +14,7 @@ import aiohttp
 import pytest
 from aiohttp import web
 
-from sardonyx.service.quotas import Quotas
+from sardonyx.publishing.quotas import Quotas
 from tests.service.memory import CAP, kill_at_the_cap, peak_bytes
 from tests.service.process import serving
 from tests.support.servers.closing import http_server

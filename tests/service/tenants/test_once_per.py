@@ -286,11 +286,10 @@ def test_keys_count_for_a_tenant_and_a_refused_notification_leaves_none(site):
     for each in (user, other):
         each.subscribe("s", "/a", once_per="//k")
     operator.publish_many("shop", {"1": keyed("x"), "2": keyed("x"), "3": keyed("y"), "4": keyed("z")})
-    throttle = site.service.stages.tenants.get("acme").throttle
     assert user.told("s") == ["1", "3"]
     assert other.told("s") == ["1", "3", "4"]
     assert site.service.account("acme").suppressed(2) == ["s"]
-    assert throttle.stored_bytes > 2 * 222 + 64
+    assert site.service.tenants.stored_bytes(site.service.store, "acme") > 2 * 222 + 64
     site.tenant("acme")
     operator.publish("shop", "5", keyed("z"))
     assert user.told("s") == ["1", "3", "5"]

@@ -4,7 +4,7 @@ import json
 import re
 import subprocess
 
-from sardonyx.service.quotas import Quotas
+from sardonyx.publishing.quotas import Quotas
 from tests.service.process import serving
 from tests.support import manual
 

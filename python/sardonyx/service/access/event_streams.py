@@ -7,10 +7,10 @@ from collections.abc import AsyncGenerator, Mapping
 
 from starlette.types import Receive, Scope, Send
 
+from sardonyx.publishing.quotas import exceeded
 from sardonyx.service.access.responses import Streamed
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.problems import Problem
-from sardonyx.service.quotas import exceeded
 from sardonyx.service.tenants.throttle import Throttle
 from sardonyx.service.wiring import Stages
 

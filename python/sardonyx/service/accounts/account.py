@@ -27,25 +27,26 @@ from sardonyx.explanation import Explanation, Part
 from sardonyx.joins.extraction import stated_times
 from sardonyx.model import DeadLetter, Document, Subscription, from_microseconds
 from sardonyx.profiles import Profile
+from sardonyx.publishing.areas.geometry import read_area
+from sardonyx.publishing.identity import content_id
+from sardonyx.publishing.intake.envelopes import deferred_warnings
+from sardonyx.publishing.intake.policy import REPLAYS
+from sardonyx.publishing.once import KeyReader
+from sardonyx.publishing.quotas import exceeded
+from sardonyx.publishing.recipients import DraftRecipient
+from sardonyx.publishing.references import UNSTORED, References
+from sardonyx.publishing.tenants.meter import Meter
 from sardonyx.reports import RegisterReport
 from sardonyx.service.accounts import backtesting, join_backtests, retries
 from sardonyx.service.accounts.imports import with_options
 from sardonyx.service.accounts.plain_words import misunderstanding
-from sardonyx.service.accounts.suppression import suppression
-from sardonyx.service.areas.geometry import read_area
-from sardonyx.service.contracts.messages import REPLAYS
-from sardonyx.service.publishing.identity import content_id
-from sardonyx.service.publishing.once import KeyReader
-from sardonyx.service.publishing.recipients import DraftRecipient
-from sardonyx.service.publishing.references import UNSTORED, References
-from sardonyx.service.publishing.registration_warnings import (
+from sardonyx.service.accounts.registration_warnings import (
     absence_warnings,
     area_warning,
-    deferred_warnings,
     stream_warning,
 )
+from sardonyx.service.accounts.suppression import suppression
 from sardonyx.service.publishing.timekeeper import OpenDeadlines
-from sardonyx.service.quotas import exceeded
 from sardonyx.service.settings import StreamSettings
 from sardonyx.service.tenants import admission
 from sardonyx.service.tenants.buffers import Buffer
@@ -99,7 +100,10 @@ class Account(Queries):
     @property
     def streams(self) -> Mapping[str, StreamSettings]:
         """The streams of the settings and of added feeds; for a tenant, the shared ones that it may read."""
-        tenant, known = self.scope.tenant, self._publishing.population.streams.known
+        tenant, streams = self.scope.tenant, self._publishing.population.streams
+        known = {
+            name: self.settings.streams.get(name) or StreamSettings(**dict(it)) for name, it in streams.known.items()
+        }
         if tenant is None:
             return known
         return {each: known.get(each) or self.settings.stream(each) for each in tenant.streams}
@@ -199,9 +203,8 @@ class Account(Queries):
 
     def _retry(self, dead_letter: int) -> Published | None:
         with self.metered():
-            return retries.retry(
-                self, self.owner, self.references.streams, dead_letter, self._publishing.population.broker.generation
-            )
+            meter, generation = Meter(self.stages.tenants), self._publishing.population.broker.generation
+            return retries.retry(self, self.owner, meter, self.references.streams, dead_letter, generation)
 
     def discard(self, dead_letter: int) -> bool:
         """Delete a dead letter; False if there is none."""

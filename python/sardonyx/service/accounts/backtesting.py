@@ -17,12 +17,12 @@ from sardonyx.broker import Broker
 from sardonyx.errors import DocumentError, SubscriptionError
 from sardonyx.explanation import Explanation, Part
 from sardonyx.model import Document, Subscription
+from sardonyx.publishing.areas.geometry import read_area, swapped
+from sardonyx.publishing.recipients import DraftRecipient
+from sardonyx.publishing.references import References
+from sardonyx.publishing.tenants.strikes import STRIKES
 from sardonyx.service.accounts.plain_words import misunderstanding
-from sardonyx.service.areas.geometry import read_area, swapped
-from sardonyx.service.publishing.recipients import DraftRecipient
-from sardonyx.service.publishing.references import References
 from sardonyx.service.settings import RequestLimits
-from sardonyx.service.tenants.strikes import STRIKES
 from sardonyx.settings import BrokerSettings
 from sardonyx.store.reading import history
 from sardonyx.store.reading.queries import Queries

@@ -8,15 +8,18 @@ from sardonyx.errors import InvalidFieldError
 from sardonyx.inputs.bodies import decoded
 from sardonyx.inputs.messages import Message
 from sardonyx.model import DeadLetter, Document
+from sardonyx.publishing.areas.parts import PartSelector
+from sardonyx.publishing.areas.selection import Areas
+from sardonyx.publishing.once import KeyReader
+from sardonyx.publishing.recipients import Recipients
+from sardonyx.publishing.references import References, Streams
+from sardonyx.publishing.tenants.meter import Meter
+from sardonyx.publishing.tenants.storage import no_room, row_bytes
 from sardonyx.service.accounts.backtesting import alone
-from sardonyx.service.areas.parts import PartSelector
-from sardonyx.service.areas.selection import Areas
-from sardonyx.service.publishing.once import KeyReader
-from sardonyx.service.publishing.recipients import Recipients
-from sardonyx.service.publishing.references import References, Streams
 from sardonyx.service.tenants.registry import Owner
-from sardonyx.service.tenants.storage import no_room, row_bytes
 from sardonyx.settings import Limits
+from sardonyx.store import Store
+from sardonyx.store.db.failures import retried
 from sardonyx.store.lookup import Lookup
 from sardonyx.store.notifications import resolving
 from sardonyx.store.reading.queries import Queries
@@ -37,7 +40,9 @@ def refused_message(queries: Queries, number: int, limits: Limits) -> tuple[Mess
     return decoded(message._replace(**labels), limits), origin.source_id
 
 
-def retry(queries: Queries, owner: Owner, streams: Streams, number: int, generation: int) -> Published | None:
+def retry(
+    queries: Queries, owner: Owner, meter: Meter, streams: Streams, number: int, generation: int
+) -> Published | None:
     """Decide the pair of a dead letter by the current query and reference data, alone on the owner's budget.
 
     None if the letter is about no such pair. If it is decided, the letter is deleted and a match is notified, once;
@@ -63,9 +68,9 @@ def retry(queries: Queries, owner: Owner, streams: Streams, number: int, generat
         return replace(published, refused=found.letters[0], dead_letter=number)
     result = found.results[document.document_id].get(name)
     row = (stored.number, stored.document_id, queries.scope.stored(name), result, None)
-    if found.ids[document.document_id] and owner.throttle is not None and owner.quotas is not None:
+    if found.ids[document.document_id] and owner.quotas is not None:
         size = row_bytes(row) + size_of(result)
-        if not owner.throttle.try_store(size):
+        if not retried(lambda: _charge(queries.store, meter, owner, size)):
             refused = DeadLetter("quota", no_room(size, owner.quotas).message, document_id=stored.document_id)
             return replace(published, refused=refused, dead_letter=number)
     subscription = replace(known.subscription, subscription_id=queries.scope.stored(name))
@@ -89,3 +94,10 @@ def retry(queries: Queries, owner: Owner, streams: Streams, number: int, generat
             if not is_notified:
                 return published
     return replace(published, subscriptions=(name,))
+
+
+def _charge(store: Store, meter: Meter, owner: Owner, size: int) -> bool:
+    with store.writing() as connection:
+        has_room = meter.take(connection, owner, size)
+        meter.settle(connection)
+    return has_room

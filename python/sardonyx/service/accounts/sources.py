@@ -12,11 +12,11 @@ from typing import Any, Literal, NamedTuple
 from sardonyx.errors import QuotaError, SardonyxError, SettingsError
 from sardonyx.inputs.feeds.links import feed_address, public_url
 from sardonyx.inputs.feeds.opml import Outline, read_opml, write_opml
+from sardonyx.publishing.quotas import exceeded
 from sardonyx.service import outgoing
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.placement import Place, document_profiles, is_new, place_of
 from sardonyx.service.connectors.feed.preview import TITLE_CHARACTERS, Finding, Previewer
-from sardonyx.service.quotas import exceeded
 from sardonyx.service.settings import StreamSettings
 from sardonyx.service.sources.fetching import FeedPool, Fetcher, FetchError, own_network
 from sardonyx.service.sources.health import printable

@@ -7,8 +7,8 @@ from collections.abc import Callable
 from sardonyx.errors import SardonyxError
 from sardonyx.explanation import Part
 from sardonyx.model import Document
-from sardonyx.service.publishing.once import KeyReader
-from sardonyx.service.publishing.references import UNSTORED, References
+from sardonyx.publishing.once import KeyReader
+from sardonyx.publishing.references import UNSTORED, References
 from sardonyx.settings import BrokerSettings
 from sardonyx.store.reading.queries import Queries
 

@@ -57,7 +57,7 @@ def _put(operator: Account, tenant: Tenant) -> Account:
     if former is not None:
         publishing.refresh([scope.prefix])
     if readers:
-        publishing.notices.has_suspensions = True
+        publishing.population.has_suspensions = True
     return operator.account_of(scope.prefix)
 
 

@@ -12,15 +12,15 @@ from pydantic_core import to_json
 
 from sardonyx._core import is_json
 from sardonyx.model import is_unicode
+from sardonyx.publishing.identity import causal_order
+from sardonyx.publishing.intake.events import LOST_EVENT
 from sardonyx.service.access.rules import Caller
 from sardonyx.service.access.stored import download, turn_by_number
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.api.models import DocumentState, LetterState, Number, PublishedState, StoryState, Time
 from sardonyx.service.api.pages import story_response
 from sardonyx.service.api.uploads import Upload
-from sardonyx.service.intake.events import LOST_EVENT
 from sardonyx.service.problems import Problem, documented, of_letter
-from sardonyx.service.publishing.identity import causal_order
 from sardonyx.service.service import Service
 from sardonyx.store.records import Published
 

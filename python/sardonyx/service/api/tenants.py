@@ -57,7 +57,7 @@ def state_of(account: Account) -> TenantState:
         "event_streams": throttle.open_streams,
         "join_state_bytes": account.stages.publishing.tenant_joins.state_bytes(account.scope.prefix),
         "subscription_bytes": Holdings(account.store).size(account.scope.prefix),
-        "notification_bytes_per_day": throttle.stored_bytes,
+        "notification_bytes_per_day": account.stages.tenants.stored_bytes(account.store, tenant.tenant_id),
         "buffered_bytes": max(throttle.buffers.responses.used, throttle.buffers.deliveries.used),
     }
     fields = {name: getattr(tenant, name) for name in Tenant.__dataclass_fields__}

@@ -15,15 +15,16 @@ from sardonyx.errors import DocumentError, LimitError
 from sardonyx.inputs.bodies import contents, decoded, is_packed
 from sardonyx.inputs.documents import FileReader, check_record
 from sardonyx.inputs.encoding import as_bytes
+from sardonyx.inputs.messages import Message
 from sardonyx.model import Document
+from sardonyx.publishing.identity import was_wrapped
+from sardonyx.publishing.intake.events import event_name
+from sardonyx.publishing.intake.policy import UPLOADS
+from sardonyx.publishing.intake.reader import whole
 from sardonyx.service.access.bodies import HUGE_BYTES, LARGE_BYTES
 from sardonyx.service.access.validation import media_type
 from sardonyx.service.api import lines
-from sardonyx.service.contracts.messages import UPLOADS, Message
-from sardonyx.service.intake.events import event_name
-from sardonyx.service.intake.intake import whole
 from sardonyx.service.problems import Problem
-from sardonyx.service.publishing.identity import was_wrapped
 from sardonyx.service.service import Service
 from sardonyx.settings import Limits
 from sardonyx.system.memory import release_memory

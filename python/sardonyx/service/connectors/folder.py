@@ -21,12 +21,13 @@ from sardonyx.broker import Broker
 from sardonyx.errors import DocumentError
 from sardonyx.inputs.documents import FileReader, Item
 from sardonyx.inputs.extraction import ends_as_json, with_json
+from sardonyx.inputs.messages import Message
 from sardonyx.inputs.trimmed import untrimmed
 from sardonyx.model import Document
+from sardonyx.publishing.intake.decoding import size_of
+from sardonyx.publishing.intake.policy import FILES
 from sardonyx.service.contracts.backoff import Backoff
-from sardonyx.service.contracts.messages import FILES, Message
 from sardonyx.service.contracts.sources import Batch, Source, SourceError, SourceSettings
-from sardonyx.service.intake.decoding import size_of
 from sardonyx.service.sources.context import Context
 from sardonyx.system.folders import below
 from sardonyx.system.locations import local_path
@@ -119,7 +120,9 @@ class FolderSource(Source):
         self.backoff = Backoff(settings.poll_seconds)
         broker = context.shared.settings.broker
         self._intake, self._memory = context.shared.intake, context.memory
-        self._decoder = self._intake.decoder(self._memory.source_id, context.stream, settings)
+        self._decoder = self._intake.decoder(
+            self._memory.source_id, context.stream, settings.record, settings.skip_repeated_records
+        )
         is_default = settings.record is not None and settings.skip_repeated_records is None
         self._has_events = is_default and context.stream in self._intake.events.streams
         # Otherwise `_messages` by default keeps equal records apart, and skips those of the file's earlier versions.

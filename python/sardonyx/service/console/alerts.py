@@ -14,6 +14,7 @@ from fastapi import APIRouter, HTTPException, Request
 from fastapi.responses import RedirectResponse, Response
 
 from sardonyx.errors import InvalidFieldError, SardonyxError, SubscriptionError
+from sardonyx.publishing.areas.geometry import as_geojson, as_written
 from sardonyx.service.access.rules import Caller
 from sardonyx.service.accounts import alerts
 from sardonyx.service.accounts.account import Account
@@ -21,7 +22,6 @@ from sardonyx.service.accounts.alerts import Alert, Target, alert_of
 from sardonyx.service.accounts.backtesting import alone, cautions
 from sardonyx.service.accounts.plain_words import is_always_true, words_of
 from sardonyx.service.accounts.searches import Formats, read_words, surprises
-from sardonyx.service.areas.geometry import as_geojson, as_written
 from sardonyx.service.console.hints import ignored_area, why_none
 from sardonyx.service.console.previews import Preview, previews
 from sardonyx.service.console.rendering import Pages, place, route_class

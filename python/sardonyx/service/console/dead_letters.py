@@ -12,13 +12,13 @@ from fastapi.responses import RedirectResponse, Response
 from sardonyx.errors import InvalidFieldError
 from sardonyx.inputs.encoding import as_bytes
 from sardonyx.model import DeadLetter, Document
+from sardonyx.publishing.identity import content_id
 from sardonyx.service.access.rules import Caller
 from sardonyx.service.access.stored import download, turn_by_number
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.retries import refused_message
 from sardonyx.service.console.rendering import HEADERS, Pages, place, route_class
 from sardonyx.service.console.source_text import Mark, as_text, attachment, lines
-from sardonyx.service.publishing.identity import content_id
 from sardonyx.service.tenants.throttle import ThrottledError
 from sardonyx.store.records import Published, StoredLetter
 from sardonyx.store.sources import origin_of

@@ -16,13 +16,13 @@ from sardonyx import json_as_xml
 from sardonyx._core import is_json
 from sardonyx.errors import DocumentError
 from sardonyx.model import Document
+from sardonyx.publishing.areas import selection as areas
 from sardonyx.service.access.event_streams import EventStream
 from sardonyx.service.access.rules import Caller
 from sardonyx.service.access.stored import download, turn_by_number
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.sources import may_add
 from sardonyx.service.api.models import Number
-from sardonyx.service.areas import selection as areas
 from sardonyx.service.console.drawing import drawn
 from sardonyx.service.console.rendering import HEADERS, Pages, place, route_class
 from sardonyx.service.console.source_text import as_text, attachment, lines

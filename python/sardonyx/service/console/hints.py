@@ -9,8 +9,8 @@ from sardonyx.model import Subscription
 from sardonyx.service.accounts import backtesting
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.plain_words import is_always_true, misunderstanding, words_of
+from sardonyx.service.accounts.registration_warnings import area_warning
 from sardonyx.service.console.rendering import counted
-from sardonyx.service.publishing.registration_warnings import area_warning
 from sardonyx.store.records import Backtest
 
 __all__ = ["Offer", "ignored_area", "offer_of", "search_instead", "why_none"]

@@ -9,12 +9,12 @@ from fastapi import APIRouter, HTTPException, Request
 from fastapi.responses import RedirectResponse, Response
 
 from sardonyx.errors import SardonyxError, SubscriptionError, UnknownSubscriptionError
+from sardonyx.publishing.areas.geometry import read_area
 from sardonyx.service.access.rules import Caller
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.alerts import alert_of
 from sardonyx.service.accounts.backtesting import alone, cautions
 from sardonyx.service.api.keys import make_feed_url
-from sardonyx.service.areas.geometry import read_area
 from sardonyx.service.console import joins
 from sardonyx.service.console.drawing import drawn
 from sardonyx.service.console.hints import ignored_area, offer_of, why_none

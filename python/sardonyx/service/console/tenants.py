@@ -12,6 +12,7 @@ from fastapi import APIRouter, Form, HTTPException, Request
 from fastapi.responses import RedirectResponse, Response
 
 from sardonyx.errors import SettingsError
+from sardonyx.publishing.quotas import Quotas
 from sardonyx.service.access.rules import Caller
 from sardonyx.service.accounts import tenants as management
 from sardonyx.service.accounts.account import Account
@@ -19,7 +20,6 @@ from sardonyx.service.api.keys import LinkFields, sign_in_link
 from sardonyx.service.api.tenants import state_of
 from sardonyx.service.console.rendering import Pages, place, route_class
 from sardonyx.service.console.summary import streams
-from sardonyx.service.quotas import Quotas
 from sardonyx.service.service import Service
 from sardonyx.store.scope import NOTICES, Tenant
 

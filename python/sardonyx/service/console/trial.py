@@ -27,12 +27,13 @@ from sardonyx.errors import (
 from sardonyx.explanation import Explanation, Part
 from sardonyx.model import FILTER_LANGUAGES, Document, Namespaces, Subscription
 from sardonyx.profiles import Profile
+from sardonyx.publishing.areas import selection as areas
+from sardonyx.publishing.areas.geometry import as_geojson, as_written, read_area
+from sardonyx.publishing.references import UNSTORED
 from sardonyx.service.access.rules import Caller
 from sardonyx.service.access.stored import turn
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.backtesting import alone, cautions
-from sardonyx.service.areas import selection as areas
-from sardonyx.service.areas.geometry import as_geojson, as_written, read_area
 from sardonyx.service.console.clauses import essential
 from sardonyx.service.console.conditions import Condition, conditions_of, marks, with_condition
 from sardonyx.service.console.drawing import Drawing, drawn
@@ -41,7 +42,6 @@ from sardonyx.service.console.joins import loss_by
 from sardonyx.service.console.rendering import Pages, place, route_class
 from sardonyx.service.console.source_text import Line, Mark, as_text, lines
 from sardonyx.service.console.summary import streams
-from sardonyx.service.publishing.references import UNSTORED
 from sardonyx.store import Delivery
 from sardonyx.store.records import Backtest, StoredDocument, StoredSubscription
 from sardonyx.store.scope import NOTICES

@@ -1,7 +1,7 @@
 """What a connector implements, and what the service promises it. Other packages import these names from here."""
 
+from sardonyx.inputs.messages import Message
 from sardonyx.service.contracts.backoff import Backoff
-from sardonyx.service.contracts.messages import Message
 from sardonyx.service.contracts.sources import Batch, Source, SourceContext, SourceError, SourceSettings
 from sardonyx.service.contracts.transports import ChannelSettings, Outcome, OutgoingMessage, Transport, TransportContext
 

@@ -18,9 +18,10 @@ from sardonyx.errors import SardonyxError, SettingsError
 from sardonyx.inputs.documents import check_record
 from sardonyx.inputs.extraction import ANNOUNCEMENTS, check_extract
 from sardonyx.inputs.feeds.links import mask_tokens, split_credentials
+from sardonyx.inputs.messages import Message
 from sardonyx.model import Document
+from sardonyx.publishing.intake.policy import MESSAGES, Policy
 from sardonyx.service.contracts.backoff import Backoff
-from sardonyx.service.contracts.messages import MESSAGES, Message, Policy
 from sardonyx.service.contracts.settings import ConnectorSettings
 from sardonyx.system.threads import in_daemon_thread
 

@@ -17,14 +17,14 @@ from sardonyx.joins.outline import outline_of
 from sardonyx.model import Document
 from sardonyx.profiles import Facts, Profile
 from sardonyx.profiles.prose import with_bullets
-from sardonyx.service.areas.geometry import read_area
-from sardonyx.service.areas.parts import PartSelector
-from sardonyx.service.areas.selection import document_area, relevant_parts
+from sardonyx.publishing.areas.geometry import read_area
+from sardonyx.publishing.areas.parts import PartSelector
+from sardonyx.publishing.areas.selection import document_area, relevant_parts
+from sardonyx.publishing.references import References
+from sardonyx.publishing.subscriptions import LiveSubscriptions
 from sardonyx.service.contracts.transports import Pair
 from sardonyx.service.delivery.passages import passage_in_fields, searches_in
 from sardonyx.service.delivery.text import cut
-from sardonyx.service.publishing.references import References
-from sardonyx.service.publishing.subscriptions import LiveSubscriptions
 from sardonyx.service.publishing.wording import Wording
 from sardonyx.service.tenants.registry import Tenants
 from sardonyx.store import Store
@@ -97,7 +97,7 @@ class FactsReader:
         is_shared = owner.scope.tenant is None or notification.stream in owner.scope.tenant.streams
         profile = self._population.profile(notification.stream) if is_shared else None
         has_feeds = notification.stream in streams.added or any(
-            each.connector == "feed" for each in streams.settings.stream(notification.stream).sources
+            each.connector == "feed" for each in self._tenants.settings.stream(notification.stream).sources
         )
         if profile is None and not has_feeds:
             return None

@@ -1,1 +1,1 @@
-"""From a payload and its origin to documents with their final ids."""
+"""Hands the documents of sources and requests to the publishing thread."""

@@ -15,12 +15,12 @@ from xml.etree.ElementTree import ParseError, fromstring
 from sardonyx.errors import UnknownSubscriptionError
 from sardonyx.joins.outline import JoinOutline
 from sardonyx.model import DeadLetter, Notification
+from sardonyx.publishing.recipients import Recipients
 from sardonyx.service.clock import Clock
 from sardonyx.service.publishing.deadlines import Deadlines
 from sardonyx.service.publishing.outages import seen_by
 from sardonyx.service.publishing.overtaking import downtime_before, overtaken
 from sardonyx.service.publishing.pauses import Window
-from sardonyx.service.publishing.recipients import Recipients
 from sardonyx.service.publishing.timekeeper import Timekeeper
 from sardonyx.service.publishing.totals import may_affect, may_rest_on_a_lack
 from sardonyx.service.publishing.wording import Key, Wording

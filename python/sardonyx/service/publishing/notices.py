@@ -11,9 +11,10 @@ from xml.sax.saxutils import escape, quoteattr
 
 from sardonyx.joins.output import DATE_AS_NUMBER, UNREADABLE_VALUE, JoinWarning
 from sardonyx.model import Document, notification_id
+from sardonyx.publishing.subscriptions import LiveSubscriptions
 from sardonyx.service.clock import Clock
 from sardonyx.service.tenants.registry import Owner, Tenants
-from sardonyx.store import Store, suspension
+from sardonyx.store import suspension
 from sardonyx.store.details import Outage
 from sardonyx.store.reading.queries import Queries
 from sardonyx.store.records import StoredSubscription
@@ -46,11 +47,10 @@ _ABOUT_JOINS = {
 class Notices:
     """Takes stored ids. Saying the same again does nothing. For the event loop."""
 
-    def __init__(self, store: Store, tenants: Tenants, clock: Clock, publish: Publish) -> None:
-        self._store, self._tenants, self._clock, self._publish = store, tenants, clock, publish
+    def __init__(self, population: LiveSubscriptions, tenants: Tenants, clock: Clock, publish: Publish) -> None:
+        self._population, self._store = population, population.store
+        self._tenants, self._clock, self._publish = tenants, clock, publish
         self._reporting = asyncio.Lock()
-        self.has_suspensions = True
-        """Whether a suspension may be unreported; any thread may set it."""
         self._stalled: set[tuple[str | None, datetime]] = set()
 
     async def about_endpoint(self, kind: str, endpoint_id: str, since: datetime, answer: str) -> None:
@@ -97,26 +97,17 @@ class Notices:
             _log.warning("%s", _printable(text))
             self._stalled.add((each.source, each.since))
 
-    def suspend(self, reasons: Mapping[str, str], up_to_version: int | None) -> None:
-        """Suspend subscriptions, by stored id, unless they changed after a version. Their tenants get a notice.
-
-        It blocks, and takes effect at the next `Publishing.refresh`, which the publishing thread cannot wait for.
-        """
-        with self._store.writing() as connection:
-            suspension.suspend(connection, reasons, self._clock.now(), up_to_version)
-        self.has_suspensions = True
-
     async def report_suspensions(self) -> None:
         """Tell tenants of their suspended subscriptions: one notice for those of one cause, once to each endpoint.
 
         A call returns only when an earlier one has ended too.
         """
         async with self._reporting:
-            if self.has_suspensions:
+            if self._population.has_suspensions:
                 await self._report_untold()
 
     async def _report_untold(self) -> None:
-        self.has_suspensions = False
+        self._population.has_suspensions = False
         try:
             groups: dict[tuple[Owner, datetime, str], list[Suspension]] = {}
             for each in await asyncio.to_thread(suspension.untold, self._store):
@@ -125,7 +116,7 @@ class Notices:
             for (owner, _, _), group in groups.items():
                 await self._report(owner, group)
         except BaseException:
-            self.has_suspensions = True
+            self._population.has_suspensions = True
             raise
 
     async def _report(self, owner: Owner, group: Sequence[Suspension]) -> None:

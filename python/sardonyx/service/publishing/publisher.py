@@ -13,42 +13,32 @@ from operator import attrgetter
 from typing import Any
 
 from sardonyx.document_batches import documents_at_once
-from sardonyx.inputs.parsed import parsed
 from sardonyx.joins.extraction import with_tree_for_time
 from sardonyx.joins.output import Joined
 from sardonyx.model import Document, Notification
-from sardonyx.service.areas.parts import PartSelector
+from sardonyx.publishing.delayed import DelayedMatching
+from sardonyx.publishing.recipients import Recipients
+from sardonyx.publishing.references import References
+from sardonyx.publishing.subscriptions import LiveSubscriptions
+from sardonyx.publishing.tenants.budgets import FairMatcher
+from sardonyx.publishing.transactions import UNWRITTEN_SIZE, Transactions
 from sardonyx.service.clock import Clock
-from sardonyx.service.publishing.batch import Batch
 from sardonyx.service.publishing.deadlines import Deadlines, Due
-from sardonyx.service.publishing.delayed import DelayedMatching
 from sardonyx.service.publishing.describing import Describer
-from sardonyx.service.publishing.identity import Incoming, backlog_of
 from sardonyx.service.publishing.inputs import Arrivals, Read
-from sardonyx.service.publishing.notices import Notices
-from sardonyx.service.publishing.once import KeyReader
-from sardonyx.service.publishing.recipients import Recipients
-from sardonyx.service.publishing.references import References
-from sardonyx.service.publishing.subscriptions import LiveSubscriptions
-from sardonyx.service.publishing.suspending import Suspender
 from sardonyx.service.publishing.tenant_joins import TenantJoins
 from sardonyx.service.publishing.timekeeper import Timekeeper
-from sardonyx.service.tenants.budgets import FairMatcher
 from sardonyx.service.tenants.registry import Tenants
-from sardonyx.service.tenants.storage import StorageQuota
 from sardonyx.store import join_advances, uptime
-from sardonyx.store.db.failures import is_disconnect
+from sardonyx.store.db.failures import is_disconnect, retried
 from sardonyx.store.db.fence import fence_of
-from sardonyx.store.documents import arrived, runs
 from sardonyx.store.join_advances import Advance
 from sardonyx.store.lookup import Lookup
-from sardonyx.store.matching import Matches, Select
-from sardonyx.store.publishing import PublishPolicy, Transaction
+from sardonyx.store.matching import Matches
+from sardonyx.store.publishing import Transaction
 from sardonyx.store.records import Published
-from sardonyx.store.scope import tenant_of
 from sardonyx.store.service.join_snapshots import OPERATOR
 from sardonyx.store.service.operator_joins import OperatorJoins
-from sardonyx.store.waiting import is_overtaken
 from sardonyx.system.group_commit import GroupCommit
 from sardonyx.system.serial_thread import SerialThread
 
@@ -62,8 +52,6 @@ _Request = tuple[Sequence[Document], Mapping[str, Sequence[str]] | None, Mapping
 
 _MANY_DOCUMENTS = 500
 _WAITING_BYTES = 256 * 1024 * 1024
-_UNWRITTEN_SIZE = 2 * 1024 * 1024
-"""With tenants, matches of this `Matches.size` are charged and written before further documents are matched."""
 _JOINED_BYTES = 1024 * 1024
 """Payloads that are converted together for tenants' joins."""
 
@@ -99,25 +87,22 @@ class Publisher:
 
     def __init__(
         self, population: LiveSubscriptions, tenants: Tenants, joins: OperatorJoins, tenant_joins: TenantJoins,
-        delayed: DelayedMatching, notices: Notices, clock: Clock, result_copies_bytes: int | None, on_commit: OnCommit,
+        delayed: DelayedMatching, clock: Clock, on_commit: OnCommit,
     ) -> None:  # fmt: skip
         self._store, self._population, self._tenants = population.store, population, tenants
-        self._joins, self._tenant_joins, self._delayed, self._notices = joins, tenant_joins, delayed, notices
+        self._joins, self._tenant_joins = joins, tenant_joins
         self._clock = clock
         self.deadlines = Deadlines(joins, tenant_joins, population.broker.settings)
         self.timekeeper = Timekeeper(self._store, self.deadlines, population.broker.settings.joins, clock)
         self.on_timed: Callable[[int], None] = lambda _: None
         """Gets the number of committed notifications that were made because time passed, on the publishing thread."""
-        self._suspender = Suspender(population.index, tenant_joins, clock)
+        self._transactions = transactions = Transactions(population, tenants, delayed, tenant_joins)
+        self._suspender, self._with_lookups = transactions.suspender, population.with_lookups
         self._fair = FairMatcher(population.broker, tenants, self._suspender.withhold)
-        self._fair_notices = FairMatcher(population.broker, tenants, self._suspender.withhold, only_filters=True)
-        self._with_lookups = population.with_lookups
-        self._fair_lookups = FairMatcher(self._with_lookups.broker, tenants, self._withhold, only_filters=True)
-        self._parts = PartSelector(population.find, tenants.budget, population.broker)
-        self._caught_up, self._last_advance = -1, 0
+        self._fair_notices, self._fair_lookups = transactions.match_filters, transactions.match_lookups
+        self._last_advance = 0
         self._ahead: tuple[int, Matches] | None = None
         """How many of the postponed documents the shared index has matched already, and their matches."""
-        self._copies_bytes = result_copies_bytes
         self._thread = SerialThread("sardonyx-publishing")
         # After a lost connection, what was committed after all is a duplicate.
         self._groups = GroupCommit(self._thread, self._write, on_commit, is_disconnect)
@@ -155,7 +140,7 @@ class Publisher:
         until_us = {each.owner: each.time_us for each in sorted(due, key=attrgetter("time_us"))}
         with self._undoing():
             for each in due:
-                if size >= _UNWRITTEN_SIZE:
+                if size >= UNWRITTEN_SIZE:
                     unfinished.add(each.owner)
                 elif each.owner not in unfinished:
                     if each.owner in until_us:
@@ -208,7 +193,9 @@ class Publisher:
         self._thread.close()
 
     def _write(self, group: Sequence[_Request]) -> list[Published]:
-        population, tenants, index = self._population, self._tenants, self._population.index
+        return retried(partial(self._write_once, group))
+
+    def _write_once(self, group: Sequence[_Request]) -> list[Published]:
         documents: list[Document] = []
         also: dict[str, Sequence[str]] = {}
         is_dated: dict[str, bool] = {}
@@ -217,42 +204,17 @@ class Publisher:
             also |= further or {}
             is_dated |= {name: each and is_dated.get(name, True) for name, each in dating.items()}
         if self.deadlines.is_crowded:
-            documents = [with_tree_for_time(index.broker.settings, each) for each in documents]
-        batch = None
-        for document in documents:
-            if isinstance(document, Incoming) or population.profile(document.stream) is not None:
-                batch = Batch(documents, population.profile, index.broker.settings.limits)
-                break
-        else:
-            documents = arrived(self._with_trees(documents) if population.once.by_id else documents)
+            documents = [with_tree_for_time(self._population.broker.settings, each) for each in documents]
         if not documents:
             return []
-        version = index.version
-        if version != self._caught_up and is_overtaken(self._store):
-            self._delayed.catch_up()
-        self._caught_up = version
+        prepared = self._transactions.prepare(documents)
         self.repair()
         self.timekeeper.pauses.note_documents(is_dated)
         self._catch_up_pauses(is_dated.keys())
         match = partial(self._match, self._reports(group))
         with self._undoing(), self._transaction() as transaction:
             uptime.save_dated(transaction.connection, self.timekeeper.pauses.unsaved)
-            select: Select | None = None
-            if batch is not None:  # only a profile tells the references and the areas of a document
-                references = References(population.streams, Lookup(transaction))
-                recipients = Recipients(references, population.areas, self._parts, transaction.policy.keys_of)
-                select = recipients.select
-            if tenants and any(map(tenant_of, {each.stream for each in documents})):
-                select = tenants.confined(select or _select_all)
-            if also:
-                select = partial(_select_also, select or _select_all, also)
-            if select is not None:
-                policy = transaction.policy._replace(select=select, backlog_of=None if batch is None else backlog_of)
-                transaction = transaction._replace(policy=policy)
-            if batch is None:
-                published = [each for run in runs(documents) for each in transaction.publish(run, match)]
-            else:
-                published = batch.publish(transaction, match, references, recipients)
+            published = self._transactions.publish(transaction, prepared, match, also)
         self.timekeeper.pauses.unsaved.clear()
         self.timekeeper.bypassed.note(published)
         self._committed(max((each.number or 0 for each in published), default=0))
@@ -261,16 +223,6 @@ class Publisher:
     def _reports(self, group: Sequence[_Request]) -> _Reports:
         requests = ((documents, read) for documents, *_, read in group if self.timekeeper.has_inputs)
         return _Reports(self.deadlines, self.timekeeper, Arrivals.of(requests, self._population.broker.settings.joins))
-
-    def _with_trees(self, documents: Sequence[Document]) -> list[Document]:
-        """Documents whose one parse serves matching and `once_per`."""
-        limits = self._population.broker.settings.limits
-        return [
-            Document(
-                it.document_id, it.payload and parsed(it.payload, limits), it.stream, it.timestamp, arrival=it.arrival
-            )
-            for it in documents
-        ]
 
     @contextmanager
     def _undoing(self) -> Iterator[None]:
@@ -285,30 +237,10 @@ class Publisher:
     @contextmanager
     def _transaction(self) -> Iterator[Transaction]:
         """The publish transaction. `_committed` must follow."""
-        population, tenants = self._population, self._tenants
-        quota = StorageQuota(tenants, self._copies_bytes, lambda _, due: self._withhold(due)) if tenants else None
-        version, broker = population.index.version, population.broker
-        try:
-            with self._store.writing(publishes=True) as connection:
-                describer, keys_of = self._describer(connection), None
-                if rules := population.once.by_id:
-                    keys_of = KeyReader(rules, References(population.streams, Lookup(connection)), tenants.budget)
-                policy = PublishPolicy(
-                    quarantines=True,
-                    answers_duplicates=True,
-                    result_copies_bytes=self._copies_bytes,
-                    document_bytes=broker.settings.limits.document_bytes,
-                    allowance=quota,
-                    describe=describer,
-                    keys_of=keys_of,
-                )
-                yield Transaction(connection, policy, version, broker.generation)
-                self._suspender.write(connection)
-                self._last_advance = join_advances.last_in(connection) if self.deadlines.has_fired else 0
-        except BaseException:
-            if quota is not None:
-                quota.refund()
-            raise
+        with self._transactions.begin() as transaction:
+            describer = self._describer(transaction.connection)
+            yield transaction._replace(policy=transaction.policy._replace(describe=describer))
+            self._last_advance = join_advances.last_in(transaction.connection) if self.deadlines.has_fired else 0
         if describer.count:
             self.on_timed(describer.count)
 
@@ -316,7 +248,7 @@ class Publisher:
         population, lookup = self._population, Lookup(connection)
 
         def recipients() -> Recipients:
-            return Recipients(References(population.streams, lookup), population.areas, self._parts)
+            return Recipients(References(population.streams, lookup), population.areas, self._transactions.parts)
 
         located = recipients if population.areas.shapes else None
         return Describer(
@@ -330,9 +262,7 @@ class Publisher:
         if self._tenant_joins.is_used:
             self.deadlines.measure(self._tenant_joins.changed_owners)
             self._tenant_joins.commit(last_document, self._last_advance)
-        if self._suspender.committed():
-            self._notices.has_suspensions = True
-            self._with_lookups.release()
+        self._transactions.committed()
 
     def _complete(self, owner: str, joined: Joined) -> Matches:
         """What an owner's deadlines have fired, and what subscriptions make of the published results."""
@@ -390,9 +320,9 @@ class Publisher:
         if self._ahead is not None:
             (matched, shared), self._ahead = self._ahead, None
         can_split = True
-        while count < len(documents) and (size < _UNWRITTEN_SIZE or (count < matched and not can_split)):
+        while count < len(documents) and (size < UNWRITTEN_SIZE or (count < matched and not can_split)):
             if count == matched:
-                limit = _UNWRITTEN_SIZE - size if join is not None or self._fair.has_transformations else None
+                limit = UNWRITTEN_SIZE - size if join is not None or self._fair.has_transformations else None
                 more, matches = self._match_shared(documents[count:], private, limit)
                 matched, size = matched + more, size + matches.size()
                 # What the operator's joins make cannot be split by document, but they get few documents at a time.
@@ -402,7 +332,7 @@ class Publisher:
                 count = matched
             else:
                 end, few = min(matched, len(documents)), documents_at_once(self._fair.shares)
-                more, matches = join(count, end, _UNWRITTEN_SIZE, few)
+                more, matches = join(count, end, UNWRITTEN_SIZE, few)
                 count, size = count + more, size + matches.size()
                 joined.extend(matches)
         if count < matched:
@@ -419,19 +349,3 @@ class Publisher:
             documents = list(takewhile(lambda each: (each.stream in private) == is_private, documents))
         matches = (self._fair_notices if is_private else self._fair)(documents, size_limit)
         return len(documents) - matches.postponed, matches
-
-    def _withhold(self, due: dict[str, str]) -> None:
-        self._suspender.withhold(due)
-        self._with_lookups.withhold(due)
-
-
-def _select_all(_document: Document, matched: Sequence[str]) -> Sequence[str]:
-    return matched
-
-
-def _select_also(
-    select: Select, also: Mapping[str, Sequence[str]], document: Document, matched: Sequence[str]
-) -> Sequence[str]:
-    ids = select(document, matched)
-    extra = [name for name in also.get(document.document_id, ()) if name not in ids]
-    return [*ids, *extra] if extra else ids

@@ -12,24 +12,21 @@ from dataclasses import replace
 from datetime import datetime
 from functools import partial
 
-from sardonyx.joins.extraction import stated_times
 from sardonyx.joins.output import JoinWarning
 from sardonyx.joins.undated import ArrivalClock, is_undated
 from sardonyx.model import Document, from_microseconds, to_microseconds
+from sardonyx.publishing.delayed import DelayedMatching
+from sardonyx.publishing.subscriptions import LiveSubscriptions
 from sardonyx.service.clock import Clock
-from sardonyx.service.publishing.delayed import DelayedMatching
 from sardonyx.service.publishing.inputs import Read
 from sardonyx.service.publishing.notices import Notices
 from sardonyx.service.publishing.outages import Progress
 from sardonyx.service.publishing.publisher import OnCommit, Publisher
-from sardonyx.service.publishing.subscriptions import LiveSubscriptions
 from sardonyx.service.publishing.tenant_joins import TenantJoins
 from sardonyx.service.settings import ServiceSettings
-from sardonyx.service.tenants.budgets import FairMatcher
 from sardonyx.service.tenants.registry import Tenants
 from sardonyx.store import Store
 from sardonyx.store.details import Outage
-from sardonyx.store.matching import Matches
 from sardonyx.store.records import Published
 from sardonyx.store.scope import NOTICES, prefix_in
 from sardonyx.store.service.maintenance.opening import start_id_rule
@@ -41,7 +38,6 @@ _ROOM_BYTES = 100 * 1024 * 1024
 """With less room on the disk nothing is published."""
 _FILLING_BYTES = 10**10
 """No disk fills by more than this in a second."""
-_RESULT_COPIES_BYTES = 64 * 1024 * 1024
 
 
 class Publishing:
@@ -58,18 +54,13 @@ class Publishing:
         self.store, self.settings, self.tenants, self.clock = store, settings, tenants, clock
         # Recorded once it delivers or publishes: another process may be serving, with another rule.
         self._has_new_rule = start_id_rule(store, records=is_claimed)
-        limit = settings.result_copies_bytes
-        copies_bytes = _RESULT_COPIES_BYTES if limit is None and settings.store is None else limit
-        self.population = population = LiveSubscriptions(store, settings)
-        self.notices = Notices(store, tenants, clock, self._enqueue)
-        self.delayed = DelayedMatching(population, tenants, self.notices, clock, settings.broker, copies_bytes)
+        self.population = population = LiveSubscriptions(store, settings, settings.data / "index")
+        self.notices = Notices(population, tenants, clock, self._enqueue)
+        self.delayed = DelayedMatching(population, tenants)
         self.tenant_joins = TenantJoins(store, tenants, clock, population.keep_days)
         self.joins = OperatorJoins(store, population.index, settings.data / "joins", population.keep_days, clock.now)
         self.joins.restore()
-        self._publisher = Publisher(
-            population, tenants, self.joins, self.tenant_joins, self.delayed, self.notices, clock, copies_bytes,
-            on_commit,
-        )  # fmt: skip
+        self._publisher = Publisher(population, tenants, self.joins, self.tenant_joins, self.delayed, clock, on_commit)
         self.deadlines, self.timekeeper = self._publisher.deadlines, self._publisher.timekeeper
         self._passing_time, self._has_due = asyncio.Lock(), False
         self._warnings: set[JoinWarning] = set()
@@ -172,23 +163,6 @@ class Publishing:
         """Whether the operator or a tenant has a join."""
         return self.deadlines.has_joins
 
-    def match_envelope(self, documents: Sequence[Document]) -> Matches:
-        """Only the envelope, the first, counts against a subscription: its contents do when they are published."""
-        version = self.population.index.version
-
-        def withhold(due: dict[str, str]) -> None:
-            self.notices.suspend(due, version)
-            self.population.refresh()
-
-        fair = FairMatcher(
-            self.population.broker,
-            self.tenants,
-            withhold,
-            counts=lambda _, each: each is documents[0],
-            only_filters=True,
-        )
-        return fair(documents)
-
     def _dated(self, documents: Sequence[Document]) -> tuple[list[Document], dict[str, bool]]:
         """Documents with the time of their arrival, if they say none: after a restart joins need it again.
 
@@ -209,10 +183,6 @@ class Publishing:
             for time_us, place in enumerate(undated, first_us):
                 dated[place] = replace(dated[place], timestamp=from_microseconds(time_us))
         return dated, is_dated
-
-    def event_times(self, documents: Sequence[Document]) -> dict[int, int]:
-        """By position, the timestamps in microseconds of the documents that state one. Without joins, none is read."""
-        return stated_times(self.settings.broker, documents) if self.has_joins else {}
 
     def check_room(self) -> None:
         """Raise `OSError` if the disk is nearly full."""
@@ -245,7 +215,7 @@ class Publishing:
         self._save_changed_joins()
         self._follow_tenants()
         if overdrawn := self.tenant_joins.measure():
-            self.notices.suspend(overdrawn, None)
+            self.population.suspend(overdrawn, self.clock.now(), None)
             self.refresh()
 
     def _follow_tenants(self, prefixes: Iterable[str] = ()) -> None:

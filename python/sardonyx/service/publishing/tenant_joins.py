@@ -19,9 +19,9 @@ from sardonyx.joins.engine import join_in_step
 from sardonyx.joins.output import Joined
 from sardonyx.joins.reception import Reception
 from sardonyx.model import DeadLetter, Document
+from sardonyx.publishing.quotas import within
 from sardonyx.service.clock import Clock
 from sardonyx.service.publishing.tenant_engine import TenantEngine
-from sardonyx.service.quotas import within
 from sardonyx.service.tenants.admission import Extent
 from sardonyx.service.tenants.registry import Tenants
 from sardonyx.store import Store

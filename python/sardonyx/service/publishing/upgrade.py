@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 
-from sardonyx.service.publishing.references import References
+from sardonyx.publishing.references import References
 
 __all__ = ["adopt_stored"]
 

@@ -11,12 +11,12 @@ from dataclasses import replace
 from datetime import datetime
 from functools import partial
 
+from sardonyx.inputs.messages import Message
 from sardonyx.kafka.records import Received
 from sardonyx.routing.records import SERVICE
 from sardonyx.routing.shards import header
 from sardonyx.service.connectors.kafka.cluster import Site
 from sardonyx.service.connectors.kafka.source import TopicSource
-from sardonyx.service.contracts.messages import Message
 from sardonyx.service.contracts.sources import Batch
 from sardonyx.service.site.progress import SiteReports
 from sardonyx.service.sources.context import Context

@@ -11,8 +11,8 @@ from collections.abc import Iterator, Sequence
 import pyarrow as pa
 
 from sardonyx.model import Subscription
+from sardonyx.publishing.references import References
 from sardonyx.routing.interests import EVERYTHING, conditions
-from sardonyx.service.publishing.references import References
 from sardonyx.service.wiring import Stages
 from sardonyx.store.interests import read_active
 from sardonyx.store.lookup import Lookup

@@ -12,11 +12,11 @@ from sardonyx.inputs.bodies import decoded
 from sardonyx.inputs.documents import Item
 from sardonyx.inputs.encoding import as_bytes
 from sardonyx.inputs.extraction import ANNOUNCEMENTS, Checksum, Link, extracted
+from sardonyx.inputs.messages import Message
 from sardonyx.model import DeadLetter, Document
-from sardonyx.service.contracts.messages import Message
+from sardonyx.publishing.identity import content_id
+from sardonyx.publishing.intake.decoding import PORTION_BYTES, Decoder, size_of
 from sardonyx.service.contracts.sources import SourceSettings
-from sardonyx.service.intake.decoding import PORTION_BYTES, Decoder, size_of
-from sardonyx.service.publishing.identity import content_id
 from sardonyx.service.sources.context import Shared
 from sardonyx.service.sources.fetching import REQUESTS_PER_HOST, FetchError
 from sardonyx.service.sources.health import printable

@@ -13,7 +13,7 @@ from sardonyx.errors import SardonyxError
 from sardonyx.model import Document
 from sardonyx.profiles import Profile
 from sardonyx.profiles.profile import read_time
-from sardonyx.service.publishing.identity import Incoming, incoming
+from sardonyx.publishing.identity import Incoming, incoming
 from sardonyx.service.sources.context import Shared
 from sardonyx.service.sources.memory import Memory
 from sardonyx.store import sources

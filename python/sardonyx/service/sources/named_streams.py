@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from sardonyx.service.contracts.messages import Message
+from sardonyx.inputs.messages import Message
 from sardonyx.service.contracts.sources import SourceContext
 from sardonyx.store.documents import is_storable
 

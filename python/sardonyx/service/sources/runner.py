@@ -14,11 +14,12 @@ from typing import Any, TypeVar
 
 from sardonyx.errors import InvalidFieldError
 from sardonyx.inputs.bodies import is_packed
+from sardonyx.inputs.messages import Message
 from sardonyx.model import DeadLetter, Document
+from sardonyx.publishing.intake.decoding import Decoder
+from sardonyx.publishing.intake.policy import FILES, MESSAGES
 from sardonyx.service.contracts.backoff import Backoff
-from sardonyx.service.contracts.messages import FILES, MESSAGES, Message
 from sardonyx.service.contracts.sources import Batch, Source, SourceError
-from sardonyx.service.intake.decoding import Decoder
 from sardonyx.service.publishing.outages import Input, Progress
 from sardonyx.service.publishing.publisher import BusyError
 from sardonyx.service.sources.context import Context, Shared, Tenancy

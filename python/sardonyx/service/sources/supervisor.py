@@ -10,8 +10,8 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import aclosing
 from dataclasses import replace
 
+from sardonyx.inputs.messages import Message
 from sardonyx.service.clock import Clock
-from sardonyx.service.contracts.messages import Message
 from sardonyx.service.contracts.sources import SourceSettings
 from sardonyx.service.intake.intake import Intake
 from sardonyx.service.publishing.outages import Progress
@@ -64,7 +64,8 @@ class Supervisor:
         A tenant's feed takes no worker from the operator's, and only that tenant's joins wait for it.
         """
         workers = None if source.poll_seconds is None else self._workers["" if tenancy else source.connector]
-        decoder, extractor = self.shared.intake.decoder(name, stream, source), None
+        decoder = self.shared.intake.decoder(name, stream, source.record, source.skip_repeated_records)
+        extractor = None
         decoder.mask = masker = Masker(secrets_of(source))
         if source.extract is not None:
             extractor = Extractor(self.shared, source, decoder, masker)

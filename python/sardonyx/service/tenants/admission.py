@@ -13,7 +13,7 @@ import pyarrow.compute as pc
 from sardonyx.broker import Broker
 from sardonyx.errors import InvalidFieldError, QuotaError, SardonyxError, SettingsError, from_core
 from sardonyx.model import Subscription
-from sardonyx.service.quotas import Quotas, exceeded
+from sardonyx.publishing.quotas import Quotas, exceeded
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.service.tenants.sizes import is_too_large, subscription_bytes, too_large, too_much
 from sardonyx.store.documents import is_storable

@@ -12,8 +12,8 @@ from datetime import datetime, timedelta
 from pathlib import Path
 
 from sardonyx.errors import SettingsError
+from sardonyx.publishing.quotas import exceeded
 from sardonyx.service.clock import Clock
-from sardonyx.service.quotas import exceeded
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.service.tenants.links import Grant, Links
 from sardonyx.store import Store

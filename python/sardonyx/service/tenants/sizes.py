@@ -13,7 +13,7 @@ from contextlib import suppress
 from typing import Any
 
 from sardonyx.errors import QuotaError
-from sardonyx.service.quotas import Quotas, exceeded
+from sardonyx.publishing.quotas import Quotas, exceeded
 from sardonyx.store.sizes import size_of
 from sardonyx.store.tenants import WEIGHTS
 

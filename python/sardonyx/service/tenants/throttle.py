@@ -1,4 +1,4 @@
-"""`Throttle`: the token buckets of the quotas that are rates."""
+"""`Throttle`: the token buckets of the quotas on requests and CPU time."""
 
 from __future__ import annotations
 
@@ -10,8 +10,9 @@ from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager
 
 from sardonyx.errors import QuotaError
+from sardonyx.publishing.quotas import Quotas
+from sardonyx.publishing.tenants.bucket import Bucket
 from sardonyx.service.clock import Clock
-from sardonyx.service.quotas import Quotas
 from sardonyx.service.tenants.buffers import Buffers
 from sardonyx.system.memory import release_memory
 
@@ -34,30 +35,6 @@ class ThrottledError(QuotaError):
     retry_after = 1
 
 
-class _Bucket:
-    def __init__(self, clock: Clock, per_second: float, capacity: float) -> None:
-        self._clock, self._rate, self._capacity = clock, per_second, capacity
-        self._tokens, self._at = capacity, clock.now()
-        self._changing = threading.Lock()
-
-    def take(self, tokens: float, *, may_owe: bool = False) -> float:
-        """Take tokens and return 0, or else the seconds until there are enough."""
-        with self._changing:
-            now = self._clock.now()
-            refill = max((now - self._at).total_seconds(), 0) * self._rate
-            self._tokens, self._at = min(self._tokens + refill, self._capacity), now
-            if self._tokens < tokens and not may_owe:
-                return (tokens - self._tokens) / self._rate
-            self._tokens -= tokens
-            return 0
-
-    @property
-    def used(self) -> float:
-        """The tokens that were taken, and have not come back yet."""
-        self.take(0, may_owe=True)
-        return self._capacity - self._tokens
-
-
 class Throttle:
     """The rates of one tenant. Thread-safe, except that turns, buffers and streams belong to the event loop."""
 
@@ -72,10 +49,8 @@ class Throttle:
     def configure(self, quotas: Quotas) -> None:
         """Apply quotas, with full buckets."""
         self._quotas, rate, cpu = quotas, quotas.requests_per_second, quotas.cpu_seconds_per_minute
-        self._requests = _Bucket(self._clock, rate, max(rate * _BURST_SECONDS, 1))
-        self._cpu = _Bucket(self._clock, cpu / 60, cpu)
-        stored = quotas.notification_bytes_per_day
-        self._stored = _Bucket(self._clock, stored / 86_400, stored)
+        self._requests = Bucket(self._clock.now, rate, max(rate * _BURST_SECONDS, 1))
+        self._cpu = Bucket(self._clock.now, cpu / 60, cpu)
         self.buffers.responses.limit = self.buffers.deliveries.limit = quotas.buffered_bytes
 
     @asynccontextmanager
@@ -92,15 +67,6 @@ class Throttle:
             yield
         finally:
             self._turns.release()
-
-    def try_store(self, size: int) -> bool:
-        """Count bytes of notifications; False, and nothing is counted, if they exceed the quota."""
-        return not self._stored.take(size)
-
-    @property
-    def stored_bytes(self) -> int:
-        """How much of `notification_bytes_per_day` is used."""
-        return round(self._stored.used)
 
     def admit(self) -> None:
         """Count a request. Raises `ThrottledError`."""

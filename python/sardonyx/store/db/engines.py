@@ -14,11 +14,11 @@ from sardonyx.errors import SettingsError
 from sardonyx.store.db import timeouts, wal
 from sardonyx.store.db.catalog import executor
 from sardonyx.store.db.fence import fence_of
-from sardonyx.store.db.namespace import Namespace, literal
+from sardonyx.store.db.namespace import Lock, Namespace, literal
 from sardonyx.store.db.pool import ClosingPool
 from sardonyx.system.locations import redacted
 
-__all__ = ["close", "confine", "copy", "create", "enable_wal", "execute", "is_pooled", "private_connection"]
+__all__ = ["close", "confine", "copy", "create", "enable_wal", "execute", "is_pooled", "lock", "private_connection"]
 
 _CONNECTIONS = 50
 """Nobody who writes should wait for a connection because others read for long."""
@@ -158,6 +158,14 @@ def execute(connection: sa.Connection, statement: str, *parameters: object) -> A
         raise _translated(connection, driver, statement, error) from error
 
 
+def lock(connection: sa.Connection, which: Lock) -> None:
+    """Wait for an advisory lock, and hold it until the transaction ends. SQLite has one writer, and needs none."""
+    if connection.dialect.name == "postgresql":
+        execute(
+            connection, f"SELECT pg_advisory_xact_lock({connection.get_execution_options()['namespace'].lock(which)})"
+        )
+
+
 def copy(connection: sa.Connection, target: str, types: Sequence[str], rows: Iterable[Sequence[object]]) -> None:
     """Add rows to `table (columns)` by PostgreSQL's binary COPY; raises as SQLAlchemy does."""
     driver: Any = connection.connection.dbapi_connection
@@ -193,6 +201,7 @@ def confine(engine: sa.Engine, namespace: Namespace) -> None:
     """Let unqualified names mean the store's tables in every PostgreSQL transaction of an engine, and fence writes."""
     if engine.dialect.name != "postgresql":
         return
+    engine.update_execution_options(namespace=namespace)
     # Programs join their own tables through `Store.reading`. But beside a chosen schema these may have our names, and
     # would take the place of ours if the schema were dropped.
     statement = namespace.set_search_path(*(() if namespace.is_explicit else namespace.user_path))

@@ -1,14 +1,38 @@
-"""Classifies the errors of both database drivers."""
+"""Classifies the errors of both database drivers, and repeats a transaction that has lost to another writer."""
 
 from __future__ import annotations
 
-from typing import Literal
+import random
+import time
+from collections.abc import Callable
+from typing import Literal, TypeVar
 
 from sqlalchemy import exc
 
 DATABASE_ERRORS = (exc.DBAPIError, exc.TimeoutError)
 VALUE_ERRORS = (exc.StatementError, OverflowError)
 """What a parameter can raise that its column cannot hold."""
+_CONFLICTS = ("40001", "40P01")
+"""A serialisation failure, and a deadlock."""
+_ATTEMPTS = 30
+_PAUSE_SECONDS = 0.01
+_T = TypeVar("_T")
+
+
+class ConflictError(exc.TimeoutError):
+    """What a transaction has decided is outdated by another writer's commit. If that lasts, the store is too busy."""
+
+
+def retried(work: Callable[[], _T]) -> _T:
+    """Call a function again while its transaction ends in a conflict or a deadlock, some dozen times at most."""
+    for attempt in range(1, _ATTEMPTS):
+        try:
+            return work()
+        except (ConflictError, exc.DBAPIError) as error:
+            if isinstance(error, exc.DBAPIError) and getattr(error.orig, "sqlstate", None) not in _CONFLICTS:
+                raise
+        time.sleep(random.uniform(0, attempt * _PAUSE_SECONDS))  # noqa: S311  it only spreads the writers out
+    return work()
 
 
 def failure_of(error: BaseException) -> Literal["disk_full", "io_error", "out_of_range", "unavailable"] | None:

@@ -22,6 +22,8 @@ class Lock(IntEnum):
     MATCHING_TABLES = 7305806225
     DELIVERY = 7305806226
     WRITING = 7305806227
+    QUARANTINE = 7305806228
+    REFERENCES = 7305806229
 
 
 @dataclass(frozen=True, slots=True)

@@ -124,6 +124,11 @@ def migrate(connection: sa.Connection, namespace: Namespace | None = None) -> bo
     return revision == known[-1]
 
 
+def is_current(catalog: Catalog) -> bool:
+    """Whether there is a store that needs no upgrade. Only reads."""
+    return has_store(catalog) and _revisions(catalog, VERSION_TABLE) == _known_revisions()[-1:]
+
+
 def check_not_newer(catalog: Catalog) -> None:
     """Raise `SettingsError` for the store of a later release. Only reads."""
     known = _known_revisions()

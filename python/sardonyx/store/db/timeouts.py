@@ -13,7 +13,7 @@ from typing import Any
 
 import sqlalchemy as sa
 
-__all__ = ["client_parameters", "set_on_server"]
+__all__ = ["client_parameters", "limit_idle_time", "set_on_server"]
 
 _CLIENT = {
     "connect_timeout": "10",
@@ -60,3 +60,8 @@ def set_on_server(connection: Any) -> None:
         f"SELECT pg_catalog.set_config(name, value, false) FROM (VALUES {wanted}) AS wanted (name, value) "
         "JOIN pg_catalog.pg_settings USING (name) WHERE source = 'default'"
     )
+
+
+def limit_idle_time(connection: sa.Connection, seconds: int) -> None:
+    """Have the server end this transaction if its client is silent for so long."""
+    connection.exec_driver_sql(f"SET LOCAL idle_in_transaction_session_timeout = '{seconds}s'")

@@ -3,7 +3,7 @@
 import asyncio
 from typing import Any
 
-from sardonyx.service.contracts.messages import Message
+from sardonyx.inputs.messages import Message
 from sardonyx.service.contracts.sources import Batch, Source, SourceError, SourceSettings
 from tests.support.simulator.delivery import PROBE_SECONDS
 from tests.support.simulator.model import moment

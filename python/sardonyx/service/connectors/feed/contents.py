@@ -14,11 +14,12 @@ from sardonyx.inputs.documents import FileReader
 from sardonyx.inputs.feeds import Entry, read_feed
 from sardonyx.inputs.feeds.pages import advertised_feeds, is_html
 from sardonyx.inputs.json_records import JSON_IS_OFF
+from sardonyx.inputs.messages import Message
 from sardonyx.model import Document
 from sardonyx.profiles import Profile
-from sardonyx.service.contracts.messages import FILES, Message
-from sardonyx.service.intake.decoding import Decoder
-from sardonyx.service.publishing.identity import fingerprint, shortened, was_wrapped
+from sardonyx.publishing.identity import fingerprint, shortened, was_wrapped
+from sardonyx.publishing.intake.decoding import Decoder
+from sardonyx.publishing.intake.policy import FILES
 from sardonyx.service.sources.context import Context
 from sardonyx.service.sources.fetching import FetchError, Response
 from sardonyx.settings import Limits

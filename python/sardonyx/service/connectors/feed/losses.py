@@ -8,10 +8,10 @@ from collections.abc import Callable, Collection, Mapping
 from datetime import datetime, timedelta
 
 from sardonyx.inputs.feeds.links import split_credentials
+from sardonyx.inputs.messages import Message
 from sardonyx.model import DeadLetter
+from sardonyx.publishing.identity import fingerprint
 from sardonyx.service.clock import Clock
-from sardonyx.service.contracts.messages import Message
-from sardonyx.service.publishing.identity import fingerprint
 from sardonyx.service.sources.health import printable
 
 __all__ = ["Losses", "abandoned", "failing_marks"]

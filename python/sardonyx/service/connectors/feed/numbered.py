@@ -18,11 +18,12 @@ from sardonyx.inputs.encoding import as_bytes
 from sardonyx.inputs.extraction import ends_as_json
 from sardonyx.inputs.feeds.links import public_url
 from sardonyx.inputs.json_records import begins_like_json
+from sardonyx.inputs.messages import Message
 from sardonyx.model import DeadLetter
+from sardonyx.publishing.intake.policy import FILES
 from sardonyx.service.connectors.feed.contents import is_served_as_page
 from sardonyx.service.connectors.feed.settings import PolledSettings
 from sardonyx.service.contracts.backoff import retry_after
-from sardonyx.service.contracts.messages import FILES, Message
 from sardonyx.service.contracts.sources import Batch, Source, SourceError
 from sardonyx.service.sources.context import Context
 from sardonyx.service.sources.fetching import FeedPool, FetchError, origin

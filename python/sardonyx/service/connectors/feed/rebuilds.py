@@ -13,7 +13,7 @@ from sardonyx.errors import SardonyxError
 from sardonyx.inputs.feeds import Entry
 from sardonyx.inputs.feeds.formats import ENTRIES, evaluate
 from sardonyx.profiles.profile import read_time
-from sardonyx.service.publishing.identity import fingerprint
+from sardonyx.publishing.identity import fingerprint
 
 __all__ = ["ENTRY", "article_mark", "rebuilt"]
 

@@ -18,18 +18,19 @@ from sardonyx.errors import DocumentError
 from sardonyx.inputs.extraction import Extracted, Link, extracted
 from sardonyx.inputs.feeds import Entry
 from sardonyx.inputs.feeds.links import first_link, public_url, split_credentials
+from sardonyx.inputs.messages import Message
 from sardonyx.model import Document
 from sardonyx.profiles import Profile
+from sardonyx.publishing.identity import fingerprint, shortened
+from sardonyx.publishing.intake.events import numbered
+from sardonyx.publishing.intake.policy import ENTRIES, FILES
 from sardonyx.service.connectors.feed.contents import Contents, ContentsReader
 from sardonyx.service.connectors.feed.losses import Losses, abandoned, failing_marks
 from sardonyx.service.connectors.feed.rebuilds import ENTRY, article_mark, rebuilt
 from sardonyx.service.connectors.feed.settings import PolledSettings
 from sardonyx.service.connectors.feed.upgrade import published_before, warn_of_old_prefixes
 from sardonyx.service.contracts.backoff import Backoff, retry_after
-from sardonyx.service.contracts.messages import ENTRIES, FILES, Message
 from sardonyx.service.contracts.sources import Batch, Source, SourceError
-from sardonyx.service.intake.events import numbered
-from sardonyx.service.publishing.identity import fingerprint, shortened
 from sardonyx.service.sources.context import Context
 from sardonyx.service.sources.fetching import ACCEPT_XML, REQUESTS_PER_HOST, FeedPool, FetchError, Response
 from sardonyx.service.sources.links import Downloader
@@ -129,7 +130,7 @@ class FeedSource(Source):
         self._fetcher = settings.fetcher(pool, settings.feed, tenant)
         self._id = self._memory.source_id.removeprefix(tenant)
         """Names its documents, whose readers must not learn of the tenant."""
-        decoder = self._intake.decoder(self._name, context.stream, settings)
+        decoder = self._intake.decoder(self._name, context.stream, settings.record, settings.skip_repeated_records)
         decoder.mask = self._mask = context.masker
         self._warn, self._mask_error = decoder.warn, context.masker.secrets.mask
         self._contents = ContentsReader(

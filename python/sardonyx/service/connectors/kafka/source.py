@@ -6,13 +6,12 @@ import asyncio
 from collections.abc import AsyncGenerator, Mapping, Sequence
 from dataclasses import replace
 
-from sardonyx.inputs.messages import MessageReader
+from sardonyx.inputs.messages import Message, MessageReader
 from sardonyx.kafka.cluster import Cluster
 from sardonyx.kafka.connection import Connection
 from sardonyx.kafka.reader import Reader
 from sardonyx.kafka.records import Received, read_record
 from sardonyx.service.connectors.kafka.producer import Prefilter, Producer
-from sardonyx.service.contracts.messages import Message
 from sardonyx.service.contracts.sources import Batch, Source
 from sardonyx.service.sources.context import Context
 from sardonyx.service.sources.named_streams import NamedStreams

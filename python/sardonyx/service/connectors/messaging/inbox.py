@@ -9,8 +9,8 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, NamedTuple
 
+from sardonyx.inputs.messages import Message
 from sardonyx.service.connectors.messaging.link import PREFETCH, Link, Reply
-from sardonyx.service.contracts.messages import Message
 
 __all__ = ["Inbox", "Received"]
 

@@ -16,6 +16,7 @@ from paho.mqtt.properties import Properties
 from paho.mqtt.reasoncodes import ReasonCode
 from paho.mqtt.subscribeoptions import SubscribeOptions
 
+from sardonyx.publishing.identity import content_id
 from sardonyx.service.connectors.bodies import Record
 from sardonyx.service.connectors.messaging.address import Address
 from sardonyx.service.connectors.messaging.headers import headers_of
@@ -30,7 +31,6 @@ from sardonyx.service.connectors.messaging.link import (
 )
 from sardonyx.service.connectors.messaging.redeliveries import RECENT
 from sardonyx.service.connectors.messaging.resequencer import Resequencer
-from sardonyx.service.publishing.identity import content_id
 
 __all__ = ["MqttLink"]
 

@@ -17,7 +17,7 @@ from collections import OrderedDict, deque
 from collections.abc import Iterable
 from itertools import chain
 
-from sardonyx.service.publishing.identity import fingerprint
+from sardonyx.publishing.identity import fingerprint
 
 __all__ = ["RECENT", "Redeliveries", "new_name"]
 

@@ -12,8 +12,9 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
-from sardonyx.inputs.messages import QUEUES, header_texts
+from sardonyx.inputs.messages import QUEUES, Message, header_texts
 from sardonyx.model import DeadLetter
+from sardonyx.publishing.identity import content_id
 from sardonyx.service.connectors.messaging import marks
 from sardonyx.service.connectors.messaging.expiry import Expiry
 from sardonyx.service.connectors.messaging.gaps import Gaps
@@ -23,9 +24,7 @@ from sardonyx.service.connectors.messaging.losses import Losses
 from sardonyx.service.connectors.messaging.offsets import StreamOffset
 from sardonyx.service.connectors.messaging.redeliveries import Redeliveries, new_name
 from sardonyx.service.connectors.messaging.sessions import Sessions
-from sardonyx.service.contracts.messages import Message
 from sardonyx.service.contracts.sources import Batch, Source
-from sardonyx.service.publishing.identity import content_id
 from sardonyx.service.sources.context import Context
 from sardonyx.service.sources.named_streams import NamedStreams
 from sardonyx.store import sources

@@ -82,6 +82,7 @@ def delete_old(
             _delete_documents(batches, numbers)
             batches.keep_pace()
         stream = _next_stream(store, stream)
+    _delete_outlines(store, keep_days, now)
     for moment, days in ((_attempt.attempted_at, 3), (_letter.refused_at, 30)):
         while _delete_first(batches, moment, now, days):
             pass
@@ -92,6 +93,23 @@ def delete_old(
         batches.delete_all(derived.document_id, derived.document.is_(None) & (derived.made_at < month_ago))
         once.delete_expired(store, now)
     join_advances.delete_old(store, month_ago)
+
+
+def _delete_outlines(store: Store, keep_days: Mapping[str, float | None], now: datetime) -> None:
+    """The outline of an unwanted alert is kept as long as the alert would have been."""
+    outline = tables.alert_outline.c
+    with store.reading() as connection:
+        if connection.scalar(sa.select(outline.stream).limit(1)) is None:
+            return
+    for stream, days in list(keep_days.items()):
+        if days is not None:
+            is_old = (outline.stream == stream) & (outline.received_at < now - timedelta(days=days))
+            some = sa.select(outline.document_id).where(is_old).limit(_DELETED_AT_A_TIME).correlate(None)
+            delete = sa.delete(tables.alert_outline).where(outline.stream == stream, outline.document_id.in_(some))
+            deleted = _DELETED_AT_A_TIME
+            while deleted == _DELETED_AT_A_TIME:
+                with store.writing() as connection:
+                    deleted = connection.execute(delete).rowcount
 
 
 class _Batches:

@@ -1,0 +1,1 @@
+"""Geographic areas of subscriptions and documents."""

@@ -1,0 +1,112 @@
+"""`Batch`: the steps that profiles add to one publish transaction."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
+from datetime import UTC, datetime
+from functools import partial
+
+from sardonyx.model import Document
+from sardonyx.publishing.identity import Incoming, ProfileOf, causal_order, disambiguate, incoming, stored_holders
+from sardonyx.publishing.recipients import Recipients
+from sardonyx.publishing.references import References
+from sardonyx.settings import Limits
+from sardonyx.store.documents import arrived, runs
+from sardonyx.store.lookup import Found
+from sardonyx.store.matching import Matches
+from sardonyx.store.publishing import Transaction
+from sardonyx.store.records import Published
+
+__all__ = ["Batch", "independent_runs"]
+
+
+class Batch:
+    """Documents, read with their profiles before the transaction begins."""
+
+    def __init__(self, documents: Sequence[Document], profile_of: ProfileOf, limits: Limits) -> None:
+        """`limits` are the broker's, which then needs no parse of its own."""
+        self._profile_of = profile_of
+        now = datetime.now(UTC)
+        self.documents = arrived([incoming(each, profile_of(each.stream), limits, now) for each in documents], now)
+
+    def publish(
+        self,
+        transaction: Transaction,
+        match: Callable[[Sequence[Document]], Matches],
+        references: References,
+        recipients: Recipients,
+    ) -> list[Published]:
+        """Publish them, each after those that it refers to; the results are in the original order."""
+        lookup, order = references.lookup, causal_order(self.documents)
+        documents = disambiguate(
+            [self.documents[position] for position in order], self._profile_of, partial(stored_holders, lookup)
+        )
+        published: list[Published] = []
+        if lookup.has_rivals:
+            recipients.watch(documents)
+        for run in independent_runs(documents, references):
+            results = transaction.publish(run, lambda new: _with_envelope_results(match(new), new))
+            for position, each in enumerate(results if recipients.undecided else ()):
+                if letters := recipients.undecided.get((each.stream, each.document_id)):
+                    results[position] = replace(each, undecided=(*each.undecided, *letters))
+            published += self._finish(run, results, references)
+            recipients.forward()
+        return [each for _, each in sorted(zip(order, published, strict=True))]
+
+    def _finish(self, run: Sequence[Document], results: list[Published], references: References) -> list[Published]:
+        """Flag unrecognised documents, and let references and repeats find the new ones."""
+        followed = set(filter(references.are_followed, {each.stream for each in run}))
+        new, repeat_keys = [], []
+        for position, (document, result) in enumerate(zip(run, results, strict=True)):
+            if not isinstance(document, Incoming) or result.number is None:
+                continue
+            if document.repeat_key is not None:
+                repeat_keys.append((result.number, document.repeat_key))
+            if document.facts is None:
+                continue
+            if not document.facts.is_recognised and (profile := self._profile_of(document.stream)):
+                warning = profile.mismatch(document.payload or b"")
+                if warning and (profile.document.area or profile.document.geocode) and references.wrapped(document):
+                    warning += "; it goes whole to the areas of its documents, or to every area if one is unknown"
+                results[position] = replace(result, warning=warning)
+            if document.stream in followed and not result.is_duplicate:
+                new.append(Found(result.number, document))
+                if document.facts.references or not document.facts.is_recognised:
+                    references.warn_if_cut(document)
+        references.record(new)
+        references.lookup.add_repeat_keys(repeat_keys)
+        return results
+
+
+def independent_runs(documents: Sequence[Document], references: References) -> Iterator[list[Document]]:
+    """As `runs`; no document refers to an earlier one of its run, whose alias would not be written yet."""
+    start = 0
+    stated: set[str | None] = set()
+    for position, document in enumerate(documents):
+        if isinstance(document, Incoming) and document.facts is not None:
+            messages = [document.facts]
+            if not document.facts.is_recognised and references.are_followed(document.stream):
+                messages += [each.facts for each in references.wrapped(document)]
+            if stated and any(name in stated for each in messages for _, name, _ in each.references):
+                yield from runs(documents[start:position])
+                start, stated = position, set()
+            stated.update(each.document_id for each in messages)
+    yield from runs(documents[start:])
+
+
+def _with_envelope_results(matches: Matches, documents: Sequence[Document]) -> Matches:
+    """Let what a transformation made of an envelope replace what it made of the document inside."""
+    made = {
+        (document.document_id, name): result
+        for document in documents
+        if isinstance(document, Incoming)
+        for name, result in document.envelope_matches.items()
+        if result is not None
+    }
+    for (document_id, name), result in made.items():
+        matches.results.setdefault(document_id, {})[name] = result
+    if made:
+        complete = matches.notifications
+        matches.notifications = [each for each in complete if (each.document_id, each.subscription_id) not in made]
+    return matches

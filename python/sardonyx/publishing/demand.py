@@ -1,0 +1,108 @@
+"""`Demand`: which documents any subscription may need, for a writer that stores no others."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from sardonyx import _core
+from sardonyx.broker import Broker
+from sardonyx.inputs.encoding import as_bytes
+from sardonyx.inputs.parsed import PARSED, trees_of, with_tree
+from sardonyx.model import Document
+from sardonyx.publishing.subscriptions import LiveSubscriptions
+from sardonyx.routing.interests import EVERYTHING, conditions, filters_of
+from sardonyx.store.interests import read_indirect
+from sardonyx.subscriptions.lookups import weakened
+
+__all__ = ["Demand", "register_necessary", "widen"]
+
+_JOIN, _OTHER = "join\n", "other\n"
+"""How the ids of necessary filters begin: they name a target, whose search ends at the first hit."""
+
+
+class Demand:
+    """Asks the index for plain filters, and keeps necessary filters for all other subscriptions. For one thread."""
+
+    def __init__(self, population: LiveSubscriptions) -> None:
+        self._population = population
+        self._necessary = Broker(population.broker.settings)
+        self._version = 0
+        self._joins: set[str] = set()
+
+    @property
+    def has_joins(self) -> bool:
+        """Whether the operator or a tenant has a join."""
+        return bool(self._joins)
+
+    def refresh(self) -> None:
+        """Apply what changed in the store, if the index has."""
+        if self._version >= self._population.index.version:
+            return
+        with (
+            self._population.store.reading() as connection,
+            read_indirect(connection, self._version) as (version, changed, registered),
+        ):
+            if len(self._necessary):
+                self._necessary.unregister(target + name for name in changed for target in (_JOIN, _OTHER))
+                self._joins.difference_update(changed)
+            for table in registered:
+                is_join = pc.equal(table["language"], "xscl")
+                register_necessary(self._necessary, table.filter(pc.invert(is_join)), _OTHER)
+                register_necessary(self._necessary, joins := table.filter(is_join), _JOIN)
+                self._joins.update(joins["subscription_id"].to_pylist())
+        self._version = version
+
+    def wanted(self, documents: Sequence[Document]) -> dict[int, Document]:
+        """By position, the documents that may satisfy a subscription or cannot be read; each keeps its tree."""
+        payloads, streams = _columns(documents)
+        trees = trees_of([each.payload for each in documents])
+        rows, kept = set[int](), dict[int, _core.Tree]()
+        for broker in (self._population.broker, self._necessary)[: 2 if len(self._necessary) else 1]:
+            hits, errors, own = broker.index.route_batch(payloads, streams, trees=trees, keep_trees=True)
+            for table in map(pa.record_batch, (hits, errors)):
+                rows.update(table["document"].unique().to_pylist())
+            kept |= own
+        return {row: _with_tree(documents[row], kept.get(row)) for row in sorted(rows)}
+
+    def readers(self, documents: Sequence[Document]) -> dict[int, set[str]]:
+        """By position, the documents in which a join may have a witness. Their owners are not told apart."""
+        if not (self._joins and documents):
+            return {}
+        trees = trees_of([each.payload for each in documents])
+        hits, errors = map(pa.record_batch, self._necessary.index.route_batch(*_columns(documents), trees=trees))
+        rows: set[int] = set()
+        for table in (hits, errors):
+            is_join = pc.starts_with(table["subscription_id"].cast(pa.string()), _JOIN)
+            rows.update(table["document"].filter(is_join).to_pylist())
+        return {row: set() for row in sorted(rows)}
+
+
+def register_necessary(broker: Broker, subscriptions: pa.Table, prefix: str) -> None:
+    """Register for each subscription, under its id with a prefix, a filter that every document it needs satisfies."""
+    if not subscriptions.num_rows:
+        return
+    ids = pc.binary_join_element_wise(prefix, subscriptions["subscription_id"], "")
+    plain, *sharper = filters_of(conditions(weakened(subscriptions).set_column(0, "subscription_id", ids)))
+    widen(broker, (letter.subscription_id for letter in broker.register_many(plain).refused))
+    for table in sharper:
+        broker.register_many(table)
+
+
+def widen(broker: Broker, refused: Iterable[str | None]) -> None:
+    """Let the filters that a broker has refused, since they exceed its limits, stand for every document."""
+    broker.register_many([(name, EVERYTHING) for name in refused if name is not None])
+
+
+def _columns(documents: Sequence[Document]) -> tuple[pa.Array, pa.Array]:
+    payloads = [each.payload if isinstance(each.payload, bytes) else as_bytes(each.payload) for each in documents]
+    return pa.array(payloads, pa.large_binary()), pa.array([each.stream for each in documents], pa.string())
+
+
+def _with_tree(document: Document, tree: _core.Tree | None) -> Document:
+    if tree is None or not isinstance(document.payload, bytes) or isinstance(document.payload, PARSED):
+        return document
+    return replace(document, payload=with_tree(document.payload, tree))

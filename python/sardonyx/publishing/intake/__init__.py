@@ -1,0 +1,1 @@
+"""From messages to documents: decoding, envelopes, ids and duplicates, for every origin."""

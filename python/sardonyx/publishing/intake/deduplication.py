@@ -1,0 +1,114 @@
+"""Of what a source brings, nothing is published twice, and nothing is lost because its id was used before."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+
+from sardonyx.errors import DocumentError
+from sardonyx.inputs.encoding import as_bytes
+from sardonyx.inputs.trimmed import untrimmed
+from sardonyx.model import Document
+from sardonyx.publishing.identity import (
+    Incoming,
+    content_of,
+    disambiguate,
+    facts_of,
+    fingerprint,
+    has_content_of,
+)
+from sardonyx.publishing.intake.policy import Policy
+from sardonyx.publishing.outlines import Outline
+from sardonyx.publishing.references import UNSTORED, References
+from sardonyx.store.documents import LONGEST_NAME
+from sardonyx.store.lookup import Found
+
+__all__ = ["new_documents", "not_published_whole"]
+
+_SUFFIX_BYTES = 17
+"""`#` and a fingerprint."""
+
+
+def new_documents(brought: Sequence[tuple[Document, int]], policy: Policy, references: References) -> list[Document]:
+    """The documents that the store lacks, with their final ids. Each comes with its `Message.since`.
+
+    If the store has other content under an id, the id gets a hash of the content: publishers use ids again, and an
+    alert that was corrected must not be lost.
+    """
+    found: dict[tuple[str | None, str], Document] = {}
+    known = partial(_known, references)
+
+    def holders(stream: str | None, ids: Collection[str]) -> dict[str, Document]:
+        return {name: each.document for name, each in known(stream, ids).items()}
+
+    documents = disambiguate([each for each, _ in brought], references.streams.profile, holders)
+    namesakes = {
+        stream: known(stream, [each.document_id for each in documents if each.stream == stream])
+        for stream in {each.stream for each in documents}
+    }
+    for document, (_, since) in zip(documents, brought, strict=True):
+        name, stream = document.document_id, document.stream
+        for candidate in _candidates(document, since):
+            taken = namesakes[stream] if candidate == name else known(stream, [candidate])
+            number, stored = taken.get(candidate, (None, None))
+            holder = found.get((stream, candidate), stored)
+            if holder is None:
+                found[stream, candidate] = _with_final_id(document, candidate)
+                break
+            if policy.has_final_ids or (has_content_of(holder, document) and (number is None or number > since)):
+                break
+    return list(found.values())
+
+
+def _known(references: References, stream: str | None, ids: Collection[str]) -> dict[str, Found]:
+    """Those of some ids that a stored document has, or the outline of an unwanted alert."""
+    known = references.lookup.by_ids(stream, ids)
+    if references.are_followed(stream):
+        for name, text in references.lookup.outlines_by_ids(stream, set(ids).difference(known)).items():
+            known[name] = Found(UNSTORED, Outline.read(text, name, stream))
+    return known
+
+
+def _candidates(document: Document, since: int) -> Iterator[str]:
+    """The ids that a document may get, one after the other while they are taken."""
+    yield (name := document.document_id)
+    has_room = len(name.encode("utf-8", "replace")) <= LONGEST_NAME - _SUFFIX_BYTES
+    stem = name if has_room else fingerprint(name)
+    yield f"{stem}#{content_of(document)}"
+    if since:
+        yield f"{stem}#{fingerprint(untrimmed(as_bytes(document.payload)) + str(since).encode())}"
+
+
+def _with_final_id(document: Document, name: str) -> Document:
+    if isinstance(document, Incoming) and document.has_stated_id:
+        return replace(document, document_id=name, has_stated_id=False)
+    return document if name == document.document_id else replace(document, document_id=name)
+
+
+def not_published_whole(
+    references: References, stream: str | None, name: str, envelope: bytes | str, contents: list[Document]
+) -> list[Document]:
+    """The contents of an envelope, without those that are stored inside a version of it under the id `name`.
+
+    Release f61aa92 stored every envelope whole, as a stream with `unwrap: false` does.
+    """
+    if (profile := references.streams.profile(stream)) is None:
+        return contents
+    lookup, limits = references.lookup, references.streams.settings.broker.limits
+    published: set[bytes] = set()
+
+    def add(stored: Iterable[Found]) -> None:
+        for _, version in stored:
+            if name in (version.document_id, version.document_id.rpartition("#")[0]):
+                with suppress(DocumentError):
+                    published.update(profile.unwrap(version.payload or b"", limits))
+
+    add(lookup.by_ids(stream, [name, f"{name}#{fingerprint(envelope)}"]).values())
+    # Other versions of the envelope have unknown hashes in their ids.
+    for each in contents if references.are_followed(stream) else ():
+        facts = facts_of(each, profile)
+        if facts is not None and facts.document_id and each.payload not in published:
+            add(lookup.by_stated_id(stream, facts.sender, facts.document_id, UNSTORED))
+    return [each for each in contents if each.payload not in published]

@@ -1,0 +1,312 @@
+"""`Reader`: turns the messages of every origin into documents with their ids."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Collection, Iterable, Sequence
+from dataclasses import replace
+from datetime import datetime
+from functools import cached_property
+from typing import NamedTuple
+
+import sqlalchemy as sa
+
+from sardonyx.errors import DocumentError, InvalidFieldError
+from sardonyx.inputs.documents import FileReader
+from sardonyx.inputs.encoding import as_bytes
+from sardonyx.inputs.feeds import Entry
+from sardonyx.inputs.messages import Message, MessageReader
+from sardonyx.inputs.parsed import parsed
+from sardonyx.inputs.trimmed import forms
+from sardonyx.joins.extraction import stated_times, with_tree_for_time
+from sardonyx.model import DeadLetter, Document
+from sardonyx.profiles import Profile
+from sardonyx.profiles.naming import Content, Handling, contents_of, handling_of
+from sardonyx.publishing.identity import Incoming, causal_order, content_id, fingerprint, shortened, was_wrapped
+from sardonyx.publishing.intake.decoding import Decoder
+from sardonyx.publishing.intake.deduplication import new_documents, not_published_whole
+from sardonyx.publishing.intake.envelopes import EnvelopeMatcher
+from sardonyx.publishing.intake.events import Events, Joins, numbered
+from sardonyx.publishing.intake.policy import FILES, MESSAGES, Policy
+from sardonyx.publishing.intake.repeats import Repeats
+from sardonyx.publishing.outlines import OUTLINE_TYPE, Outline, outlines_in
+from sardonyx.publishing.references import References
+from sardonyx.publishing.subscriptions import LiveSubscriptions
+from sardonyx.publishing.tenants.owners import Owner, Owners
+from sardonyx.settings import Limits
+from sardonyx.store.documents import LONGEST_NAME, Origin, is_storable, quarantine, refusal, storable_time
+from sardonyx.store.lookup import Lookup
+from sardonyx.store.records import Published
+
+__all__ = ["Brought", "Reader", "letter_times", "whole"]
+
+_LABEL_CHARACTERS = 4096
+
+
+class Brought(NamedTuple):
+    """A document of a source."""
+
+    document: Document
+    since: int
+    """As `Message.since`."""
+    partition: int | None
+    time_us: int | None = None
+    """The timestamp that it states, if any join needs it."""
+
+
+class Reader:
+    """Holds the rules for ids and envelopes. Thread-safe; the methods may block, unless they say so."""
+
+    def __init__(self, population: LiveSubscriptions, tenants: Owners[Owner], joins: Joins) -> None:
+        self._store, self._settings, self._tenants, self._joins = population.store, tenants.settings, tenants, joins
+        self._limits = self._settings.broker.limits
+        self._envelopes = EnvelopeMatcher(population, tenants)
+        self.repeats = Repeats(self._store, population.streams)
+        self.events = Events(self._store, population.streams, joins, tenants.now)
+        self.references = References(population.streams, Lookup(self._store))
+        self.profile: Callable[[str | None], Profile | None] = population.profile
+        """Gives the format of a stream, if it has one."""
+
+    def read(
+        self, message: Message, stream: str | None, policy: Policy, limits: Limits | None = None
+    ) -> list[Document]:
+        """The contents of an envelope, or else the payload itself, with their ids and times.
+
+        Publishing may still lengthen an id that is taken. `limits` replace the broker's for unwrapping. Raises
+        `DocumentError` if the stream's profile cannot read the payload.
+        """
+        stream, payload, given = message.stream or stream, message.payload, message.document_id
+        profile = self.profile(stream)
+        if profile is None or stream is None or payload is None or len(payload) > self._limits.document_bytes:
+            return [whole(message, stream, policy)]
+        name, handling = _name(message), self._handling(profile, payload, stream, policy, bool(given))
+        if handling == "keep" or (handling == "unwrap" and policy.finds_retries and self._keeps(stream, name, payload)):
+            return [whole(message, stream, policy)]
+        limits = limits if limits is not None and handling == "unwrap" else self._limits
+        payload = parsed(payload, limits)
+        contents = contents_of(profile, payload, handling, limits)
+        matches = self._envelopes.matches(stream, payload, contents) if contents[0].was_wrapped else {}
+        may_be_stored = policy.finds_retries or (policy == MESSAGES and not given)
+        former_id = name if may_be_stored and handling == "read" else None
+        ids = [_id(each, position, name, bool(given), policy) for position, each in enumerate(contents)]
+        if len(ids) > 1 and stream in self.events.streams:  # an envelope may hold equal events
+            distinct = numbered([own for own, is_stated in ids if not is_stated])
+            ids = [(own if is_stated else next(distinct), is_stated) for own, is_stated in ids]
+        documents = list[Document]()
+        for each, (own, is_stated) in zip(contents, ids, strict=True):
+            at = each.facts.timestamp if policy.uses_stated_time else message.timestamp
+            documents.append(
+                Incoming(own, each.payload, stream, at, each.facts, is_stated, matches, each.was_wrapped, former_id)
+            )
+        return documents
+
+    def documents(self, message: Message, stream: str | None, policy: Policy) -> list[Document]:
+        """As `read`, but an unreadable payload stays whole, so that publishing makes a dead letter of it."""
+        try:
+            return self.read(message, stream, policy)
+        except DocumentError:
+            return [whole(message, message.stream or stream, policy)]
+
+    def may_be_envelope(self, stream: str, payload: bytes | str) -> bool:
+        """Whether the first element has the name of an envelope that the stream may unwrap. Does not block."""
+        profile = self.profile(stream)
+        return profile is not None and self._handling(profile, payload, stream, FILES, has_id=False) != "read"
+
+    def read_embedded(self, entry: bytes | str, name: str, stream: str) -> list[Document]:
+        """The documents that a feed entry carries inline. Raises `DocumentError`."""
+        return list(filter(was_wrapped, self.read(Message(entry, name), stream, FILES)))
+
+    def read_entry(self, entry: Entry, profile: Profile, name: str, stream: str) -> Document:
+        """A feed entry as a document, for the policy `ENTRIES`. `profile` is the feed's, and `name` the source's."""
+        facts = profile.facts(payload := parsed(entry.payload, self._limits))
+        fields = (f"{shortened(facts.document_id or name)}#{entry.fingerprint[:8]}", payload, stream, facts.timestamp)
+        return Incoming(*fields, facts) if profile is self.profile(stream) else Document(*fields)
+
+    def not_published_whole(
+        self, stream: str | None, name: str, payload: bytes | str, documents: list[Document]
+    ) -> list[Document]:
+        """The documents of a payload, without those in a stored envelope from the same link or file name."""
+        if not any(map(was_wrapped, documents)):
+            return documents
+        return not_published_whole(self.references, stream, shortened(name), payload, documents)
+
+    def message_reader(self, options: MessageReader, stream: str | None) -> MessageReader:
+        """A reader with the `options` of a protocol, for a source of a stream. Does not block."""
+        dated = frozenset(self._settings.broker.joins.timestamps or ())
+        return replace(options, stream=stream, dated_streams=dated, event_streams=self.events.streams)
+
+    def decoder(
+        self, name: str, stream: str | None, record: str | None, skips_repeated_records: bool | None
+    ) -> Decoder:
+        """The decoder of the source with a name."""
+        events = {*self.events.streams, None} if stream in self.events.streams else self.events.streams
+        return Decoder(name, replace(self._reader, record=record), skips_repeated_records, events)
+
+    @cached_property
+    def _reader(self) -> FileReader:
+        return FileReader.of(None, self._settings.broker.dtd, self._limits)
+
+    def log_refusals(self, published: Iterable[Published]) -> None:
+        """Unlike an HTTP publisher, a source's publisher gets no response that would tell of a dead letter."""
+        for each in published:
+            if each.refused is not None:
+                self._log_refusal(Document(each.document_id, None, each.stream), each.refused)
+
+    def quarantine(
+        self, connection: sa.Connection, faulty: Iterable[tuple[Message, DeadLetter]], stream: str | None,
+        source: str | None,
+    ) -> None:  # fmt: skip
+        """Write and log the dead letters of the messages that `read_all` has refused; `source` has decoded them."""
+        for message, fault in faulty:
+            document, letter, origin = _refused(message, stream, fault, source)
+            quarantine(connection, document, letter, origin)
+            self._log_refusal(document, letter)
+
+    def _log_refusal(self, document: Document, letter: DeadLetter) -> None:
+        self.references.streams.warn(document, "refused", letter.message, "see the dead letters")
+
+    def new(
+        self, brought: Sequence[Brought], policy: Policy, by_content: Collection[int]
+    ) -> tuple[list[Document], list[Outline]]:
+        """The documents and the outlines that the store lacks, with their final ids. `by_content` is of `read_all`."""
+        new = new_documents(self.repeats.without_known_keys([each[:2] for each in brought]), policy, self.references)
+        self.repeats.check_whole(new)
+        if by_content and len(new) < len(brought):
+            self.events.check_source([each.document for each in brought if id(each.document) in by_content], new)
+        outlines = [each for each in new if isinstance(each, Outline)]
+        return [each for each in new if not isinstance(each, Outline)] if outlines else new, outlines
+
+    def read_all(
+        self, messages: Sequence[Message | Document], stream: str | None, policy: Policy,
+        checked: Collection[int] = (), first: int = 0, *, is_polled: bool = False, reads_times: bool = True,
+    ) -> tuple[list[Brought], list[tuple[Message, DeadLetter]], dict[int, int]]:  # fmt: skip
+        """The documents, each after those that it refers to, and the refused messages.
+
+        The dictionary has the position of each unchecked message that `is_known_by_content`, by the `id()` of its
+        documents. Positions count from `first`. If the source `is_polled`, the documents are sorted by time.
+        """
+        by_content: dict[int, int] = {}
+        found: list[Brought] = []
+        refused: list[tuple[Message, DeadLetter]] = []
+        for position, message in enumerate(messages, first):
+            if isinstance(message, Document):
+                found.append(Brought(self._with_tree(message), 0, None))
+            elif letter := self._fault(message):
+                refused.append((message, letter))
+            elif message.content_type == OUTLINE_TYPE:
+                try:
+                    found += (Brought(each, 0, message.partition) for each in self._outlines(message, stream, policy))
+                except DocumentError as error:
+                    refused.append((message, DeadLetter.of(error)))
+            else:
+                documents = self.documents(message, stream, policy)
+                if policy.skips_stored_contents and message.payload:
+                    own_stream = message.stream or stream
+                    documents = self.not_published_whole(own_stream, _name(message), message.payload, documents)
+                elif any(map(was_wrapped, documents)):
+                    envelope = whole(message, message.stream or stream, policy)
+                    documents = self.repeats.unless_redelivered(message, envelope, documents)
+                if message.idempotency_key and not message.document_id:
+                    documents = self._with_keys(documents, message.idempotency_key)
+                documents = list(map(self._with_tree, documents))
+                if message.is_known_by_content and position not in checked:
+                    by_content.update((id(each), position) for each in documents)
+                # An envelope changes while most of its contents stay, and these are not news.
+                found += [Brought(it, 0 if was_wrapped(it) else message.since, message.partition) for it in documents]
+        if reads_times and self._joins.has_joins:
+            for at, time_us in stated_times(self._settings.broker, [each.document for each in found]).items():
+                found[at] = Brought(*found[at][:3], time_us)
+        if is_polled:
+            found.sort(key=lambda each: math.inf if each.time_us is None else each.time_us)
+        return [found[at] for at in causal_order([each.document for each in found])], refused, by_content
+
+    def _outlines(self, message: Message, stream: str | None, policy: Policy) -> list[Outline]:
+        """What a prefilter has sent in place of unwanted alerts, with the ids that these would have."""
+        stream, name, is_given = message.stream or stream, _name(message), bool(message.document_id)
+        outlines = outlines_in(message.payload or b"", stream) if self.references.are_followed(stream) else []
+        for position, each in enumerate(outlines):
+            assert each.facts is not None
+            own, is_stated = _id(Content(b"", each.facts, was_wrapped=False), position, name, is_given, policy)
+            outlines[position] = replace(each, document_id=own, has_stated_id=is_stated)
+        return [each for each in outlines if is_storable(each.document_id)]
+
+    def _with_tree(self, document: Document) -> Document:
+        return with_tree_for_time(self._settings.broker, document) if self._joins.has_joins else document
+
+    def _with_keys(self, documents: Sequence[Document], idempotency_key: str) -> list[Document]:
+        """The documents of one message with their `repeat_key`. Equal events in an envelope differ by position."""
+        suffixes = (f"#{at}" if at and each.stream in self.events.streams else "" for at, each in enumerate(documents))
+        return [self.repeats.with_key(each, idempotency_key + next(suffixes)) for each in documents]
+
+    def _fault(self, message: Message) -> DeadLetter | None:
+        try:
+            self._tenants.require_open(message.stream)
+        except InvalidFieldError as error:
+            return DeadLetter("invalid_field", error.message)
+        return refusal(Document(message.document_id or "", None, message.stream, message.timestamp)) or message.fault
+
+    def _handling(self, profile: Profile, payload: bytes | str, stream: str, policy: Policy, has_id: bool) -> Handling:
+        if policy.unwraps == "none":
+            return "read"
+        unwrap = self._settings.stream(stream).unwrap
+        if unwrap is None and policy.unwraps == "all":
+            unwrap = True
+        return handling_of(profile, payload, unwrap=unwrap, has_id=has_id)
+
+    def _keeps(self, stream: str, name: str, envelope: bytes | str) -> bool:
+        """Whether an envelope must stay whole: it is stored so already, or it is to be refused once for its id."""
+        if not is_storable(name):
+            return True
+        found = Lookup(self._store).by_ids(stream, [name]).get(name)
+        return found is not None and found.document.payload in forms(as_bytes(envelope))
+
+
+def letter_times(documents: Sequence[Document], published: Sequence[Published]) -> dict[int, datetime]:
+    """By the number of its dead letter, the event time of each refused document that has one."""
+    return {
+        each.dead_letter: moment
+        for document, each in zip(documents, published, strict=True)
+        if each.dead_letter is not None and (moment := storable_time(document.timestamp))
+    }
+
+
+def _name(message: Message) -> str:
+    return message.document_id or message.name or content_id(message.payload or b"")
+
+
+def whole(message: Message, stream: str | None, policy: Policy) -> Document:
+    """A message as one document that no profile has named. Publishing makes a dead letter of it if it is malformed."""
+    name = shortened(_name(message)) if policy.shortens_ids and not message.document_id else _name(message)
+    return Document(name, message.payload, stream, None if policy.uses_stated_time else message.timestamp)
+
+
+def _id(content: Content, position: int, name: str, is_given: bool, policy: Policy) -> tuple[str, bool]:
+    """The id of a payload's document, and whether it counts as stated. `name` is that of the payload."""
+    stated = content.facts.document_id
+    own = stated or (f"{name[: LONGEST_NAME // 5]}#{fingerprint(content.payload)}" if content.was_wrapped else name)
+    if policy.shortens_ids:
+        own = shortened(own)
+    if not is_given:
+        return own, stated is not None
+    given = f"{name}#{position}" if position else name
+    return given, policy.lengthens_given_ids and stated is not None and given == own
+
+
+def _refused(
+    message: Message, stream: str | None, letter: DeadLetter, source: str | None
+) -> tuple[Document, DeadLetter, Origin]:
+    """A dead letter with its document. If a field is invalid, the source's own name and stream take its place."""
+    labels = (each and _storable(each[:_LABEL_CHARACTERS]) for each in (message.content_type, message.content_encoding))
+    content_type, content_encoding = labels
+    origin = Origin() if message.fault is None else Origin(source, content_type, content_encoding)
+    origin = origin._replace(timestamp=storable_time(message.timestamp))
+    if letter.kind == "invalid_field":
+        message = Message(message.payload, message.name, place=message.place)
+    document = Document(_name(message), message.payload, message.stream or stream, message.timestamp)
+    text = f"{message.place}: {letter.message}" if message.place else letter.message
+    return document, replace(letter, message=_storable(text), document_id=document.document_id), origin
+
+
+def _storable(text: str) -> str:
+    """Databases refuse NUL and lone surrogates."""
+    return text.encode(errors="backslashreplace").decode().replace("\0", "\\x00")

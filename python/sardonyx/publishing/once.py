@@ -1,0 +1,160 @@
+"""`once_per`: the subscriptions that are notified once for each key, and the keys of documents."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from operator import attrgetter
+from typing import Any
+
+from sardonyx import _core
+from sardonyx.errors import LimitError, SardonyxError
+from sardonyx.model import Document
+from sardonyx.profiles import Facts
+from sardonyx.publishing.identity import facts_of
+from sardonyx.publishing.references import References
+from sardonyx.settings import BrokerSettings
+from sardonyx.store import once
+from sardonyx.store.db.database import version_of
+from sardonyx.store.lookup import StatedId
+from sardonyx.store.once import Keys, Rule, digest_of
+from sardonyx.store.scope import NOTICES, prefix_in
+from sardonyx.store.waiting import Delayed
+from sardonyx.subscriptions.key_paths import KeyPath
+
+__all__ = ["KeyReader", "Rules"]
+
+_BYTES_PER_COST = 32
+"""Each evaluation checks the document's encoding, which its cost limit does not count."""
+_NO_KEYS = Keys()
+
+
+class Rules:
+    """The `once_per` of all subscriptions, by stored id. Any thread may read while one refreshes."""
+
+    def __init__(self) -> None:
+        self.by_id: dict[str, Rule] = {}
+        self._version: int | None = None
+
+    def refresh(self, connection: Any) -> None:
+        """Apply what has changed in the store, as a connection sees it."""
+        if (version := version_of(connection)) != self._version:
+            changed = once.read_rules(connection, self._version)
+            for name in once.changed_ids(connection, self._version or 0) if self.by_id else ():
+                if name not in changed:
+                    self.by_id.pop(name, None)
+            self.by_id.update(changed)
+            self._version = version
+
+
+class KeyReader:
+    """Reads keys, each distinct expression once for a document. An owner's expressions share one budget.
+
+    `budget` is that of a `PartSelector`, and `former` gives the result of `once.former_rules`. For one thread.
+    """
+
+    def __init__(
+        self, rules: Mapping[str, Rule], references: References, budget: Callable[[str, int], BrokerSettings],
+        former: Callable[[], Mapping[tuple[str, int], Rule]] = dict,
+    ) -> None:  # fmt: skip
+        self._rules, self._references, self._budget, self._former = rules, references, budget, former
+        self._limits = references.streams.settings.broker.limits.for_core()
+        self._cost_limits: dict[tuple[str, int], int] = {}
+
+    def __call__(self, document: Document, recipients: Sequence[str]) -> Keys:
+        """The `KeysOf` of publishing."""
+        rules = [(name, rule) for name in recipients if (rule := self._rules.get(name)) is not None]
+        if isinstance(document, Delayed) and (former := document.former):
+            earlier = (
+                (name, self._former().get((name, former[name].version))) for name in recipients if name in former
+            )
+            rules = [each for each in rules if each[0] not in former] + [(name, it) for name, it in earlier if it]
+        if not rules or (document.stream or "").removeprefix(prefix_in(document.stream)) == NOTICES:
+            return _NO_KEYS
+        references, messages = self._references, self._messages(document)
+        if not messages:
+            return Keys(self._digests(document, rules))
+        # An exercise may have the very words of a real alert. References count only within one status.
+        status = " ".join(sorted({each.status or "" for each in messages})) + "\0"
+        if not any(each.is_cancellation for each in messages):
+            own = self._digests(document, rules, status)
+            # A warning that is lowered and raised again is news, although it has had that key before.
+            updated = self._updated(document) if any(each.references for each in messages) else ()
+            before = {key for each in updated for key in self._digests(each, rules, status)}
+            return Keys(own, list(before.difference(own)) if before else ())
+        # What is issued after a cancellation is news again.
+        parents = list(
+            {each.number: each for each in (*references.of(document), *references.late(document, 0))}.values()
+        )
+        cancelled = (document, *(each.document for each in (*parents, *references.ancestors(parents))))
+        return Keys(ended=[key for each in cancelled for key in self._digests(each, rules, status)])
+
+    def is_cancellation(self, document: Document) -> bool:
+        """Whether a document cancels others, or is an envelope with one that does."""
+        return any(each.is_cancellation for each in self._messages(document))
+
+    def _messages(self, document: Document) -> list[Facts]:
+        """The facts of a document or of those in an envelope, if its format has updates, cancellations or a status."""
+        if (profile := self._references.streams.profile(document.stream)) is None:
+            return []
+        paths = profile.document
+        if not (paths.cancellation or paths.references or paths.status) or not (facts := facts_of(document, profile)):
+            return []
+        if facts.is_cancellation or facts.is_recognised:
+            return [facts]
+        return [each.facts for each in self._references.wrapped(document)]
+
+    def _updated(self, document: Document) -> Iterator[Document]:
+        """The latest version of each alert that a document updates; it may name the earlier versions too."""
+        outdated: set[StatedId] = set()
+        for _, parent in sorted(self._references.of(document), key=attrgetter("number"), reverse=True):
+            stated, referenced = self._references.stated_ids(parent)
+            if not outdated.issuperset(stated):
+                yield parent
+            outdated.update(referenced)
+
+    def key(self, document: Document, name: str, path: KeyPath) -> str | None:
+        """The key of a document for one subscription. Raises `SardonyxError` if it cannot be read."""
+        payload = document.payload or b""
+        return path.read(_core.Document.parse(payload, self._limits), self._cost_limit(name, len(payload)))
+
+    def _digests(
+        self, document: Document, rules: Sequence[tuple[str, Rule]], status: str = ""
+    ) -> list[tuple[str, Rule, int]]:
+        payload = document.payload or b""
+        try:
+            tree = _core.Document.parse(payload, self._limits)
+        except SardonyxError:  # a stored document, under limits that were lowered since
+            return []
+        size = len(payload)
+        if len(rules) == 1:
+            ((name, rule),) = rules
+            digest = self._digest(document, tree, name, rule.path, self._cost_limit(name, size), status)
+            return [] if digest is None else [(name, rule, digest)]
+        owned = [(prefix_in(name), rule.path) for name, rule in rules]
+        askers = dict(zip(owned, (name for name, _ in rules), strict=True))
+        shares = Counter(prefix for prefix, _ in askers)
+        # An expression that several owners have gets the greatest of their shares.
+        costs: dict[KeyPath, tuple[int, str]] = {}
+        for (prefix, path), name in askers.items():
+            costs[path] = max(costs.get(path, (0, name)), (self._cost_limit(name, size) // shares[prefix], name))
+        digests = {path: self._digest(document, tree, name, path, cost, status) for path, (cost, name) in costs.items()}
+        return [(name, rule, digest) for name, rule in rules if (digest := digests[rule.path]) is not None]
+
+    def _cost_limit(self, name: str, size: int) -> int:
+        if (key := (prefix_in(name), size >> 20)) not in self._cost_limits:
+            self._cost_limits[key] = self._budget(name, size).limits.cost_limit
+        return self._cost_limits[key]
+
+    def _digest(
+        self, document: Document, tree: _core.Document, name: str, path: KeyPath, cost: int, status: str
+    ) -> int | None:
+        try:
+            if (cost := cost - len(document.payload or b"") // _BYTES_PER_COST) <= 0:
+                raise LimitError("its owner has more different expressions than cost_limit allows for this document")
+            key = path.read(tree, cost)
+        except SardonyxError as error:
+            remark = f"once_per of {name!r} cannot be evaluated, so the document is not suppressed: {error}"
+            self._references.streams.warn(document, "once_per", remark)
+            return None
+        return None if key is None else digest_of(status + key)

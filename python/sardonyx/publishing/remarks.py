@@ -1,0 +1,43 @@
+"""`Remarks`: tells the operator of published documents that queries may have missed."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from sardonyx.model import Document
+from sardonyx.publishing.references import Streams
+from sardonyx.store.records import Published
+
+__all__ = ["Remarks", "Unrecognised"]
+
+
+class Unrecognised(NamedTuple):
+    """The documents of a stream that its profile did not recognise."""
+
+    total: int
+    last: Published
+
+
+class Remarks:
+    """Call `note` from one thread; `unrecognised` is replaced whole, so any thread may read it."""
+
+    def __init__(self, streams: Streams) -> None:
+        self._streams = streams
+        self.unrecognised: dict[str | None, Unrecognised] = {}
+        """By stream, since the service started."""
+
+    def note(self, published: Iterable[Published]) -> None:
+        """Count and log new unrecognised documents, and documents with undecided subscriptions."""
+        for each in published:
+            if each.undecided and (undecided := [letter for letter in each.undecided if letter.subscription_id]):
+                first = undecided[0]
+                remark = (
+                    f"undecided subscriptions: {len(undecided):,}, such as {first.subscription_id!r}: {first.message}"
+                )
+                document = Document(each.document_id, None, each.stream)
+                self._streams.warn(document, "undecided", remark, "see the dead letters")
+            if each.warning is not None and not each.is_duplicate:
+                self._streams.warn(Document(each.document_id, None, each.stream), "unrecognised", each.warning)
+                total = self._streams.warnings[each.stream, "unrecognised"]
+                self.unrecognised = {**self.unrecognised, each.stream: Unrecognised(total, each)}

@@ -1,0 +1,1 @@
+"""What keeps tenants apart while documents are published: budgets, storage quotas and suspensions."""

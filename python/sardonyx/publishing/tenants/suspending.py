@@ -1,0 +1,65 @@
+"""`Suspender`: takes subscriptions out of matching in the middle of a publish transaction.
+
+The rest of a large request must not wait for them, and what they matched until then must stay. So they leave memory at
+once, and their suspension is written by the first transaction that commits.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Collection
+from datetime import datetime
+from typing import Any, Protocol
+
+from sardonyx.store import SavedIndex, suspension
+from sardonyx.store.scope import prefix_in
+
+__all__ = ["Isolated", "Suspender"]
+
+_log = logging.getLogger("sardonyx")
+
+
+class Isolated(Protocol):
+    """Matches the subscriptions that are not in the shared index: tenants' joins."""
+
+    def withhold(self, subscription_ids: Collection[str], /) -> None:
+        """Stop matching some subscriptions."""
+
+    def reload(self, prefixes: Collection[str], /) -> None:
+        """Match the stored subscriptions of some tenants."""
+
+
+class Suspender:
+    """For the publishing thread."""
+
+    def __init__(self, index: SavedIndex, now: Callable[[], datetime], isolated: Isolated | None) -> None:
+        self._index, self._now, self._isolated = index, now, isolated
+        self._pending: dict[int, dict[str, str]] = {}
+        """Reasons by stored id, under the version of the subscriptions that they were matched with."""
+
+    def withhold(self, due: dict[str, str]) -> None:
+        """Stop matching subscriptions, given with the reason."""
+        if due:
+            self._pending.setdefault(self._index.version, {}).update(due)
+            self._index.withhold(due)
+            if self._isolated is not None:
+                self._isolated.withhold(due)
+
+    def write(self, connection: Any) -> None:
+        """Record the suspensions in a transaction."""
+        for version, reasons in self._pending.items():
+            suspension.suspend(connection, reasons, self._now(), version)
+
+    def committed(self) -> bool:
+        """Let memory follow the store again, where a subscription may have been replaced; False if none was due."""
+        if not self._pending:
+            return False
+        try:
+            self._index.release()
+            if self._isolated is not None:
+                self._isolated.reload({prefix_in(name) for reasons in self._pending.values() for name in reasons})
+        except Exception:  # noqa: BLE001  the documents are stored
+            _log.exception("subscriptions could not be reloaded after a suspension; the next document tries again")
+        else:
+            self._pending = {}
+        return True

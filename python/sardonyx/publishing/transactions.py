@@ -1,0 +1,158 @@
+"""`Transactions`: the publish transaction with all that the service adds to the store's, except joins.
+
+On PostgreSQL several processes run it at once. Each takes its locks in this order: document ids, keys of `once_per`,
+the quarantine, references, quotas. A transaction with several runs may still meet a deadlock, so callers repeat it
+(`sardonyx.store.db.failures.retried`).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from functools import partial
+
+from sardonyx.inputs.parsed import parsed
+from sardonyx.model import Document
+from sardonyx.publishing.areas.parts import PartSelector
+from sardonyx.publishing.batch import Batch
+from sardonyx.publishing.delayed import DelayedMatching
+from sardonyx.publishing.identity import Incoming, backlog_of
+from sardonyx.publishing.once import KeyReader
+from sardonyx.publishing.recipients import Recipients
+from sardonyx.publishing.references import References
+from sardonyx.publishing.subscriptions import LiveSubscriptions
+from sardonyx.publishing.tenants.budgets import FairMatcher
+from sardonyx.publishing.tenants.owners import Owner, Owners
+from sardonyx.publishing.tenants.storage import StorageQuota
+from sardonyx.publishing.tenants.suspending import Isolated, Suspender
+from sardonyx.store.documents import arrived, runs
+from sardonyx.store.lookup import Lookup
+from sardonyx.store.matching import Matcher, Select
+from sardonyx.store.publishing import PublishPolicy, Transaction
+from sardonyx.store.records import Published
+from sardonyx.store.scope import tenant_of
+from sardonyx.store.waiting import is_overtaken
+
+__all__ = ["UNWRITTEN_SIZE", "Transactions"]
+
+UNWRITTEN_SIZE = 2 * 1024 * 1024
+"""With tenants, matches of this `Matches.size` are charged and written before further documents are matched."""
+
+
+class Transactions:
+    """For one thread: `prepare` documents, `publish` them once within `begin`, and then call `committed`."""
+
+    def __init__(
+        self, population: LiveSubscriptions, tenants: Owners[Owner], delayed: DelayedMatching,
+        isolated: Isolated | None = None,
+    ) -> None:  # fmt: skip
+        self._population, self._tenants, self._delayed = population, tenants, delayed
+        self.suspender = Suspender(population.index, tenants.now, isolated)
+        self.match_filters = FairMatcher(population.broker, tenants, self.suspender.withhold, only_filters=True)
+        self.match_lookups = FairMatcher(population.with_lookups.broker, tenants, self._withhold, only_filters=True)
+        self.parts = PartSelector(population.find, tenants.budget, population.broker)
+        self._caught_up = -1
+        self._settle: Callable[[], None] | None = None
+        """The last step of the open transaction, during which others wait."""
+
+    def prepare(self, documents: Sequence[Document]) -> Batch | list[Document]:
+        """Do what needs no lock: read documents with their profiles, and let those that wait for a delay go first."""
+        population, version = self._population, self._population.index.version
+        if version != self._caught_up and is_overtaken(population.store):
+            self._delayed.catch_up()
+        self._caught_up = version
+        for document in documents:
+            if isinstance(document, Incoming) or population.profile(document.stream) is not None:
+                return Batch(documents, population.profile, population.broker.settings.limits)
+        return arrived(self._with_trees(documents) if population.once.by_id else documents)
+
+    @contextmanager
+    def begin(self, *, answers_duplicates: bool = True) -> Iterator[Transaction]:
+        """A transaction that applies `once_per` and quotas. Its end may raise `ConflictError`."""
+        population, tenants = self._population, self._tenants
+        quota = StorageQuota(tenants, lambda _, due: self._withhold(due)) if tenants else None
+        version, broker = population.index.version, population.broker
+        try:
+            with population.store.writing(publishes=True) as connection:
+                keys_of = None
+                if rules := population.once.by_id:
+                    keys_of = KeyReader(rules, References(population.streams, Lookup(connection)), tenants.budget)
+                policy = PublishPolicy(
+                    quarantines=True,
+                    answers_duplicates=answers_duplicates,
+                    result_copies_bytes=tenants.settings.copies_bytes(),
+                    document_bytes=broker.settings.limits.document_bytes,
+                    allowance=quota,
+                    keys_of=keys_of,
+                )
+                yield Transaction(connection, policy, version, broker.generation)
+                if self._settle is not None:
+                    self._settle()
+                self.suspender.write(connection)
+                if quota is not None:
+                    quota.meter.settle(connection)
+        except BaseException:
+            if quota is not None:
+                quota.meter.refund()
+            raise
+        finally:
+            self._settle = None
+
+    def publish(
+        self, transaction: Transaction, prepared: Batch | list[Document], match: Matcher,
+        also: Mapping[str, Sequence[str]] | None = None,
+    ) -> list[Published]:  # fmt: skip
+        """`also` names, by the id of a document, subscriptions that are notified whatever they ask for."""
+        population = self._population
+        if isinstance(prepared, Batch):  # only a profile tells the references and the areas of a document
+            references = References(population.streams, Lookup(transaction))
+            recipients = Recipients(references, population.areas, self.parts, transaction.policy.keys_of)
+            select = self._select(recipients.select, prepared.documents, also)
+            policy = transaction.policy._replace(select=select, backlog_of=backlog_of)
+            published = prepared.publish(transaction._replace(policy=policy), match, references, recipients)
+            if references.lookup.has_rivals:
+                new = {each.number for each in published if each.number and not each.is_duplicate}
+                self._settle = partial(recipients.settle, new)
+            return published
+        if (select := self._select(None, prepared, also)) is not None:
+            transaction = transaction._replace(policy=transaction.policy._replace(select=select))
+        return [each for run in runs(prepared) for each in transaction.publish(run, match)]
+
+    def committed(self) -> None:
+        """Let memory follow the suspensions that a transaction has written."""
+        if self.suspender.committed():
+            self._population.has_suspensions = True
+            self._population.with_lookups.release()
+
+    def _select(
+        self, select: Select | None, documents: Sequence[Document], also: Mapping[str, Sequence[str]] | None
+    ) -> Select | None:
+        if self._tenants and any(map(tenant_of, {each.stream for each in documents})):
+            select = self._tenants.confined(select or _select_all)
+        return partial(_select_also, select or _select_all, also) if also else select
+
+    def _with_trees(self, documents: Sequence[Document]) -> list[Document]:
+        """Documents whose one parse serves matching and `once_per`."""
+        limits = self._population.broker.settings.limits
+        return [
+            Document(
+                it.document_id, it.payload and parsed(it.payload, limits), it.stream, it.timestamp, arrival=it.arrival
+            )
+            for it in documents
+        ]
+
+    def _withhold(self, due: dict[str, str]) -> None:
+        self.suspender.withhold(due)
+        self._population.with_lookups.withhold(due)
+
+
+def _select_all(_document: Document, matched: Sequence[str]) -> Sequence[str]:
+    return matched
+
+
+def _select_also(
+    select: Select, also: Mapping[str, Sequence[str]], document: Document, matched: Sequence[str]
+) -> Sequence[str]:
+    ids = select(document, matched)
+    extra = [name for name in also.get(document.document_id, ()) if name not in ids]
+    return [*ids, *extra] if extra else ids

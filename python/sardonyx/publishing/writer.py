@@ -1,0 +1,256 @@
+"""`Writer`: publishes a source's messages into the store of a service, from another process."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime
+from functools import partial
+from pathlib import Path
+from typing import NamedTuple
+
+import sqlalchemy as sa
+
+from sardonyx.inputs.messages import Message
+from sardonyx.joins.extraction import stated_times
+from sardonyx.joins.undated import ArrivalClock, is_undated
+from sardonyx.model import DeadLetter, Document, from_microseconds, to_microseconds
+from sardonyx.publishing.batch import independent_runs
+from sardonyx.publishing.delayed import DelayedMatching
+from sardonyx.publishing.demand import Demand
+from sardonyx.publishing.identity import Incoming
+from sardonyx.publishing.intake.policy import MESSAGES
+from sardonyx.publishing.intake.reader import Brought, Reader, letter_times
+from sardonyx.publishing.outlines import Outline, can_outline
+from sardonyx.publishing.remarks import Remarks
+from sardonyx.publishing.settings import PublishingSettings
+from sardonyx.publishing.subscriptions import LiveSubscriptions
+from sardonyx.publishing.tenants.owners import Owner, Owners
+from sardonyx.publishing.transactions import UNWRITTEN_SIZE, Transactions
+from sardonyx.store import Store, notifications, sources
+from sardonyx.store.changes import withdrawn
+from sardonyx.store.db import timeouts
+from sardonyx.store.db.failures import ConflictError, retried
+from sardonyx.store.following import open_served as open_store
+from sardonyx.store.lookup import Lookup
+from sardonyx.store.matching import Matches
+from sardonyx.store.publishing import Transaction
+from sardonyx.store.records import Published
+
+__all__ = ["OnStored", "Witness", "Writer", "Written", "open_store"]
+
+_IDLE_SECONDS = 120
+"""The server ends a transaction that is idle for longer: a frozen writer would hold back all delivery."""
+
+
+class Witness(NamedTuple):
+    """A stored document in which a join may have a witness."""
+
+    number: int
+    stream: str | None
+    time_us: int | None
+    """Its event time; None if the XPath of its stream finds none."""
+
+
+OnStored = Callable[[sa.Connection, list[int], list[Witness]], None]
+"""Gets an open transaction, the numbers of its new documents, and those of them that joins may need."""
+
+
+@dataclass(slots=True)
+class Written:
+    """What became of some messages. Members of archives, records and the contents of envelopes count one by one."""
+
+    documents: int = 0
+    stored: int = 0
+    unwanted: int = 0
+    """Documents that no subscription needs. Only the outline of an alert is kept."""
+    dead_letters: int = 0
+    """Documents that were refused."""
+    notifications: int = 0
+    """Of the stored documents, without those of joins and delayed subscriptions."""
+
+    @property
+    def duplicates(self) -> int:
+        """Wanted documents that the store had already."""
+        return self.documents - self.stored - self.unwanted - self.dead_letters
+
+
+@dataclass(slots=True)
+class _Portion:
+    """Decoded messages of a bounded size, and how far they are written."""
+
+    brought: list[Brought]
+    faulty: list[tuple[Message, DeadLetter]]
+    by_content: dict[int, int]
+    attempts: int = 0
+    unwanted: int = 0
+    refused: set[int] = field(default_factory=set)
+    """The numbers of dead letters; a second attempt finds the same."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Call:
+    """The arguments of `Writer.publish`, and its result so far."""
+
+    stream: str | None
+    source: str
+    on_stored: OnStored | None
+    written: Written
+
+
+class Writer:
+    """Runs the service's stages except joins and delivery, and stores only what a subscription may need.
+
+    Any number of writers may work beside the service. Each is for one thread, and follows the store's subscriptions and
+    tenants: a batch is matched with those that are in force when it begins, and notifies none that is removed or
+    suspended before it is written.
+    """
+
+    def __init__(self, settings: PublishingSettings, store: Store, folder: str | os.PathLike[str]) -> None:
+        """`store` is from `open_store`. The index is read from `folder` if `save` has put one there."""
+        self._settings, self._store, self._folder = settings, store, Path(folder)
+        self._arrivals = ArrivalClock(settings.broker.joins.ahead)
+        self._load()
+
+    def _load(self) -> None:
+        settings, store = self._settings, self._store
+        self._population = population = LiveSubscriptions(store, settings, self._folder)
+        self._tenants: Owners[Owner] = Owners(
+            store, settings, partial(datetime.now, UTC), lambda scope, quotas, _: Owner(settings, scope, quotas)
+        )
+        self._transactions = Transactions(population, self._tenants, DelayedMatching(population, self._tenants))
+        self._demand, self._remarks = Demand(population), Remarks(population.streams)
+        self.intake = Reader(population, self._tenants, self._demand)
+
+    def save(self) -> Path:
+        """Write the current index to the folder, which other writers can then start from; returns the file."""
+        self._refresh()
+        return self._population.index.save()
+
+    def publish(
+        self, messages: Sequence[Message], stream: str | None, *, source: str, record: str | None = None,
+        skip_repeated_records: bool | None = None, on_stored: OnStored | None = None,
+    ) -> Written:  # fmt: skip
+        """Publish messages in their order, as the service's source of this name and settings would.
+
+        Decoding and the search for wanted documents need no lock. Then comes one short transaction, and another
+        wherever a document refers to an earlier one of the batch, or 16 MiB are full. Each that stores a document calls
+        `on_stored`. Deadlocks and conflicts with other writers are retried; after any other error, publishing the same
+        messages again stores only what is missing. Raises `InvalidFieldError` for a stream of notices.
+        """
+        self._refresh()
+        self._tenants.require_open(stream)
+        call, intake = _Call(stream, source, on_stored, Written()), self.intake
+        named = [intake.events.named(each, stream) for each in messages]
+        decoder = intake.decoder(source, stream, record, skip_repeated_records)
+        for decoded in decoder.portions(named) if decoder.is_needed(named) else [named]:
+            portion, written = _Portion(*intake.read_all(decoded, stream, MESSAGES, reads_times=False)), call.written
+            retried(partial(self._write, call, portion))
+            written.documents += len(portion.brought) + len(portion.faulty)
+            written.unwanted += portion.unwanted
+            written.dead_letters += len(portion.refused) + len(portion.faulty)
+        return call.written
+
+    def _refresh(self) -> None:
+        if self._store.version < self._population.index.version:  # the store was restored from a backup
+            self._load()
+        self._population.catch_up()
+        self._demand.refresh()
+        self._population.load_streams()
+        self._tenants.load(self._store)
+
+    def _write(self, call: _Call, portion: _Portion) -> None:
+        """What an earlier attempt has committed is a duplicate now."""
+        portion.attempts += 1
+        if portion.attempts > 1:
+            self._refresh()
+        kept, by_content = list[Brought](), dict[int, int]()
+        wanted = self._demand.wanted([each.document for each in portion.brought])
+        for position, each in enumerate(portion.brought):
+            if (document := wanted.get(position) or self._needed(each.document)) is not None:
+                kept.append(each._replace(document=document))
+                if portion.attempts == 1 and position in wanted and id(each.document) in portion.by_content:
+                    by_content[id(document)] = position
+        portion.unwanted = len(portion.brought) - sum(not isinstance(each.document, Outline) for each in kept)
+        new, outlines = self.intake.new(kept, MESSAGES, by_content)
+        for run in list(independent_runs(new, self.intake.references)) or ([[]] if outlines else []):
+            self._commit(call, portion, run, outlines)
+            outlines = []
+        if portion.faulty:
+            with self._store.writing() as connection:
+                self.intake.quarantine(connection, portion.faulty, call.stream, call.source)
+
+    def _needed(self, document: Document) -> Document | None:
+        """What references need of a document that satisfies no subscription."""
+        references = self.intake.references
+        if not isinstance(document, Incoming):
+            return None
+        if document.envelope_matches or isinstance(document, Outline):
+            return document
+        if not references.are_followed(document.stream) or (profile := self.intake.profile(document.stream)) is None:
+            return None
+        if can_outline(document.facts):
+            return Outline.of(document, profile)
+        return document if references.stated_ids(document)[1] or references.wrapped(document) else None
+
+    def _commit(self, call: _Call, portion: _Portion, run: list[Document], outlines: Sequence[Outline]) -> None:
+        for_joins = list(self._demand.readers(run))
+        dated = self._dated(run, for_joins)
+        times = stated_times(self._settings.broker, [dated[at] for at in for_joins])
+        prepared = self._transactions.prepare(dated)
+        with self._transactions.begin(answers_duplicates=False) as transaction:
+            timeouts.limit_idle_time(connection := transaction.connection, _IDLE_SECONDS)
+            Lookup(connection).add_outlines([each.row() for each in outlines], self._tenants.now())
+            published = self._transactions.publish(transaction, prepared, self._match)
+            sources.date_letters(connection, letter_times(run, published))
+            numbers = {at: each.number for at, each in enumerate(published) if each.number and not each.is_duplicate}
+            if numbers and call.on_stored is not None:
+                witnesses = [
+                    Witness(numbers[at], run[at].stream, times.get(row))
+                    for row, at in enumerate(for_joins)
+                    if at in numbers
+                ]
+                call.on_stored(connection, list(numbers.values()), witnesses)
+            self._check(transaction, run, published)
+        self._transactions.committed()
+        self.intake.log_refusals(published)
+        self._remarks.note(published)
+        portion.refused.update(each.dead_letter for each in published if each.dead_letter is not None)
+        call.written.stored += len(numbers)
+        counts = [len(each.subscriptions) for each in published]
+        call.written.notifications += sum(counts)
+        if max(counts, default=0) > notifications.MANY:  # they are queued, and the service is not to write them all
+            while retried(partial(notifications.flush_next, self._store)):
+                pass
+
+    def _dated(self, run: list[Document], for_joins: Sequence[int]) -> list[Document]:
+        """Documents for joins get the time of their arrival, if they say none."""
+        dated = run.copy()
+        if undated := [at for at in for_joins if is_undated(run[at], self._settings.broker.joins)]:
+            first_us = self._arrivals.stamp(to_microseconds(self._tenants.now()), len(undated))
+            for time_us, at in enumerate(undated, first_us):
+                dated[at] = replace(run[at], timestamp=from_microseconds(time_us))
+        return dated
+
+    def _match(self, documents: Sequence[Document]) -> Matches:
+        match, with_lookups = self._transactions.match_filters, self._population.with_lookups
+        matches = match(documents, UNWRITTEN_SIZE if self._tenants and match.has_transformations else None)
+        if with_lookups:
+            matched = documents[: len(documents) - matches.postponed]
+            with_lookups.add_to(matches, matched, self._store.notification_ids, self._transactions.match_lookups)
+        return matches
+
+    def _check(self, transaction: Transaction, run: Sequence[Document], published: Sequence[Published]) -> None:
+        """Raise `ConflictError` if the store has changed so that the documents must be named or matched again."""
+        if any(each.refused is not None and each.refused.kind == "document_differs" for each in published):
+            raise ConflictError("another writer has a document with the same id")
+        lookup = Lookup(transaction)
+        keys = [each.repeat_key for each in run if isinstance(each, Incoming) and each.repeat_key is not None]
+        if keys and lookup.has_rivals and (own := [each.number for each in published if each.number]):
+            lookup.lock_references()
+            if lookup.known_repeat_keys(keys, own):
+                raise ConflictError("another writer has a repeat of a message")
+        gone = withdrawn(transaction.connection, transaction.version) if published else set()
+        if gone and not all(gone.isdisjoint(each.subscriptions) for each in published):
+            raise ConflictError("a recipient was removed or suspended")

@@ -1,0 +1,58 @@
+"""Warnings for a subscription that does not fit the settings of its stream."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from difflib import get_close_matches
+
+from sardonyx.joins.outline import JoinOutline
+from sardonyx.publishing.references import Streams
+from sardonyx.service.settings import ServiceSettings
+from sardonyx.store.reading.queries import Queries
+from sardonyx.store.scope import NOTICES
+
+__all__ = ["absence_warnings", "area_warning", "stream_warning"]
+
+
+def stream_warning(streams: Streams, queries: Queries, stream: str | None, has_area: bool) -> str | None:
+    """A warning if a stream looks mistyped."""
+    configured = list(streams.known)
+    if not stream or not configured or stream in (*configured, NOTICES) or queries.documents(stream=stream, limit=1):
+        return None
+    meant = get_close_matches(stream.lower(), configured, 1)
+    advice = f"did you mean {meant[0]!r}?" if meant else "check its name, unless it is new or a join feeds it"
+    also = ", and the area is ignored there" if has_area else ""
+    return f"the stream {stream!r} is not configured and has no documents{also}; {advice}"
+
+
+def area_warning(streams: Streams, stream: str | None) -> str | None:
+    """A warning for a subscription with an area, if the documents of its stream cannot have areas."""
+    profiles = map(streams.profile, [stream] if stream else streams.known)
+    if any(each and (each.document.area or each.document.geocode) for each in profiles):
+        return None
+    cause = f"the stream {stream!r} has no" if stream else "no stream has a"
+    return f"the area is ignored: {cause} profile with areas, such as cap"
+
+
+def absence_warnings(
+    settings: ServiceSettings, outline: JoinOutline, readable: Collection[str] | None, dated: Collection[str]
+) -> list[str]:
+    """Warnings for an absence whose sources may bring requests in an order that the service cannot make up for.
+
+    `readable` are the streams that a block reads if it names none, and `dated` those that state their own time.
+    """
+    if not outline.is_absence:
+        return []
+    *requests, awaited = outline.streams
+    warnings = []
+    for name, stream in settings.streams.items():
+        if (readable is not None and name not in readable) or not {None, name}.intersection(requests):
+            continue
+        sources = [part for each in stream.sources for part in each.parts()]
+        if name not in dated and len(sources) > 1 and awaited in (None, name):
+            warnings.append(
+                f"the stream {name!r} has several sources, and its documents are stamped with their arrival, so a "
+                "reply that overtakes its request does not count; give the replies a stream of their own, or "
+                "set broker.joins.timestamps"
+            )
+    return warnings

@@ -1,0 +1,1 @@
+"""The layer `publishing`, as processes beside the service run it."""

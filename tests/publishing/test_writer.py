@@ -1,0 +1,139 @@
+"""A writer notifies as the service does, and stores only what is wanted."""
+
+import gzip
+import pickle
+from datetime import UTC, datetime, timedelta
+
+import pytest
+
+from sardonyx.errors import InvalidFieldError, SettingsError
+from sardonyx.inputs.messages import Message
+from sardonyx.profiles import Profile
+from sardonyx.publishing.outlines import OUTLINE_TYPE, outline_body
+from sardonyx.publishing.settings import PublishingSettings
+from sardonyx.publishing.writer import open_store
+from sardonyx.service import ServiceSettings
+from sardonyx.settings import Limits
+from sardonyx.store.service.maintenance import retention
+from tests.publishing.conftest import Rig
+from tests.support.formats import FAR, HERE, NEAR, SEVERE, THERE, alert, cancel, edxl, refer
+
+CANCELS = "/cap:alert[cap:msgType = 'Cancel']"
+MADE = "for $s in //cap:severity[. = 'Severe'] return <s>{$s/text()}</s>"
+ALERTS = (
+    alert("a", NEAR),
+    alert("minor", FAR, severity="Minor"),
+    alert("b", FAR, severity="Minor", kind="Update", references=refer("a")),
+    cancel("c", "b"),
+    cancel("early", "late"),
+    cancel("of-minor", "minor"),
+    alert("reused", NEAR, severity="Minor"),
+    gzip.compress(alert("late", NEAR).encode()),
+    alert("reused", FAR),
+    "<alert",
+    edxl(alert("wrapped", FAR), alert("unwanted", NEAR, severity="Minor")),
+    cancel("of-unwanted", "unwanted"),
+    alert("a", NEAR),
+    Message(None, "empty"),
+)
+SHIPPED = "/order->o[@id->a] FOLLOWED BY{a = b, 1 h} /shipment->s[@order->b]"
+
+
+def subscribe_to_alerts(rig: Rig) -> None:
+    acme = rig.tenant("acme")
+    rig.subscribe("here", SEVERE, area=HERE)
+    rig.subscribe("there", SEVERE, area=THERE, owner=acme)
+    rig.subscribe("cancelled there", CANCELS, area=THERE)
+    rig.subscribe("cancelled here", CANCELS, area=HERE, owner=acme)
+    rig.subscribe("once", SEVERE, once_per="//cap:severity")
+    rig.subscribe("made", MADE, language="xquery")
+    rig.subscribe("later", SEVERE, delay=timedelta(microseconds=1))
+
+
+@pytest.mark.parametrize("size", [1, len(ALERTS)])
+def test_alerts_give_the_notifications_of_the_service(rig, make_rig, size):
+    alone = make_rig(None)
+    for each in (rig, alone):
+        subscribe_to_alerts(each)
+    executor = rig.executor()
+    for start in range(0, len(ALERTS), size):
+        alone.send(*ALERTS[start : start + size])
+        executor.send(*ALERTS[start : start + size])
+    expected = alone.log()
+    assert rig.log() == expected
+    assert "of-minor" in rig.received("cancelled there")
+    assert "of-minor" not in rig.received("@acme:cancelled here")
+    assert any(name.startswith("reused#") for name in rig.received("@acme:there"))
+    letters = "SELECT kind FROM dead_letter ORDER BY 1"
+    assert rig.column(letters) == alone.column(letters) != []
+    assert rig.column("SELECT document_id FROM sardonyx_alert_outline ORDER BY 1") == ["minor", "reused", "unwanted"]
+    assert rig.column("SELECT count(*) + 3 FROM document") == alone.column("SELECT count(*) FROM document")
+
+    # A retried task, and the service when it takes the source back.
+    again = rig.executor().send(*ALERTS)
+    rig.send(*ALERTS)
+    assert (again.documents, again.stored, again.unwanted, again.dead_letters, again.duplicates) == (15, 0, 3, 2, 10)
+    assert (rig.log(), rig.column(letters)) == (expected, alone.column(letters))
+
+
+def test_joins_delays_and_look_ups_get_their_documents(database, make_rig):
+    rig = make_rig(database, lookups={"limit": {"query": "SELECT 'c1', '100'"}})
+    rig.subscribe("shipped", SHIPPED, language="xscl")
+    rig.subscribe("later", "/note", "shop", delay=timedelta(microseconds=1))
+    rig.subscribe("over", "/bill[@total > sx:lookup('limit', @customer)]", "shop")
+    calls, at = [], datetime(2026, 1, 1, tzinfo=UTC)
+    sent = [
+        Message(b"<order id='1'/>", "order", timestamp=at),
+        Message(b"<other/>", "other"),
+        Message(b"<note/>", "note"),
+        Message(b"<bill customer='c1' total='250'/>", "bill"),
+        Message(b"<shipment order='1'/>", "shipment"),
+    ]
+    executor = rig.executor()
+    for _ in range(2):
+        executor.send(*sent, stream="shop", on_stored=lambda _, *given: calls.append(given))
+    ((numbers, (order, shipment)),) = calls
+    assert rig.column("SELECT document_id FROM document ORDER BY number") == ["order", "note", "bill", "shipment"]
+    assert (order, shipment.number) == ((numbers[0], "shop", at.timestamp() * 1e6), numbers[3])
+    assert shipment.time_us == pytest.approx(datetime.now(UTC).timestamp() * 1e6, abs=60e6)
+    assert {name: rig.received(name) for name in rig.log()} == {"later": ["note"], "over": ["bill"]}
+    rig.service.unregister("shipped")
+    assert executor.send("<order id='2'/>", stream="shop").unwanted == 1
+    with pytest.raises(InvalidFieldError, match="only the service"):
+        executor.send("<a/>", stream="notices")
+
+
+def test_the_service_takes_outlines_from_a_prefilter_and_forgets_them(make_rig):
+    rig = make_rig(None)
+    rig.subscribe("here", CANCELS, area=HERE)
+    rig.subscribe("there", CANCELS, area=THERE)
+    body = outline_body(Profile.load("cap"), edxl(alert("near", NEAR), alert("far", FAR)), Limits())
+    outlined = Message(body, "record", content_type=OUTLINE_TYPE)
+    rig.send(outlined, outlined, Message(b"[1]", "wrong", content_type=OUTLINE_TYPE))
+    rig.send(cancel("1", "near"), cancel("2", "far"))
+    assert (rig.received("here"), rig.received("there")) == (["1"], ["2"])
+    assert rig.column("SELECT document_id FROM dead_letter") == ["wrong"]
+    assert outline_body(Profile.load("cap"), cancel("1", "near"), Limits()) is None
+    for days, left in ((29, 2), (31, 0)):
+        retention.delete_old(rig.service.store, {"cap": 30}, datetime.now(UTC) + timedelta(days=days), {})
+        assert rig.column("SELECT count(*) FROM sardonyx_alert_outline") == [left]
+
+
+def test_the_settings_come_from_the_file_of_the_service_without_its_secrets(tmp_path):
+    (path := tmp_path / "service.yaml").write_text(
+        "store: postgresql://user:secret@host/db\nquotas: {joins: 3}\n"
+        "streams: {cap: {profile: cap, sources: [{feed: 'https://user:secret@example.org/feed'}]}}\n"
+    )
+    settings = ServiceSettings.read(path).publishing
+    assert settings == PublishingSettings.read(path) == pickle.loads(pickled := pickle.dumps(settings))
+    assert (settings.quotas.joins, settings.stream("cap").profile) == (3, "cap")
+    assert b"secret" not in pickled
+    assert b"sardonyx.service" not in pickled
+
+
+def test_a_writer_creates_no_store(database, tmp_path):
+    with pytest.raises(SettingsError, match="move it to PostgreSQL"):
+        open_store(str(tmp_path / "sardonyx.db"))
+    with pytest.raises(SettingsError, match=r"does not exist; .* start this release's service first"):
+        open_store(database, "missing")
+    assert not list(tmp_path.iterdir())
