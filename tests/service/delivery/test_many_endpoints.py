@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import html
 import re
 from collections import Counter
@@ -231,3 +232,22 @@ def test_hosts_take_turns_to_start():
         assert started[5:] == ["e1", "a2", "b2", "a3"]
 
     asyncio.run(run())
+
+
+@pytest.mark.parametrize(("usual", "rare"), [((5000, 1, 5), (100_000, 1, 5)), ((700, 10, 10), (700, 10, 10))])
+def test_garbage_is_collected_rarely_while_many_wait_unless_the_process_is_the_users(usual, rare):
+    async def run() -> None:
+        queue = StartQueue(4, lambda name: True)
+        for number in range(1000):
+            queue.add(str(number), "host")
+        assert gc.get_threshold() == rare
+        for number in range(1000):
+            queue.release(str(number))
+        assert gc.get_threshold() == usual
+
+    before = gc.get_threshold()
+    gc.set_threshold(*usual)
+    try:
+        asyncio.run(run())
+    finally:
+        gc.set_threshold(*before)

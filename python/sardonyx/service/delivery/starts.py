@@ -6,10 +6,14 @@ import asyncio
 from collections import Counter, OrderedDict, deque
 from collections.abc import Callable
 
+from sardonyx.system.memory import collect_rarely
+
 __all__ = ["StartQueue"]
 
 _LONGEST_SECONDS = 15.0
 """A worker that waits for something else, such as a change of its endpoint, keeps its slot no longer than this."""
+_BURST = 500
+"""While a queue of so many endpoints is worked off, the garbage collector would take a quarter of the time."""
 
 
 class StartQueue:
@@ -27,6 +31,8 @@ class StartQueue:
         """The hosts that have waiting endpoints and room for one."""
         self._slots: dict[str, tuple[str, asyncio.TimerHandle]] = {}
         self._used = Counter[str]()
+        self._added = 0
+        """Endpoints that were added since none waited."""
 
     def add(self, endpoint_id: str, host: str) -> None:
         """Start an endpoint now, or when there is room."""
@@ -34,6 +40,9 @@ class StartQueue:
         if len(waiting) == 1 and isinstance(waiting, list):  # a deque takes 600 bytes, and most hosts have one endpoint
             waiting = self._waiting[host] = deque(waiting)
         waiting.append(endpoint_id)
+        self._added += 1
+        if self._added == _BURST:
+            collect_rarely(is_on=True)
         self._go_on(host)
 
     def release(self, endpoint_id: str) -> None:
@@ -50,6 +59,12 @@ class StartQueue:
         """Start none of those that wait."""
         self._waiting.clear()
         self._ready.clear()
+        self._end_burst()
+
+    def _end_burst(self) -> None:
+        if self._added >= _BURST:
+            collect_rarely(is_on=False)
+        self._added = 0
 
     def _go_on(self, changed: str) -> None:
         self._note(changed)
@@ -65,6 +80,8 @@ class StartQueue:
                 self._slots[endpoint_id] = host, timer
                 self._used[host] += 1
             self._note(host)
+        if not self._waiting:
+            self._end_burst()
 
     def _note(self, host: str) -> None:
         if host in self._waiting and self._used.get(host, 0) < self._per_host:
