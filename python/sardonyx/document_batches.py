@@ -25,6 +25,7 @@ from sardonyx.model import DeadLetter, Document, Notification, to_microseconds
 from sardonyx.notification_ids import NotificationIds
 from sardonyx.reports import MatchReport, PublishReport, PublishTables
 from sardonyx.settings import MatcherName
+from sardonyx.subscriptions.unreadable import Search
 
 __all__ = ["Batches", "Routes", "documents_at_once", "processors"]
 
@@ -121,8 +122,12 @@ class Batches:
         routes: Routes | None = None,
         fields: Fields | None = None,
         size_limit: int | None = None,
+        search: Search | None = None,
     ) -> MatchReport:
-        """As `Broker.match_batch`. With `size_limit` (see `Index.match_batch`), only the first may be matched."""
+        """As `Broker.match_batch`. With `size_limit` (see `Index.match_batch`), only the first may be matched.
+
+        `search` gets the unreadable values, from the same parse.
+        """
         started = time.perf_counter()
         workers = self._workers(threads)
         if size_limit is not None:  # each thread may exceed the limit by the results of one document
@@ -130,11 +135,14 @@ class Batches:
         batch = payloads.many(documents, streams, arrival)
         routing = None if routes is None else routes.index
         reader = None if fields is None else fields._reader
+        checker = None if search is None else search.checker
         parts, records, count = [], [], batch.documents
         for part in batch.parts:
             given = (part.payloads, part.streams, workers, self._matcher, view, shares, routing, part.arrivals_us)
-            matches, errors, *others = self._index.match_batch(*given, part.trees, reader, size_limit)
+            matches, errors, *others = self._index.match_batch(*given, part.trees, reader, size_limit, checker)
             matched, size = (0, 0) if size_limit is None else others.pop()
+            if search is not None:
+                search.add(part.start, others.pop())
             parts.append((part.start, (matches, errors)))
             if fields is not None:
                 records.append((part.start, others[-2:]))

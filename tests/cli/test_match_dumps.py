@@ -3,12 +3,14 @@
 import json
 import os
 import threading
+from datetime import UTC, datetime
 
+import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 from click.testing import CliRunner
 
-from sardonyx import Broker, Document, read_documents
+from sardonyx import Broker, Document, _core, read_documents
 from sardonyx.cli import codes, documents, main, match_batches
 from sardonyx.cli.matched import BatchMatcher
 from sardonyx.inputs.documents import FileReader
@@ -94,11 +96,64 @@ def test_the_table_has_a_row_for_each_parsed_record():
     assert rows[-1]["subscription_ids"] == ["10"]
 
 
-def test_no_record_becomes_an_object(monkeypatch):
+@pytest.fixture
+def made(monkeypatch):
+    """The objects that are made of documents."""
     made, check = [], Document.__post_init__
     monkeypatch.setattr(Document, "__post_init__", lambda self: (made.append(self), check(self)))
-    match("--json", "-o", "out.parquet")
+    return made
+
+
+def test_no_record_becomes_an_object_or_is_parsed_twice(made):
+    before = _core.parse_count()
+    _, _, warnings = match("--json", "-o", "out.parquet", *FIELDS)
     assert 0 < len(made) < 100
+    assert "8 unreadable values of total" in warnings
+    assert RECORDS < _core.parse_count() - before < RECORDS + 100
+
+
+def test_records_with_a_dtd_or_errors_between_them_stay_in_arrow(tmp_path, monkeypatch, made):
+    (tmp_path / "names.dtd").write_text('<!ENTITY uuml "ü">')
+    doctype = '<!DOCTYPE orders [<!ATTLIST order kind CDATA "plain"><!ATTLIST other a CDATA "b">]>'
+    orders = [f"<order n='{n}'>M&uuml;ller</order>".encode() for n in range(RECORDS)]
+    orders[300] = b"<order>\xff</order>"
+    (tmp_path / NAME).write_bytes(b"%b<orders>%b</orders>" % (doctype.encode(), b"".join(orders)))
+    options = ("--json", "--dtd", "names.dtd", "-f", "who=concat(/order, ' ', /order/@kind)")
+    in_arrow = match(*options)
+    assert len(made) < 200
+    assert in_arrow[1].count('"who": "M\\u00fcller plain"') >= RECORDS - 1
+    assert '#300", "error": {"kind": "encoding"' in in_arrow[1]
+    monkeypatch.setattr(match_batches, "_FEW_RECORDS", RECORDS + 1)
+    assert in_arrow == match(*options)
+
+
+@pytest.mark.parametrize(
+    ("columns", "stays"),
+    [
+        ({}, True),
+        ({"document_id": ['ä"', None, "b"], "stream": ["shop", "", None]}, True),
+        (
+            {"document_id": [1, 2, None], "stream": [None] * 3, "timestamp": [datetime(2026, 5, 4, tzinfo=UTC)] * 3},
+            True,
+        ),
+        ({"timestamp": ["2026-05-04", "never", None]}, False),
+        ({"stream": [1, 2, 3]}, False),
+    ],
+)
+def test_rows_of_parquet_give_the_output_of_objects(monkeypatch, made, columns, stays):
+    payloads = [None if n == 9 else record(n) for n in range(RECORDS)]
+    pq.write_table(pa.table({"payload": payloads} | {name: each * 500 for name, each in columns.items()}), "in.parquet")
+
+    def run():
+        options = ["-s", "rules.jsonl", "--json", *FIELDS, "--stream", "till", "-o", "out.parquet", "--overwrite"]
+        result = CliRunner().invoke(main, ["match", *options, "in.parquet"])
+        assert result.exit_code == codes.REFUSED
+        return result.stdout, result.stderr, pq.read_table("out.parquet")
+
+    in_arrow = run()
+    assert (len(made) < 100) == stays
+    monkeypatch.setattr(match_batches, "_FEW_RECORDS", RECORDS + 1)
+    assert in_arrow == run()
 
 
 @pytest.mark.parametrize(("threads", "readers"), [("1", 1), ("2", 2)])

@@ -3,15 +3,19 @@
 import csv
 import gzip
 import json
-from datetime import date
+import math
+import random
+from datetime import UTC, date, datetime
 from decimal import Decimal
 from pathlib import Path
 
+import pyarrow as pa
 import pytest
 from click.testing import CliRunner, Result
 from pyarrow import parquet
 
 from sardonyx.cli import codes, main
+from sardonyx.cli.fields import json_objects
 
 FIELDS = ["-f", "who=/o/who", "-f", "total:decimal(20,2)=/o/total", "-f", "days:array<date>=//day[@on = 'y']"]
 LARGE = "123456789012345678.90"
@@ -57,6 +61,36 @@ def test_json_lines_have_the_fields_of_every_parsed_document(more: list[str]) ->
     ]
     assert (found[3]["field"], found[3]["value"], found[3]["error"]["kind"]) == ("total", "1,5", "cast")
     assert result.exit_code == codes.REFUSED
+
+
+def test_values_are_spelled_as_python_spells_them() -> None:
+    draw = random.Random(3)
+    doubles = [
+        0.0,
+        -0.0,
+        1e16,
+        1e15,
+        1e-4,
+        9.9e-5,
+        5e-324,
+        *(draw.random() * 10.0 ** draw.randint(-30, 30) for _ in range(999)),
+    ]
+    times = [datetime(1, 1, 1), datetime(1969, 12, 31, 23, 59, 59, 999000), datetime(9999, 12, 31, 0, 0, 0, 1)]
+    decimals = [Decimal(text) for text in ("0.00", "-0.05", "-99.99", "10.00")]
+    cases = [
+        (pa.array(doubles), map(repr, doubles)),
+        (pa.array([0.1, 3e38, math.nan, math.inf], pa.float32()), ["0.1", "3e+38", '"NaN"', '"Infinity"']),
+        (pa.array(texts := [*map(chr, range(300)), "a\U0001f600b", None]), map(json.dumps, texts)),
+        (pa.array(times), (f'"{each.isoformat()}"' for each in times)),
+        (pa.array(times, pa.timestamp("us", "UTC")), (f'"{each.replace(tzinfo=UTC).isoformat()}"' for each in times)),
+        (pa.array([date(1, 2, 3)]), ['"0001-02-03"']),
+        (pa.array(decimals, pa.decimal128(4, 2)), map(str, decimals)),
+        (pa.array([Decimal("-0.5")], pa.decimal128(2, 2)), ["-0.50"]),
+        (pa.array(nested := [[1], None, [None, 2], []])[1:], map(json.dumps, nested[1:])),
+        (pa.array(structs := [{"a": True}, None, {"a": None}])[1:], map(json.dumps, structs[1:])),
+    ]
+    for values, wanted in cases:
+        assert json_objects(pa.table({"v": values})).to_pylist() == [f'{{"v": {each}}}' for each in wanted]
 
 
 def test_a_sum_of_decimals_is_exact_in_xpath3() -> None:

@@ -11,19 +11,22 @@ import threading
 from collections.abc import Iterable, Iterator
 from dataclasses import asdict, replace
 from itertools import islice
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, TypeAlias
 
 import click
 
 from sardonyx.cli import common, tables
 from sardonyx.errors import from_core
 from sardonyx.inputs.documents import FileReader
-from sardonyx.inputs.items import Item, Records, each_item
+from sardonyx.inputs.items import Dump, each_document
 from sardonyx.inputs.parsed import parsed
 from sardonyx.model import DeadLetter, Document
 
 if TYPE_CHECKING:
     from sardonyx.profiles import Profile
+
+Run: TypeAlias = Document | DeadLetter | Dump | tables.Rows
+"""A document, or many that stay in Arrow."""
 
 _SMALL_FILE_BYTES = 256 * 1024
 """A file up to this size is read in one piece."""
@@ -77,23 +80,6 @@ def unwrapped(
             yield from profile.documents(document, limits=reader.limits, on_warning=common.warn)
 
 
-class Dump(NamedTuple):
-    """Records of the file with a name, which have one stream."""
-
-    name: str
-    stream: str | None
-    records: Records
-
-
-def each_document(runs: Iterable[Document | DeadLetter | Dump]) -> Iterator[Document | DeadLetter]:
-    """The documents one by one, also the records of dumps."""
-    for run in runs:
-        if isinstance(run, Dump):
-            yield from (item.document(run.name, run.stream) for item in each_item([run.records]))
-        else:
-            yield run
-
-
 class _StoppableFile(io.BufferedReader):
     """Reading raises `KeyboardInterrupt` once an event is set, which is how another thread learns of Ctrl-C."""
 
@@ -109,8 +95,8 @@ class _StoppableFile(io.BufferedReader):
 
 def read_runs(
     names: Iterable[str | DeadLetter], stream: str | None, reader: FileReader, stop: threading.Event | None = None
-) -> Iterator[Document | DeadLetter | Dump]:
-    """The documents in the files that `common.expand` found; the records of dumps stay in Arrow.
+) -> Iterator[Run]:
+    """The documents in the files that `common.expand` found; those of dumps and Parquet files stay in Arrow.
 
     Once `stop` is set, reading ends soon, also where it finds no document.
     """
@@ -120,7 +106,7 @@ def read_runs(
         if isinstance(name, DeadLetter):
             yield name
         elif tables.holds_many(name, reader):
-            yield from tables.read_many(name, stream)
+            yield from tables.read_runs(name, stream)
         else:
             yield from _file_runs(name, stream, reader, stop)
 
@@ -141,27 +127,18 @@ def _file_runs(
     name: str, stream: str | None, reader: FileReader, stop: threading.Event | None = None
 ) -> Iterator[Document | DeadLetter | Dump]:
     if name == "-":
-        yield from _runs(reader.runs(sys.stdin.buffer, name, common.warn), name, stream)
+        yield from reader.document_runs(sys.stdin.buffer, name, stream, common.warn)
         return
     try:
         with open(name, "rb", buffering=0) as file:
             status = os.fstat(file.fileno())
             if not stat.S_ISREG(status.st_mode):  # the records of a pipe do not wait for a long run
-                runs = reader.runs(io.BufferedReader(file), name, common.warn)
+                yield from reader.document_runs(io.BufferedReader(file), name, stream, common.warn)
             else:
                 source = file.readall() if status.st_size <= _SMALL_FILE_BYTES else _StoppableFile(file, stop)
-                runs = reader.runs(source, name, common.warn, run_bytes=_RUN_BYTES)
-            yield from _runs(runs, name, stream)
+                yield from reader.document_runs(source, name, stream, common.warn, _RUN_BYTES)
     except OSError as error:
         yield common.unreadable(name, error)
-
-
-def _runs(runs: Iterator[Item | Records], name: str, stream: str | None) -> Iterator[Document | DeadLetter | Dump]:
-    try:
-        for run in runs:
-            yield run.document(name, stream) if isinstance(run, Item) else Dump(name, stream, run)
-    except OSError as error:
-        yield DeadLetter("source", str(error), name)
 
 
 def read_one(name: str, stream: str | None, reader: FileReader, profile: Profile | None = None) -> Document:

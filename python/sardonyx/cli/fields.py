@@ -4,30 +4,30 @@ from __future__ import annotations
 
 import codecs
 import csv
-import json
-import math
 import os
 import re
-from collections.abc import Callable, Iterable, Iterator, Mapping
-from contextlib import contextmanager, suppress
-from datetime import date
-from decimal import Decimal
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
-from typing import IO, Any
+from typing import IO
 
 import click
 import pyarrow as pa
+import pyarrow.compute as pc
 import pyarrow.parquet
 
+from sardonyx import _core
 from sardonyx.cli import common
 from sardonyx.errors import SettingsError
 from sardonyx.fields import Fields
+from sardonyx.inputs.items import joined_bytes
 from sardonyx.system import durable
 
 Write = Callable[[pa.Table], None]
 
 _OWN_COLUMNS = [("document_id", pa.string()), ("subscription_ids", pa.list_(pa.string()))]
 _ROW_GROUP_BYTES = 32 * 1024 * 1024
+_SAMPLED_ROWS = 4096
 _FORMULA = re.compile(r"[\t\r\n]|\s*[=+\-@\uff1d\uff0b\uff0d\uff20]")
 """The start of a text that a spreadsheet may evaluate, also in full-width characters."""
 _INNER_FORMULA = re.compile(r"([;\t\r\n][ \"]*)(?=[=+\-@\uff1d\uff0b\uff0d\uff20])")
@@ -68,42 +68,27 @@ OUTPUT = click.option(
 OVERWRITE = click.option("--overwrite", is_flag=True, help="Replace the file of --output if it exists.")
 
 
-def as_text(value: Any) -> str:
-    """A value of a field for people and CSV: times in ISO 8601, arrays as JSON, and null as the empty text."""
-    if value is None or isinstance(value, str):
-        return value or ""
-    if isinstance(value, date):
-        return value.isoformat()
-    return as_json(value) if isinstance(value, list) else as_json(value).strip('"')
+def as_texts(values: pa.ChunkedArray) -> list[str | None]:
+    """The values of a field for people and CSV: times in ISO 8601, and arrays and structs as JSON."""
+    if _is_text(values.type):
+        return list(values.to_pylist())
+    texts = _core.json_texts(values.combine_chunks()).to_pylist()
+    return [None if text == "null" else text.strip('"') for text in texts]
 
 
-def as_json(value: Any) -> str:
-    """Values of fields as JSON. Decimals keep all their digits; times, infinities and NaN are strings.
+def json_objects(table: pa.Table) -> pa.Array:
+    """Each row as JSON. Decimals keep all their digits; times, infinities and NaN are strings.
 
-    >>> as_json({"total": Decimal("0E-8"), "days": [date(2026, 5, 4), None], "ratio": -math.inf})
-    '{"total": 0.00000000, "days": ["2026-05-04", null], "ratio": "-Infinity"}'
+    >>> from decimal import Decimal
+    >>> print(json_objects(pa.table({"total": [Decimal("0E-8")], "ratios": [[float("-inf"), None, 1e-7]]}))[0])
+    {"total": 0.00000000, "ratios": ["-Infinity", null, 1e-07]}
     """
-    if isinstance(value, Mapping):
-        return "{" + ", ".join(f"{json.dumps(name)}: {as_json(each)}" for name, each in value.items()) + "}"
-    if isinstance(value, list):
-        return "[" + ", ".join(map(as_json, value)) + "]"
-    if isinstance(value, Decimal):
-        return format(value, "f")
-    if isinstance(value, float) and not math.isfinite(value):
-        return f'"{json.dumps(value)}"'
-    return json.dumps(value.isoformat() if isinstance(value, date) else value)
+    columns = [column.combine_chunks() for column in table.columns]
+    return _core.json_texts(pa.StructArray.from_arrays(columns, table.column_names))
 
 
-def python_rows(table: pa.Table) -> list[dict[str, Any]]:
-    """The rows of fields. A `float` has the fewest digits that tell it from other floats: 0.1, not 0.10000000149."""
-
-    def widened(column: pa.ChunkedArray) -> pa.ChunkedArray:
-        if column.type == pa.list_(pa.float32()):
-            return column.cast(pa.list_(pa.string())).cast(pa.list_(pa.float64()))
-        return column.cast(pa.string()).cast(pa.float64()) if column.type == pa.float32() else column
-
-    rows: list[dict[str, Any]] = pa.table(list(map(widened, table.columns)), table.column_names).to_pylist()
-    return rows
+def _is_text(kind: pa.DataType) -> bool:
+    return kind in (pa.string(), pa.large_string())
 
 
 def check_not_read(path: Path, inputs: Iterable[str | Path]) -> None:
@@ -130,11 +115,16 @@ def table_file(path: Path, fields: Fields | None, overwrite: bool) -> Iterator[W
 @contextmanager
 def _parquet(file: IO[bytes], schema: pa.Schema) -> Iterator[Write]:
     waiting: list[pa.RecordBatch] = []
-    size = 0
+    size, writer = 0, None
 
     def flush() -> None:
-        nonlocal size
-        writer.write_table(pa.Table.from_batches(waiting, schema))
+        nonlocal size, writer
+        rows = pa.Table.from_batches(waiting, schema)
+        if writer is None:
+            sample = zip(schema.names, rows.slice(0, _SAMPLED_ROWS).columns, strict=True)
+            repeating = [leaf for name, column in sample for leaf in _repeating(name, column.combine_chunks())]
+            writer = closing.enter_context(pyarrow.parquet.ParquetWriter(file, schema, use_dictionary=repeating))
+        writer.write_table(rows)
         waiting.clear()
         size = 0
 
@@ -145,14 +135,25 @@ def _parquet(file: IO[bytes], schema: pa.Schema) -> Iterator[Write]:
         if size >= _ROW_GROUP_BYTES:
             flush()
 
-    with pyarrow.parquet.ParquetWriter(file, schema) as writer:
+    with ExitStack() as closing:
         yield write
         flush()
 
 
+def _repeating(name: str, values: pa.Array) -> Iterator[str]:
+    """Parquet's names for the parts of a column whose values repeat. For the others, a dictionary only takes time."""
+    if pa.types.is_list(values.type):
+        yield from _repeating(f"{name}.list.element", values.flatten())
+    elif pa.types.is_struct(values.type):
+        for member, own in zip(values.type, values.flatten(), strict=True):
+            yield from _repeating(f"{name}.{member.name}", own)
+    elif pc.count_distinct(values).as_py() <= 0.9 * len(values):
+        yield name
+
+
 @contextmanager
 def _json_lines(file: IO[bytes], _schema: pa.Schema) -> Iterator[Write]:
-    yield lambda rows: file.writelines(f"{as_json(row)}\n".encode() for row in python_rows(rows))
+    yield lambda rows: file.writelines([joined_bytes(_core.concatenated([json_objects(rows), "\n"]))])
 
 
 @contextmanager
@@ -160,18 +161,21 @@ def _csv(file: IO[bytes], schema: pa.Schema) -> Iterator[Write]:
     """CSV for spreadsheets: a byte order mark declares UTF-8, and no text can be taken for a formula."""
     escaped = 0
 
-    def cell(value: Any) -> str:
+    def cell(text: str, is_text: bool = True) -> str:
         nonlocal escaped
-        text = as_text(value)
         safe = _INNER_FORMULA.sub(r"\1'", text)
-        if isinstance(value, str) and _FORMULA.match(text):
+        if is_text and _FORMULA.match(text):
             safe = f"'{safe}"
         escaped += safe != text
         return safe
 
+    def cells(values: pa.ChunkedArray) -> list[str]:
+        is_text = _is_text(values.type)
+        return [cell(text or "", is_text) for text in as_texts(values)]
+
     writer = csv.writer(codecs.getwriter("utf-8-sig")(file))
     writer.writerow(map(cell, schema.names))
-    yield lambda rows: writer.writerows(map(cell, row.values()) for row in python_rows(rows))
+    yield lambda rows: writer.writerows(zip(*map(cells, rows.columns), strict=True))
     if escaped:
         common.warn(
             f"an apostrophe was added to {common.counted(escaped, 'text')} that a spreadsheet could run as a "

@@ -15,7 +15,7 @@ from typing import Literal, get_args
 import click
 
 from sardonyx.cli import codes, common
-from sardonyx.cli.documents import EXTRACT, PROFILE, RECORD, each_document, load_profile, read_runs, unwrapped
+from sardonyx.cli.documents import EXTRACT, PROFILE, RECORD, load_profile, read_runs, unwrapped
 from sardonyx.cli.fields import FIELD, FIELD_LANGUAGE, OUTPUT, OVERWRITE, check_not_read, table_file
 from sardonyx.cli.help import SectionedCommand
 from sardonyx.cli.joined import TIMESTAMP, Clock, Joiner
@@ -27,6 +27,7 @@ from sardonyx.document_batches import processors
 from sardonyx.explanation import printable
 from sardonyx.fields import Fields
 from sardonyx.inputs.documents import FileReader
+from sardonyx.inputs.items import each_document
 from sardonyx.joins.output import Joined
 from sardonyx.model import DeadLetter, Document
 from sardonyx.settings import MatcherName

@@ -1,4 +1,4 @@
-"""The batches in which `sardonyx match` reads documents: objects, or records of a dump that stay in Arrow."""
+"""The batches in which `sardonyx match` reads documents: objects, or records and rows that stay in Arrow."""
 
 from __future__ import annotations
 
@@ -11,22 +11,19 @@ from dataclasses import dataclass
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from sardonyx.cli.documents import Dump, each_document
+from sardonyx._core import concatenated, json_texts
+from sardonyx.cli.documents import Run
+from sardonyx.cli.tables import Rows
+from sardonyx.inputs.items import Dump, numbers
 from sardonyx.model import DeadLetter, Document
 
-__all__ = ["DOCUMENTS", "Batch", "DumpBatch", "ListBatch", "batches", "concatenated", "read_ahead"]
+__all__ = ["DOCUMENTS", "Batch", "DumpBatch", "ListBatch", "RowBatch", "batches", "read_ahead"]
 
 DOCUMENTS = 256
 """How many documents a batch of objects has."""
 _BATCH_BYTES = 32 * 1024 * 1024
 _FEW_RECORDS = 64
 """A shorter run of records shares a batch with its neighbours, because each batch has a fixed cost."""
-
-
-def concatenated(*parts: pa.Array | str) -> pa.Array:
-    """Row by row, the texts of some arrays of `large_string` and of constants, one after another."""
-    given = (pa.scalar(each, pa.large_string()) if isinstance(each, str) else each for each in (*parts, ""))
-    return pc.binary_join_element_wise(*given)
 
 
 def _escaped(name: str) -> str:
@@ -87,9 +84,9 @@ class DumpBatch:
         """How many rows it has."""
         return len(self.dump.records.payloads)
 
-    def __getitem__(self, row: int) -> Document:
+    def __getitem__(self, row: int) -> Document | DeadLetter:
         """The document of a row."""
-        return Document(self.name(row), self.dump.records.payloads[row].as_py(), self.dump.stream)
+        return next(self.slice(row, 1).dump.documents())
 
     @property
     def _prefix(self) -> str:
@@ -101,11 +98,11 @@ class DumpBatch:
 
     def ids(self) -> pa.Array:
         """The ids as text."""
-        return concatenated(_escaped(self._prefix), self.dump.records.numbers().cast(pa.large_string()))
+        return concatenated([_escaped(self._prefix), self.dump.records.numbers().cast(pa.large_string())])
 
     def json_ids(self) -> pa.Array:
         """The ids as JSON strings."""
-        return concatenated(json.dumps(self._prefix)[:-1], self.dump.records.numbers().cast(pa.large_string()), '"')
+        return concatenated([json.dumps(self._prefix)[:-1], self.dump.records.numbers().cast(pa.large_string()), '"'])
 
     def unread(self) -> dict[int, DeadLetter]:
         """Nothing: all records were read."""
@@ -124,21 +121,83 @@ class DumpBatch:
         return DumpBatch(self.dump._replace(records=self.dump.records.slice(start, length)))
 
 
-Batch = ListBatch | DumpBatch
+@dataclass(frozen=True, slots=True)
+class RowBatch:
+    """Rows of Parquet that all are documents, with the methods of `ListBatch`."""
+
+    rows: Rows
+
+    def __len__(self) -> int:
+        """How many rows it has."""
+        return len(self.rows.columns)
+
+    def __getitem__(self, row: int) -> Document | DeadLetter:
+        """The document of a row."""
+        return next(self.rows.slice(row, 1).documents())
+
+    def _texts(self, column: str) -> pa.Array:
+        columns = self.rows.columns
+        is_given = column in columns.schema.names and columns[column].null_count < len(self)
+        return columns[column].cast(pa.large_string()) if is_given else pa.nulls(len(self), pa.large_string())
+
+    def _places(self, prefix: str, suffix: str = "") -> pa.Array:
+        return concatenated([prefix, numbers(self.rows.first, len(self)).cast(pa.large_string()), suffix])
+
+    def name(self, row: int) -> str:
+        """The id of a row."""
+        own = self.slice(row, 1)._texts("document_id")[0].as_py()
+        return f"{self.rows.name}:{self.rows.first + row}" if own is None else own
+
+    def ids(self) -> pa.Array:
+        """The ids as text."""
+        return pc.coalesce(self._texts("document_id"), self._places(_escaped(f"{self.rows.name}:")))
+
+    def json_ids(self) -> pa.Array:
+        """The ids as JSON strings."""
+        own, places = self._texts("document_id"), self._places(json.dumps(f"{self.rows.name}:")[:-1], '"')
+        return pc.if_else(own.is_valid(), json_texts(own), places)
+
+    def unread(self) -> dict[int, DeadLetter]:
+        """Nothing: all rows were read."""
+        return {}
+
+    def streams(self) -> set[str | None]:
+        """The streams that its documents have."""
+        return {each or self.rows.stream for each in self._texts("stream").unique().to_pylist()}
+
+    def for_matching(self) -> tuple[pa.Array, list[str | None] | None]:
+        """The `documents` and `streams` of `Broker.match_batch`."""
+        if self.streams() == {None}:
+            return self.rows.columns["payload"], None
+        own = pc.dictionary_encode(self._texts("stream"), null_encoding="encode")
+        names = [each or self.rows.stream for each in own.dictionary.to_pylist()]
+        return self.rows.columns["payload"], list(map(names.__getitem__, own.indices.to_pylist()))
+
+    def slice(self, start: int, length: int) -> RowBatch:
+        """At most `length` of the rows."""
+        return RowBatch(self.rows.slice(start, length))
 
 
-def batches(runs: Iterable[Document | DeadLetter | Dump]) -> Iterator[Batch]:
+Batch = ListBatch | DumpBatch | RowBatch
+
+
+def _in_arrow(run: Dump | Rows) -> DumpBatch | RowBatch | None:
+    batch = DumpBatch(run) if isinstance(run, Dump) else RowBatch(run) if run.are_documents() else None
+    return batch if batch is not None and len(batch) >= _FEW_RECORDS else None
+
+
+def batches(runs: Iterable[Run]) -> Iterator[Batch]:
     """Documents in batches, in their order."""
     waiting: list[Document | DeadLetter] = []
     size = 0
     for run in runs:
-        if isinstance(run, Dump) and len(run.records.payloads) >= _FEW_RECORDS:
+        if isinstance(run, (Dump, Rows)) and (batch := _in_arrow(run)) is not None:
             if waiting:
                 yield ListBatch(waiting)
                 waiting, size = [], 0
-            yield DumpBatch(run)
+            yield batch
             continue
-        for document in each_document([run]) if isinstance(run, Dump) else (run,):
+        for document in run.documents() if isinstance(run, (Dump, Rows)) else (run,):
             waiting.append(document)
             size += len(document.payload or b"") if isinstance(document, Document) else 0
             if len(waiting) >= DOCUMENTS or size >= _BATCH_BYTES:

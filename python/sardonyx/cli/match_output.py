@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import json
 from abc import ABC, abstractmethod
 from collections.abc import Iterator, Sequence
 from dataclasses import asdict
-from typing import Any
 
 import click
 import pyarrow as pa
@@ -15,9 +13,9 @@ from rich.padding import Padding
 from rich.table import Table
 from rich.text import Text
 
+from sardonyx._core import concatenated, json_texts
 from sardonyx.cli import common
-from sardonyx.cli.fields import as_json, as_text
-from sardonyx.cli.match_batches import concatenated
+from sardonyx.cli.fields import json_objects
 from sardonyx.cli.matched import Matched
 from sardonyx.compat.cli import json_line
 from sardonyx.explanation import printable
@@ -29,8 +27,6 @@ _TABLE_ROWS = 1000
 """A longer table is printed in parts, so that a dump need not fit in memory."""
 _SHOWN_IDS = 20
 _SHOWN_CHARACTERS = 500
-_UNESCAPED = bytes(set(range(0x20, 0x7F)) - set(b'"\\'))
-"""The characters that `json.dumps` leaves as they are."""
 
 
 class JsonLines:
@@ -49,22 +45,25 @@ class JsonLines:
         errors = [(row, line) for row in matched.rows_with_errors() for line in _error_lines(matched, row)]
         parts = [_lines(errors)] if errors else []
         rows = matched.matches["document"].cast(pa.int64())
-        if self._nodes or matched.report.fields is not None:
-            endings = pa.array([_ending(each) for each in matched.values], pa.large_string())
+        endings = pa.repeat(pa.scalar("}\n", pa.large_string()), len(matched.batch))
+        if matched.report.fields is not None:
+            endings = concatenated([', "fields": ', json_objects(matched.report.fields), "}\n"])
             # A document without a match has one line for its fields.
-            valued = pa.array([row for row, each in enumerate(matched.values) if each], pa.int64())
-            alone = valued.filter(pc.invert(pc.is_in(valued, rows)))
-            names = matched.batch.json_ids().take(alone)
-            parts.append((alone, concatenated('{"document_id": ', names, ', "document": ', names, endings.take(alone))))
-            parts.append(_node_lines(matched) if self._nodes else (rows, _match_lines(matched, endings.take(rows))))
-        else:
-            parts.append((rows, _match_lines(matched, _ending({}))))
+            alone = matched.parsed()
+            alone = alone.filter(pc.invert(pc.is_in(alone, rows.unique())))
+            names = _at(matched.batch.json_ids(), alone)
+            parts.append(
+                (alone, concatenated(['{"document_id": ', names, ', "document": ', names, _at(endings, alone)]))
+            )
+        parts.append(_node_lines(matched, endings) if self._nodes else (rows, _match_lines(matched, endings)))
+        parts = [part for part in parts if len(part[0])]
+        if not parts:
+            return
         lines = parts[0][1]
         if len(parts) > 1:
             rows, lines = map(pa.concat_arrays, zip(*parts, strict=True))
             lines = lines.take(pc.sort_indices(rows))
-        if len(lines):
-            click.echo(joined_bytes(lines), nl=False)
+        click.echo(joined_bytes(lines).to_pybytes(), nl=False)
 
     def add_joined(self, letters: Sequence[DeadLetter], notifications: Sequence[Notification]) -> None:
         """Print the dead letters and the notifications of joins."""
@@ -93,9 +92,9 @@ def _error_lines(matched: Matched, row: int) -> Iterator[str]:
         yield json_line(document_id=name, field=error["field"], value=error["value"], error=letter.error()) + "\n"
 
 
-def _ending(values: dict[str, Any]) -> str:
-    """The end of each line of a document with these fields."""
-    return f', "fields": {as_json(values)}}}\n' if values else "}\n"
+def _at(texts: pa.Array, rows: pa.Array) -> pa.Array:
+    """`texts.take(rows)` for `concatenated`, without a copy."""
+    return pa.DictionaryArray.from_arrays(rows, texts, safe=False)
 
 
 def _lines(lines: Sequence[tuple[int, str]]) -> tuple[pa.Array, pa.Array]:
@@ -103,34 +102,28 @@ def _lines(lines: Sequence[tuple[int, str]]) -> tuple[pa.Array, pa.Array]:
     return pa.array([row for row, _ in lines], pa.int64()), pa.array([text for _, text in lines], pa.large_string())
 
 
-def _match_lines(matched: Matched, endings: pa.Array | str) -> pa.Array:
-    """For each match what `json_line` gives, put together in Arrow."""
+def _match_lines(matched: Matched, endings: pa.Array) -> pa.Array:
+    """For each match what `json_line` gives, put together in Arrow. Each document has one of the `endings`."""
     rows, ids, results = matched.matches.columns
-    names, ids = matched.batch.json_ids().take(rows), _json_strings(ids)
-    result: pa.Array | str = ""
+    names, ids = matched.batch.json_ids(), _at(json_texts(ids.dictionary), ids.indices)
+    result: list[pa.Array] = []
     if results.null_count < len(results):
-        result = concatenated(', "result": ', _json_strings(results.dictionary)).take(results.indices).fill_null("")
-    old = (', "document": ', names, ', "subscription": ', ids)
-    return concatenated('{"document_id": ', names, ', "subscription_id": ', ids, result, *old, endings)
+        texts = concatenated([', "result": ', json_texts(results.dictionary)])
+        result.append(texts.take(results.indices).fill_null(""))
+    start = concatenated(['{"document_id": ', names, ', "subscription_id": '])
+    old = concatenated([', "document": ', names, ', "subscription": '])
+    return concatenated([_at(start, rows), ids, *result, _at(old, rows), ids, _at(endings, rows)])
 
 
-def _node_lines(matched: Matched) -> tuple[pa.Array, pa.Array]:
+def _node_lines(matched: Matched, endings: pa.Array) -> tuple[pa.Array, pa.Array]:
     lines, found = [], matched.by_row()
     for row, selections in matched.selections.items():
         for selection in selections:
             who, nodes = selection.subscription_id, [asdict(node) for node in selection.nodes]
             result = {} if (text := found[row].get(who)) is None else {"result": text}
             line = json_line(document_id=matched.batch.name(row), subscription_id=who, **result, nodes=nodes)
-            lines.append((row, line[:-1] + _ending(matched.values[row])))
+            lines.append((row, line[:-1] + endings[row].as_py()))
     return _lines(lines)
-
-
-def _json_strings(texts: pa.Array) -> pa.Array:
-    """What `json.dumps` gives for each text."""
-    if not joined_bytes(texts).translate(None, _UNESCAPED):
-        return concatenated('"', texts.cast(pa.large_string()), '"')
-    distinct = texts.dictionary_encode()
-    return pa.array(map(json.dumps, distinct.dictionary.to_pylist()), pa.large_string()).take(distinct.indices)
 
 
 class _Text(ABC):
@@ -246,7 +239,7 @@ class NodeList(_Text):
                 self._show_document(matched.batch.name(row), values, selections, found[row])
 
     def _show_document(
-        self, name: str, values: dict[str, Any], selections: list[MatchResult], texts: dict[str, str | None]
+        self, name: str, values: dict[str, str | None], selections: list[MatchResult], texts: dict[str, str | None]
     ) -> None:
         self._line(0, Text(printable(name), "bold"))
         for field, content in values.items():
@@ -275,9 +268,9 @@ def _happened(joined: Notification) -> str:
     return f"{names}: {what} {joined.due.isoformat()}"
 
 
-def _value(value: Any) -> Text:
+def _value(value: str | None) -> Text:
     """The value of a field for a cell."""
-    return Text("null", "dim") if value is None else _shown(as_text(value))
+    return Text("null", "dim") if value is None else _shown(value)
 
 
 def _shown(result: str) -> Text:

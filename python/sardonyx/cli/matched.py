@@ -16,7 +16,7 @@ import pyarrow.compute as pc
 from sardonyx.broker import Broker
 from sardonyx.cli import common
 from sardonyx.cli.documents import with_hints
-from sardonyx.cli.fields import python_rows
+from sardonyx.cli.fields import as_texts
 from sardonyx.cli.match_batches import DOCUMENTS, Batch
 from sardonyx.errors import DocumentError, EvaluationError
 from sardonyx.fields import Fields, FieldTally
@@ -49,18 +49,24 @@ class Matched:
 
     @cached_property
     def matches(self) -> pa.RecordBatch:
-        """`MatchReport.matches`, sorted by document and subscription, with the ids as plain text."""
+        """`MatchReport.matches`, sorted by document and subscription."""
         rows, ids, results = (each.combine_chunks() for each in self.report.matches.columns)
-        ids = ids.dictionary.cast(pa.large_string()).take(ids.indices)
-        found = pa.record_batch({"document": rows, "subscription_id": ids, "result": results})
-        return found.sort_by([("document", "ascending"), ("subscription_id", "ascending")])
+        ranks = pc.rank(ids.dictionary, tiebreaker="dense").take(ids.indices)
+        order = pc.sort_indices(pc.add(pc.shift_left(rows.cast(pa.uint64()), pa.scalar(32, pa.uint64())), ranks))
+        return pa.record_batch({"document": rows, "subscription_id": ids, "result": results}).take(order)
 
     @cached_property
-    def values(self) -> list[dict[str, Any]]:
-        """The fields of each row by their names; empty for a row that could not be parsed."""
-        if self.report.fields is None:
+    def values(self) -> list[dict[str, str | None]]:
+        """The fields of each row as texts, by their names; empty for a row that could not be parsed."""
+        if (fields := self.report.fields) is None:
             return [{}] * len(self.batch)
-        return [{} if row in self.failed else each for row, each in enumerate(python_rows(self.report.fields))]
+        rows = enumerate(zip(*map(as_texts, fields.columns), strict=True))
+        return [{} if row in self.failed else dict(zip(fields.column_names, each, strict=True)) for row, each in rows]
+
+    def parsed(self) -> pa.Array:
+        """The rows that could be parsed."""
+        rows = numbers(0, len(self.batch))
+        return rows.filter(pc.invert(pc.is_in(rows, pa.array(self.failed, pa.int64())))) if self.failed else rows
 
     def rows_with_errors(self) -> list[int]:
         """The rows that have a dead letter, or an error of a field; ascending."""
@@ -77,7 +83,7 @@ class Matched:
         if only_results and self.report.matches["result"].null_count == self.report.matches.num_rows:
             return found
         rows, ids, results = (self.matches.drop_null() if only_results else self.matches).columns
-        texts = results.dictionary.to_pylist()
+        texts, ids = results.dictionary.to_pylist(), ids.dictionary_decode()
         for row, who, text in zip(rows.to_pylist(), ids.to_pylist(), results.indices.to_pylist(), strict=True):
             found[row][who] = None if text is None else texts[text]
         return found
@@ -88,13 +94,11 @@ class Matched:
         counted = pc.value_counts(self.matches["document"].cast(pa.int64()))
         counts = counted.field("counts").take(pc.index_in(rows, counted.field("values"))).fill_null(0)
         ends = pa.concat_arrays([pa.array([0], pa.int64()), pc.cumulative_sum(counts)])
-        ids = pa.LargeListArray.from_arrays(ends, self.matches["subscription_id"])
+        ids = pa.LargeListArray.from_arrays(ends, self.matches["subscription_id"].dictionary_decode())
         table = pa.table({"document_id": self.batch.ids(), "subscription_ids": ids})
         if (fields := self.report.fields) is not None:
             table = pa.table(table.columns + fields.columns, table.column_names + fields.column_names)
-        if self.failed:
-            table = table.filter(pc.invert(pc.is_in(rows, pa.array(self.failed, pa.int64()))))
-        return table
+        return table.take(self.parsed()) if self.failed else table
 
     def add_letters(self, letters: Sequence[DeadLetter]) -> list[DeadLetter]:
         """Add dead letters to the rows with their ids. Gives those of other documents, grouped by their ids."""
@@ -124,12 +128,12 @@ class BatchMatcher:
     def match(self, batch: Batch) -> Matched:
         """Match all documents of a batch at once."""
         documents, streams = batch.for_matching()
-        with warnings.catch_warnings():
-            warnings.filterwarnings("ignore", "field ")  # the tally knows of all batches
-            report = self._broker.match_batch(documents, streams=streams, arrival=self._now, fields=self._fields)
+        view, search = self._broker.index.view(), self.unreadable.search(batch.name)
+        report = self._broker._batches.match(
+            documents, streams, self._now, None, view, fields=self._fields, search=search
+        )
         if self.tally is not None:
             self.tally.add(report.fields, report.errors, report.field_errors)
-        self.unreadable.add(documents, self._now, report.threads, streams=streams, name=batch.name)
         matched, unread = Matched(batch, report), batch.unread()
         for error in report.errors.to_pylist():
             row = error.pop("document")

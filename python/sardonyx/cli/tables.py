@@ -8,25 +8,61 @@ import json
 import os
 import zlib
 from collections.abc import Iterable, Iterator
-from typing import Any
+from typing import Any, NamedTuple
 
 import pyarrow as pa
 import pyarrow.parquet
 
 from sardonyx.errors import MissingPayloadError
 from sardonyx.inputs.documents import FileReader
+from sardonyx.inputs.items import each_document
 from sardonyx.model import DeadLetter, Document, parse_time
 
 _JSON = (".jsonl", ".ndjson", ".jsonl.gz", ".ndjson.gz")
 _LINES_ADVICE = "; if each line is a JSON document, use --record '*' --limit json_documents=true"
 _ROWS = 256
-"""Rows of Parquet that are held at a time."""
+"""Rows of Parquet that are read at a time."""
+_RUN_BYTES = 2 * 1024 * 1024
+_RUN_ROWS = 8192
+_TEXT = (pa.string(), pa.large_string())
 
 
 class RowName(str):
     """`FILE:ROW`, as the id of a document that has none of its own."""
 
     __slots__ = ()
+
+
+class Rows(NamedTuple):
+    """Consecutive rows of a Parquet file."""
+
+    name: str
+    stream: str | None
+    """That of the rows that say none."""
+    first: int
+    """The number of the first row, from 1."""
+    columns: pa.RecordBatch
+
+    def documents(self) -> Iterator[Document | DeadLetter]:
+        """The rows as objects."""
+        for number, row in enumerate(self.columns.to_pylist(), self.first):
+            yield _document(row, f"{self.name}:{number}", self.stream, "")
+
+    def slice(self, start: int, length: int) -> Rows:
+        """At most `length` of the rows, without a copy."""
+        return self._replace(first=self.first + start, columns=self.columns.slice(start, length))
+
+    def are_documents(self) -> bool:
+        """Whether the types of the columns show that no row is a dead letter."""
+        fits = {
+            "payload": lambda kind: kind in (*_TEXT, pa.binary(), pa.large_binary()),
+            "document_id": lambda kind: kind in _TEXT or pa.types.is_integer(kind),
+            "stream": lambda kind: kind in _TEXT,
+            "timestamp": pa.types.is_timestamp,
+        }
+        given = {name: self.columns[name] for name in fits if name in self.columns.schema.names}
+        odd = {name for name, column in given.items() if not fits[name](column.type)}
+        return "payload" in given.keys() - odd and all(given[name].null_count == len(self.columns) for name in odd)
 
 
 def holds_many(name: str, reader: FileReader | None = None) -> bool:
@@ -45,10 +81,20 @@ def read_many(name: str, stream: str | None) -> Iterator[Document | DeadLetter]:
     Read are `document_id`, `payload`, `stream` and `timestamp`. A document without an id is called `FILE:ROW`; `stream`
     is that of documents that say none.
     """
-    is_parquet = name.lower().endswith(".parquet")
+    return each_document(read_runs(name, stream))
+
+
+def read_runs(name: str, stream: str | None) -> Iterator[Document | DeadLetter | Rows]:
+    """The same, but the rows of Parquet stay in Arrow."""
     try:
-        for number, row in _parquet(name) if is_parquet else _json_lines(name):
-            yield _document(row, f"{name}:{number}", stream, "" if is_parquet else _LINES_ADVICE)
+        if name.lower().endswith(".parquet"):
+            first = 1
+            for columns in _gathered(_parquet(name)):
+                yield Rows(name, stream, first, columns)
+                first += len(columns)
+        else:
+            for number, row in _json_lines(name):
+                yield _document(row, f"{name}:{number}", stream, _LINES_ADVICE)
     except (OSError, EOFError, zlib.error, pa.ArrowException) as error:
         yield DeadLetter.of(MissingPayloadError(str(error), document_id=name))
 
@@ -95,9 +141,7 @@ def _json(line: bytes) -> Any:
         return ValueError(f"not JSON: {error}")
 
 
-def _parquet(name: str) -> Iterator[tuple[int, Any]]:
-    """The number of each row from 1, with its values."""
-    number = 0
+def _parquet(name: str) -> Iterator[pa.RecordBatch]:
     # As bytes, because names need not be UTF-8. Spark writes times that count nanoseconds, which Python's do not.
     with (
         pa.OSFile(os.fsencode(name)) as raw,
@@ -105,6 +149,27 @@ def _parquet(name: str) -> Iterator[tuple[int, Any]]:
     ):
         columns = [column for column in file.schema_arrow.names if column in Document.__slots__]
         for batch in file.iter_batches(_ROWS, columns=columns):
-            for row in batch.to_pylist():
-                number += 1
-                yield number, row
+            batch.validate(full=True)  # writers such as Spark do not check that strings are UTF-8
+            yield batch
+
+
+def _gathered(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
+    """Small batches put together. An error comes after the rows before it."""
+    waiting: list[pa.RecordBatch] = []
+    size = 0
+    try:
+        for batch in batches:
+            waiting.append(batch)
+            size += batch.nbytes
+            if size >= _RUN_BYTES or len(waiting) * _ROWS >= _RUN_ROWS:
+                yield from _combined(waiting)
+                waiting, size = [], 0
+    except (OSError, pa.ArrowException):
+        yield from _combined(waiting)
+        raise
+    yield from _combined(waiting)
+
+
+def _combined(batches: list[pa.RecordBatch]) -> list[pa.RecordBatch]:
+    can_combine = len(batches) > 1 and batches[0].num_columns > 0
+    return pa.Table.from_batches(batches).combine_chunks().to_batches() if can_combine else batches

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import io
 import os
 import re
 import tempfile
@@ -25,6 +26,8 @@ __all__ = ["HEAD_BYTES", "Member", "container_format", "unpack"]
 _SPOOL_BYTES = 16 * 1024 * 1024
 """A zip needs random access. Where its source has none, it is copied: up to this size to memory, else to disk."""
 _PATH_CHARACTERS = 4096
+_SMALL_BYTES = 256 * 1024
+"""Plain bytes up to this size are one chunk of their member."""
 _MARKUP = re.compile(rb"(?:\xef\xbb\xbf)?\s*<|\xff\xfe(?:\s\0)*<\0|(?:\xfe\xff)?(?:\0\s)*\0<")
 _JSON_NAMES = (".json", ".jsonl", ".ndjson", ".geojson")
 _OTHER_MARKUP = (".dtd", ".ent", ".mod", ".htm", ".html", ".md")
@@ -40,12 +43,16 @@ class Member:
     """Valid until the next member. Reading raises `DocumentError` where it cannot be unpacked."""
 
 
-def unpack(file: IO[bytes], limits: Limits, on_skip: Callable[[str, str], None]) -> Iterator[Member]:
+def unpack(file: IO[bytes] | bytes, limits: Limits, on_skip: Callable[[str, str], None]) -> Iterator[Member]:
     """The members of a file that hold documents; a file that is no archive is its only member.
 
     An archive that cannot be read to its end adds a member for itself, which raises the error.
     `on_skip` gets the suffix of each member that is left out, and the reason.
     """
+    if isinstance(file, bytes):
+        if len(file) <= _SMALL_BYTES and container_format(file[:HEAD_BYTES]) is None:
+            return iter([Member("", Stream([file]))])
+        file = io.BytesIO(file)
     return _Unpacker(file, limits, on_skip).members()
 
 

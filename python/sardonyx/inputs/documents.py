@@ -6,23 +6,24 @@ import io
 import logging
 import os
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import nullcontext
 from dataclasses import dataclass, field, replace
-from typing import IO, TypeAlias
+from typing import IO, TypeAlias, cast
 
 import pyarrow as pa
+import pyarrow.compute as pc
 
 from sardonyx import _core
 from sardonyx.errors import DocumentError, LimitError, NotWellFormedError, SettingsError, from_core
 from sardonyx.inputs.charsets import apply_charset, dump_codec, header_codec, recoded
-from sardonyx.inputs.containers import HEAD_BYTES, Member, container_format, unpack
+from sardonyx.inputs.containers import HEAD_BYTES, Member, unpack
 from sardonyx.inputs.entities import Entities
 from sardonyx.inputs.extraction import Extracted, Link, check_extract, extracted
-from sardonyx.inputs.items import Item, Records, each_item, joined_bytes
+from sardonyx.inputs.items import Dump, Item, Records, each_document, each_item
 from sardonyx.inputs.json_records import JSON_IS_OFF, begins_like_json, is_commented_json, json_records
 from sardonyx.inputs.streams import Stream, unreadable
-from sardonyx.inputs.trimmed import RecordPayloads, untrimmed
+from sardonyx.inputs.trimmed import untrimmed, with_origins
 from sardonyx.model import DeadLetter, Document
 from sardonyx.settings import Limits
 
@@ -125,16 +126,27 @@ class FileReader:
         self, source: Source, name: str, stream: str | None = None, on_skip: Callable[[str], None] | None = None
     ) -> Iterator[Document | DeadLetter]:
         """The documents of one file."""
+        return each_document(self.document_runs(source, name, stream, on_skip))
+
+    def document_runs(
+        self,
+        source: Source,
+        name: str,
+        stream: str | None = None,
+        on_skip: Callable[[str], None] | None = None,
+        run_bytes: int = _RUN_BYTES,
+    ) -> Iterator[Document | DeadLetter | Dump]:
+        """The same, but the records of a dump stay together in runs of about `run_bytes`."""
         try:
-            for item in self.items(source, name, on_skip):
-                yield item.document(name, stream)
+            for run in self.runs(source, name, on_skip, run_bytes=run_bytes):
+                yield run.document(name, stream) if isinstance(run, Item) else Dump(name, stream, run)
         except OSError as error:
             yield DeadLetter("source", str(error), name)
 
     def items(
         self, source: Source, name: str, on_skip: Callable[[str], None] | None = None, content_type: str | None = None
     ) -> Iterator[Item]:
-        """The same, with the parts of their ids; `name` is for messages. Raises `OSError`, for callers that retry.
+        """As `documents`, with the parts of their ids; `name` is for messages. Raises `OSError`, to allow a retry.
 
         If `source` is bytes, the charset of its `content_type` applies to what they unpack to, without `extract`.
         """
@@ -149,23 +161,22 @@ class FileReader:
         run_bytes: int = _RUN_BYTES,
     ) -> Iterator[Item | Records]:
         """As `items`, but the records of a dump stay together in runs of about `run_bytes`, as far as they can."""
-        if isinstance(source, bytes) and self._is_one_document(source):
-            yield Item("", None, self._declared(apply_charset(source, content_type, trust_document=True)))
-            return
         warn, dump_codecs = on_skip or _logger.warning, {}
         if isinstance(source, bytes) and self.record and not self.extract and header_codec(content_type):
             # A dump may not fit into memory, and its last byte may decide, so it is unpacked twice.
-            members = unpack(io.BytesIO(source), self.limits, lambda *_: None)
+            members = unpack(source, self.limits, lambda *_: None)
             dump_codecs = {each.suffix: dump_codec(each.content, content_type) for each in members}
 
         def skip(suffix: str, reason: str) -> None:
             warn(f"{name + suffix!r} is skipped: {reason}")
 
-        if isinstance(source, bytes | bytearray | memoryview):
-            source = io.BytesIO(source)
+        if isinstance(source, bytearray | memoryview):
+            source = bytes(source)
         with open(source, "rb") if isinstance(source, str | os.PathLike) else nullcontext(source) as file:
             if self.extract is not None:
-                for each in extracted(file, self.extract, self.limits, skip):
+                for each in extracted(
+                    io.BytesIO(file) if isinstance(file, bytes) else file, self.extract, self.limits, skip
+                ):
                     yield from self._inside(each, name, warn)
                 return
             for member in unpack(file, self.limits, skip):
@@ -183,10 +194,6 @@ class FileReader:
     def failure(self, error: DocumentError) -> Item:
         """The only item of a file that cannot be opened."""
         return Item("", None if self.record is None else 0, error)
-
-    def _is_one_document(self, file: bytes) -> bool:
-        is_whole = self.record is None and self.extract is None and len(file) <= self.limits.document_bytes
-        return is_whole and container_format(file[:HEAD_BYTES]) is None
 
     def _inside(self, message: Extracted, name: str, warn: Callable[[str], None]) -> Iterator[Item | Records]:
         suffix, content = message.suffix, message.content
@@ -211,29 +218,22 @@ class FileReader:
     def _records(
         self, member: Member, record: str, name: str, warn: Callable[[str], None], run_bytes: int
     ) -> Iterator[Item | Records]:
-        records: Iterator[bytes | DocumentError | pa.BinaryArray]
+        runs: Iterator[Item | Records]
         is_json, splitter = begins_like_json(member.content.peek(HEAD_BYTES)), None
         is_commented = is_commented_json(member.content)
         if is_json and self.limits.json_documents:
             records = json_records(member.content, record, self.limits)
+            runs = (Item(member.suffix, number, payload) for number, payload in enumerate(records))
         else:  # also for JSON, since a log of JSON lines may quote XML
             splitter = _core.Splitter(member.content, record, run_bytes, self.limits.for_core())
-            records = self._xml_records(splitter)
+            runs = self._xml_records(splitter, member.suffix, name, warn)
         count, failure, has_objects = 0, None, False
         try:
-            for payload in records:
-                if isinstance(payload, pa.Array):
-                    for row in _with_open_sections(payload):
-                        warn(f"{f'{name}#{count + row}'!r} {_OPEN_SECTION}")
-                    yield Records(member.suffix, count, payload)
-                    count += len(payload)
-                    continue
-                if splitter is not None and isinstance(payload, bytes) and _has_open_section(payload):
-                    warn(f"{f'{name}#{count}'!r} {_OPEN_SECTION}")
-                if count == 0 and record == "*" and isinstance(payload, bytes):
-                    has_objects = _ARRAY_OF_OBJECTS.match(payload) is not None
-                yield Item(member.suffix, count, payload)
-                count += 1
+            for run in runs:
+                if count == 0 and record == "*" and isinstance(run, Item) and isinstance(run.payload, bytes):
+                    has_objects = _ARRAY_OF_OBJECTS.match(run.payload) is not None
+                yield run
+                count += 1 if isinstance(run, Item) else len(run.payloads)
         except DocumentError as error:
             failure = error
         if count == 0 and is_json and not self.limits.json_documents:
@@ -252,15 +252,29 @@ class FileReader:
             advice = f"; it is {JSON_IS_OFF}" if is_json else ""
             warn(f"in {name!r}, what is not XML between the records is skipped: {splitter.skipped}{advice}")
 
-    def _xml_records(self, splitter: _core.Splitter) -> Iterator[bytes | DocumentError | pa.BinaryArray]:
-        """A batch stays an array unless one of its records has an error, a trimmed DOCTYPE, or may need entities."""
-        payloads = RecordPayloads(self._declared)
-        for batch in map(pa.record_batch, splitter):
-            if self.entities is None and not batch["payload"].null_count and batch["kept"].null_count == len(batch):
-                yield batch["payload"]
-                continue
-            for row, payload in enumerate(payloads.of(batch)):
-                yield _error(batch, row) if payload is None else payload if self.trims else untrimmed(payload)
+    def _xml_records(
+        self, splitter: _core.Splitter, member: str, name: str, warn: Callable[[str], None]
+    ) -> Iterator[Item | Records]:
+        """The errors of records, and the runs of records between them."""
+        entities = None if self.limits.doctype == "forbid" else self.entities
+        for batch, origins in with_origins(splitter, self._declared):
+            payloads = batch["payload"] if entities is None else entities.declare_each(batch["payload"])
+            records = Records(member, batch["record"][0].as_py(), payloads, origins)
+            for row in _rows(batch["has_open_section"]):
+                warn(f"{f'{name}#{records.first + row}'!r} {_OPEN_SECTION}")
+            start = 0
+            for end in (*(_rows(payloads.is_null()) if payloads.null_count else ()), len(batch)):
+                if start < end:
+                    yield from self._trimmed_or_whole(records.slice(start, end - start))
+                if end < len(batch):
+                    yield Item(member, records.first + end, _error(batch, end))
+                start = end + 1
+
+    def _trimmed_or_whole(self, records: Records) -> Iterable[Item | Records]:
+        """Whole records come one by one, since each may be far larger than what the splitter gave."""
+        if self.trims or records.origins is None:
+            return [records]
+        return (item._replace(payload=untrimmed(cast("bytes", item.payload))) for item in records.items())
 
     def _declared(self, payload: bytes) -> bytes:
         if self.entities is None or self.limits.doctype == "forbid" or _core.is_json(payload):
@@ -268,19 +282,9 @@ class FileReader:
         return self.entities.declare(payload)
 
 
-def _has_open_section(record: bytes) -> bool:
-    """Whether more CDATA sections or comments begin than end. A section that is quoted in another ends in two parts."""
-    if b"!" not in record:
-        return False
-    sections = record.count(b"<![CDATA[") - record.count(b"]]><![CDATA[")
-    return sections > record.count(b"]]>") or record.count(b"<!--") > record.count(b"-->")
-
-
-def _with_open_sections(records: pa.BinaryArray) -> list[int]:
-    """The rows of the records that have an open section."""
-    if b"!" not in (text := joined_bytes(records)) or b"<!" not in text:
-        return []
-    return [row for row, record in enumerate(records.to_pylist()) if _has_open_section(record)]
+def _rows(flags: pa.BooleanArray) -> list[int]:
+    """The rows that are true."""
+    return pc.indices_nonzero(flags).to_pylist() if flags.true_count else []
 
 
 def _error(batch: pa.RecordBatch, row: int) -> DocumentError:

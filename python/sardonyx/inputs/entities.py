@@ -12,27 +12,23 @@ import re
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import cached_property
 from pathlib import Path
 from typing import Any
 
+import pyarrow as pa
+
+from sardonyx import _core
 from sardonyx.errors import SettingsError
 from sardonyx.inputs.dtd import load_lxml
 
 __all__ = ["Entities"]
 
-_REFERENCE = re.compile(
-    r"&(?!(?:amp|lt|gt|quot|apos);)([\w.:-]+);|<!\[CDATA\[.*?(?:]]>|\Z)|<!--.*?(?:-->|\Z)", re.ASCII | re.DOTALL
-)
-"""Its group is None for the markup in which nothing is a reference."""
 _DECLARATION = re.compile(r"""<!ENTITY\s+([^\s%<]+)\s+(?:"([^"]*+)"|'([^']*+)')?""")
-_PROLOG = re.compile(
-    r"""(?:\xef\xbb\xbf|\ufeff)?(?:\s+|<\?.*?\?>|<!--.*?-->)*+(<!DOCTYPE(?:[^"'\[>]+|"[^"]*"|'[^']*')*+(\[)?)?""",
-    re.DOTALL | re.ASCII,
-)
 _WIDE = {codecs.BOM_UTF16_LE: "utf-16-le", b"<\0": "utf-16-le", codecs.BOM_UTF16_BE: "utf-16-be", b"\0<": "utf-16-be"}
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Entities:
     """The internal general entities of a DTD.
 
@@ -82,35 +78,22 @@ class Entities:
         """A document with the declarations that it uses and lacks. Its encoding and line numbers stay."""
         if not self.texts or b"&" not in payload:
             return payload
-        # Latin-1 keeps the bytes of every encoding that is compatible with ASCII.
-        encoding = _WIDE.get(payload[:2], "latin-1")
+        if (encoding := _WIDE.get(payload[:2])) is None:
+            return self._compiled.declare(payload) or payload
         try:
-            text = payload.decode(encoding)
+            declared = self._compiled.declare(payload.decode(encoding).encode())
         except UnicodeDecodeError:
             return payload  # the parser reports it
-        subset = "".join(f'<!ENTITY {name} "{_literal(self.texts[name])}">' for name in self._missing(text))
-        if not subset or (prolog := _PROLOG.match(text)) is None:
-            return payload
-        head, rest = text[: prolog.end()], text[prolog.end() :]
-        if prolog[1] is None:
-            root = re.match(r"<([\w.:-]+)[\s/>]", rest, re.ASCII)
-            subset = f"<!DOCTYPE {root[1] if root else 'document'} [{subset}]>"
-        elif prolog[2] is None:
-            subset = f" [{subset}]"
-        return (head + subset + rest).encode(encoding)
+        return payload if declared is None else declared.decode().encode(encoding)
 
-    def _missing(self, text: str) -> list[str]:
-        own = {found[1] for found in _DECLARATION.finditer(text)}
-        missing: set[str] = set()
-        unread = [text]
-        while unread:
-            for found in _REFERENCE.finditer(unread.pop()):
-                if (name := found[1]) in self.texts and name not in own and name not in missing:
-                    missing.add(name)
-                    unread.append(self.texts[name])
-        return sorted(missing)
+    def declare_each(self, records: pa.BinaryArray) -> pa.BinaryArray:
+        """The same for records in UTF-8."""
+        return self._compiled.declare_each(records) if self.texts else records
 
+    @cached_property
+    def _compiled(self) -> _core.Entities:
+        return _core.Entities(list(self.texts.items()))
 
-def _literal(text: str) -> str:
-    """The entity value, in ASCII and on one line, that has this replacement text."""
-    return re.sub(r'[^ -~]|["%&]', lambda found: f"&#{ord(found[0])};", text)
+    def __reduce__(self) -> tuple[type[Entities], tuple[Mapping[str, str]]]:
+        """Another process compiles the texts again."""
+        return Entities, (self.texts,)

@@ -4,15 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 
 import pyarrow as pa
 import pyarrow.compute as pc
 
 from sardonyx.errors import DocumentError
+from sardonyx.inputs.trimmed import Origins
 from sardonyx.model import DeadLetter, Document
 
-__all__ = ["Item", "Records", "each_item", "joined_bytes", "numbers"]
+__all__ = ["Dump", "Item", "Records", "each_document", "each_item", "joined_bytes", "numbers"]
 
 
 class Item(NamedTuple):
@@ -44,6 +45,8 @@ class Records(NamedTuple):
     first: int
     """The number of the first record in the member, from 0."""
     payloads: pa.BinaryArray
+    origins: Origins | None = None
+    """Set if a record leaves out declarations of its DOCTYPE."""
 
     def numbers(self) -> pa.Array:
         """The number of each record."""
@@ -51,17 +54,44 @@ class Records(NamedTuple):
 
     def slice(self, start: int, length: int) -> Records:
         """At most `length` of the records, without a copy."""
-        return Records(self.member, self.first + start, self.payloads.slice(start, length))
+        origins = None if self.origins is None else self.origins.slice(start, length)
+        return Records(self.member, self.first + start, self.payloads.slice(start, length), origins)
+
+    def items(self) -> Iterator[Item]:
+        """The records as objects."""
+        payloads = self.payloads.to_pylist()
+        for number, payload in enumerate(
+            payloads if self.origins is None else self.origins.marked(payloads), self.first
+        ):
+            yield Item(self.member, number, payload)
+
+
+class Dump(NamedTuple):
+    """Records of the file with a name, which have one stream."""
+
+    name: str
+    stream: str | None
+    records: Records
+
+    def documents(self) -> Iterator[Document | DeadLetter]:
+        """The records as objects."""
+        return (item.document(self.name, self.stream) for item in self.records.items())
+
+
+class _Run(Protocol):
+    def documents(self) -> Iterator[Document | DeadLetter]: ...
 
 
 def each_item(runs: Iterable[Item | Records]) -> Iterator[Item]:
     """The items one by one, also those of runs of records."""
     for run in runs:
-        if isinstance(run, Item):
-            yield run
-        else:
-            for number, payload in enumerate(run.payloads.to_pylist(), run.first):
-                yield Item(run.member, number, payload)
+        yield from (run,) if isinstance(run, Item) else run.items()
+
+
+def each_document(runs: Iterable[Document | DeadLetter | _Run]) -> Iterator[Document | DeadLetter]:
+    """The documents one by one, also those that are in Arrow."""
+    for run in runs:
+        yield from (run,) if isinstance(run, Document | DeadLetter) else run.documents()
 
 
 def numbers(first: int, count: int) -> pa.Array:
@@ -73,13 +103,13 @@ def numbers(first: int, count: int) -> pa.Array:
     return pc.cumulative_sum(pa.repeat(pa.scalar(1, pa.int64()), count), start=pa.scalar(first - 1, pa.int64()))
 
 
-def joined_bytes(values: pa.Array) -> bytes:
-    """The values of a binary or string array without nulls, one after another.
+def joined_bytes(values: pa.Array) -> pa.Buffer:
+    """The values of a binary or string array without nulls, one after another and without a copy.
 
-    >>> joined_bytes(pa.array(["a", "bc", "d"])[1:])
+    >>> bytes(joined_bytes(pa.array(["a", "bc", "d"])[1:]))
     b'bcd'
     """
     _validity, offsets, data = values.buffers()
     is_large = pa.types.is_large_string(values.type) or pa.types.is_large_binary(values.type)
     ends = memoryview(offsets).cast("q" if is_large else "i")
-    return bytes(data[ends[values.offset] : ends[values.offset + len(values)]]) if len(values) else b""
+    return data[ends[values.offset] : ends[values.offset + len(values)]] if len(values) else pa.py_buffer(b"")

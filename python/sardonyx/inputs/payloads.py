@@ -202,7 +202,7 @@ def _names(streams: Any) -> list[str | None]:
     if isinstance(streams, str | bytes):
         raise TypeError(f"streams is {streams!r}; it must be a sequence with a name or None for each document")
     names = streams.to_pylist() if isinstance(streams, pa.Array | pa.ChunkedArray) else list(streams)
-    for name in names:
+    for name, _ in groupby(names):
         if name is not None:
             check_stream(name)
     return names

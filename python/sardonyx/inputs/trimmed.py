@@ -7,17 +7,18 @@ So a trimmed payload can give that form, for hashing and comparing.
 from __future__ import annotations
 
 import io
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
-from itertools import islice
-from typing import TypeVar
+from itertools import islice, pairwise
+from typing import NamedTuple, TypeVar
 
 import pyarrow as pa
+import pyarrow.compute as pc
 
 from sardonyx import _core
 from sardonyx.errors import DocumentError
 
-__all__ = ["RecordPayloads", "Trimmed", "forms", "record_payloads", "untrimmed"]
+__all__ = ["Origins", "Trimmed", "forms", "record_payloads", "untrimmed", "with_origins"]
 
 _Payload = TypeVar("_Payload", bound=bytes | str | None)
 
@@ -51,30 +52,47 @@ def forms(payload: bytes) -> Iterator[object]:
                 yield from (each for each in records if each and untrimmed(each) == payload)
 
 
-class RecordPayloads:
-    """Makes payloads of the batches of one `_core.Splitter`, which gives each whole DOCTYPE only once."""
+class Origins(NamedTuple):
+    """`Trimmed.origin` of consecutive records of one DOCTYPE, in Arrow."""
 
-    def __init__(self, declare: Callable[[bytes], bytes] = bytes) -> None:
-        """`declare` is applied to each payload."""
-        self._declare, self._doctype = declare, b""
+    doctype: bytes
+    records: pa.RecordBatch
+    """Their rows of `_core.Splitter`."""
+    declare: Callable[[bytes], bytes]
 
-    def of(self, batch: pa.RecordBatch) -> list[bytes | None]:
-        """The payloads of a batch. No earlier batch with a trimmed record may have been left out."""
-        given = batch["payload"].to_pylist()
-        payloads = [each and self._declare(each) for each in given]
-        if batch["kept"].null_count < len(batch):
-            for row, (kept, new) in enumerate(
-                zip(batch["kept"].to_pylist(), batch["doctype"].to_pylist(), strict=True)
-            ):
-                if kept is not None:
-                    self._doctype, record = new or self._doctype, Trimmed(payloads[row])
-                    record.origin = self._doctype, given[row][kept:], self._declare
-                    payloads[row] = record
-        return payloads
+    def slice(self, start: int, length: int) -> Origins:
+        """Those of at most `length` of the records."""
+        return self._replace(records=self.records.slice(start, length))
+
+    def marked(self, payloads: list[bytes]) -> list[bytes]:
+        """The payloads of the records, of which the trimmed ones are `Trimmed`."""
+        rows = zip(payloads, self.records["payload"].to_pylist(), self.records["kept"].to_pylist(), strict=True)
+        return [payload if kept is None else self._trimmed(payload, record[kept:]) for payload, record, kept in rows]
+
+    def _trimmed(self, payload: bytes, element: bytes) -> Trimmed:
+        record = Trimmed(payload)
+        record.origin = self.doctype, element, self.declare
+        return record
 
 
-def record_payloads(batches: Iterable[object]) -> Iterator[tuple[pa.RecordBatch, list[bytes | None]]]:
-    """Each batch of a `_core.Splitter` with its payloads."""
-    payloads = RecordPayloads()
+def with_origins(
+    batches: Iterable[object], declare: Callable[[bytes], bytes] = bytes
+) -> Iterator[tuple[pa.RecordBatch, Origins | None]]:
+    """The batches of a `_core.Splitter`, cut where the DOCTYPE changes. Those with a trimmed record have origins."""
+    doctype = b""
     for batch in map(pa.record_batch, batches):
-        yield batch, payloads.of(batch)
+        if batch["kept"].null_count == len(batch):
+            yield batch, None
+            continue
+        for start, end in pairwise(
+            sorted({0, *pc.indices_nonzero(batch["doctype"].is_valid()).to_pylist(), len(batch)})
+        ):
+            doctype, part = batch["doctype"][start].as_py() or doctype, batch.slice(start, end - start)
+            yield part, Origins(doctype, part, declare)
+
+
+def record_payloads(batches: Iterable[object]) -> Iterator[tuple[pa.RecordBatch, Sequence[bytes | None]]]:
+    """The batches of a `_core.Splitter` with their payloads."""
+    for batch, origins in with_origins(batches):
+        payloads = batch["payload"].to_pylist()
+        yield batch, payloads if origins is None else origins.marked(payloads)

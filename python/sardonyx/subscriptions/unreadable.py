@@ -1,22 +1,22 @@
 """Values of documents that subscriptions cannot read, such as `1,5` where a number is compared.
 
 Matching passes over such values, and the index does not even evaluate the subscription. Commands that help with
-writing queries look for them in a pass of their own.
+writing queries look for them in a search of their own.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from datetime import datetime
-
-import pyarrow as pa
+from functools import partial
+from typing import Any, NamedTuple
 
 from sardonyx import _core
 from sardonyx.inputs import payloads
 from sardonyx.model import Document
 
-__all__ = ["CUT_SHORT", "Unreadable", "UnreadableTally", "UnreadableValue", "hints"]
+__all__ = ["CUT_SHORT", "Search", "Unreadable", "UnreadableTally", "UnreadableValue", "hints"]
 
 CUT_SHORT = "the search for unreadable values reached its limit"
 
@@ -73,6 +73,14 @@ class Unreadable:
         return f"{self.counts}: {self.describe(self.examples[0])}"
 
 
+class Search(NamedTuple):
+    """What `Batches.match` needs to look for unreadable values."""
+
+    checker: _core.ConversionChecker
+    add: Callable[[int, Any], None]
+    """Takes the first row of some documents, and what the checker has found in these."""
+
+
 class UnreadableTally:
     """Counts the values of documents that the filters of an index, or the conditions in its joins, cannot read.
 
@@ -99,45 +107,33 @@ class UnreadableTally:
         return tuple(sorted(self._found.values(), key=lambda each: -each.values))
 
     def add(
-        self,
-        documents: Sequence[Document | bytes | str] | pa.Array,
-        arrival: datetime | None = None,
-        threads: int = 1,
-        *,
-        streams: Sequence[str] | None = None,
-        name: Callable[[int], str] | None = None,
+        self, documents: Sequence[Document | bytes | str], arrival: datetime | None = None, threads: int = 1
     ) -> None:
-        """Look at documents, and skip those that cannot be parsed. `arrival` is for those that have none.
+        """Look at documents, and skip those that cannot be parsed. `arrival` is for those that have none."""
 
-        Plain payloads can be given their `streams`, and a function for the `name` of a row.
-        """
-        if not self._checker:
-            return
-        for part in payloads.many(documents, streams, arrival).parts:
+        def name(row: int) -> str | None:
+            return document.document_id if isinstance(document := documents[row], Document) else None
+
+        for part in payloads.many(documents, None, arrival).parts if self._checker else ():
             findings = self._checker.unreadable(part.payloads, part.streams, threads, part.arrivals_us, part.trees)
-            for row, groups, is_cut_short in findings:
-                document = documents[part.start + row]
-                own_id = document.document_id if isinstance(document, Document) else None
-                document_id = own_id if name is None else name(part.start + row)
-                self.cut_short += is_cut_short
-                for node, problem, count, shown, ids in groups:
-                    examples = tuple(UnreadableValue(value, path, document_id, advice) for value, path, advice in shown)
-                    self._count(Unreadable(node, problem, count, 1, examples, tuple(ids)))
+            self._add(name, part.start, findings)
 
-    def _count(self, more: Unreadable) -> None:
-        if (more.name, more.problem) not in self._found and len(self._found) >= _NAMES:
-            more = replace(more, name=_OTHERS)
-        key = (more.name, more.problem)
-        if (known := self._found.get(key)) is not None:
-            shown = {example.value for example in known.examples}
-            more = replace(
-                known,
-                values=known.values + more.values,
-                documents=known.documents + more.documents,
-                examples=(*known.examples, *(each for each in more.examples if each.value not in shown))[:_EXAMPLES],
-                subscription_ids=tuple(sorted({*known.subscription_ids, *more.subscription_ids}))[:_EXAMPLES],
-            )
-        self._found[key] = more
+    def search(self, name: Callable[[int], str]) -> Search | None:
+        """The same for a batch that is matched anyway, with the `name` of each row; None if nothing is converted."""
+        return Search(self._checker, partial(self._add, name)) if self._checker else None
+
+    def _add(self, name: Callable[[int], str | None], start: int, findings: Any) -> None:
+        for row, groups, is_cut_short in findings:
+            self.cut_short += is_cut_short
+            for node, problem, count, shown, ids in groups:
+                key = (node if (node, problem) in self._found or len(self._found) < _NAMES else _OTHERS, problem)
+                known = self._found.get(key) or Unreadable(*key, 0, 0, (), ())
+                examples, seen = known.examples, {example.value for example in known.examples}
+                for value, path, advice in shown:
+                    if len(examples) < _EXAMPLES and value not in seen:
+                        examples += (UnreadableValue(value, path, name(start + row), advice),)
+                readers = tuple(sorted({*known.subscription_ids, *ids}))[:_EXAMPLES]
+                self._found[key] = Unreadable(*key, known.values + count, known.documents + 1, examples, readers)
 
 
 def hints(index: _core.Index, subscription_id: str, documents: Sequence[Document | bytes | str]) -> tuple[str, ...]:
