@@ -61,6 +61,7 @@ BENCHMARKS = {
     "spark_column": "CPU time of the Spark column on six corpora, in the JVM and the Python workers",
     "spark_files": "CPU time of `sardonyx run` on many small files, beyond its start-up, once and as a stream",
     "spark_fields": "ten filters and two typed fields on Spark, beside match_batch, from_xml and xpath_boolean",
+    "spark_lines": "tables of invoices and their lines on Spark, beside from_xml",
     "spark_buckets": "CPU time of stream joins on the driver and on the executors, and with ten times the state",
     "spark_joins": "joins in micro-batches on Spark, beside its own stream-stream join over the same rows",
 }

@@ -11,7 +11,8 @@ import pytest
 pytest.importorskip("pyspark")
 import pyarrow as pa
 from pyspark.sql import functions as sf
-from tests.support import field_oracle
+from tests.support import business_tables, field_oracle
+from tests.support.shared_data import needs_data
 
 from sardonyx import Fields, Limits, Subscription, _core
 from sardonyx.errors import SettingsError
@@ -50,6 +51,19 @@ def test_fields_are_those_of_lxml_in_every_encoding(spark):
     assert [(each.error, each.field_errors) for each in found] == [(None, [])] * len(rows)
     values = [each.fields.asDict() for each in found]
     assert [each | {"sent": each["sent"] and each["sent"].astimezone(UTC)} for each in values] == wanted
+
+
+@needs_data
+@pytest.mark.parametrize("name", business_tables.FORMATS)
+def test_header_and_line_tables_are_those_of_lxml(spark, name):
+    files, fields = business_tables.FORMATS[name].files(), business_tables.FORMATS[name].fields
+    frame = spark.createDataFrame([(file.name, file.read_bytes()) for file in files], "file string, payload binary")
+    column = matcher([])("payload", fields=Fields(fields, business_tables.NAMESPACES))
+    documents = frame.coalesce(1).select("file", column.alias("m")).select("file", "m.fields.*")
+    wanted = [{"file": file.name} | business_tables.expected(file, fields) for file in files]
+    assert [row.asDict(recursive=True) for row in documents.collect()] == wanted
+    lines = [{"file": each["file"]} | line for each in wanted for line in each["lines"] or ()]
+    assert [row.asDict(recursive=True) for row in documents.select("file", sf.inline("lines")).collect()] == lines
 
 
 def test_every_type_arrives_as_that_of_spark(spark):

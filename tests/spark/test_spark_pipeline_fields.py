@@ -57,6 +57,32 @@ def test_values_keep_their_types_and_failed_casts_are_reported(spark, tmp_path, 
     assert reports[0].counts["field_errors"] == 1
 
 
+def test_a_row_for_each_element_and_one_for_each_fault(spark, tmp_path, caplog):
+    drop(tmp_path / "in", "a", "<o n='1'><b k='K'><l><q>2</q><t>x</t></l><l><q>many</q></l></b></o>")
+    drop(tmp_path / "in", "b", "<o n='2'/>")
+    drop(tmp_path, "s.jsonl", '{"id": "all", "query": "/*"}\n')
+    lines = {"each": "l", "fields": {"the.q": ["q", "int"], "tags": ["t", "array<string>"], "lost": "z"}}
+    fields = {"body": {"path": "/o/b", "fields": {"k": "@k", "lines": lines}}, "n": "/o/@n"}
+    run_pipeline(settings(tmp_path, {"format": "json"}, fields=fields, explode="body.lines"), spark=spark)
+    assert read_results(spark, tmp_path / "out").columns[-5:] == ["k", "the.q", "tags", "lost", "n"]
+    assert sorted(stored(spark, tmp_path, "k", "`the.q`", "tags", "n"), key=str) == [
+        ("a", "all", None, "K", 2, ["x"], "1"),
+        ("a", "all", None, "K", None, None, "1"),
+        ("a", None, "cast", "K", None, None, "1"),
+        ("b", "all", None, None, None, None, "2"),
+    ]
+    assert [each.split()[1] for each in caplog.messages if each.startswith("field")] == ["'body.lines.lost'"]
+
+
+def test_a_wrong_explode_is_refused_before_spark_starts(tmp_path):
+    fields = {"lines": {"each": "/o/l", "fields": {"result": "r"}}, "tags": ["//t", "array<string>"]}
+    with pytest.raises(SettingsError, match=r"field 'lines\.result': the results have a column"):
+        settings(tmp_path, fields=fields, explode="lines")
+    kafka = {"format": "kafka", "options": {"topic": "t"}}
+    with pytest.raises(SettingsError, match="explode is for tables and files"):
+        PipelineSettings(source="in", subscriptions="s.txt", fields=fields, explode="tags", sink=kafka)
+
+
 def test_a_stream_with_joins_can_gain_a_field_but_not_change_a_type(spark, tmp_path):
     join = {"id": "j", "language": "xscl", "query": "//b->x"}
     drop(tmp_path, "s.jsonl", f'{{"id": "all", "query": "/*"}}\n{json.dumps(join)}\n')

@@ -4,10 +4,11 @@ import math
 import pickle
 import random
 import warnings
-from datetime import UTC, date, datetime
+from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal, localcontext
 from pathlib import Path
 from typing import Any
+from zoneinfo import ZoneInfo
 
 import pyarrow as pa
 import pytest
@@ -19,9 +20,11 @@ from tests.support import field_oracle
 pytestmark = pytest.mark.filterwarnings("ignore:field .* is in no document")
 
 
-def read(document: str, path: str, kind: str, **options: Any) -> tuple[Any, list[dict[str, Any]]]:
+def read(document: str, path: str, kind: str | dict[str, str], **options: Any) -> tuple[Any, list[dict[str, Any]]]:
     """The value of one field, and its errors."""
-    report = Broker().match_batch([document], fields=Fields({"f": (path, kind)}, **options))
+    spec = (path, kind) if isinstance(kind, str) else {"path": path, **kind}
+    broker = Broker(BrokerSettings(limits=Limits(json_documents=True)))
+    report = broker.match_batch([document], fields=Fields({"f": spec}, **options))
     assert report.errors.num_rows == 0
     return report.fields["f"][0].as_py(), report.field_errors.to_pylist()
 
@@ -98,6 +101,7 @@ def test_without_fields_or_documents() -> None:
         ("timestamp", "2026-05-04T13:30:00.123456789+02:00", datetime(2026, 5, 4, 11, 30, 0, 123456, UTC)),
         ("timestamp", "Mon, 04 May 2026 13:30:00 CEST", datetime(2026, 5, 4, 11, 30, tzinfo=UTC)),
         ("timestamp", "20260504133000", datetime(2026, 5, 4, 13, 30, tzinfo=UTC)),
+        ("timestamp_ntz", "20260504-13:30:00.250", datetime(2026, 5, 4, 13, 30, 0, 250000)),
         ("timestamp_ntz", "2026-05-04 13:30", datetime(2026, 5, 4, 13, 30)),
     ],
 )
@@ -125,6 +129,11 @@ def test_values(kind: str, text: str, value: Any) -> None:
         ("date", "2026-02-30", "is no date"),
         ("date", "04/05/2026", "the day or the month may come first"),
         ("date", "2026-05-04T13:30:00Z", "has a time of day"),
+        ("date", "20260504-13:30:00", "has a time of day"),
+        ("date", "31/12/2025", "give the field a format"),
+        ("double", "1,5", "give the field the decimal_mark ','"),
+        ("decimal(9,2)", "1,200.00", "give the field the decimal_mark '.'"),
+        ("int", "1,000", "give the field a decimal_mark"),
         ("timestamp", "1714011200", "does not say its unit"),
         ("timestamp", "0001-01-01T00:00:00+01:00", "years 1 to 9999"),
         ("timestamp_ntz", "2026-05-04T13:30:00Z", "has a time zone"),
@@ -173,6 +182,118 @@ def test_computed_values() -> None:
     assert read(document, "xs:integer(//t)", "int", language="xpath3")[1][0]["kind"] == "dynamic_error"
 
 
+def test_an_error_in_a_predicate_is_not_hidden_by_other_items() -> None:
+    document = "<r><p>5</p><p>1,200.00</p></r>"
+    for path, kind in [("sum(//p[. > 0]/xs:decimal(.))", "decimal(9,2)"), ("//p[. > 0]", "array<string>")]:
+        value, [error] = read(document, path, kind, language="xpath3")
+        assert (value, error["kind"]) == (None, "dynamic_error")
+        assert "1,200.00" in error["message"]
+
+
+@pytest.mark.parametrize(
+    ("document", "kind"),
+    [
+        ('{"a": {"net": 100, "tax": 19}}', "int"),
+        ('{"a": {"net": 100, "tax": 19}}', "string"),
+        ('{"a": {"net": 100}}', "double"),
+        ('{"a": {"net": null}}', "string"),
+        ('{"a": [[1, 2]]}', "int"),
+        ("<r><a><net>100</net><tax>19</tax></a></r>", "int"),
+        ("<r><a>1<br/>2</a></r>", "int"),
+        ("<r><a><b>1</b>2</a></r>", "double"),
+        ("<r><a><y>2026</y><m>05</m><d>04</d></a></r>", "date"),
+    ],
+)
+def test_several_values_are_not_glued_together(document: str, kind: str) -> None:
+    value, [error] = read(document, "/*/a", kind)
+    assert (value, error["kind"]) == (None, "cast")
+    assert "make the field a struct" in error["message"]
+    assert read(document, "/*/a", f"array<{kind}>") == ([None], [error])
+
+
+def test_one_value_inside_markup_is_read() -> None:
+    assert read("<a>\n<b>12</b> <c/></a>", "/a", "int") == read("<a>1<!-- -->2</a>", "/a", "int") == (12, [])
+    assert read("<a>x <b>y</b></a>", "/a", "string") == ("x y", [])
+
+
+def test_nulls_stay_null() -> None:
+    assert read('{"a": ["x", null, ""]}', "/json/a", "array<string>") == (["x", None, ""], [])
+    elements = "<a i:nil='true'/><a i:nil=' 1 '> </a><a i:nil='false'/><a nil='true' null='true'/><a i:nil='true'>x</a>"
+    document = f"<r xmlns:i='http://www.w3.org/2001/XMLSchema-instance'>{elements}</r>"
+    assert read(document, "/r/a", "array<string>") == ([None, None, "", "", "x"], [])
+    assert read(document, "/r/a[1]", "string", language="xpath3") == (None, [])
+
+
+@pytest.mark.parametrize(
+    ("mark", "text", "value"),
+    [
+        (",", "1.000", "1000"),
+        (",", "-1.234.567,5", "-1234567.5"),
+        (",", "1\u00a0234,50", "1234.5"),
+        (",", ",5", "0.5"),
+        (",", "1,5e2", "150"),
+        (".", "1,200.00", "1200"),
+        (".", "1'200", "1200"),
+        *[(",", text, None) for text in ("1.5", "0.123", "1.0000", "1234.567", "1.000 000", "1,000.5", "1,2,3", "x")],
+        (".", "1,5", None),
+    ],
+)
+def test_a_decimal_mark(mark: str, text: str, value: str | None) -> None:
+    for kind, number in {"decimal(12,2)": Decimal, "double": float}.items():
+        found, errors = read(f"<a>{text}</a>", "/a", {"type": kind, "decimal_mark": mark})
+        assert found == (value and number(value))
+        assert [f"decimal_mark {mark!r}" in each["message"] for each in errors] == [True] * (value is None)
+
+
+def test_a_notation_is_for_texts_and_not_for_computed_values() -> None:
+    comma, days = {"type": "double", "decimal_mark": ","}, {"type": "date", "format": "dd/MM/yyyy"}
+    assert read("<a/>", "1125 div 1000", comma) == read("<a>1,125</a>", "string(/a)", comma) == (1.125, [])
+    assert read("<a>2026-05-04</a>", "xs:date(/a)", days, language="xpath3") == (date(2026, 5, 4), [])
+
+
+@pytest.mark.parametrize(
+    ("form", "text", "value"),
+    [
+        ("dd/MM/yyyy", "04/05/2026", "2026-05-04"),
+        ("M/d/yy h:mm a", "4/5/26 12:07 am", "2026-04-05T00:07"),
+        ("M/d/yy h:mm a", "12/31/99 1:07 PM", "2099-12-31T13:07"),
+        ("yyyyMMddHHmmssSSS", "20260504133000250", "2026-05-04T13:30:00.250"),
+        ("EEE, d MMMM yyyy 'at' HH'h'", "Mon, 4 May 2026 at 13h", "2026-05-04T13:00"),
+        ("ddMMMyy''HH", "04SEP26'13", "2026-09-04T13:00"),
+        ("yyyy年M月d日 HH:mmXXX", "2026年5月4日 13:30+02:00", "2026-05-04T11:30"),
+        *[("dd/MM/yyyy", text, None) for text in ("31/04/2026", "04/05/26", "4/5/2026", "2026-05-04", "04/05/2026 1")],
+        ("EEE dd/MM/yyyy", "Tue 04/05/2026", None),
+        ("dd/MM/yyyy HHXXX", "04/05/2026 13", None),
+        ("dd/MM/yyyy HH", "04/05/2026 24", None),
+    ],
+)
+def test_a_format(form: str, text: str, value: str | None) -> None:
+    found, errors = read(f"<a>{text}</a>", "/a", {"type": "timestamp", "format": form})
+    assert found == (value and datetime.fromisoformat(value).replace(tzinfo=UTC))
+    assert [f'the format "{form}"' in each["message"] for each in errors] == [True] * (value is None)
+
+
+@pytest.mark.parametrize("name", ["Europe/Berlin", "Australia/Lord_Howe", "America/Boa_Vista", "Pacific/Apia"])
+def test_a_time_zone_is_that_of_python(name: str) -> None:
+    zone = ZoneInfo(name)
+    days = [
+        datetime(year, 1, 1) + timedelta(day) for year in (1700, 1893, 2000, 2011, 2400, 9998) for day in range(365)
+    ]
+    times = [day.replace(hour=hour, minute=15) for day in days for hour in (0, 2)]
+    fields = {"f": {"path": "/r/a", "type": "array<timestamp>", "time_zone": name}}
+    report = Broker().match_batch([f"<r>{''.join(f'<a>{each}</a>' for each in times)}</r>"], fields=fields)
+    readings = [{each.replace(tzinfo=zone, fold=fold).astimezone(UTC) for fold in (0, 1)} for each in times]
+    wanted = [each.pop() if len(each) == 1 else None for each in readings]
+    assert report.fields["f"][0].as_py() == wanted
+    assert sum("in the time_zone" in each for each in report.field_errors["message"].to_pylist()) == wanted.count(None)
+
+
+def test_a_time_zone_is_for_times_that_state_none() -> None:
+    kind = {"type": "array<timestamp>", "time_zone": "-03:30"}
+    document = "<r><a>2026-05-04T08:30</a><a>2026-05-04T12:00Z</a></r>"
+    assert read(document, "/r/a", kind) == ([datetime(2026, 5, 4, 12, tzinfo=UTC)] * 2, [])
+
+
 def test_the_current_time_is_the_arrival() -> None:
     noon = datetime(2026, 5, 1, 12, tzinfo=UTC)
     fields = Fields({"now": ("current-dateTime()", "timestamp")}, language="xpath3")
@@ -216,6 +337,16 @@ def test_a_field_beyond_the_limits_spoils_no_other(limits: Limits, path: str, se
         (("/order", "int", "more"), "a pair of path and type"),
         ({"path": "/order", "typ": "int"}, "a mapping of path and type"),
         (None, "must be a path"),
+        (("/order", "array<struct<a:int>>"), "for an array of structs {each, fields}"),
+        ({"each": "/order", "fields": {}}, "at least one name"),
+        ({"each": "/order", "type": "int"}, "a mapping of each or path, and fields"),
+        ({"path": "/order", "format": "yyyyMMdd"}, "format is for dates and timestamps"),
+        ({"path": "/order", "type": "date", "time_zone": "UTC"}, "time_zone is for the type timestamp"),
+        ({"path": "/order", "type": "timestamp", "time_zone": "Berlin"}, "a name such as Europe/Berlin"),
+        ({"path": "/order", "type": "int", "decimal_mark": ";"}, "decimal_mark is ';'"),
+        ({"path": "/order", "type": "date", "format": "dd/mm/yyyy"}, "mm is the minute"),
+        ({"path": "/order", "type": "date", "format": "%d/%m/%Y"}, "unknown letters Y"),
+        ({"path": "/order", "type": "timestamp", "format": "yyyyMMdd hh"}, "AM and PM"),
     ],
 )
 def test_a_wrong_field_is_named_at_once(given: Any, reason: str) -> None:

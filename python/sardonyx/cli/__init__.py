@@ -15,6 +15,7 @@ from sardonyx.cli import codes
 from sardonyx.cli.archive import archive
 from sardonyx.cli.check import check
 from sardonyx.cli.demo import demo
+from sardonyx.cli.draft import draft_fields
 from sardonyx.cli.explain import explain
 from sardonyx.cli.help import SectionedGroup
 from sardonyx.cli.index import index
@@ -52,7 +53,7 @@ class Commands(SectionedGroup):
 
 
 _SECTIONS = {
-    "Match files": (match, explain, check, index, workload),
+    "Match files": (match, explain, draft_fields, check, index, workload),
     "Run the service": (serve, publish, backup, restore),
     "Run on Spark": (run, demo, archive),
     "Run between Kafka clusters, or in a database": (route, relational),

@@ -35,7 +35,8 @@ _RUN_BYTES = 2 * 1024 * 1024
 RECORD = click.option(
     "--record", metavar="NAME",
     help="Split files: the element that is one document. Also 'article|book', '/dblp/*', '{URI}item', or '*' for "
-    "concatenated documents and JSON Lines. In JSON, the key of an array, or 'item' for a top-level array.",
+    "concatenated documents and JSON Lines. In JSON, the key of an array, or 'item' for a top-level array. "
+    "'node with ancestors' keeps the tags around each record, with their attributes.",
 )  # fmt: skip
 EXTRACT = click.option(
     "--extract", metavar="FIELD",

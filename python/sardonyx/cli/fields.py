@@ -1,4 +1,4 @@
-"""Typed fields on the command line: the option `--field`, and the table that `--output` writes."""
+"""Typed fields on the command line: their options, and the table that `--output` writes."""
 
 from __future__ import annotations
 
@@ -6,10 +6,10 @@ import codecs
 import csv
 import os
 import re
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
-from typing import IO
+from typing import IO, Any
 
 import click
 import pyarrow as pa
@@ -20,12 +20,15 @@ from sardonyx import _core
 from sardonyx.cli import common
 from sardonyx.errors import SettingsError
 from sardonyx.fields import Fields
+from sardonyx.fields.exploding import Explosion
+from sardonyx.fields.files import read_fields
 from sardonyx.inputs.items import joined_bytes
 from sardonyx.system import durable
 
 Write = Callable[[pa.Table], None]
 
-_OWN_COLUMNS = [("document_id", pa.string()), ("subscription_ids", pa.list_(pa.string()))]
+OWN_COLUMNS = pa.schema([("document_id", pa.string()), ("subscription_ids", pa.list_(pa.string()))])
+"""What the table of `--output` has before the fields."""
 _ROW_GROUP_BYTES = 32 * 1024 * 1024
 _SAMPLED_ROWS = 4096
 _FORMULA = re.compile(r"[\t\r\n]|\s*[=+\-@\uff1d\uff0b\uff0d\uff20]")
@@ -55,9 +58,19 @@ FIELD = click.option(
     help="Read a typed value from each document, such as 'total:decimal(12,2)=/order/total'. The default type is "
     "string; docs/guides/typed-columns.md lists the others. May be repeated.",
 )  # fmt: skip
+FIELDS_FILE = click.option(
+    "--fields", "fields_path", type=click.Path(exists=True, dir_okay=False, path_type=Path), metavar="FILE",
+    help="Read the fields that a YAML file declares, which may be nested, and may have a format, a time_zone or a "
+    "decimal_mark. `sardonyx fields` drafts such a file.",
+)  # fmt: skip
+EXPLODE = click.option(
+    "--explode", metavar="NAME",
+    help="Give --output a row for each element of this array, such as lines or statements.entries. The members of its "
+    "structs become columns.",
+)  # fmt: skip
 FIELD_LANGUAGE = click.option(
-    "--field-language", type=click.Choice(["xpath", "xpath3"]), default="xpath", show_default=True,
-    help="The language of the fields' paths. With xpath3, sum(//price/xs:decimal(.)) is exact.",
+    "--field-language", type=click.Choice(["xpath", "xpath3"]),
+    help="The language of the fields' paths. With xpath3, sum(//price/xs:decimal(.)) is exact.  [default: xpath]",
 )  # fmt: skip
 OUTPUT = click.option(
     "-o", "--output", "table_path", type=click.Path(dir_okay=False, path_type=Path), callback=_table_path,
@@ -66,6 +79,24 @@ OUTPUT = click.option(
     "subscription_ids and the fields.",
 )  # fmt: skip
 OVERWRITE = click.option("--overwrite", is_flag=True, help="Replace the file of --output if it exists.")
+
+
+def fields_of(
+    specs: Mapping[str, Any],
+    path: Path | None,
+    prefixes: Mapping[str, Any],
+    ignore_namespaces: bool,
+    language: str | None,
+) -> Fields | None:
+    """The fields of `--fields` and then those of `--field`, if there are any. Raises `SettingsError`."""
+    in_file, options = ({}, {}) if path is None else read_fields(path)
+    if both := in_file.keys() & specs.keys():
+        raise SettingsError(f"field {min(both)!r}: both --field and {path} declare it")
+    options["namespaces"] = {**prefixes, **options.get("namespaces", {})}
+    options |= {"ignore_namespaces": True} if ignore_namespaces else {}
+    options |= {"language": language} if language else {}
+    with common.plain_warnings():
+        return Fields({**in_file, **specs}, **options) if specs or path else None
 
 
 def as_texts(values: pa.ChunkedArray) -> list[str | None]:
@@ -100,16 +131,14 @@ def check_not_read(path: Path, inputs: Iterable[str | Path]) -> None:
 
 
 @contextmanager
-def table_file(path: Path, fields: Fields | None, overwrite: bool) -> Iterator[Write]:
+def table_file(path: Path, fields: Fields | None, explode: str | None, overwrite: bool) -> Iterator[Write]:
     """A function that adds rows to a file, which appears whole at the end of the block. Raises `SettingsError`."""
-    names = fields.names if fields else ()
-    if taken := [name for name in names if name.lower() in dict(_OWN_COLUMNS)]:
-        raise SettingsError(f"field {taken[0]!r}: the table of --output has a column of this name already; rename it")
+    explosion = Explosion(fields._columns if fields else (), explode, OWN_COLUMNS.names, "the table of --output has")
     if path.exists() and not overwrite:
         raise SettingsError(f"{path} exists already; choose another --output, or replace the file with --overwrite")
-    schema = pa.schema([*_OWN_COLUMNS, *(fields.schema if fields else ())])
+    schema = pa.schema([*OWN_COLUMNS, *explosion.schema])
     with durable.replacing(path) as file, _WRITERS[path.suffix.lower()](file, schema) as write:
-        yield write
+        yield lambda rows: write(explosion(rows))
 
 
 @contextmanager

@@ -10,13 +10,23 @@ from contextlib import ExitStack, closing
 from datetime import UTC, datetime
 from itertools import chain
 from pathlib import Path
-from typing import Literal, get_args
+from typing import get_args
 
 import click
 
 from sardonyx.cli import codes, common
 from sardonyx.cli.documents import EXTRACT, PROFILE, RECORD, load_profile, read_runs, unwrapped
-from sardonyx.cli.fields import FIELD, FIELD_LANGUAGE, OUTPUT, OVERWRITE, check_not_read, table_file
+from sardonyx.cli.fields import (
+    EXPLODE,
+    FIELD,
+    FIELD_LANGUAGE,
+    FIELDS_FILE,
+    OUTPUT,
+    OVERWRITE,
+    check_not_read,
+    fields_of,
+    table_file,
+)
 from sardonyx.cli.help import SectionedCommand
 from sardonyx.cli.joined import TIMESTAMP, Clock, Joiner
 from sardonyx.cli.likely_causes import LikelyCauses
@@ -25,7 +35,6 @@ from sardonyx.cli.match_output import JsonLines, NodeList, ResultTable
 from sardonyx.cli.matched import BatchMatcher, Matched
 from sardonyx.document_batches import processors
 from sardonyx.explanation import printable
-from sardonyx.fields import Fields
 from sardonyx.inputs.documents import FileReader
 from sardonyx.inputs.items import each_document
 from sardonyx.joins.output import Joined
@@ -40,7 +49,7 @@ _SECTIONS = {
     "Subscriptions": ("--subscriptions", "--namespace", "--ignore-namespaces"),
     "Documents": ("--profile", "--record", "--extract", "--stream", "--dtd"),
     "Joins and time": ("--timestamp", "--until", "--arrival"),
-    "Output": ("--json", "--nodes", "--field", "--field-language", "--output", "--overwrite"),
+    "Output": ("--json", "--nodes", "--field", "--fields", "--field-language", "--output", "--explode", "--overwrite"),
 }
 _JSON_LINES = """
 \b
@@ -79,8 +88,10 @@ With --json each line has at least the keys of one of these
 @click.option("--threads", type=click.IntRange(1, 1024), help="Threads to match with.  [default: all CPUs]")
 @click.option("--nodes", is_flag=True, help="Also show what each filter selected.")
 @FIELD
+@FIELDS_FILE
 @FIELD_LANGUAGE
 @OUTPUT
+@EXPLODE
 @OVERWRITE
 @click.option("--json", "as_json", is_flag=True, help="Print JSON lines instead of a table.")
 @click.argument("documents", nargs=-1, required=True, metavar="DOCUMENT...")
@@ -103,8 +114,10 @@ def match(
     threads: int | None,
     nodes: bool,
     field_specs: dict[str, tuple[str, str]],
-    field_language: Literal["xpath", "xpath3"],
+    fields_path: Path | None,
+    field_language: str | None,
     table_path: Path | None,
+    explode: str | None,
     overwrite: bool,
     as_json: bool,
     documents: tuple[str, ...],
@@ -135,6 +148,7 @@ def match(
       sardonyx match -s alerts.yaml --nodes 'inbox/**/*.xml'
       sardonyx match -s cheap.xq --json inbox/ | jq -r .result
       sardonyx match -f customer=/order/customer -f 'total:double=/order/total' -o orders.parquet inbox/
+      sardonyx match --fields invoice.yaml --explode lines -o lines.parquet invoices/
       sardonyx match -s queries.txt orders.parquet more.jsonl.gz
       sardonyx match -s queries.txt --record '/dblp/*' --dtd dblp.dtd dblp.xml.gz
       sardonyx match -s quakes.txt --limit json_documents=true --record features all_day.geojson
@@ -143,24 +157,25 @@ def match(
       curl -s https://example.org/feed | sardonyx match -s feeds.csv --json -
       sardonyx match -s queries.txt -n v=http://www.ivoa.net/xml/VOEvent/v2.0 events/
     """
-    if not sources and not field_specs:
-        raise click.UsageError("Missing option '-s' / '--subscriptions', or '-f' / '--field'.")
+    if not sources and not field_specs and fields_path is None:
+        raise click.UsageError("Missing option '-s' / '--subscriptions', or '-f' / '--field', or '--fields'.")
+    if explode is not None and table_path is None:
+        raise click.UsageError("--explode is for the table of --output.")
     with common.failures(), ExitStack() as files:
         settings = common.settings_from(limits=limits, dtd=dtd, matcher=matcher, threads=threads)
         reader = FileReader.of(record, settings.dtd, settings.limits, extract)
         profile = load_profile(profile_name)
         prefixes = {**(profile.prefixes() if profile else {}), **namespaces}
-        with common.plain_warnings():
-            fields = Fields(field_specs, prefixes, ignore_namespaces, field_language) if field_specs else None
+        fields = fields_of(field_specs, fields_path, prefixes, ignore_namespaces, field_language)
         population = common.load_population(sources, namespaces, ignore_namespaces, settings, profile)
         names = common.expand(documents)
         write = None
         if table_path is not None:
             check_not_read(table_path, [*sources, *(name for name in names if isinstance(name, str))])
-            write = files.enter_context(table_file(table_path, fields, overwrite))
+            write = files.enter_context(table_file(table_path, fields, explode, overwrite))
         stats = population.broker.stats()
         has_results = stats["transformations"] + stats["joins"] > 0
-        table = ResultTable(has_results, list(field_specs), only_results=write is not None)
+        table = ResultTable(has_results, fields.names if fields else (), only_results=write is not None)
         output = JsonLines(nodes) if as_json else NodeList() if nodes else table
         clock = None if timestamp is None else Clock(timestamp, settings, prefixes, ignore_namespaces)
         joiner = Joiner(population.broker, settings, clock) if stats["joins"] else None

@@ -20,7 +20,7 @@ from sardonyx.cli.fields import as_texts
 from sardonyx.cli.match_batches import DOCUMENTS, Batch
 from sardonyx.errors import DocumentError, EvaluationError
 from sardonyx.fields import Fields, FieldTally
-from sardonyx.inputs.documents import FileReader
+from sardonyx.inputs.documents import WITH_ANCESTORS, FileReader
 from sardonyx.inputs.items import numbers
 from sardonyx.model import DeadLetter, Document
 from sardonyx.reports import MatchReport, MatchResult, omitted_nodes
@@ -117,7 +117,10 @@ class BatchMatcher:
         """With `nodes`, it also finds what each filter selects. `now` is the arrival of all documents."""
         self._broker, self._reader, self._fields, self._nodes, self._now = broker, reader, fields, nodes, now
         self.unreadable = UnreadableTally(broker.index)
-        self.tally = None if fields is None else FieldTally(fields, "--namespace or --ignore-namespaces")
+        options = "--namespace or --ignore-namespaces"
+        if reader.record is not None and not reader.has_ancestors:
+            options += f"; to read the attributes around a record, write --record '{reader.record}{WITH_ANCESTORS}'"
+        self.tally = None if fields is None else FieldTally(fields, options)
         has_texts = nodes or broker.stats()["transformations"] > 0
         self._rows = DOCUMENTS if has_texts else min(max(_MOST_MATCHES // max(len(broker), 1), DOCUMENTS), _MOST_ROWS)
 

@@ -27,9 +27,12 @@ from sardonyx.inputs.trimmed import untrimmed, with_origins
 from sardonyx.model import DeadLetter, Document
 from sardonyx.settings import Limits
 
-__all__ = ["FileReader", "Item", "Source", "check_record", "read_documents", "too_large"]
+__all__ = ["WITH_ANCESTORS", "FileReader", "Item", "Source", "check_record", "read_documents", "too_large"]
 
 Source: TypeAlias = str | os.PathLike[str] | bytes | IO[bytes]
+
+WITH_ANCESTORS = " with ancestors"
+"""Ends a pattern whose records stay inside the tags of their ancestors."""
 
 _logger = logging.getLogger("sardonyx")
 _RUN_BYTES = 256 * 1024
@@ -58,7 +61,8 @@ def read_documents(
     `source` is a path, the bytes of a file, or a binary file, which stays open. It is streamed. gzip, bzip2, xz, zstd,
     zip, tar and mail are recognised by content; so are PDF attachments and PKCS #7 signed files, which need the extra
     `wrappers`. Signatures are not verified. With `record`, each element that it selects is a document: `article`,
-    `article|book`, `/dblp/*`, `{uri}item`, or `*` for each of many concatenated documents. `dtd` (a file or text)
+    `article|book`, `/dblp/*`, `{uri}item`, or `*` for each of many concatenated documents. After a pattern,
+    ` with ancestors` keeps the tags around each record, with their attributes. `dtd` (a file or text)
     declares entities that the documents use. With `limits.json_documents`, JSON is read too: `record` is then the key
     of an array, `item` for a top-level array, or `*` for JSON Lines. With `extract`, a JSON Pointer such as
     `/data/xml`, the file holds JSON messages, and that field of each is read as a file, from text or Base64.
@@ -87,10 +91,10 @@ def read_documents(
 
 def check_record(record: str) -> str:
     """Return a pattern for records; raises `SettingsError` if it is none."""
-    if not re.fullmatch(rf"{_PATH}(?:\|{_PATH})*", record):
+    if not re.fullmatch(rf"{_PATH}(?:\|{_PATH})*", record.rstrip().removesuffix(WITH_ANCESTORS)):
         raise SettingsError(
             f"record is {record!r}; it must be a name, a path or alternatives, without predicates: "
-            "article, /dblp/*, {uri}item, article|book"
+            "article, /dblp/*, {uri}item, article|book, node with ancestors"
         )
     return record
 
@@ -121,6 +125,11 @@ class FileReader:
         entities = None if dtd is None else Entities.read(dtd)
         extract = None if extract is None else check_extract(extract)
         return cls(None if record is None else check_record(record), entities, limits or Limits(), extract)
+
+    @property
+    def has_ancestors(self) -> bool:
+        """Whether records stay inside the tags of their ancestors."""
+        return self.record is not None and self.record.rstrip().endswith(WITH_ANCESTORS)
 
     def documents(
         self, source: Source, name: str, stream: str | None = None, on_skip: Callable[[str], None] | None = None
@@ -221,7 +230,9 @@ class FileReader:
         runs: Iterator[Item | Records]
         is_json, splitter = begins_like_json(member.content.peek(HEAD_BYTES)), None
         is_commented = is_commented_json(member.content)
-        if is_json and self.limits.json_documents:
+        if is_json and self.limits.json_documents and self.has_ancestors:
+            runs = iter([Item(member.suffix, 0, unreadable(f"it is JSON, but the record {record!r} is for XML"))])
+        elif is_json and self.limits.json_documents:
             records = json_records(member.content, record, self.limits)
             runs = (Item(member.suffix, number, payload) for number, payload in enumerate(records))
         else:  # also for JSON, since a log of JSON lines may quote XML

@@ -59,19 +59,21 @@ def arrow_type(kind: DataType) -> pa.DataType:
 def _spark_type(kind: pa.DataType) -> DataType:
     if pa.types.is_list(kind):
         return ArrayType(_spark_type(kind.value_type))
+    if pa.types.is_struct(kind):
+        return _struct(*((member.name, _spark_type(member.type)) for member in kind))
     return types.DecimalType(kind.precision, kind.scale) if pa.types.is_decimal(kind) else _SPARK_TYPES[kind]
 
 
-def field_types(fields: Fields) -> StructType:
-    """The type of the member `fields` of a matcher column."""
-    return _struct(*((field.name, _spark_type(field.type)) for field in fields.schema))
+def field_types(schema: pa.Schema) -> StructType:
+    """Spark's types for the columns of fields."""
+    return _struct(*((field.name, _spark_type(field.type)) for field in schema))
 
 
 def matches_type(fields: Fields | None) -> StructType:
     """The type of a matcher column: `MATCHES`, and with fields also the members `fields` and `field_errors`."""
     if fields is None:
         return MATCHES
-    return StructType([*MATCHES, *_struct(("fields", field_types(fields)), ("field_errors", FIELD_ERRORS))])
+    return StructType([*MATCHES, *_struct(("fields", field_types(fields.schema)), ("field_errors", FIELD_ERRORS))])
 
 
 REASON = _struct(("kind", _STRING), ("message", _STRING), ("line", _LONG), ("column", _LONG))

@@ -11,8 +11,8 @@ from pyspark.sql import Column, SparkSession
 from pyspark.sql import functions as sf
 
 from sardonyx.fields import Fields, FieldTally
+from sardonyx.fields.declarations import Field, each_field
 from sardonyx.generations import Generation
-from sardonyx.spark.column.functions import quoted
 from sardonyx.spark.column.streams import input_streams
 from sardonyx.spark.inputs.listing import FILE_SOURCES
 from sardonyx.spark.pipeline.location import is_read_by
@@ -70,25 +70,35 @@ def lossy_options(spark: SparkSession, settings: PipelineSettings, *, is_new_str
             )
 
 
+def _has_value(struct: Column, way: list[Field]) -> Column:
+    """Whether the last of some nested fields is anywhere not null."""
+    value = struct[way[0].name]
+    if len(way) == 1:
+        return value.isNotNull()
+    return sf.exists(value, lambda each: _has_value(each, way[1:])) if way[0].is_array else _has_value(value, way[1:])
+
+
 class FieldAdvice:
     """Names the fields that are in no document of a run. Not thread-safe."""
 
     def __init__(self, fields: Fields | None) -> None:
         self._tally = fields and FieldTally(fields, "namespaces or ignore_namespaces under field_options")
+        self._fields = {each.names: each for each in each_field(fields._columns if fields else ())}
 
     def metrics(self) -> list[Column]:
         """What to observe of the documents of the next batch, for `count`."""
         metrics = []
-        for number, name in enumerate(self._tally.unseen if self._tally else ()):
-            has_value = sf.col(f"matches.fields.{quoted(name)}").isNotNull()
-            has_error = sf.array_contains("matches.field_errors.field", name)
+        for number, each in enumerate(self._tally.unseen if self._tally else ()):
+            way = [self._fields[each.names[:length]] for length in range(1, len(each.names) + 1)]
+            has_value = _has_value(sf.col("matches.fields"), way)
+            has_error = sf.array_contains("matches.field_errors.field", each.full_name)
             metrics.append(sf.count_if(has_value | has_error).alias(f"{_SEEN}{number}"))
         return metrics
 
     def count(self, counts: dict[str, int]) -> None:
         """Take the `metrics` out of the counts of a batch."""
         if self._tally:
-            seen = [name for number, name in enumerate(self._tally.unseen) if counts.pop(f"{_SEEN}{number}")]
+            seen = [each.full_name for number, each in enumerate(self._tally.unseen) if counts.pop(f"{_SEEN}{number}")]
             self._tally.count(counts["documents"] - counts["dead_letters"], seen)
 
     def warn(self, *, is_complete: bool) -> None:

@@ -10,10 +10,11 @@ import re
 
 from pyspark.sql import DataFrame
 
+from sardonyx.fields.exploding import Explosion
 from sardonyx.spark.column.functions import quoted
 from sardonyx.spark.schemas import JOINED, REASON
 
-__all__ = ["EXACT_TIMES", "result_rows"]
+__all__ = ["EXACT_TIMES", "exploded", "result_rows"]
 
 EXACT_TIMES = {
     "timeZone": "UTC",
@@ -57,6 +58,19 @@ def result_rows(
         own = map(quoted, results.columns[len(JOINED) :])
         results = results.selectExpr(*JOINED.names, *kind_and_due, *own)
     return results.unionByName(joined, allowMissingColumns=has_fields)
+
+
+def exploded(results: DataFrame, explosion: Explosion) -> DataFrame:
+    """`result_rows` with a row for each element of an array. A fault keeps one row, without any element."""
+    for step in explosion.steps:
+        name = quoted(step.name)
+        elements = f"if(error IS NULL, {name}, NULL)"
+        if step.members:
+            replacement = f"inline_outer({elements if step.is_array else f'array({name})'})"
+        else:
+            replacement = f"explode_outer({elements}) AS {name}"
+        results = results.selectExpr(*(replacement if each == step.name else quoted(each) for each in results.columns))
+    return results
 
 
 def _row(**values: str) -> str:

@@ -35,7 +35,7 @@ from sardonyx.spark.joins.deadlines import OPEN_DEADLINES
 from sardonyx.spark.pipeline.advice import SHARED_TIMES, FieldAdvice, JoinAdvice, StreamAdvice, lossy_options
 from sardonyx.spark.pipeline.location import source_files
 from sardonyx.spark.pipeline.reading import source_documents
-from sardonyx.spark.pipeline.rows import result_rows
+from sardonyx.spark.pipeline.rows import exploded, result_rows
 from sardonyx.spark.pipeline.settings import FILE_FORMATS, PipelineSettings
 from sardonyx.spark.pipeline.tuning import private_session, tuning
 from sardonyx.spark.pipeline.writing import Sink, open_sink
@@ -468,7 +468,8 @@ def _observed_results(
 ) -> DataFrame:
     """`result_rows`, whose evaluation fills `counts`."""
     observed = matched.observe(counts, *metrics, *([] if joined is None else advice.metrics()))
-    return result_rows(observed, joined, bool(settings.fields), settings.with_uncertainty)
+    results = result_rows(observed, joined, bool(settings.fields), settings.with_uncertainty)
+    return results if settings.explode is None else exploded(results, settings.explosion())
 
 
 def _ensure_observed(results: DataFrame, counts: Observation) -> None:

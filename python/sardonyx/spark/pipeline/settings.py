@@ -12,7 +12,9 @@ from pydantic import AfterValidator, BeforeValidator, Field, PlainValidator, fie
 from pydantic_core import PydanticCustomError
 
 from sardonyx.errors import SettingsError
-from sardonyx.fields import Fields, paths_and_types
+from sardonyx.fields import Fields
+from sardonyx.fields.declarations import declared
+from sardonyx.fields.exploding import Explosion
 from sardonyx.inputs.extraction import check_extract
 from sardonyx.notification_ids import IdRule
 from sardonyx.profiles import Profile
@@ -209,12 +211,17 @@ class PipelineSettings(Settings, frozen=True):
         "`table:NAME`; or the URL of a store. A stream picks up changes with its next micro-batch.",
         repr=False,  # a URL may hold a password
     )
-    fields: dict[str, str | list[str] | dict[str, str]] = Field(
+    fields: dict[str, str | list[str] | dict[str, Any]] = Field(
         default={},
-        description="Typed columns of the results: by name, an XPath expression for a string, or `{path, type}`. "
-        "A value that cannot be cast is null, and gives a dead letter.",
+        description="Typed columns of the results: by name, an XPath expression for a string, `{path, type}`, or "
+        "`{each, fields}` for an array of structs. A value that cannot be cast is null, and gives a dead letter.",
     )
     field_options: FieldOptions = Field(default_factory=FieldOptions, description="How the paths of `fields` are read.")
+    explode: str | None = Field(
+        default=None,
+        description="An array among the `fields`, such as `lines`. Each notification has a row for each of its "
+        "elements, with the members of structs as columns.",
+    )
     sink: SinkSettings = Field(default_factory=lambda: SinkSettings(format="console"), description="The results.")
     prefilter: bool = Field(
         default=False,
@@ -290,9 +297,6 @@ class PipelineSettings(Settings, frozen=True):
         """
         if not self.fields:
             return None
-        columns = _RESULT_COLUMNS.union(UNCERTAINTY.names if self.with_uncertainty else ())
-        if taken := [name for name in self.fields if name.lower() in columns]:
-            raise SettingsError(f"field {taken[0]!r}: the results have a column of this name; rename the field")
         options, profile = self.field_options, self.source.profile
         namespaces = {
             **({} if profile is None else Profile.load(profile).prefixes(options.language)),
@@ -303,17 +307,27 @@ class PipelineSettings(Settings, frozen=True):
                 warnings.filterwarnings("ignore", "field ")
             return Fields(self.fields, namespaces or None, options.ignore_namespaces, options.language)
 
+    def explosion(self) -> Explosion:
+        """How the `fields` become columns of the results; raises `SettingsError`."""
+        reserved = _RESULT_COLUMNS.union(UNCERTAINTY.names if self.with_uncertainty else ())
+        return Explosion(declared(self.fields), self.explode, reserved, "the results have")
+
     @field_validator("fields", mode="before")
     @classmethod
     def _has_forms_of_fields(cls, given: Any) -> Any:
         """Pydantic would complain only that a wrong form is no string."""
         if isinstance(given, dict):
-            paths_and_types(given)
+            declared(given)
         return given
 
     @model_validator(mode="after")
     def _has_valid_fields(self) -> PipelineSettings:
+        self.explosion()
         self.typed_fields()
+        if self.explode is not None and self.sink.format == "kafka":
+            raise SettingsError(
+                "explode is for tables and files: in Kafka, the rows of a notification would have one key"
+            )
         return self
 
     @model_validator(mode="after")

@@ -50,7 +50,7 @@ def open_sink(spark: SparkSession, settings: PipelineSettings, checkpoint: Check
     if a single run finds results without `sink.overwrite`.
     """
     sink, directory, table = settings.sink, None, None
-    fields = StructType() if (typed := settings.typed_fields()) is None else field_types(typed)
+    fields = field_types(settings.explosion().schema)
     if settings.with_uncertainty:
         fields = StructType([*UNCERTAINTY, *fields])
     if sink.location is not None and sink.format in ("delta", *FILE_FORMATS):

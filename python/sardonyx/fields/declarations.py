@@ -1,0 +1,185 @@
+"""Fields as users write them, checked and turned into a tree. The paths are checked when they are compiled."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, TypeAlias
+
+import pyarrow as pa
+
+from sardonyx.errors import SettingsError
+from sardonyx.model import is_unicode
+
+__all__ = ["MOST_LEVELS", "Field", "FieldSpec", "declared", "each_field"]
+
+FieldSpec: TypeAlias = str | Sequence[str] | Mapping[str, Any]
+"""A path, whose value is a string; a pair of path and type; a mapping with `path`, and optionally `type`, `format`,
+`time_zone` and `decimal_mark`; or a mapping with `fields`, and `path` (a struct) or `each` (an array of structs)."""
+
+MOST_LEVELS = 16
+"""How deep structs may be nested."""
+
+_SCALARS: dict[str, pa.DataType] = {
+    "string": pa.large_string(),
+    "boolean": pa.bool_(),
+    "tinyint": pa.int8(),
+    "smallint": pa.int16(),
+    "int": pa.int32(),
+    "bigint": pa.int64(),
+    "float": pa.float32(),
+    "double": pa.float64(),
+    "date": pa.date32(),
+    "timestamp": pa.timestamp("us", "UTC"),
+    "timestamp_ntz": pa.timestamp("us"),
+}
+_ALIASES = {
+    "byte": "tinyint",
+    "short": "smallint",
+    "integer": "int",
+    "long": "bigint",
+    "real": "float",
+    "timestamp_ltz": "timestamp",
+}
+_OPTIONS = {
+    "format": (pa.types.is_temporal, "dates and timestamps"),
+    "time_zone": (_SCALARS["timestamp"].equals, "the type timestamp"),
+    "decimal_mark": (
+        lambda kind: pa.types.is_integer(kind) or pa.types.is_floating(kind) or pa.types.is_decimal(kind),
+        "numbers",
+    ),
+}
+"""For each option, which types take it."""
+_ARRAY = re.compile(r"array\s*<\s*(.*?)\s*>")
+_DECIMAL = re.compile(r"(?:decimal|dec|numeric)(?:\s*\(\s*([0-9]{1,9})\s*(?:,\s*([0-9]{1,9})\s*)?\))?")
+_MOST_DIGITS = 38
+
+
+@dataclass(frozen=True, slots=True)
+class Field:
+    """A column, or a member of a struct in one."""
+
+    names: tuple[str, ...]
+    """Those of the structs around it, and its own."""
+    path: str
+    type: pa.DataType
+    spec: FieldSpec
+    """What declares it, in plain types."""
+    options: Mapping[str, str] = field(default_factory=dict)
+    members: tuple[Field, ...] = ()
+
+    @property
+    def name(self) -> str:
+        """Its own name."""
+        return self.names[-1]
+
+    @property
+    def full_name(self) -> str:
+        """What messages call it, such as `lines.amount`."""
+        return ".".join(self.names)
+
+    @property
+    def is_array(self) -> bool:
+        """Whether it is an array, of structs or of other values."""
+        return bool(pa.types.is_list(self.type))
+
+
+def each_field(fields: Sequence[Field]) -> Iterator[Field]:
+    """Each field, followed by its members."""
+    for each in fields:
+        yield each
+        yield from each_field(each.members)
+
+
+def declared(fields: Mapping[Any, Any]) -> tuple[Field, ...]:
+    """The columns; raises `SettingsError` for a wrong name, form, type or option."""
+    columns, seen = _members(fields, ()), set()
+    for each in each_field(columns):
+        if each.full_name in seen:
+            raise SettingsError(f"field {each.full_name!r}: a member of a struct has this name too; rename one of them")
+        seen.add(each.full_name)
+    return columns
+
+
+def _members(fields: Mapping[Any, Any], around: tuple[str, ...]) -> tuple[Field, ...]:
+    seen: dict[str, str] = {}
+    for name in fields:
+        label = f"field {name!r}" + (f" of {'.'.join(around)!r}" if around else "")
+        if not isinstance(name, str):
+            raise SettingsError(f"{label}: a name must be text; in YAML, put names such as no or 2024 in quotes")
+        if not name or not is_unicode(name) or "\0" in name:
+            raise SettingsError(f"{label}: a name must be text of at least one character")
+        if (other := seen.setdefault(name.lower(), name)) != name:
+            raise SettingsError(f"{label}: Spark and SQL cannot tell it from {other!r}; rename one of them")
+    return tuple(_field((*around, name), given) for name, given in fields.items())
+
+
+def _field(names: tuple[str, ...], given: object) -> Field:
+    match given:
+        case str():
+            return _scalar(names, given, "string", {})
+        case [str(path), str(kind)]:
+            return _scalar(names, path, kind, {})
+        case {"each": str(path), "fields": Mapping() as members, **others} if not others:
+            return _struct(names, "each", path, members)
+        case {"path": str(path), "fields": Mapping() as members, **others} if not others:
+            return _struct(names, "path", path, members)
+        case {"fields": Mapping() as members, **others} if not others:
+            return _struct(names, "path", ".", members)
+        case {"path": str(path), **others} if all(
+            key in ("type", *_OPTIONS) and isinstance(value, str) for key, value in others.items()
+        ):
+            options: dict[Any, Any] = dict(others)
+            return _scalar(names, path, options.pop("type", "string"), options)
+    forms = (
+        f"a path, a pair of path and type, a mapping of path and type (and {', '.join(_OPTIONS)}), or for structs a "
+        "mapping of each or path, and fields"
+    )
+    parts = [*given, *given.values()] if isinstance(given, dict) else given if isinstance(given, list) else []
+    is_split = any(part is None or str(part).count(")") > str(part).count("(") for part in parts)
+    advice = '; in YAML, put a text with a comma in quotes, as in "decimal(12,2)"' if is_split else ""
+    raise _refusal(names, f"it is {given!r}; it must be {forms}{advice}")
+
+
+def _struct(names: tuple[str, ...], key: str, path: str, given: Mapping[Any, Any]) -> Field:
+    if not given:
+        raise _refusal(names, "its fields must map at least one name to a path")
+    if len(names) > MOST_LEVELS:
+        raise _refusal(names, f"structs may be nested at most {MOST_LEVELS} deep")
+    members = _members(given, names)
+    kind = pa.struct([(each.name, each.type) for each in members])
+    spec = {key: path, "fields": {each.name: each.spec for each in members}}
+    return Field(names, path, _array(kind) if key == "each" else kind, spec, members=members)
+
+
+def _scalar(names: tuple[str, ...], path: str, written: str, options: dict[str, str]) -> Field:
+    name = written.strip().lower()
+    if array := _ARRAY.fullmatch(name):
+        name = array[1]
+    if decimal := _DECIMAL.fullmatch(name):
+        precision, scale = int(decimal[1] or 10), int(decimal[2] or 0)
+        if not 1 <= precision <= _MOST_DIGITS or scale > precision:
+            reason = f"in {written!r}, the precision must be 1 to {_MOST_DIGITS}, and the scale at most that"
+            raise _refusal(names, reason)
+        kind = pa.decimal128(precision, scale)
+    elif (kind := _SCALARS.get(_ALIASES.get(name, name))) is None:
+        advice = "; for a struct, write {path, fields}, and for an array of structs {each, fields}" * ("struct" in name)
+        types = f"{', '.join(_SCALARS)}, decimal(p,s), or array<one of these>"
+        raise _refusal(names, f"{written!r} is no type; use {types}{advice}")
+    for option in options:
+        takes, types = _OPTIONS[option]
+        if not takes(kind):
+            raise _refusal(names, f"{option} is for {types}, but the type is {written}")
+    if (mark := options.get("decimal_mark", ".")) not in (".", ","):
+        raise _refusal(names, f"decimal_mark is {mark!r}; it must be '.' or ','")
+    spec = {"path": path, "type": written, **options} if options else (path, written)
+    return Field(names, path, _array(kind) if array else kind, spec, options)
+
+
+def _array(kind: pa.DataType) -> pa.DataType:
+    return pa.list_(pa.field("element", kind))
+
+
+def _refusal(names: tuple[str, ...], reason: str) -> SettingsError:
+    return SettingsError(f"field {'.'.join(names)!r}: {reason}")

@@ -1,0 +1,51 @@
+"""A YAML file of fields. It has the keys that declare them in a pipeline, so that it can be pasted there."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping
+from typing import Any
+
+import yaml
+
+from sardonyx.errors import SettingsError
+
+__all__ = ["read_fields"]
+
+_OPTIONS = {"namespaces": dict, "ignore_namespaces": bool, "language": str}
+
+
+class _Loader(yaml.SafeLoader):
+    """Refuses a repeated key, which would silently replace a field."""
+
+    def construct_mapping(self, node: Any, deep: bool = False) -> Any:
+        seen = set()
+        for key, _ in node.value:
+            if isinstance(key, yaml.ScalarNode):
+                if key.value in seen:
+                    raise yaml.MarkedYAMLError(problem=f"{key.value!r} occurs twice", problem_mark=key.start_mark)
+                seen.add(key.value)
+        return super().construct_mapping(node, deep)
+
+
+def read_fields(path: str | os.PathLike[str]) -> tuple[dict[Any, Any], dict[str, Any]]:
+    """The `fields` and the `field_options` of a file. Raises `SettingsError`."""
+    name = os.fspath(path)
+    try:
+        with open(path, "rb") as file:
+            said = yaml.load(file, _Loader)  # noqa: S506
+    except (OSError, yaml.YAMLError, RecursionError) as error:
+        raise SettingsError(f"the fields in {name} cannot be read: {error}") from None
+    match said:
+        case {"fields": dict(fields), **others} if others.keys() <= {"field_options"}:
+            options = others.get("field_options") or {}
+        case _:
+            raise SettingsError(f"{name} must be a mapping with the key fields, and optionally field_options")
+    if not isinstance(options, Mapping) or not all(
+        isinstance(each, _OPTIONS.get(key, ())) for key, each in options.items()
+    ):
+        raise SettingsError(
+            f"{name}: field_options is {options!r}; it may have namespaces (a mapping), ignore_namespaces (true or "
+            "false) and language"
+        )
+    return fields, dict(options)
