@@ -230,7 +230,10 @@ fn circuit(pattern: &Pattern, meeting: Option<&Meeting>, wire: impl FnOnce() -> 
         None => pattern.has_alternatives || pattern.first().atoms().any(is_search),
     };
     let searches = |part: &Circuit| matches!(part, Circuit::Leaf(atom, _) if is_search(atom));
-    let is_of_use = |circuit: &Circuit| circuit.skips_nodes() || pattern.has_alternatives && circuit.has(&searches);
+    // An excluded word rules out no row. If each is then evaluated, columns are faster.
+    let saves_searches =
+        |circuit: &Circuit| if circuit.evaluates() { circuit.has_positive(&searches) } else { circuit.has(&searches) };
+    let is_of_use = |circuit: &Circuit| circuit.skips_nodes() || pattern.has_alternatives && saves_searches(circuit);
     is_left_open.then(wire).filter(is_of_use).map(Box::new)
 }
 

@@ -48,6 +48,11 @@ impl Circuit {
         test(self) || self.parts().iter().any(|part| part.has(test))
     }
 
+    /// Whether it, or a part of it that is not negated, passes a test.
+    pub(crate) fn has_positive(&self, test: &dyn Fn(&Circuit) -> bool) -> bool {
+        test(self) || !matches!(self, Circuit::Not(_)) && self.parts().iter().any(|part| part.has_positive(test))
+    }
+
     /// Whether it has a path of which only some nodes need be looked at: those to which postings lead.
     pub(crate) fn skips_nodes(&self) -> bool {
         self.has(&|part| matches!(part, Circuit::Branch(path, _, below) if !path.is_unique() && below.is_located()))
@@ -64,7 +69,8 @@ impl Circuit {
         }
     }
 
-    fn evaluates(&self) -> bool {
+    /// Whether postings leave a part to be evaluated.
+    pub(crate) fn evaluates(&self) -> bool {
         self.has(&|part| matches!(part, Circuit::Evaluated(_)))
     }
 

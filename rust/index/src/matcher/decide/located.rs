@@ -20,8 +20,9 @@ const COMPARING_GATE: u64 = 4;
 const ROWS_OF_A_UNIT: u64 = 8;
 /// No circuit decides a row for less.
 const LEAST_ROW_COST: u64 = 4;
-/// Circuits may cost more than columns would by what so many rows do, since rows differ.
-const TRIAL_ROWS: u64 = 16;
+/// Rows differ, so circuits may cost more than columns would: by what a few rows do, and such a part of all rows.
+const TRIAL_ROWS: u64 = 4;
+const TRIAL_SHARE: u64 = 64;
 /// A row that its circuit does not decide is evaluated on all records, which rarely costs less. So it may take so many
 /// first allowances, but no more than such a part of the budget, until half of the budget is spent.
 const ALLOWANCES_OF_A_ROW: u64 = 64;
@@ -150,9 +151,10 @@ impl<'a> Decider<'a> {
         let (view, signature, before) = (self.view, &group.signature, self.budget.left());
         let (query, evaluates) = (view.query(signature), group.circuit.evaluates());
         let allowed_for_a_row = group.column_cost.map(|cost| cost / rows.len().max(1) as u64 + 1);
+        let trial = TRIAL_ROWS + rows.len() as u64 / TRIAL_SHARE;
         for (done, &row) in rows.iter().enumerate() {
             let spent = before - self.budget.left();
-            if allowed_for_a_row.is_some_and(|allowed| spent > allowed.saturating_mul(done as u64 + TRIAL_ROWS)) {
+            if allowed_for_a_row.is_some_and(|allowed| spent > allowed.saturating_mul(done as u64 + trial)) {
                 return &rows[done..];
             }
             if !self.matters(row..row + 1) {
