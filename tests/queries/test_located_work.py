@@ -75,3 +75,11 @@ def test_columns_judge_many_rows_that_are_found_in_the_same_records() -> None:
 
 def test_a_filter_that_its_posting_decides_has_no_further_step() -> None:
     assert limited(["//i[k = 'a' or k = 'b']"], 1_000).explain("0", "<r/>").evaluation is None
+
+
+@pytest.mark.parametrize("search", ["({often}) ({rare})", "({rare}) ({often})", "({often}) ({rare}) (w1 OR w2)"])
+def test_a_search_waits_for_the_group_that_few_others_have(search: str) -> None:
+    """Looking at every search would cost more than the limit."""
+    texts = (search.format(often=f"w{n % 20} OR w{n % 30}", rare=f"x{n} OR y{n} OR z{n}") for n in range(2_000))
+    broker = limited([f"//item[sx:search(title, '{text}')]" for text in texts], 1_000)
+    assert broker.match(f"<item><title>{' '.join(f'w{n}' for n in range(30))} y7</title></item>") == ["7"]

@@ -7,6 +7,9 @@
 use crate::pattern::{Atom, Conjunction, Leaf, Pattern};
 use smallvec::SmallVec;
 
+/// Of so many groups of alternatives, each is offered.
+const GROUPS: usize = 3;
+
 /// A disjunction of atoms: at least one holds whenever the expression is true.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Access<'p> {
@@ -42,10 +45,16 @@ pub fn accesses<'p>(pattern: &'p Pattern) -> Vec<Access<'p>> {
     let mut offered: Vec<Access<'p>> = pattern.shared().map(|leaf| access(&[leaf])).collect();
     if conjunctions.len() > 1 {
         // One leaf of each. What is computed is not for everybody, and more may share a hint than what it follows from.
-        for (may_be_computed, prefers_hints) in [(true, false), (true, true), (false, false)] {
+        // Then the later ones of equally good leaves, which are the other groups of `(a or b) and (c or d)`. Indexes store
+        // the number of an access, so new ones come last.
+        let firsts = [(true, false, 0), (true, true, 0), (false, false, 0)];
+        for (may_be_computed, prefers_hints, skipped) in firsts.into_iter().chain((1..GROUPS).map(|n| (true, false, n)))
+        {
             let best = |conjunction: &'p Conjunction| {
-                let leaves = conjunction.leaves.iter().filter(|leaf| may_be_computed || leaf.atom.value.is_none());
-                leaves.min_by_key(|leaf| (leaf.atom.rank().0, leaf.follows != prefers_hints, leaf.atom.rank()))
+                let leaves = || conjunction.leaves.iter().filter(|leaf| may_be_computed || leaf.atom.value.is_none());
+                let rank = |leaf: &Leaf| (leaf.atom.rank().0, leaf.follows != prefers_hints, leaf.atom.rank());
+                let least = leaves().map(rank).min()?;
+                leaves().filter(|leaf| rank(leaf) == least).take(skipped + 1).last()
             };
             let found = conjunctions.iter().map(best).collect::<Option<Vec<&Leaf>>>().map(|leaves| access(&leaves));
             if let Some(found) = found.filter(|found| !offered.contains(found)) {

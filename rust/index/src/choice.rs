@@ -134,8 +134,7 @@ impl SegmentBuilder {
         let best = useful.min_by_key(|(_, access)| {
             let (kind, inexact, names) = access.rank();
             // An equality with few constants selects less than a substring with many.
-            let distinct = self.distinct_constants(access, rows).min().unwrap_or(0);
-            (kind.max(1), inexact, Reverse(distinct), kind, access.follows, names)
+            (kind.max(1), inexact, Reverse(self.selectivity(access, rows)), kind, access.follows, names)
         });
         let Some((best, _)) = best else { return Choice { asked, circuit: circuit(None), ..nothing } };
         // Few rows are verified where many would be looked up, and one constant for all rows selects none of them.
@@ -193,6 +192,15 @@ impl SegmentBuilder {
         let others_of_a_row = 2 * repeats * rows.len() / (sample * sample);
         let is_probe = access.test.is_posting() && access.test.is_looked_up();
         is_probe && 2 * repeats <= sample && others_of_a_row < MAX_CHECKED_RUN
+    }
+
+    /// Greater for an access that leads to fewer rows: one with few atoms, whose constants seem to be drawn from many; 0 if
+    /// that is not known.
+    fn selectivity(&self, access: &Access, rows: &[u32]) -> u64 {
+        let sample = rows.len().min(DISTINCT_SAMPLE);
+        // The rarer repeats are in a sample, the more constants it has missed.
+        let share = |distinct: usize| (sample - distinct + 1) as f64 / (distinct * sample) as f64;
+        (sample as f64 / self.distinct_constants(access, rows).map(share).sum::<f64>()) as u64
     }
 
     /// The [distinct constants](Self::distinct) of each atom.
