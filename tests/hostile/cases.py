@@ -99,7 +99,7 @@ def row_by_row() -> Case:
 def preceding() -> Case:
     """Quadratic filters."""
     elements = "<a k='1'/>" * 20_000
-    return Case((f"//a[count(preceding::a[@k != '{i}']) = 9999999]" for i in range(1_000)), f"<r>{elements}</r>")
+    return Case((f"//a[count(preceding::*[@k != '{i}']) = 9999999]" for i in range(1_000)), f"<r>{elements}</r>")
 
 
 @_case
@@ -348,7 +348,7 @@ def copied_groups() -> Case:
 @_case
 def products() -> Case:
     """Transformations that join a document with itself."""
-    queries = (f"for $a in //a for $b in //b where $a = $b and $a != '{i}' return <p/>" for i in range(200))
+    queries = (f"for $a in //a for $b in //b where $a > $b and $a != '{i}' return <p/>" for i in range(200))
     return Case(queries, f"<r>{'<a>1</a><b>2</b>' * 5_000}</r>", language="xquery")
 
 

@@ -43,7 +43,7 @@ def test_same_answers(matcher: str, tmp_path: Path) -> None:
 def test_costly_subscriptions_disturb_no_other() -> None:
     """One that exceeds the cost limit on a document is an error of its own; the others are answered."""
     broker = Broker(BrokerSettings(limits=Limits(cost_limit=20_000)))
-    costly = "count(//x[count(//x[count(//x) > count(preceding::x)]) > 1]) > 5"
+    costly = "count(//x[count(//x[count(//x) > count(preceding::x[position() > 1])]) > 1]) > 5"
     broker.register_many([("cheap", "//x"), ("costly", costly), ("other", "//x[@k='1']")])
     large = b"<r>" + b"<x k='1'/>" * 400 + b"</r>"
     report = broker.match_batch([b"<x/>", large, b"<x k='1'/>"])

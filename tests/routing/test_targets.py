@@ -84,7 +84,7 @@ def test_removed_filters_are_represented_by_others() -> None:
 def test_what_cannot_be_decided_is_told_once() -> None:
     """A target with a satisfied filter is decided, however much others would cost."""
     index = _core.Index(cost_limit=20_000)
-    costly = "count(//x[count(following::x[count(preceding::x) > {}]) > 1]) > 5"
+    costly = "count(//x[count(following::x[position() > {}]) > 1]) > 5"
     rows = [{"subscription_id": f"{name}\n{at}", "query": costly.format(at)} for name in "ab" for at in range(3)]
     index.register(engine.table([*rows, {"subscription_id": "a\ncheap", "query": "//x"}]))
     matches, errors = routed(index, b"<r>" + b"<x/>" * 400 + b"</r>", None)

@@ -102,6 +102,8 @@ pub(super) enum Clause {
         sequence: Operation,
         /// Predicates of the last step, which count as part of `where`.
         conditions: Box<[ExprId]>,
+        /// Whether the sequence may raise an error, which a later condition that is false does not undo.
+        may_fail: bool,
     },
     Let(Slot, ExprId),
     Where(ExprId),
@@ -262,16 +264,20 @@ impl<'e> Compiler<'_, 'e> {
         let (mut stages, mut clauses) = (Vec::new(), Vec::new());
         // The variables that may differ between tuples: those from the first `for` on.
         let mut varying: Vec<Slot> = Vec::new();
+        // The variables that are known to be nodes of the document.
+        let mut nodes = BTreeSet::new();
         for (at, clause) in flwor.clauses.iter().enumerate() {
             let (keys, mut kept): (Keys, Vec<(Slot, Slot)>) = match clause {
                 ast::Clause::For { slot, position, sequence } => {
-                    clauses.push(self.for_clause(*slot, *position, sequence));
+                    clauses.push(self.for_clause(*slot, *position, sequence, &mut nodes));
                     varying.extend(clause.slots());
                     self.in_loop = true;
                     continue;
                 }
                 ast::Clause::Let { slot, value } => {
-                    clauses.push(Clause::Let(*slot, self.lowering.expr(value)));
+                    let value = self.lowering.expr(value);
+                    nodes.extend(self.gives_nodes(value, &nodes).then_some(*slot));
+                    clauses.push(Clause::Let(*slot, value));
                     varying.extend((!varying.is_empty()).then_some(*slot));
                     continue;
                 }
@@ -306,7 +312,26 @@ impl<'e> Compiler<'_, 'e> {
         Flwor { stages: stages.into(), clauses: clauses.into(), result }
     }
 
-    fn for_clause(&mut self, slot: Slot, position: Option<Slot>, sequence: &'e Expr) -> Clause {
+    /// Whether cells give nodes and never fail, given the variables that do.
+    fn gives_nodes(&self, root: ExprId, nodes: &BTreeSet<Slot>) -> bool {
+        let query = self.lowering.builder.query(root);
+        let is_known = |id| matches!(query.expr(id), cells::Expr::Variable(slot) if nodes.contains(&slot));
+        let is_safe = |id| !query.facts(id).can_fail() && !query.facts(id).kind().is_sequence();
+        match query.expr(root) {
+            cells::Expr::Path(PathStart::Expr(start), first) if is_known(start) => {
+                query.steps(first).all(|step| query.list(step.predicates).all(is_safe))
+            }
+            _ => is_known(root) || (is_safe(root) && query.facts(root).kind() == cells::Type::NodeSet),
+        }
+    }
+
+    fn for_clause(
+        &mut self,
+        slot: Slot,
+        position: Option<Slot>,
+        sequence: &'e Expr,
+        nodes: &mut BTreeSet<Slot>,
+    ) -> Clause {
         let (sequence, conditions) = match sequence {
             Expr::Path(path) if position.is_none() => {
                 let conditions = conditions_of(sequence);
@@ -315,7 +340,9 @@ impl<'e> Compiler<'_, 'e> {
             _ => (self.operation(sequence), &[][..]),
         };
         let conditions = conditions.iter().map(|condition| self.lowering.focused(true, condition)).collect();
-        Clause::For { slot, position, sequence, conditions }
+        let may_fail = !matches!(sequence, Operation::Cells(root, _) if self.gives_nodes(root, nodes));
+        nodes.extend((!may_fail).then_some(slot));
+        Clause::For { slot, position, sequence, conditions, may_fail }
     }
 
     fn element(&mut self, element: &'e ast::ElementConstructor) -> Element {

@@ -14,7 +14,7 @@ from collections.abc import Callable
 
 from sardonyx import Broker, BrokerSettings, Document, Limits
 
-CONDITION = "count(//a[count(preceding::a) > 1000000]) > 3"
+CONDITION = "count(//a[count(preceding::*) > 1000000]) > 3"
 COSTLY = {
     "xpath": CONDITION,
     "xquery": f"for $r in /r where {CONDITION} return $r",

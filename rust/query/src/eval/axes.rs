@@ -51,6 +51,16 @@ pub(super) fn is_exclusive(axis: Axis) -> bool {
     matches!(axis, Axis::Child | Axis::Attribute | Axis::Namespace | Axis::SelfAxis)
 }
 
+/// Whether an axis stays within the context node.
+pub(super) fn is_downward(axis: Axis) -> bool {
+    matches!(axis, Axis::Child | Axis::Attribute | Axis::SelfAxis | Axis::Descendant | Axis::DescendantOrSelf)
+}
+
+/// Whether an axis leads to nodes before or behind the context node.
+pub(super) fn is_sideways(axis: Axis) -> bool {
+    matches!(axis, Axis::Preceding | Axis::PrecedingSibling | Axis::Following | Axis::FollowingSibling)
+}
+
 impl Evaluation<'_, '_> {
     /// Adds what an axis leads to from a node of the tree, and that `wanted` admits; pays for it.
     fn walk(

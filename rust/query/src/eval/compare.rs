@@ -4,9 +4,9 @@ use super::value::{NodeRef, Nodes};
 use super::{Context, Evaluation};
 use crate::ir::cells::{CompareOp, ExprId};
 use crate::ir::semantics::Type;
-use crate::library::Outcome;
 use crate::library::compare::satisfies;
 use crate::library::xpath1_number::to_number;
+use crate::library::{Atomic, Item, Outcome, Text};
 use hashbrown::HashSet;
 
 type Truth = Outcome<bool>;
@@ -64,6 +64,11 @@ impl<'d> Evaluation<'_, 'd> {
             return self.compare_texts(op, &nodes, &text);
         }
         let number = self.number(other, context)?;
+        if !equality(op) && nodes.whole().is_some() && self.nesting > 0 {
+            let is_less = matches!(op, CompareOp::Less | CompareOp::LessEqual);
+            let extreme = self.number_range(&nodes)?.map(|(least, most)| if is_less { least } else { most });
+            return Ok(extreme.is_some_and(|extreme| compare_numbers(op, extreme, number)));
+        }
         for &node in nodes.iter() {
             if compare_numbers(op, self.number_of(node)?, number) {
                 return Ok(true);
@@ -73,8 +78,17 @@ impl<'d> Evaluation<'_, 'd> {
     }
 
     /// Whether some node is equal, or unequal, to a string.
-    pub(super) fn compare_texts(&mut self, op: CompareOp, nodes: &[NodeRef], text: &str) -> Truth {
-        for &node in nodes {
+    #[inline]
+    pub(super) fn compare_texts(&mut self, op: CompareOp, nodes: &Nodes<'d>, text: &Text<'d>) -> Truth {
+        if let (CompareOp::Equal, Some(long)) = (op, nodes.long()) {
+            let places = self.equal_places(long, &[Item::Atomic(Atomic::String(text.clone()))], true)?;
+            return self.any_text(op, places.map(|place| nodes[place]), text);
+        }
+        self.any_text(op, nodes.iter().copied(), text)
+    }
+
+    fn any_text(&mut self, op: CompareOp, nodes: impl Iterator<Item = NodeRef>, text: &str) -> Truth {
+        for node in nodes {
             let value = self.string_of(node)?;
             let same_length = value.len() == text.len();
             self.charge_text(if same_length { text.len() } else { 0 })?;
@@ -121,16 +135,9 @@ impl<'d> Evaluation<'_, 'd> {
     fn share_a_string(&mut self, left: &Nodes<'d>, right: &Nodes<'d>) -> Truth {
         if left.len().min(right.len()) == 1 {
             let (one, many) = if left.len() == 1 { (left[0], right) } else { (right[0], left) };
-            if let (Nodes::Own(_), _) | (_, 1) = (many, many.len()) {
-                let text = self.string_of(one)?;
-                for &node in many.iter() {
-                    let value = self.string_of(node)?;
-                    self.charge_text(if value.len() == text.len() { text.len() } else { 0 })?;
-                    if value == text {
-                        return Ok(true);
-                    }
-                }
-                return Ok(false);
+            if !matches!(many, Nodes::Shared(_)) || many.len() == 1 {
+                let text = Text::Borrowed(self.string_of(one)?);
+                return self.compare_texts(CompareOp::Equal, many, &text);
             }
         }
         // Hash the side that is hashed already, else the smaller one.

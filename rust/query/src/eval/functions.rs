@@ -155,8 +155,13 @@ impl<'d> Evaluation<'_, 'd> {
             (Function::Position, _) => context.position as f64,
             (Function::Count, Some(argument)) => self.nodes(argument, context)?.len() as f64,
             (Function::Sum, Some(argument)) => {
-                let mut sum = 0.0;
-                for &node in self.nodes(argument, context)?.iter() {
+                let (nodes, mut sum) = (self.nodes(argument, context)?, 0.0);
+                if let Some(long) = nodes.long()
+                    && let Some(sum) = self.running_sum(long)?
+                {
+                    return Ok(sum);
+                }
+                for &node in nodes.iter() {
                     sum += self.number_of(node)?;
                 }
                 sum

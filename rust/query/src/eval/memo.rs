@@ -8,11 +8,13 @@
 //! cost much. Their keys spell out an expression with its constants, so that slots do not matter; a part without
 //! constants is its address, which is unique while the evaluator lives, and common to all signatures of a segment.
 
-use super::value::{Closed, NodeRef, Nodes};
+use super::derived::Derived;
+use super::sequence_index::Keys;
+use super::value::{Closed, Items, NodeRef, Nodes, SharedItems};
 use super::value_index::ValueIndexes;
 use super::{Context, Evaluation, Map};
 use crate::ir::cells::{ConstantRef, Expr, ExprId};
-use crate::library::{Failure, Item, Outcome, Sequence, Text};
+use crate::library::{Failure, Item, Outcome, Text};
 use hashbrown::HashSet;
 use smallvec::SmallVec;
 use std::rc::Rc;
@@ -38,15 +40,19 @@ pub(super) enum Known<'d> {
     String(Text<'d>),
     Number(f64),
     Boolean(bool),
-    Items(Rc<Sequence<'d>>),
+    Items(Rc<SharedItems<'d>>),
+    Sums(Rc<[f64]>),
+    Keys(Rc<Keys<'d>>),
 }
 
 impl Known<'_> {
-    fn bytes(&self) -> usize {
+    pub(super) fn bytes(&self) -> usize {
         match self {
             Known::Nodes(closed) => size_of_val(&closed.nodes[..]),
             Known::String(text) => text.len(),
-            Known::Items(items) => items.len() * size_of::<Item<'_>>(),
+            Known::Items(shared) => shared.items.len() * size_of::<Item<'_>>(),
+            Known::Sums(sums) => size_of_val(&sums[..]),
+            Known::Keys(keys) => keys.bytes(),
             Known::Number(_) | Known::Boolean(_) => 0,
         }
     }
@@ -79,7 +85,20 @@ macro_rules! memoised {
 memoised!(0, bool, Boolean);
 memoised!(1, f64, Number);
 memoised!(2, Text<'d>, String);
-memoised!(3, Rc<Sequence<'d>>, Items);
+memoised!(5, Rc<[f64]>, Sums);
+memoised!(6, Rc<Keys<'d>>, Keys);
+
+impl<'d> Memoised<'d> for Items<'d> {
+    const ENTRY: u8 = 3;
+
+    fn keep(self) -> Known<'d> {
+        Known::Items(self.into_shared())
+    }
+
+    fn give(known: &Known<'d>) -> Option<Self> {
+        if let Known::Items(items) = known { Some(Items::Shared(items.clone())) } else { None }
+    }
+}
 
 impl<'d> Memoised<'d> for Nodes<'d> {
     const ENTRY: u8 = 4;
@@ -108,6 +127,7 @@ pub(super) struct SharedMemo<'d> {
     /// Addresses of the calls that were costly once; only these are looked up.
     costly: HashSet<u64, foldhash::fast::FixedState>,
     pub(super) indexes: ValueIndexes,
+    pub(super) derived: Derived<'d>,
 }
 
 fn given<'d, T: Memoised<'d>>(known: &Outcome<Known<'d>>) -> Outcome<T> {

@@ -3,8 +3,8 @@
 //! It is the oracle of every matcher, so it follows the recommendations step by step on node-sets in document order.
 //! Each of the four types of XPath 1.0 has an entry of its own (`typed`), and there is one for the sequences of 3.1
 //! (`sequences`). What keeps it fast: axes run from whole sets and visit nothing twice; only steps with positional
-//! predicates run node by node; values that can be asked for again are memoised (`memo`); equalities that are asked again
-//! and again are looked up (`value_index`).
+//! predicates run node by node; values that can be asked for again are memoised (`memo`, `derived`); equalities that are
+//! asked again and again are looked up (`sequence_index`, `value_index`).
 //!
 //! Filters are evaluated *leniently*: a dynamic error makes a condition unknown, which `and`, `or`, `not` and quantifiers
 //! treat by Kleene's logic, and for which a predicate drops the item. So the answer does not depend on the order in which
@@ -12,12 +12,14 @@
 
 mod axes;
 mod compare;
+mod derived;
 mod functions;
 mod lists;
 mod memo;
 mod operators;
 mod paths;
 mod program;
+mod sequence_index;
 mod sequences;
 pub mod tree_axes;
 mod typed;
@@ -26,7 +28,8 @@ mod value_index;
 
 pub use compare::compare_numbers;
 pub use program::{Focus, Host, Program};
-pub use value::{Computed, NodeRef, Value};
+pub use sequence_index::{Places, Subject};
+pub use value::{Computed, Items, NodeRef, Value};
 
 use crate::eval::lists::ElementLists;
 use crate::ir::cells::{Constant, ConstantRef, ExprId, Query, Step, Type};
@@ -100,7 +103,11 @@ pub struct Evaluator<'d> {
     lists: OnceCell<ElementLists>,
     visited: u64,
     /// By slot. That a `let` failed matters only where its variable is used.
-    variables: Vec<Outcome<Sequence<'d>>>,
+    variables: Vec<Outcome<Items<'d>>>,
+    /// How many shared sequences have been given an identity.
+    identities: u64,
+    /// What the evaluations of filters before the last one have cost.
+    spent: u64,
     memo: SharedMemo<'d>,
     searched: SearchedNodes,
     /// The first dynamic error that made a condition unknown.
@@ -119,6 +126,8 @@ impl<'d> Evaluator<'d> {
             lists: OnceCell::new(),
             visited: 0,
             variables: Vec::new(),
+            identities: 0,
+            spent: 0,
             memo: SharedMemo::default(),
             searched: SearchedNodes::default(),
             ignored: None,
@@ -175,6 +184,12 @@ impl<'d> Evaluator<'d> {
         self.meter.cost
     }
 
+    /// The work on the document so far, as long as the caller does not reset the meter.
+    #[inline]
+    fn work(&self) -> u64 {
+        self.spent.wrapping_add(self.meter.cost)
+    }
+
     /// The first dynamic error that made a condition unknown in the last evaluation of a filter.
     pub fn ignored_error(&self) -> Option<&DynamicError> {
         self.ignored.as_deref()
@@ -188,7 +203,7 @@ impl<'d> Evaluator<'d> {
         constants: &[ConstantRef<'d>],
         evaluate: impl FnOnce(&mut Evaluation<'_, 'd>) -> Outcome<T>,
     ) -> Result<Option<T>, EvaluateError> {
-        (self.meter.cost, self.ignored) = (BEGINNING, None);
+        (self.spent, self.meter.cost, self.ignored) = (self.work(), BEGINNING, None);
         match evaluate(&mut Evaluation::new(self, query, Constants::Borrowed(constants), None, false)) {
             Ok(value) => Ok(Some(value)),
             Err(Failure::CostLimit) => Err(match self.meter.overflow.take() {

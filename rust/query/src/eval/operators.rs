@@ -1,11 +1,15 @@
 //! Comparisons, arithmetic and casts of XPath 3.1.
 
 use super::sequences::FAILING;
-use super::{Context, Evaluation};
+use super::value::{Items, LONG};
+use super::{Context, Evaluation, Places};
 use crate::ir::cells::{CompareOp, ExprId, Type};
 use crate::library::key::{self, KeyKind};
 use crate::library::{self, ArithmeticOp, Atomic, AtomicType, Failure, Item, KEEPING, Outcome, Sequence, compare};
 use std::cmp::Ordering;
+
+/// If more than such a part of the items may be equal, a scan soon finds one.
+const FEW_EQUAL: usize = 8;
 
 fn several(what: &str, count: usize) -> Failure {
     Failure::dynamic("XPTY0004", format!("{what} is one item, not {count}"))
@@ -53,12 +57,20 @@ impl<'d> Evaluation<'_, 'd> {
                 _ => {}
             }
         }
-        let (left, right) = (self.items(a, context)?, self.items(b, context)?);
+        let (mut left, mut right) = (self.items(a, context)?, self.items(b, context)?);
+        if op == CompareOp::Equal && left.len() >= LONG {
+            self.keep_equal(&mut left, &right)?;
+            right = right.bound();
+        }
         let mut holds = Ok(false);
-        for a in left.iter() {
-            let a = self.atom(a)?;
-            for b in right.iter() {
-                let b = self.atom(b)?;
+        for item in left.iter() {
+            let a = self.atom(item)?;
+            let places = match right.long() {
+                Some(long) if op == CompareOp::Equal => self.equal_places(long, std::slice::from_ref(item), true)?,
+                _ => Places::all(0..right.len()),
+            };
+            for place in places {
+                let b = self.atom(&right[place])?;
                 // Texts are compared as far as the shorter one goes, and all of a text is read for its number.
                 let (x, y) = (a.read_bytes(), b.read_bytes());
                 self.charge_text(if a.as_text().is_some() && b.as_text().is_some() { x.min(y) } else { x + y })?;
@@ -76,6 +88,18 @@ impl<'d> Evaluation<'_, 'd> {
             }
         }
         holds
+    }
+
+    /// Drops items that are known to be unequal to some others.
+    #[inline(never)]
+    fn keep_equal(&mut self, many: &mut Items<'d>, few: &[Item<'d>]) -> Outcome<()> {
+        if let Some(long) = many.long().filter(|_| few.len() < many.len())
+            && let Some(places) = self.equal_places(long, few, true)?.at_most(many.len() / FEW_EQUAL)
+        {
+            *many = Items::Own(places.map(|place| many[place].clone()).collect());
+            self.charge(many.len() as u64 / 4)?;
+        }
+        Ok(())
     }
 
     pub(super) fn value_comparison(

@@ -1,9 +1,10 @@
 //! Location paths and predicates (§2).
 
+use super::derived::Derivation;
 use super::memo::{Key, Known};
-use super::value::{NodeList, NodeRef, Nodes};
-use super::{Context, Evaluation, axes};
-use crate::ir::cells::{Axis, ConstantRef, Expr, ExprId, ListId, NONE, NumberType, PathStart, Step, StepId, Type};
+use super::value::{Long, NodeList, NodeRef, Nodes};
+use super::{Context, Evaluation, Places, Subject, axes};
+use crate::ir::cells::{Axis, ConstantRef, Expr, ExprId, NONE, NumberType, PathStart, Step, StepId, Type};
 use crate::ir::semantics::{is_positional_list, reads_name_only};
 use crate::library::compare::numeric_order;
 use crate::library::{Atomic, Failure, Item, Outcome, effective_boolean};
@@ -18,6 +19,11 @@ const MANY_NODES: usize = 32;
 const CONTEXT_STEPS: usize = 32;
 
 pub(super) const NO_NODES: (&str, &str) = ("XPTY0019", "a path goes on from something that is no node of the document");
+
+#[cold]
+pub(super) fn no_nodes() -> Failure {
+    Failure::dynamic(NO_NODES.0, NO_NODES.1)
+}
 
 /// The beginning of a path up to its last predicate.
 struct Prefix {
@@ -49,20 +55,33 @@ impl<'d> Evaluation<'_, 'd> {
                 },
                 Some(prefix) => {
                     let step = self.query.step(prefix.last);
-                    let nodes = self.context_nodes(first, &prefix)?;
+                    let mut nodes = self.context_nodes(first, &prefix)?;
                     let most = if step.next == NONE { most } else { usize::MAX };
-                    let mut nodes = self.kept_by_value(nodes, step.predicates, Some(step), most)?;
-                    self.charge(nodes.len() as u64 / 8)?;
                     for predicate in self.query.list(step.predicates).skip(prefix.predicates) {
-                        self.retain(&mut nodes, predicate, false, most)?;
+                        nodes = match self.indexed_nodes(&nodes, predicate, false, most)? {
+                            Some(kept) => kept,
+                            None => {
+                                let mut all = nodes.into_own();
+                                self.charge(all.len() as u64 / 8)?;
+                                self.retain(&mut all, predicate, false, most).map(|()| Nodes::Own(all))?
+                            }
+                        };
                     }
-                    (Nodes::Own(nodes), step.next)
+                    (nodes, step.next)
                 }
                 None => (one(NodeRef::ROOT), first),
             },
         };
+        let mut is_own = start == PathStart::Context;
         while at != NONE && !nodes.is_empty() {
+            if self.may_recall(&nodes, at, is_own)
+                && let Some(recalled) = self.recalled_steps(&nodes, at, most)?
+            {
+                (nodes, at) = recalled;
+                continue;
+            }
             let step = self.query.step(at);
+            is_own &= axes::is_downward(step.axis);
             at = step.next;
             let most = if at == NONE { most } else { usize::MAX };
             nodes = Nodes::Own(match step.predicates {
@@ -87,7 +106,11 @@ impl<'d> Evaluation<'_, 'd> {
         }
         let (last, step) = last.filter(|_| count <= CONTEXT_STEPS)?;
         let (predicates, picks) = (query.list(step.predicates).count() - 1, is_positional_list(query, step.predicates));
-        if picks && !(predicates == 0 && step.axis == Axis::Child && self.picking(step.predicates).is_some()) {
+        if picks
+            && !(predicates == 0
+                && step.axis == Axis::Child
+                && query.list(step.predicates).all(|only| self.is_picking(only)))
+        {
             return None;
         }
         if last == first && predicates == 0 && axes::is_exclusive(step.axis) {
@@ -134,7 +157,9 @@ impl<'d> Evaluation<'_, 'd> {
         if all.nodes.is_empty() {
             return Ok(Some(NodeList::new()));
         }
-        let Some(place) = self.picked(self.query.step(prefix.last).predicates)? else { return Ok(None) };
+        let Some(place) = self.picked(self.argument(self.query.step(prefix.last).predicates, 0))? else {
+            return Ok(None);
+        };
         if all.siblings.get().is_none() {
             self.charge(2 * all.nodes.len() as u64)?;
         }
@@ -152,13 +177,36 @@ impl<'d> Evaluation<'_, 'd> {
         Ok(Some(picked))
     }
 
-    /// The first of some predicates, if it may be a position that a variable gives.
+    /// Whether a predicate may be a position that a variable gives.
     #[inline]
-    fn picking(&self, predicates: ListId) -> Option<ExprId> {
-        self.query.list(predicates).next().filter(|predicate| {
-            let facts = self.query.facts(*predicate);
-            facts.has_variables() && facts.kind() == Type::Any && !facts.uses_context() && !facts.uses_position()
-        })
+    fn is_picking(&self, predicate: ExprId) -> bool {
+        let facts = self.query.facts(predicate);
+        facts.has_variables() && facts.kind() == Type::Any && !facts.uses_context() && !facts.uses_position()
+    }
+
+    /// How many items an expression such as `//line[number(price) > $limit]` has, if that is known without them.
+    #[inline(never)]
+    pub(super) fn count_by_rank(&mut self, expr: ExprId) -> Outcome<Option<usize>> {
+        let query = self.query;
+        match query.expr(expr) {
+            Expr::Path(PathStart::Root, first) => {
+                let last = query.steps(first).last().and_then(|step| query.list(step.predicates).last());
+                let Some(predicate) = last.filter(|predicate| self.is_ranking(*predicate)) else { return Ok(None) };
+                let Some(prefix) = self.prefix(first) else { return Ok(None) };
+                let nodes = self.context_nodes(first, &prefix)?;
+                nodes.whole().map_or(Ok(None), |whole| self.rank(whole, predicate))
+            }
+            Expr::Filter(primary, predicates) if query.list(predicates).count() == 1 => {
+                let predicate = self.argument(predicates, 0);
+                let is_known = matches!(query.expr(primary), Expr::Variable(_)) || self.is_invariant(primary);
+                if !is_known || !self.is_ranking(predicate) {
+                    return Ok(None);
+                }
+                let items = self.items(primary, Context::of(NodeRef::ROOT))?;
+                items.whole().map_or(Ok(None), |whole| self.rank(whole, predicate))
+            }
+            _ => Ok(None),
+        }
     }
 
     /// One step from nodes in document order, with the first `count` of its predicates. Stops early once `most` nodes
@@ -206,10 +254,12 @@ impl<'d> Evaluation<'_, 'd> {
         }
     }
 
-    /// If the first of some predicates is an integer that a variable gives, as in `$lines[$i - 1]`: the place of the one
-    /// item that passes it, counted from 0. There is an item to which it applies.
-    pub(super) fn picked(&mut self, predicates: ListId) -> Outcome<Option<usize>> {
-        let Some(predicate) = self.picking(predicates) else { return Ok(None) };
+    /// If a predicate is an integer that a variable gives, as in `$lines[$i - 1]`: the place of the one item that passes
+    /// it, counted from 0. There is an item to which it applies.
+    pub(super) fn picked(&mut self, predicate: ExprId) -> Outcome<Option<usize>> {
+        if !self.is_picking(predicate) {
+            return Ok(None);
+        }
         match self.items(predicate, Context::of(NodeRef::ROOT)).as_deref() {
             Ok([Item::Atomic(Atomic::Integer(position))]) => {
                 Ok(Some(usize::try_from(position.saturating_sub(1)).unwrap_or(usize::MAX)))
@@ -217,6 +267,78 @@ impl<'d> Evaluation<'_, 'd> {
             Err(Failure::CostLimit) => Err(Failure::CostLimit),
             _ => Ok(None),
         }
+    }
+
+    /// The nodes that pass a predicate, of which `most` are needed; their order gives the positions.
+    pub(super) fn passing_nodes(
+        &mut self,
+        nodes: Nodes<'d>,
+        predicate: ExprId,
+        again: bool,
+        most: usize,
+    ) -> Outcome<Nodes<'d>> {
+        let scan = |run: &mut Self, mut nodes: NodeList, most| {
+            run.retain(&mut nodes, predicate, again, most).map(|()| Nodes::Own(nodes))
+        };
+        if nodes.len() > 1
+            && let Some(place) = self.picked(predicate)?
+        {
+            return Ok(Nodes::Own(nodes.get(place).copied().into_iter().collect()));
+        }
+        if let Some(kept) = self.indexed_nodes(&nodes, predicate, again, most)? {
+            return Ok(kept);
+        }
+        if let Some(whole) = nodes.whole()
+            && let Some(kept) = self.derived_from(Derivation::Filter, whole, Some(predicate), |run| {
+                scan(run, nodes[..].into(), usize::MAX)
+            })?
+        {
+            return Ok(kept);
+        }
+        scan(self, nodes.into_own(), most)
+    }
+
+    /// The first `most` of many shared nodes that pass a predicate with variables; `None` for others.
+    #[inline]
+    fn indexed_nodes(
+        &mut self,
+        nodes: &Nodes<'d>,
+        predicate: ExprId,
+        again: bool,
+        most: usize,
+    ) -> Outcome<Option<Nodes<'d>>> {
+        let Some(long) = nodes.long().filter(|_| self.query.facts(predicate).has_variables()) else { return Ok(None) };
+        let candidates = self.candidates(long.clone(), &[(predicate, Subject::Context)], Context::of(NodeRef::ROOT))?;
+        if let Some(places) = candidates.exact() {
+            return Ok(Some(nodes.part(places)));
+        }
+        let places = self.passing_places(long, candidates, (predicate, again), most)?;
+        Ok(Some(Nodes::Own(places.into_iter().map(|place| nodes[place]).collect())))
+    }
+
+    /// The places of the first `most` candidates that pass a predicate.
+    #[inline(never)]
+    pub(super) fn passing_places(
+        &mut self,
+        Long { whole, range }: Long<'_, 'd>,
+        candidates: Places,
+        (predicate, again): (ExprId, bool),
+        most: usize,
+    ) -> Outcome<Vec<usize>> {
+        self.nested(range.len(), again, |run| {
+            let mut kept = Vec::new();
+            for place in candidates {
+                if run.at_place(whole, range.start + place, (place + 1, range.len()), |run, at| {
+                    run.passes(predicate, at)
+                })? {
+                    kept.push(place);
+                    if kept.len() == most {
+                        break;
+                    }
+                }
+            }
+            Ok(kept)
+        })
     }
 
     /// Keeps the first `most` nodes that pass a predicate; their order gives the positions.

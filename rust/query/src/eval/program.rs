@@ -1,7 +1,7 @@
 //! Strict evaluation, for transformations: dynamic errors are raised, and the caller does the counting.
 
-use super::{Constants, Context, Evaluation, Evaluator, SharedMemo};
-use crate::ir::cells::{Constant, Query};
+use super::{Constants, Context, Evaluation, Evaluator, Items, Places, SharedMemo, Subject};
+use crate::ir::cells::{Constant, ExprId, Query};
 use crate::ir::symbols::DocumentSymbols;
 use crate::library::{Item, Meter, Outcome, Sequence};
 use std::cell::OnceCell;
@@ -63,10 +63,16 @@ impl<'d> Evaluator<'d> {
     /// Binds a variable to a value, or to the error that using it raises.
     #[inline]
     pub fn bind(&mut self, slot: u32, value: Outcome<Sequence<'d>>) {
+        self.bind_items(slot, value.map(Items::Own));
+    }
+
+    /// The same for a value that may be shared.
+    #[inline]
+    pub fn bind_items(&mut self, slot: u32, value: Outcome<Items<'d>>) {
         if self.variables.len() <= slot as usize {
-            self.variables.resize(slot as usize + 1, Ok(Sequence::new()));
+            self.variables.resize(slot as usize + 1, Ok(Items::Own(Sequence::new())));
         }
-        self.variables[slot as usize] = value;
+        self.variables[slot as usize] = value.map(Items::bound);
     }
 
     /// What a variable was bound to last; the empty sequence if it never was.
@@ -75,17 +81,13 @@ impl<'d> Evaluator<'d> {
     /// The one that it is bound to.
     #[inline]
     pub fn variable(&self, slot: u32) -> Outcome<Sequence<'d>> {
-        self.variables.get(slot as usize).cloned().unwrap_or_else(|| Ok(Sequence::new()))
+        self.bound(slot).map(Items::into_own)
     }
 
-    /// The same without a copy; `other` if there is no slot.
+    /// The same without a copy of a long value.
     #[inline]
-    pub(super) fn bound_or<'v>(&'v self, slot: Option<u32>, other: &'v [Item<'d>]) -> Outcome<&'v [Item<'d>]> {
-        match slot.map(|slot| self.variables.get(slot as usize)) {
-            None => Ok(other),
-            Some(None) => Ok(&[]),
-            Some(Some(value)) => value.as_deref().map_err(Clone::clone),
-        }
+    pub(super) fn bound(&self, slot: u32) -> Outcome<Items<'d>> {
+        self.variables.get(slot as usize).cloned().unwrap_or_else(|| Ok(Items::Own(Sequence::new())))
     }
 
     /// The value of a program.
@@ -94,6 +96,32 @@ impl<'d> Evaluator<'d> {
     /// A dynamic error, or more cost than the limit.
     pub fn sequence(&mut self, program: Program<'d>, focus: &Focus<'d>) -> Outcome<Sequence<'d>> {
         self.strict(program, focus, |run, context| run.sequence(program.query.root, context))
+    }
+
+    /// The same, for reading.
+    ///
+    /// # Errors
+    /// A dynamic error, or more cost than the limit.
+    pub fn items(&mut self, program: Program<'d>, focus: &Focus<'d>) -> Outcome<Items<'d>> {
+        self.strict(program, focus, |run, context| run.items(program.query.root, context))
+    }
+
+    /// The places of some items, without those for which one of some conditions is known to be false. The conditions are
+    /// cells of the program, and the variables that they have before their subject are bound.
+    ///
+    /// # Errors
+    /// More cost than the limit.
+    pub fn candidates(
+        &mut self,
+        program: Program<'d>,
+        items: &Items<'d>,
+        conditions: &[(ExprId, Subject)],
+        focus: &Focus<'d>,
+    ) -> Outcome<Places> {
+        match items.long() {
+            Some(long) => self.strict(program, focus, |run, context| run.candidates(long, conditions, context)),
+            None => Ok(Places::all(0..items.len())),
+        }
     }
 
     /// The effective boolean value of a program.

@@ -1,16 +1,18 @@
 //! The entry for the sequences of XPath 3.1: variables, loops and calls.
 
+use super::derived::Derivation;
 use super::paths::NO_NODES;
 use super::typed::nodes_of;
-use super::value::{Items, NodeRef};
-use super::{Context, Evaluation, Focus};
+use super::value::{Items, Long, NodeRef};
+use super::{Context, Evaluation, Focus, Subject};
 use crate::ir::cells::{Binder, ConstantRef, Expr, ExprId, Function, ListId, NumberType, Type};
-use crate::library::{self, Atomic, AtomicType, Failure, Item, KEEPING, Outcome, Sequence, Text, single};
+use crate::library::{self, Atomic, AtomicType, Failure, Item, KEEPING, Outcome, Sequence, Text, compare, single};
 use smallvec::SmallVec;
-use std::rc::Rc;
 
 /// Cost of an error that is not raised: its message was made.
 pub(super) const FAILING: u64 = 8;
+
+type Arguments<'d> = SmallVec<[Sequence<'d>; 3]>;
 
 fn of_nodes<'d>(nodes: &[NodeRef]) -> Sequence<'d> {
     nodes.iter().map(|node| Item::Node(node.id())).collect()
@@ -20,9 +22,15 @@ impl<'d> Evaluation<'_, 'd> {
     /// The value of an expression.
     #[inline]
     pub(super) fn sequence(&mut self, expr: ExprId, context: Context) -> Outcome<Sequence<'d>> {
-        match self.items(expr, context)? {
+        let items = self.items(expr, context)?;
+        self.owned(items)
+    }
+
+    #[inline]
+    fn owned(&mut self, items: Items<'d>) -> Outcome<Sequence<'d>> {
+        match items {
             Items::Own(items) => Ok(items),
-            Items::Shared(items) => self.charge(items.len() as u64).map(|()| (*items).clone()),
+            shared => self.charge(shared.len() as u64).map(|()| shared.into_own()),
         }
     }
 
@@ -32,25 +40,21 @@ impl<'d> Evaluation<'_, 'd> {
         Ok(Items::Own(match self.type_of(expr) {
             Type::NodeSet => {
                 let nodes = self.nodes(expr, context)?;
-                self.charge(nodes.len() as u64)?;
-                of_nodes(&nodes)
+                return self.items_of(&nodes);
             }
             Type::String => single(Atomic::String(self.string(expr, context)?)),
             Type::Number => single(Atomic::Double(self.number(expr, context)?)),
             Type::Boolean => single(Atomic::Boolean(self.boolean(expr, context)?)),
-            _ if self.is_invariant(expr) => {
-                let compute = |run: &mut Self, expr, context| run.computed_sequence(expr, context).map(Rc::new);
-                return self.closed(expr, compute).map(Items::Shared);
-            }
-            _ => self.computed_sequence(expr, context)?,
+            _ if self.is_invariant(expr) => return self.closed(expr, Self::computed_sequence),
+            _ => return self.computed_sequence(expr, context),
         }))
     }
 
     /// The value of an expression that no entry for one of the four types evaluates itself.
-    pub(super) fn computed_sequence(&mut self, expr: ExprId, context: Context) -> Outcome<Sequence<'d>> {
+    pub(super) fn computed_sequence(&mut self, expr: ExprId, context: Context) -> Outcome<Items<'d>> {
         self.charge(1)?;
         let optional = |value: Option<Atomic<'d>>| value.map_or_else(Sequence::new, single);
-        match self.query.expr(expr) {
+        let value = match self.query.expr(expr) {
             Expr::Literal(kind, slot) => literal(kind, self.constant(slot)).map(single),
             Expr::Sequence(members) => {
                 let mut all = Sequence::new();
@@ -62,38 +66,42 @@ impl<'d> Evaluation<'_, 'd> {
             }
             Expr::ContextItem => Ok(Sequence::from_buf([self.context_item(context)])),
             Expr::Variable(slot) => {
-                let value = self.evaluator.variable(slot)?;
-                self.charge(value.len() as u64).map(|()| value)
+                let value = self.evaluator.bound(slot)?;
+                return self
+                    .charge(if let Items::Own(items) = &value { items.len() as u64 } else { 1 })
+                    .map(|()| value);
             }
             Expr::Bind(Binder::Let, slot, value, body) => {
-                let value = self.sequence(value, context);
-                if let Err(Failure::CostLimit) = value {
-                    return value;
-                }
-                self.evaluator.bind(slot, value);
-                self.sequence(body, context)
+                self.bind(slot, value, context)?;
+                return self.items(body, context);
             }
             Expr::Bind(Binder::For, slot, value, body) => {
-                let (items, mut all) = (self.sequence(value, context)?, Sequence::new());
-                self.nested(items.len(), false, |run| {
-                    items.into_iter().try_for_each(|item| {
-                        run.evaluator.bind(slot, Ok(Sequence::from_buf([item])));
-                        let value = run.sequence(body, context)?;
-                        run.append(&mut all, value)
-                    })
+                let mut all = Sequence::new();
+                self.for_each((slot, value, body), false, context, |run| {
+                    let value = run.sequence(body, context)?;
+                    run.append(&mut all, value)
                 })?;
                 Ok(all)
             }
             Expr::If(condition, yes, no) => {
                 let branch = if self.boolean(condition, context)? { yes } else { no };
-                self.sequence(branch, context)
+                return self.items(branch, context);
             }
-            Expr::Filter(primary, predicates) => self.filter(primary, predicates, context),
+            Expr::Filter(primary, predicates) => return self.filter(primary, predicates, context),
             Expr::Map(a, b) => {
                 let items = self.items(a, context)?;
+                if let Some(whole) = items.whole()
+                    && let Some(values) =
+                        self.derived_from(Derivation::Map, whole, Some(b), |run| run.map(&items, b).map(Items::Own))?
+                {
+                    return Ok(values);
+                }
                 self.map(&items, b)
             }
-            Expr::Each(a, b) => self.each(a, b, context),
+            Expr::Each(a, b) => {
+                let items = self.items(a, context)?;
+                return self.each_of(&items, b);
+            }
             Expr::Value(op, a, b) => Ok(optional(self.value_comparison(op, a, b, context)?.map(Atomic::Boolean))),
             Expr::Order(op, a, b) => Ok(optional(self.node_comparison(op, a, b, context)?.map(Atomic::Boolean))),
             Expr::Calculate(op, a, b) => self.calculate(op, a, b, context).map(optional),
@@ -115,13 +123,42 @@ impl<'d> Evaluation<'_, 'd> {
                 let wrong = || Failure::dynamic("XPDY0050", format!("the value cannot be treated as {kind}"));
                 if library::is_instance(&items, kind, self.document) { Ok(items) } else { Err(wrong()) }
             }
-            Expr::Apply(function, arguments) => self.apply(function, arguments, context),
+            Expr::Apply(function, arguments) => return self.apply(function, arguments, context),
             Expr::Host(call) => {
                 let focus = Focus { item: self.context_item(context), position: context.position, size: context.size };
                 self.host.expect("a program with such cells has a host").evaluate(call.number, self.evaluator, &focus)
             }
             other => unreachable!("{other:?} has one of the four types"),
+        };
+        value.map(Items::Own)
+    }
+
+    /// Binds the variable of a `let`.
+    fn bind(&mut self, slot: u32, value: ExprId, context: Context) -> Outcome<()> {
+        match self.items(value, context) {
+            Err(Failure::CostLimit) => return Err(Failure::CostLimit),
+            value => self.evaluator.bind_items(slot, value),
         }
+        Ok(())
+    }
+
+    /// Runs the turns of a `for` whose body may give something, or if it `is_tried` may fail.
+    #[inline]
+    fn for_each(
+        &mut self,
+        (slot, value, body): (u32, ExprId, ExprId),
+        is_tried: bool,
+        context: Context,
+        mut turn: impl FnMut(&mut Self) -> Outcome<()>,
+    ) -> Outcome<()> {
+        let items = self.items(value, context)?;
+        let mut places = self.turns(&items, (Binder::For, slot, body), is_tried, context)?;
+        self.nested(items.len(), false, |run| {
+            places.try_for_each(|place| {
+                run.evaluator.bind(slot, Ok(Sequence::from_buf([items[place].clone()])));
+                turn(run)
+            })
+        })
     }
 
     #[inline]
@@ -145,11 +182,13 @@ impl<'d> Evaluation<'_, 'd> {
         context: Context,
     ) -> Outcome<bool> {
         let items = self.items(value, context)?;
+        let places =
+            self.turns(&items, (if is_some { Binder::Some } else { Binder::Every }, slot, body), false, context)?;
         self.nested(items.len(), false, |run| {
             let mut undecided = Ok(!is_some);
-            for item in items.iter() {
+            for place in places {
                 run.charge(1)?;
-                run.evaluator.bind(slot, Ok(Sequence::from_buf([item.clone()])));
+                run.evaluator.bind(slot, Ok(Sequence::from_buf([items[place].clone()])));
                 match run.boolean(body, context) {
                     Ok(held) if held == is_some => return Ok(is_some),
                     Ok(_) => {}
@@ -165,53 +204,41 @@ impl<'d> Evaluation<'_, 'd> {
         })
     }
 
-    fn filter(&mut self, primary: ExprId, predicates: ListId, context: Context) -> Outcome<Sequence<'d>> {
-        let (mut items, applied) = self.narrowed(primary, predicates, context)?;
-        for predicate in self.query.list(predicates).skip(applied) {
-            let size = items.len();
-            items = self.nested(size, self.nesting > 0, |run| {
-                let mut kept = Sequence::new();
-                for (at, item) in items.into_iter().enumerate() {
-                    if run.focused(&item, (at + 1, size), |run, context| run.passes(predicate, context))? {
-                        kept.push(item);
-                    }
-                }
-                Ok(kept)
-            })?;
-        }
-        Ok(items)
+    fn filter(&mut self, primary: ExprId, predicates: ListId, context: Context) -> Outcome<Items<'d>> {
+        let items = self.items(primary, context)?;
+        self.query.list(predicates).try_fold(items, |items, predicate| self.passing_items(&items, predicate))
     }
 
-    /// The items of an expression without those that some predicates are known to drop, and how many of the predicates
-    /// need not be applied any more. A variable is read in place, since a loop may filter it again and again.
-    fn narrowed(&mut self, primary: ExprId, predicates: ListId, context: Context) -> Outcome<(Sequence<'d>, usize)> {
-        let slot = if let Expr::Variable(slot) = self.query.expr(primary) { Some(slot) } else { None };
-        let computed = match slot {
-            Some(_) => Items::Own(Sequence::new()),
-            None => self.items(primary, context)?,
-        };
-        let count = self.evaluator.bound_or(slot, &computed)?.len();
-        if count > 1
-            && let Some(place) = self.picked(predicates)?
+    /// The items that pass a predicate.
+    fn passing_items(&mut self, items: &Items<'d>, predicate: ExprId) -> Outcome<Items<'d>> {
+        let (size, again) = (items.len(), self.nesting > 0);
+        if size > 1
+            && let Some(place) = self.picked(predicate)?
         {
-            return Ok((self.evaluator.bound_or(slot, &computed)?.get(place).cloned().into_iter().collect(), 1));
+            return Ok(Items::Own(items.get(place).cloned().into_iter().collect()));
         }
-        if let Some(passing) = self.passing_by_value(predicates, (count, usize::MAX), None)? {
-            // The predicates decide about what is no node of the document.
-            let may_pass = |item: &&Item<'d>| match item {
-                Item::Node(node) => passing.binary_search(&NodeRef::tree(*node)).is_ok(),
-                _ => true,
-            };
-            self.charge(count as u64 / 4)?;
-            return Ok((self.evaluator.bound_or(slot, &computed)?.iter().filter(may_pass).cloned().collect(), 0));
-        }
-        match computed {
-            Items::Own(items) if slot.is_none() => Ok((items, 0)),
-            _ => {
-                self.charge(count as u64)?;
-                Ok((self.evaluator.bound_or(slot, &computed)?.iter().cloned().collect(), 0))
+        let scan = |run: &mut Self| {
+            run.nested(size, again, |run| {
+                let mut kept = Sequence::new();
+                for (at, item) in items.iter().enumerate() {
+                    if run.focused(item, (at + 1, size), |run, context| run.passes(predicate, context))? {
+                        kept.push(item.clone());
+                    }
+                }
+                Ok(Items::Own(kept))
+            })
+        };
+        if let Some(long) = items.long().filter(|_| self.query.facts(predicate).has_variables()) {
+            let candidates =
+                self.candidates(long.clone(), &[(predicate, Subject::Context)], Context::of(NodeRef::ROOT))?;
+            if let Some(places) = candidates.exact() {
+                return Ok(items.part(places));
             }
+            let places = self.passing_places(long, candidates, (predicate, again), usize::MAX)?;
+            return Ok(Items::Own(places.into_iter().map(|place| items[place].clone()).collect()));
         }
+        let Some(whole) = items.whole() else { return scan(self) };
+        self.derived_from(Derivation::Filter, whole, Some(predicate), scan)?.map_or_else(|| scan(self), Ok)
     }
 
     /// The values of an expression at each item, one after the other.
@@ -227,41 +254,133 @@ impl<'d> Evaluation<'_, 'd> {
     }
 
     /// `a/b`: nodes in document order, or values as they come.
-    fn each(&mut self, a: ExprId, b: ExprId, context: Context) -> Outcome<Sequence<'d>> {
-        let items = self.sequence(a, context)?;
-        if self.type_of(a) != Type::NodeSet && items.iter().any(|item| matches!(item, Item::Atomic(_))) {
-            return Err(Failure::dynamic(NO_NODES.0, "a path goes on from an atomic value"));
-        }
-        let values = self.map(&items, b)?;
-        let atomic = values.iter().filter(|item| matches!(item, Item::Atomic(_))).count();
-        match atomic {
-            0 => Ok(nodes_of(&values).map_or(values, |nodes| of_nodes(&nodes))),
-            _ if atomic == values.len() => Ok(values),
-            _ => Err(Failure::dynamic("XPTY0018", "the last step of a path gives both nodes and atomic values")),
-        }
+    fn each_of(&mut self, items: &Items<'d>, b: ExprId) -> Outcome<Items<'d>> {
+        let each = |run: &mut Self| {
+            if items.iter().any(|item| matches!(item, Item::Atomic(_))) {
+                return Err(Failure::dynamic(NO_NODES.0, "a path goes on from an atomic value"));
+            }
+            let values = run.map(items, b)?;
+            match values.iter().filter(|item| matches!(item, Item::Atomic(_))).count() {
+                0 => Ok(Items::Own(nodes_of(&values).map_or(values, |nodes| of_nodes(&nodes)))),
+                atomic if atomic == values.len() => Ok(Items::Own(values)),
+                _ => Err(Failure::dynamic("XPTY0018", "the last step of a path gives both nodes and atomic values")),
+            }
+        };
+        let known = match (items.whole(), items.long()) {
+            (Some(whole), _) => self.derived_from(Derivation::Each, whole, Some(b), each)?,
+            (None, Some(part)) => self.keys_of_part(part, b)?,
+            (None, None) => None,
+        };
+        known.map_or_else(|| each(self), Ok)
     }
 
-    fn apply(&mut self, function: Function, arguments: ListId, context: Context) -> Outcome<Sequence<'d>> {
-        let integer = |value: usize| Ok(single(Atomic::Integer(value as i64)));
+    fn apply(&mut self, function: Function, arguments: ListId, context: Context) -> Outcome<Items<'d>> {
+        let integer = |value: usize| Ok(Items::Own(single(Atomic::Integer(value as i64))));
         match function {
             Function::Position => return integer(context.position),
             Function::Last => return integer(context.size),
-            Function::Count if self.type_of(self.argument(arguments, 0)) == Type::NodeSet => {
-                return integer(self.nodes(self.argument(arguments, 0), context)?.len());
-            }
+            Function::Count => return integer(self.count(self.argument(arguments, 0), context)?),
             Function::True | Function::False | Function::Not | Function::Boolean | Function::Search => {
-                return Ok(single(Atomic::Boolean(self.boolean_call(function, arguments, context)?)));
+                return Ok(Items::Own(single(Atomic::Boolean(self.boolean_call(function, arguments, context)?))));
             }
             _ => {}
         }
-        let mut values = SmallVec::<[Sequence<'d>; 3]>::new();
-        for argument in self.query.list(arguments) {
+        let (mut values, mut list) = (Arguments::new(), self.query.list(arguments));
+        if let Some(first) = list.next() {
+            let items = self.items(first, context)?;
+            if let Some(long) = items.long() {
+                return self.apply_to_shared(function, (&items, long), arguments, context);
+            }
+            values.push(self.owned(items)?);
+        }
+        for argument in list {
             values.push(self.sequence(argument, context)?);
         }
-        match function {
-            Function::Lang | Function::Id => self.look_around(function, &values, context),
-            _ => library::call(function, &mut values, &mut self.environment()).map_err(|failure| self.failed(failure)),
+        self.call(function, &mut values, context).map(Items::Own)
+    }
+
+    fn count(&mut self, expr: ExprId, context: Context) -> Outcome<usize> {
+        if self.query.facts(expr).has_variables()
+            && self.is_large()
+            && let Some(count) = self.count_by_rank(expr)?
+        {
+            return Ok(count);
         }
+        match self.type_of(expr) {
+            Type::NodeSet => self.nodes(expr, context).map(|nodes| nodes.len()),
+            _ => self.items(expr, context).map(|items| items.len()),
+        }
+    }
+
+    #[inline]
+    fn call(&mut self, function: Function, values: &mut [Sequence<'d>], context: Context) -> Outcome<Sequence<'d>> {
+        match function {
+            Function::Lang | Function::Id => self.look_around(function, values, context),
+            _ => library::call(function, values, &mut self.environment()).map_err(|failure| self.failed(failure)),
+        }
+    }
+
+    /// A call whose first argument is long and shared, so that copying or reading all of it each time is to be avoided.
+    #[inline(never)]
+    fn apply_to_shared(
+        &mut self,
+        function: Function,
+        (items, long): (&Items<'d>, Long<'_, 'd>),
+        arguments: ListId,
+        context: Context,
+    ) -> Outcome<Items<'d>> {
+        let query = self.query;
+        let others = || query.list(arguments).skip(1);
+        let mut values = Arguments::from_elem(Sequence::new(), 1);
+        for argument in others() {
+            values.push(self.sequence(argument, context)?);
+        }
+        match (function, &values[1..]) {
+            (Function::IndexOf, [wanted]) if wanted.len() == 1 => {
+                return self.index_of((items, long), wanted).map(Items::Own);
+            }
+            (Function::Subsequence, _) => {
+                let wanted = library::subsequence(items.len(), &mut values, &mut self.environment())?;
+                return Ok(items.part(wanted));
+            }
+            (Function::Head, _) => return Ok(items.part(0..1)),
+            (Function::Sum | Function::Min | Function::Max, _) if items.whole().is_none() => {
+                if let Some(value) = self.running(function, long)? {
+                    values[0].push(value);
+                    return self.call(function, &mut values, context).map(Items::Own);
+                }
+            }
+            _ => {}
+        }
+        let call = |run: &mut Self, mut values: Arguments<'d>| {
+            values[0] = run.owned(items.clone())?;
+            run.call(function, &mut values, context).map(Items::Own)
+        };
+        if let Some(whole) = items.whole()
+            && !matches!(function, Function::Lang | Function::Id)
+            && others().all(|other| query.facts(other).is_closed())
+        {
+            let mut key = self.key_of(Derivation::Call, whole, others());
+            key.iter_mut().for_each(|key| key.push(function as u64));
+            if let Some(value) = self.derived(key, items.len(), |run| call(run, values.clone()))? {
+                return Ok(value);
+            }
+        }
+        call(self, values)
+    }
+
+    /// `index-of` one item.
+    fn index_of(&mut self, (items, long): (&Items<'d>, Long<'_, 'd>), wanted: &[Item<'d>]) -> Outcome<Sequence<'d>> {
+        let (value, mut found) = (self.atom(&wanted[0])?, Sequence::new());
+        for place in self.equal_places(long, wanted, false)? {
+            let other = self.atom(&items[place])?;
+            self.charge_text(other.read_bytes() + if value.is_numeric() { value.read_bytes() } else { 0 })?;
+            if compare::is_equal(&other, &value) {
+                self.charge(KEEPING)?;
+                found.push(Item::Atomic(Atomic::Integer(place as i64 + 1)));
+            }
+        }
+        Ok(found)
     }
 
     /// `lang` and `id`, at the node that is their second argument or the context item.
@@ -291,11 +410,24 @@ impl<'d> Evaluation<'_, 'd> {
             return Ok(false);
         }
         let outer = (std::mem::replace(&mut self.is_strict, true), std::mem::take(&mut self.memo));
-        let value = self.items(expr, context);
+        let value = self.tried(expr, context);
         (self.is_strict, self.memo) = outer;
         match value {
             Err(Failure::CostLimit) => Err(Failure::CostLimit),
             value => Ok(value.is_err()),
+        }
+    }
+
+    /// Evaluates an expression for its errors alone.
+    fn tried(&mut self, expr: ExprId, context: Context) -> Outcome<()> {
+        match self.query.expr(expr) {
+            Expr::Bind(Binder::For, slot, value, body) if !self.is_invariant(expr) => {
+                self.for_each((slot, value, body), true, context, |run| run.charge(1).and(run.tried(body, context)))
+            }
+            Expr::Bind(Binder::Let, slot, value, body) if !self.is_invariant(expr) => {
+                self.bind(slot, value, context).and_then(|()| self.tried(body, context))
+            }
+            _ => self.items(expr, context).map(drop),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The entries for the four types of XPath 1.0, with its conversions between them.
 
 use super::memo::Memoised;
-use super::value::{NodeList, NodeRef, Nodes, number_is_true};
+use super::value::{Items, NodeList, NodeRef, Nodes, number_is_true};
 use super::{Context, Evaluation, axes};
 use crate::ir::cells::{ArithmeticOp, Binder, CompareOp, ConstantRef, Expr, ExprId, Function, Type};
 use crate::library::xpath1_number::{self, to_number};
@@ -179,16 +179,11 @@ impl<'d> Evaluation<'_, 'd> {
         Ok(Nodes::Own(match self.query.expr(expr) {
             Expr::Path(start, first) => return self.path(start, first, context, usize::MAX),
             Expr::Filter(primary, predicates) if self.type_of(primary) == Type::NodeSet => {
-                let all = self.nodes(primary, context)?;
-                let place = if all.len() > 1 { self.picked(predicates)? } else { None };
-                let mut nodes = match place {
-                    Some(place) => all.get(place).copied().into_iter().collect(),
-                    None => self.kept_by_value(all, predicates, None, usize::MAX)?,
-                };
-                for predicate in self.query.list(predicates).skip(usize::from(place.is_some())) {
-                    self.retain(&mut nodes, predicate, self.nesting > 0, usize::MAX)?;
+                let mut nodes = self.nodes(primary, context)?;
+                for predicate in self.query.list(predicates) {
+                    nodes = self.passing_nodes(nodes, predicate, self.nesting > 0, usize::MAX)?;
                 }
-                nodes
+                return Ok(nodes);
             }
             Expr::Union(a, b) => {
                 let (first, second) = (operand(self, a)?, operand(self, b)?);
@@ -203,12 +198,16 @@ impl<'d> Evaluation<'_, 'd> {
             }
             set @ (Expr::Intersect(a, b) | Expr::Except(a, b)) => {
                 let (mut nodes, others) = (operand(self, a)?.into_own(), operand(self, b)?);
-                self.charge((nodes.len() + others.len()) as u64)?;
+                // Only shared nodes have not been paid for, and they are searched by bisection.
+                self.charge((nodes.len() + others.len().min(nodes.len())) as u64)?;
                 nodes.retain(|node| others.binary_search(node).is_ok() == matches!(set, Expr::Intersect(..)));
                 nodes
             }
             Expr::Call(Function::Id, arguments) => self.id_call(arguments, context)?,
-            _ => nodes_of(&self.computed_sequence(expr, context)?).unwrap_or_default(),
+            _ => match self.computed_sequence(expr, context)? {
+                Items::Own(items) => nodes_of(&items).unwrap_or_default(),
+                shared => return Ok(self.nodes_in(&shared)?.unwrap_or(Nodes::Own(NodeList::new()))),
+            },
         }))
     }
 
@@ -225,8 +224,7 @@ impl<'d> Evaluation<'_, 'd> {
             return self.nodes(expr, context);
         }
         let items = self.items(expr, context)?;
-        self.charge(items.len() as u64)?;
-        nodes_of(&items).map(Nodes::Own).ok_or_else(|| Failure::dynamic(code, message))
+        self.nodes_in(&items)?.ok_or_else(|| Failure::dynamic(code, message))
     }
 }
 

@@ -5,8 +5,8 @@ use crate::library::{Atomic, Item, Sequence, Text};
 use hashbrown::HashSet;
 use sardonyx_document::{Document, NodeId};
 use smallvec::SmallVec;
-use std::cell::OnceCell;
-use std::ops::Deref;
+use std::cell::{Cell, OnceCell};
+use std::ops::{Deref, Range};
 use std::rc::Rc;
 
 /// A node of a document, namespace nodes included; ordered by document order.
@@ -137,10 +137,17 @@ pub(super) fn number_is_true(number: f64) -> bool {
 /// Nodes; most steps select few.
 pub(super) type NodeList = SmallVec<[NodeRef; 4]>;
 
-/// A node-set that does not depend on the context, with what comparisons derive from it.
+/// Shorter sequences are copied and scanned.
+pub(super) const LONG: usize = 32;
+
+/// A node-set that is asked for again, with what comparisons derive from it.
 #[derive(Debug)]
 pub(super) struct Closed<'r> {
     pub(super) nodes: NodeList,
+    /// See [`Whole::identity`].
+    identity: Cell<u64>,
+    /// Whether its nodes are in the tree, and none lies in another.
+    pub(super) is_flat: OnceCell<bool>,
     /// Its distinct string-values.
     pub(super) strings: OnceCell<HashSet<&'r str, foldhash::fast::FixedState>>,
     /// Its least and greatest number; `None` if no string-value is a number.
@@ -154,6 +161,7 @@ pub(super) struct Closed<'r> {
 pub(super) enum Nodes<'r> {
     Own(NodeList),
     Shared(Rc<Closed<'r>>),
+    Part(Rc<Closed<'r>>, Range<usize>),
 }
 
 impl Deref for Nodes<'_> {
@@ -162,6 +170,7 @@ impl Deref for Nodes<'_> {
         match self {
             Nodes::Own(nodes) => nodes,
             Nodes::Shared(closed) => &closed.nodes,
+            Nodes::Part(closed, range) => &closed.nodes[range.clone()],
         }
     }
 }
@@ -171,24 +180,73 @@ impl<'r> Nodes<'r> {
     pub(super) fn into_own(self) -> NodeList {
         match self {
             Nodes::Own(nodes) => nodes,
-            Nodes::Shared(closed) => NodeList::from_slice(&closed.nodes),
+            shared => NodeList::from_slice(&shared),
         }
     }
 
     pub(super) fn into_shared(self) -> Rc<Closed<'r>> {
         match self {
-            Nodes::Own(nodes) => {
-                Rc::new(Closed { nodes, strings: OnceCell::new(), range: OnceCell::new(), siblings: OnceCell::new() })
-            }
             Nodes::Shared(closed) => closed,
+            nodes => Rc::new(Closed {
+                nodes: nodes.into_own(),
+                identity: Cell::new(0),
+                is_flat: OnceCell::new(),
+                strings: OnceCell::new(),
+                range: OnceCell::new(),
+                siblings: OnceCell::new(),
+            }),
+        }
+    }
+
+    /// The nodes at some places.
+    pub(super) fn part(&self, places: Range<usize>) -> Nodes<'r> {
+        match self {
+            Nodes::Own(nodes) => Nodes::Own(nodes[places].into()),
+            Nodes::Shared(closed) => Nodes::Part(closed.clone(), places),
+            Nodes::Part(closed, own) => Nodes::Part(closed.clone(), own.start + places.start..own.start + places.end),
+        }
+    }
+
+    /// Itself, if it is long and shared.
+    #[inline]
+    pub(super) fn whole(&self) -> Option<Whole<'_, 'r>> {
+        match self {
+            Nodes::Shared(closed) if closed.nodes.len() >= LONG => Some(Whole::Nodes(closed)),
+            _ => None,
+        }
+    }
+
+    /// The same if it may be a part.
+    #[inline]
+    pub(super) fn long(&self) -> Option<Long<'_, 'r>> {
+        match self {
+            Nodes::Part(closed, range) if range.len() >= LONG => {
+                Some(Long { whole: Whole::Nodes(closed), range: range.clone() })
+            }
+            _ => self.whole().map(Whole::long),
         }
     }
 }
 
+/// A sequence that is read again.
+#[derive(Debug)]
+pub struct SharedItems<'d> {
+    pub(super) items: Sequence<'d>,
+    /// Whether they are nodes in document order, each once.
+    pub(super) is_ordered: OnceCell<bool>,
+    /// See [`Whole::identity`].
+    identity: Cell<u64>,
+}
+
 /// A sequence during evaluation.
-pub(super) enum Items<'d> {
+#[derive(Clone, Debug)]
+pub enum Items<'d> {
+    /// One that was just computed.
     Own(Sequence<'d>),
-    Shared(Rc<Sequence<'d>>),
+    /// One that is memoised, or the long value of a variable.
+    Shared(Rc<SharedItems<'d>>),
+    /// Consecutive items of a shared one.
+    Part(Rc<SharedItems<'d>>, Range<usize>),
 }
 
 impl<'d> Deref for Items<'d> {
@@ -198,7 +256,110 @@ impl<'d> Deref for Items<'d> {
     fn deref(&self) -> &[Item<'d>] {
         match self {
             Items::Own(items) => items,
-            Items::Shared(items) => items,
+            Items::Shared(shared) => &shared.items,
+            Items::Part(shared, range) => &shared.items[range.clone()],
         }
+    }
+}
+
+impl<'d> Items<'d> {
+    #[inline]
+    pub(super) fn into_own(self) -> Sequence<'d> {
+        match self {
+            Items::Own(items) => items,
+            shared => shared.iter().cloned().collect(),
+        }
+    }
+
+    pub(super) fn into_shared(self) -> Rc<SharedItems<'d>> {
+        match self {
+            Items::Shared(shared) => shared,
+            items => {
+                Rc::new(SharedItems { items: items.into_own(), is_ordered: OnceCell::new(), identity: Cell::new(0) })
+            }
+        }
+    }
+
+    /// As the value of a variable: cheap to clone.
+    #[inline]
+    pub(super) fn bound(self) -> Items<'d> {
+        if matches!(&self, Items::Own(items) if items.len() >= LONG) { Items::Shared(self.into_shared()) } else { self }
+    }
+
+    /// The items at some places.
+    pub(super) fn part(&self, places: Range<usize>) -> Items<'d> {
+        match self {
+            Items::Own(items) => Items::Own(items[places].iter().cloned().collect()),
+            Items::Shared(shared) => Items::Part(shared.clone(), places),
+            Items::Part(shared, own) => Items::Part(shared.clone(), own.start + places.start..own.start + places.end),
+        }
+    }
+
+    /// Itself, if it is long and shared.
+    #[inline]
+    pub(super) fn whole(&self) -> Option<Whole<'_, 'd>> {
+        match self {
+            Items::Shared(shared) if shared.items.len() >= LONG => Some(Whole::Items(shared)),
+            _ => None,
+        }
+    }
+
+    /// The same if it may be a part.
+    #[inline]
+    pub(super) fn long(&self) -> Option<Long<'_, 'd>> {
+        match self {
+            Items::Part(shared, range) if range.len() >= LONG => {
+                Some(Long { whole: Whole::Items(shared), range: range.clone() })
+            }
+            _ => self.whole().map(Whole::long),
+        }
+    }
+
+    /// Whether [`Evaluator::candidates`](super::Evaluator::candidates) may leave items out.
+    #[inline]
+    pub fn is_indexable(&self) -> bool {
+        self.long().is_some()
+    }
+}
+
+/// A long sequence that is shared.
+#[derive(Clone, Copy)]
+pub(super) enum Whole<'l, 'd> {
+    Nodes(&'l Closed<'d>),
+    Items(&'l SharedItems<'d>),
+}
+
+/// Many consecutive items of a shared sequence.
+#[derive(Clone)]
+pub(super) struct Long<'l, 'd> {
+    pub(super) whole: Whole<'l, 'd>,
+    pub(super) range: Range<usize>,
+}
+
+impl<'l, 'd> Whole<'l, 'd> {
+    /// The number under which values that are derived from it are kept; 0 until one is asked for.
+    pub(super) fn identity(self) -> &'l Cell<u64> {
+        match self {
+            Whole::Nodes(closed) => &closed.identity,
+            Whole::Items(shared) => &shared.identity,
+        }
+    }
+
+    pub(super) fn len(self) -> usize {
+        match self {
+            Whole::Nodes(closed) => closed.nodes.len(),
+            Whole::Items(shared) => shared.items.len(),
+        }
+    }
+
+    pub(super) fn item(self, place: usize) -> Item<'d> {
+        match self {
+            Whole::Nodes(closed) => Item::Node(closed.nodes[place].id()),
+            Whole::Items(shared) => shared.items[place].clone(),
+        }
+    }
+
+    pub(super) fn long(self) -> Long<'l, 'd> {
+        Long { whole: self, range: 0..self.len() }
     }
 }

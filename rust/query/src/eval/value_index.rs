@@ -1,11 +1,12 @@
-//! Equalities that are asked again and again of many nodes, answered from an index of the document's values.
+//! Equalities along an axis, answered from an index of the document's values. Unlike `sequence_index`, this needs no
+//! sequence that comes again.
 //!
-//! `//l[c = $c]` in a loop, and `k = preceding-sibling::l/k` at each record, would read all records each time. Once such
+//! `$l/preceding::*[c = $c]` in a loop, and `k = preceding::*/k` at each record, would read all records each time. Once such
 //! steps have covered the document a few times, its `c` or `k` elements are hashed by value. The nodes of the step are then
 //! found from those with the value, by going up. Where a scan would look at fewer nodes than have the value, it is kept.
 
 use super::tree_axes::{Spent, Visits, passes, walk};
-use super::value::{NodeList, NodeRef, Nodes};
+use super::value::{NodeList, NodeRef};
 use super::{Context, Evaluation, Map, axes};
 use crate::ir::cells::{Axis, CompareOp, Expr, ExprId, ListId, NONE, NodeTest, PathStart, Step, StepId, Type};
 use crate::ir::semantics::is_positional_list;
@@ -23,8 +24,6 @@ const WIDE: usize = 64;
 const FEW: usize = 16;
 /// No key has more steps.
 const KEY_STEPS: usize = 16;
-/// A scan that ends at the first node that passes is taken to look at such a part of the nodes.
-const EARLY_END: usize = 32;
 /// An index is made once steps have spanned the document so many times, which is about what making it costs.
 const PASSES: u64 = 4;
 /// Cost of a node in an index, and of finding a value in it.
@@ -59,16 +58,8 @@ struct Probe<'p> {
     test: NodeTest,
     key: &'p [(Axis, NodeTest)],
     span: Range<NodeId>,
-    scan: Scan<'p>,
-}
-
-/// What is looked at without an index.
-#[derive(Clone, Copy)]
-enum Scan<'p> {
-    /// The axis of the probe from some nodes, and its key from there.
-    From(&'p [NodeRef]),
-    /// So many items.
-    Items(usize),
+    /// Without an index, the axis is followed from these nodes, and the key from there.
+    from: &'p [NodeRef],
 }
 
 impl<'d> Evaluation<'_, 'd> {
@@ -154,44 +145,8 @@ impl<'d> Evaluation<'_, 'd> {
             [context] => is_on_axis(document, context.id(), axis, node),
             _ => node != 0 && from.binary_search(&NodeRef::tree(document.node(node).parent)).is_ok(),
         };
-        let found = self.nodes_by_value(&Probe { axis, test, key: &key, span, scan: Scan::From(from) }, values)?;
+        let found = self.nodes_by_value(&Probe { axis, test, key: &key, span, from }, values)?;
         Ok(found.map(|found| found.into_iter().filter(|node| is_reached(node.id())).collect()))
-    }
-
-    /// All nodes of the document that pass the equality among some predicates, in document order; `None` if the `count`
-    /// items to which these apply have to be looked at. With a `step`, these are nodes of that step. Of those
-    /// that pass, `most` are needed.
-    #[inline]
-    pub(super) fn passing_by_value(
-        &mut self,
-        predicates: ListId,
-        (count, most): (usize, usize),
-        step: Option<Step>,
-    ) -> Outcome<Option<NodeList>> {
-        let (axis, test) = step.map_or((Axis::SelfAxis, NodeTest::Node), |step| (step.axis, step.test));
-        match (count >= WIDE && axis != Axis::Namespace).then(|| self.equality_among(predicates)).flatten() {
-            Some(Equality { key, values }) => {
-                let scan = Scan::Items(if most == 1 { count / EARLY_END } else { count });
-                self.nodes_by_value(&Probe { axis, test, key: &key, span: self.whole_span(), scan }, values)
-            }
-            None => Ok(None),
-        }
-    }
-
-    /// Some nodes, without those that an index shows to fail the equality among some predicates. Of those that pass,
-    /// `most` are needed.
-    #[inline]
-    pub(super) fn kept_by_value(
-        &mut self,
-        nodes: Nodes<'d>,
-        predicates: ListId,
-        step: Option<Step>,
-        most: usize,
-    ) -> Outcome<NodeList> {
-        Ok(match self.passing_by_value(predicates, (nodes.len(), most), step)? {
-            Some(passing) => passing.into_iter().filter(|node| nodes.binary_search(node).is_ok()).collect(),
-            None => nodes.into_own(),
-        })
     }
 
     fn nodes_by_value(&mut self, probe: &Probe<'_>, values: ExprId) -> Outcome<Option<NodeList>> {
@@ -235,7 +190,7 @@ impl<'d> Evaluation<'_, 'd> {
             let Some(key) = self.descent(step.next) else { continue };
             let (axis, span) = (step.axis, self.span(NodeRef::tree(from), step.axis));
             let start = [NodeRef::tree(from)];
-            let probe = Probe { axis, test: step.test, key: &key, span, scan: Scan::From(&start) };
+            let probe = Probe { axis, test: step.test, key: &key, span, from: &start };
             let Some(entries) = self.index_for(&probe)? else { continue };
             let Some(texts) = self.compared_texts(&probe, other, context)? else { continue };
             let document = self.document;
@@ -267,13 +222,8 @@ impl<'d> Evaluation<'_, 'd> {
 
     /// Whether the scan of a probe looks at fewer than so many nodes. Finding out looks at no more.
     fn scans_fewer(&self, probe: &Probe<'_>, count: usize) -> bool {
-        match probe.scan {
-            Scan::Items(items) => items < count,
-            Scan::From(from) => {
-                let (step, visits) = ((probe.axis, probe.test), Visits::new(count as u64));
-                from.len() < count && from.iter().all(|node| self.scan(node.id(), step, probe.key, &visits).is_ok())
-            }
-        }
+        let (step, visits) = ((probe.axis, probe.test), Visits::new(count as u64));
+        probe.from.len() < count && probe.from.iter().all(|node| self.scan(node.id(), step, probe.key, &visits).is_ok())
     }
 
     /// Takes a visit for each node that a step and those of a key look at.
@@ -333,7 +283,7 @@ impl<'d> Evaluation<'_, 'd> {
         if probe.span.len() < WIDE || !matches!(test, NodeTest::Name(_) | NodeTest::Text) {
             return Ok(None);
         }
-        if matches!(probe.scan, Scan::From(_)) && self.scans_fewer(probe, FEW) {
+        if self.scans_fewer(probe, FEW) {
             return Ok(None);
         }
         let (document, symbols, left) = (self.document, self.evaluator.symbols, self.units_left());

@@ -138,7 +138,7 @@ pub fn is_same(a: &Atomic<'_>, b: &Atomic<'_>) -> bool {
 }
 
 /// A hash that the [same](is_same) values share. With floats about, numbers may be the same that differ as doubles.
-pub(super) fn hash(value: &Atomic<'_>, has_floats: bool) -> u64 {
+pub(crate) fn hash(value: &Atomic<'_>, has_floats: bool) -> u64 {
     let state = FixedState::default();
     match value {
         Atomic::Untyped(text) | Atomic::String(text) => state.hash_one(text.as_str()),

@@ -37,6 +37,7 @@ pub use failure::{DynamicError, Failure, KEEPING, Meter, Outcome, Overflow};
 pub use fragment::{AttributeName, ElementName, Event, Fragment};
 pub use function::{CODEPOINT_COLLATION, Function, Returns};
 pub use functions::call;
+pub(crate) use functions::subsequence;
 pub use moment::Moment;
 pub use name::{ExactName, Name};
 pub use number::{parse_double, parse_integer};

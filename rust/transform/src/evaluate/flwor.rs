@@ -3,8 +3,8 @@
 use super::grouping::group;
 use super::operations::Run;
 use super::several;
-use crate::program::{Clause, Flwor, Keys, Stage};
-use sardonyx_query::eval::Focus;
+use crate::program::{Clause, Flwor, Keys, Operation, Stage};
+use sardonyx_query::eval::{Focus, Items, Places, Subject};
 use sardonyx_query::ir::cells::ExprId;
 use sardonyx_query::library::{Atomic, Failure, Item, KEEPING, Meter, Outcome, Sequence, compare, single};
 use sardonyx_query::syntax::xquery::ast::{OrderKey, Slot};
@@ -72,11 +72,11 @@ impl<'a> Run<'_, 'a> {
         let Some(clause) = clauses.get(from) else { return doubt.map_or_else(|| each(self), |why| Err(why.clone())) };
         match clause {
             Clause::Let(slot, value) => {
-                let value = self.sequence(*value, focus);
+                let value = self.evaluator.items(self.cells(*value), focus);
                 if let Err(error @ Failure::CostLimit) = value {
                     return Err(error);
                 }
-                self.evaluator.bind(*slot, value);
+                self.evaluator.bind_items(*slot, value);
                 self.tuples(clauses, from + 1, focus, doubt, each)
             }
             Clause::Where(condition) => match self.truth(*condition, focus) {
@@ -85,8 +85,13 @@ impl<'a> Run<'_, 'a> {
                 Err(error @ Failure::CostLimit) => Err(error),
                 Err(error) => self.tuples(clauses, from + 1, focus, doubt.or(Some(&error)), each),
             },
-            Clause::For { slot, position, sequence, conditions } => {
-                for (at, item) in self.value(sequence, focus)?.into_iter().enumerate() {
+            Clause::For { slot, position, sequence, conditions, .. } => {
+                let items = match sequence {
+                    Operation::Cells(root, _) => self.evaluator.items(self.cells(*root), focus)?,
+                    _ => Items::Own(self.value(sequence, focus)?),
+                };
+                for at in self.candidates(&items, (*slot, conditions), &clauses[from + 1..], focus)? {
+                    let item = items[at].clone();
                     self.charge(1)?;
                     let own = match self.passes(conditions, &item) {
                         Ok(false) => continue,
@@ -103,6 +108,27 @@ impl<'a> Run<'_, 'a> {
                 Ok(())
             }
         }
+    }
+
+    /// The places of the items of a `for` clause that its conditions and those of the `later` clauses may let through.
+    fn candidates(
+        &mut self,
+        items: &Items<'a>,
+        (slot, own): (Slot, &[ExprId]),
+        later: &[Clause],
+        focus: &Focus<'a>,
+    ) -> Outcome<Places> {
+        let mut conditions = Vec::new();
+        if items.is_indexable() {
+            self.charge(later.len() as u64)?;
+            conditions.extend(own.iter().map(|condition| (*condition, Subject::Context)));
+            for clause in later.iter().take_while(|clause| !matches!(clause, Clause::For { may_fail: true, .. })) {
+                if let Clause::Where(condition) = clause {
+                    conditions.push((*condition, Subject::Variable(slot)));
+                }
+            }
+        }
+        self.evaluator.candidates(self.cells(0), items, &conditions, focus)
     }
 
     /// Whether all conditions hold at an item; one that does not decides, whether others fail or not.

@@ -28,7 +28,7 @@ impl<'a> Run<'_, 'a> {
         self.evaluator.meter().charge(units)
     }
 
-    fn cells(&self, root: ExprId) -> cells::Program<'a> {
+    pub(super) fn cells(&self, root: ExprId) -> cells::Program<'a> {
         let program = self.program;
         let (constants, is_repeated) = (&program.constants.0[..], program.is_repeated);
         cells::Program { query: program.query(root), constants, host: Some(program), is_repeated }

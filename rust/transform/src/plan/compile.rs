@@ -6,11 +6,11 @@ use super::{
     Condition, ConditionId, ConditionKind, Constant, ContentPart, ElementPiece, Loop, Operators, Piece, StartTag,
     StreamId, TextPart,
 };
-use crate::evaluate::{conditions_of, is_selecting};
+use crate::evaluate::{conditions_of, is_condition, is_selecting};
 use crate::program::Program;
 use sardonyx_query::syntax::xquery::ast::{
-    Clause, CompareOp, Comparison, ElementConstructor, Expr, Flwor, Function, Literal, Module, NodeName, OrderKey,
-    Part, Path, Slot, Step,
+    Axis, Clause, CompareOp, Comparison, ElementConstructor, Expr, Flwor, Function, Literal, Module, NodeName,
+    OrderKey, Part, Path, Slot, Step,
 };
 use std::sync::Arc;
 
@@ -105,7 +105,8 @@ impl Compiler<'_> {
             _ => return None,
         };
         let is_plain = |step: &Step| matches!(step, Step::Axis { predicates, .. } if predicates.is_empty());
-        (steps.len() <= MAX_PLAIN && steps.iter().all(is_plain)).then_some((level, steps))
+        (steps.len() <= MAX_PLAIN && steps.iter().all(is_plain) && !(level.is_some() && looks_beside(steps)))
+            .then_some((level, steps))
     }
 
     /// The stream of steps from a level.
@@ -194,7 +195,7 @@ impl Compiler<'_> {
         }
         let parent = match start {
             Expr::Root => None,
-            Expr::Variable(level) => Some(*self.chain.get(*level as usize)?),
+            Expr::Variable(level) if !looks_beside(steps) => Some(*self.chain.get(*level as usize)?),
             _ => return None,
         };
         Some(self.operators.intern_stream(parent, steps))
@@ -421,6 +422,9 @@ impl Compiler<'_> {
             let (base, stream) = self.below(&arguments[0])?;
             return Some((base, ConditionKind::Count(stream, op, *number)));
         }
+        if !matches!(b, Expr::Literal(_)) && (goes_up_and_down(a) || goes_up_and_down(b)) {
+            return None;
+        }
         let (base, stream) = self.below(a)?;
         if let Expr::Literal(literal) = b {
             return Some((base, ConditionKind::Compare(stream, op, Constant::new(literal))));
@@ -438,6 +442,25 @@ impl Compiler<'_> {
         let stream = self.stream(expr)?;
         self.operators.stream(stream).parent.map(|base| (base, stream))
     }
+}
+
+/// Whether steps may lead to all nodes before or behind a node. A stream would list these for each binding, while the
+/// evaluator finds them as a part of one list.
+fn looks_beside(steps: &[Step]) -> bool {
+    use Axis::{Following, FollowingSibling, Preceding, PrecedingSibling};
+    steps.iter().any(|step| {
+        matches!(step, Step::Axis { axis: Following | FollowingSibling | Preceding | PrecedingSibling, predicates, .. }
+            if predicates.iter().all(is_condition))
+    })
+}
+
+/// Whether a path may lead many bindings to the same many nodes, as `$l/../line/@id` does.
+fn goes_up_and_down(expr: &Expr) -> bool {
+    let Expr::Path(path) = expr else { return false };
+    let is_up =
+        |step: &Step| matches!(step, Step::Axis { axis: Axis::Parent | Axis::Ancestor | Axis::AncestorOrSelf, .. });
+    let is_down = |step: &Step| matches!(step, Step::Axis { axis: Axis::Child | Axis::Descendant, .. });
+    path.steps.iter().skip_while(|step| !is_up(step)).any(is_down)
 }
 
 /// Whether an expression mentions no variable; only what predicates are mostly made of is looked into.

@@ -15,9 +15,10 @@ mod strings;
 use super::failure::{Failure, Outcome};
 use super::function::Function;
 use super::search::{Reading, SearchedNodes, satisfies};
-use super::text::{fold, lower_case, upper_case, words};
+use super::text::{fold, lower_case, positions, upper_case, words};
 use super::value::{Atomic, Environment, Sequence, Text, effective_boolean, single};
 use arguments::Call;
+use std::ops::Range;
 
 fn boolean<'a>(value: bool) -> Sequence<'a> {
     single(Atomic::Boolean(value))
@@ -33,6 +34,16 @@ fn string<'a>(value: impl Into<Text<'a>>) -> Sequence<'a> {
 
 fn optional(value: Option<Atomic<'_>>) -> Sequence<'_> {
     value.map_or_else(Sequence::new, single)
+}
+
+/// Which of so many items `subsequence` selects; its first argument is not read.
+pub(crate) fn subsequence<'a>(
+    count: usize,
+    arguments: &mut [Sequence<'a>],
+    environment: &mut Environment<'a, '_>,
+) -> Outcome<Range<usize>> {
+    let (first, end) = Call { function: Function::Subsequence, arguments, environment }.span()?;
+    Ok(positions(count, first, end))
 }
 
 /// Calls a function; it may take items out of the arguments.

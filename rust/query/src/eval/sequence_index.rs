@@ -1,0 +1,573 @@
+//! Joins within a document: a long sequence that is searched again and again is indexed by the key that is compared.
+//!
+//! The key is any expression of one item, as `number($b/@k)` in `for $b in //y where number($b/@k) = $a/@k`. The index
+//! gives *candidates*: it leaves out only items for which the comparison is false without an error. The condition is then
+//! evaluated on the candidates, in their order, so that results and errors are those of a scan.
+
+use super::derived::Derivation;
+use super::value::{Items, Long, NodeRef, Whole};
+use super::{Context, Evaluation};
+use crate::ir::cells::{Binder, CompareOp, Expr, ExprId, Function, NONE, Type};
+use crate::library::{self, Atomic, AtomicType, Failure, Item, Outcome, Sequence, compare, single};
+use smallvec::SmallVec;
+use std::cell::{OnceCell, RefCell};
+use std::cmp::Ordering;
+use std::ops::Range;
+use std::rc::Rc;
+
+/// Cost of a value in an index, and of finding one.
+const ENTRY: u64 = 4;
+/// Candidates are merged only if they are at most such a part of the items: a scan may end early.
+const MERGED: usize = 4;
+/// What the other operand may cost for each item that it is compared with.
+const OPERAND: u64 = 16;
+/// Larger expressions are taken to have any variable.
+const MOST_CELLS: usize = 256;
+
+/// How a condition names the item that it is about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Subject {
+    /// As the context item.
+    Context,
+    /// As the variable of this slot.
+    Variable(u32),
+}
+
+/// Places in a sequence, counted from 0; ascending.
+#[derive(Debug)]
+pub struct Places {
+    /// Without a list, the range is the places themselves.
+    list: Option<Rc<[u32]>>,
+    range: Range<usize>,
+    /// Where the sequence begins in the one whose places these two have.
+    first: usize,
+    /// Whether the conditions hold at all of them.
+    is_exact: bool,
+}
+
+impl Places {
+    pub(super) fn all(range: Range<usize>) -> Places {
+        Places::new(None, range)
+    }
+
+    fn new(list: Option<Rc<[u32]>>, range: Range<usize>) -> Places {
+        Places { list, range, first: 0, is_exact: false }
+    }
+
+    /// Themselves, if they are consecutive and need no test.
+    pub(super) fn exact(&self) -> Option<Range<usize>> {
+        self.is_exact.then(|| self.range.start - self.first..self.range.end - self.first)
+    }
+
+    /// Themselves, if they are no more than so many.
+    pub(super) fn at_most(self, count: usize) -> Option<Places> {
+        (self.range.len() <= count).then_some(self)
+    }
+}
+
+impl Iterator for Places {
+    type Item = usize;
+
+    #[inline]
+    fn next(&mut self) -> Option<usize> {
+        let at = self.range.next()?;
+        Some(self.list.as_ref().map_or(at, |list| list[at] as usize) - self.first)
+    }
+}
+
+/// The values of a key for all items of a sequence.
+#[derive(Debug, Default)]
+pub(super) struct Keys<'d> {
+    /// Each with the place of its item; ascending.
+    values: Vec<(u32, Atomic<'d>)>,
+    /// The items whose key fails.
+    failing: Vec<u32>,
+    /// Whether an item is atomic or its key is not, so that the values are not those of `items/key`.
+    is_no_step: bool,
+    /// The values as a sequence.
+    items: OnceCell<Items<'d>>,
+    /// Whether an item has several values, and whether the values are of several types.
+    has_several: bool,
+    is_mixed: bool,
+    /// The domain of the first value that is no text.
+    typed: Option<AtomicType>,
+    tables: RefCell<Vec<(AtomicType, Rc<Table>)>>,
+    /// The values of a domain in ascending order; `None` if some are not of it.
+    sorted: RefCell<Vec<(AtomicType, Option<Sorted<'d>>)>>,
+}
+
+type Sorted<'d> = Rc<[Atomic<'d>]>;
+
+/// Keys as values of one domain.
+#[derive(Debug)]
+struct Table {
+    /// Ascending, and for one hash by place.
+    hashes: Vec<u64>,
+    places: Rc<[u32]>,
+    /// The items for which a comparison in this domain may fail.
+    doubtful: Vec<u32>,
+}
+
+/// The entries of a table that some values may be equal to, and the doubtful ones.
+struct Found {
+    table: Rc<Table>,
+    equal: SmallVec<[Range<usize>; 1]>,
+    doubtful: Range<usize>,
+}
+
+/// A comparison `key op operand`, of which only the key depends on the item.
+struct Comparison {
+    op: CompareOp,
+    is_general: bool,
+    key: ExprId,
+    operand: ExprId,
+}
+
+/// The type that stands for all with which a value compares and shares its hash.
+fn domain(value: &Atomic<'_>) -> Option<AtomicType> {
+    match value {
+        Atomic::Untyped(_) | Atomic::String(_) => Some(AtomicType::String),
+        Atomic::Float(_) | Atomic::Duration(_) | Atomic::DayTimeDuration(_) | Atomic::YearMonthDuration(_) => None,
+        _ if value.is_numeric() => Some(AtomicType::Double),
+        _ => Some(value.atomic_type()),
+    }
+}
+
+/// A value as a general comparison with one of a domain sees it; `None` if that may fail.
+fn within<'d>(value: &Atomic<'d>, wanted: AtomicType) -> Option<Atomic<'d>> {
+    match (value, wanted) {
+        _ if domain(value) == Some(wanted) => Some(value.clone()),
+        (Atomic::Untyped(_), AtomicType::Double) => value.to_double().ok().map(Atomic::Double),
+        (Atomic::Untyped(_), _) => library::cast(value, wanted).ok(),
+        _ => None,
+    }
+}
+
+/// A value comparison is a general one whose untyped values are strings.
+fn compared(value: Atomic<'_>, is_general: bool) -> Atomic<'_> {
+    match value {
+        Atomic::Untyped(text) if !is_general => Atomic::String(text),
+        value => value,
+    }
+}
+
+/// Which of some ascending places lie in a range.
+fn among(places: &[u32], range: &Range<usize>) -> Range<usize> {
+    let first = |place: usize| places.partition_point(|other| (*other as usize) < place);
+    first(range.start)..first(range.end)
+}
+
+impl<'d> Keys<'d> {
+    pub(super) fn bytes(&self) -> usize {
+        // With a table, and a copy.
+        self.values.len() * (2 * size_of::<(u32, Atomic<'_>)>() + 16) + size_of_val(&self.failing[..])
+    }
+
+    /// The domain in which a value is compared with the keys, and the value in it.
+    fn probe(&self, value: &Atomic<'d>) -> Option<(AtomicType, Atomic<'d>)> {
+        let wanted = self.typed.filter(|_| matches!(value, Atomic::Untyped(_))).or_else(|| domain(value))?;
+        Some((wanted, within(value, wanted)?))
+    }
+
+    /// How many values the items before a place have.
+    fn before(&self, place: usize) -> usize {
+        self.values.partition_point(|(other, _)| (*other as usize) < place)
+    }
+}
+
+impl Found {
+    fn len(&self) -> usize {
+        self.doubtful.len() + self.equal.iter().map(Range::len).sum::<usize>()
+    }
+}
+
+impl<'d> Evaluation<'_, 'd> {
+    /// Whether an expression has only variables whose slots pass a test. The next charge pays for finding out.
+    fn has_only(&mut self, expr: ExprId, is_allowed: impl Fn(u32) -> bool) -> bool {
+        let mut open = SmallVec::<[u32; 16]>::from_slice(&[expr]);
+        for _ in 0..MOST_CELLS {
+            let Some(id) = open.pop() else { return true };
+            self.evaluator.meter.cost = self.evaluator.meter.cost.saturating_add(1);
+            match self.query.as_expr(id) {
+                Some(_) if !self.query.facts(id).has_variables() => {}
+                Some(Expr::Variable(slot)) if is_allowed(slot) => {}
+                Some(Expr::Variable(_) | Expr::Host(_)) => return false,
+                _ => {
+                    self.query.cells[id as usize].map_references(|child| {
+                        open.push(child);
+                        child
+                    });
+                }
+            }
+        }
+        false
+    }
+
+    /// A condition as a comparison of something about its subject with something else.
+    fn comparison(&mut self, condition: ExprId, subject: Subject) -> Option<Comparison> {
+        let (op, a, b, is_general) = match self.query.expr(condition) {
+            Expr::General(op, a, b) => (op, a, b, true),
+            Expr::Value(op, a, b) => (op, a, b, false),
+            _ => return None,
+        };
+        let query = self.query;
+        let has_focus = |expr| query.facts(expr).uses_context() || query.facts(expr).uses_position();
+        let has_variables = |expr| query.facts(expr).has_variables();
+        let (op, key, operand) =
+            [(op, a, b), (op.mirrored(), b, a)].into_iter().find(|&(_, key, operand)| match subject {
+                Subject::Context => has_focus(key) && !has_variables(key) && !has_focus(operand),
+                Subject::Variable(slot) => {
+                    has_variables(key)
+                        && !has_focus(key)
+                        && self.has_only(key, |other| other == slot)
+                        && self.has_only(operand, |other| other < slot)
+                }
+            })?;
+        Some(Comparison { op, is_general, key, operand })
+    }
+
+    /// The condition without which the body of a loop adds nothing to its value. `is_tried`: only errors matter.
+    fn guard(&self, binder: Binder, slot: u32, mut body: ExprId, is_tried: bool) -> Option<ExprId> {
+        loop {
+            match self.query.expr(body) {
+                Expr::Bind(inner, own, value, rest)
+                    if own > slot
+                        && (inner == Binder::Let || (inner == binder && !self.query.facts(value).can_fail())) =>
+                {
+                    body = rest;
+                }
+                Expr::If(condition, _, no) if binder == Binder::For => {
+                    return (self.query.expr(no) == Expr::Sequence(NONE)).then_some(condition);
+                }
+                Expr::Call(Function::Not, arguments) if binder == Binder::Every => {
+                    return Some(self.argument(arguments, 0));
+                }
+                _ => return (binder == Binder::Some || is_tried).then_some(body),
+            }
+        }
+    }
+
+    /// The places of the items for which the body of a loop has to be evaluated.
+    #[inline]
+    pub(super) fn turns(
+        &mut self,
+        items: &Items<'d>,
+        (binder, slot, body): (Binder, u32, ExprId),
+        is_tried: bool,
+        context: Context,
+    ) -> Outcome<Places> {
+        if let Some(long) = items.long()
+            && let Some(guard) = self.guard(binder, slot, body, is_tried)
+        {
+            return self.candidates(long, &[(guard, Subject::Variable(slot))], context);
+        }
+        Ok(Places::all(0..items.len()))
+    }
+
+    /// The places of the items for which none of some conditions is known to be false.
+    #[inline(never)]
+    pub(super) fn candidates(
+        &mut self,
+        Long { whole, mut range }: Long<'_, 'd>,
+        conditions: &[(ExprId, Subject)],
+        context: Context,
+    ) -> Outcome<Places> {
+        let (first, count, mut is_exact) = (range.start, range.len(), !conditions.is_empty());
+        let mut open = SmallVec::<[(ExprId, Subject); 8]>::from_slice(conditions);
+        let mut equalities = SmallVec::<[(Comparison, Subject); 2]>::new();
+        while let Some((condition, subject)) = open.pop() {
+            self.charge(1)?;
+            if let Expr::And(a, b) = self.query.expr(condition) {
+                open.extend([(b, subject), (a, subject)]);
+                continue;
+            }
+            match self.comparison(condition, subject) {
+                Some(comparison) if self.query.call(comparison.key) == Some(Function::Position) => {
+                    let places = self.positions(&comparison, count, context)?;
+                    is_exact &= places.is_some() && comparison.op != CompareOp::Equal;
+                    let places = places.unwrap_or(0..count);
+                    let start = (first + places.start).clamp(range.start, range.end);
+                    range = start..(first + places.end).clamp(start, range.end);
+                    continue;
+                }
+                Some(comparison)
+                    if comparison.op == CompareOp::Equal && !self.query.facts(comparison.key).uses_position() =>
+                {
+                    equalities.push((comparison, subject));
+                }
+                _ => {}
+            }
+            is_exact = false;
+        }
+        let mut best: Option<Found> = None;
+        for (comparison, subject) in equalities {
+            if best.as_ref().is_none_or(|best| best.len() > 1)
+                && let Some(keys) = self.keys(whole, Some((comparison.key, subject)), comparison.is_general)?
+                && let Some(values) = self.operand_values(&comparison, count, context)?
+                && let Some(found) = self.find_equal(&keys, &values, &range)?
+                && best.as_ref().is_none_or(|best| found.len() < best.len())
+            {
+                best = Some(found);
+            }
+        }
+        Ok(Places { first, is_exact, ..self.places(best, range)? })
+    }
+
+    /// The values of the operand of a comparison with so many items; `None` if it fails or has more.
+    fn operand_values(
+        &mut self,
+        comparison: &Comparison,
+        count: usize,
+        context: Context,
+    ) -> Outcome<Option<SmallVec<[Atomic<'d>; 1]>>> {
+        let most = if comparison.is_general { count } else { 1 };
+        let values = self.attempt(OPERAND * count as u64, |run| match run.items(comparison.operand, context)? {
+            items if items.len() > most => Ok(None),
+            items => run.atoms(&items, comparison.is_general).map(Some),
+        })?;
+        Ok(values.flatten())
+    }
+
+    fn atoms(&mut self, items: &[Item<'d>], is_general: bool) -> Outcome<SmallVec<[Atomic<'d>; 1]>> {
+        self.charge(items.len() as u64)?;
+        items.iter().map(|item| self.atom(item).map(|value| compared(value, is_general))).collect()
+    }
+
+    /// The places, among so many, outside of which a comparison of `position()` with integers is false.
+    fn positions(&mut self, comparison: &Comparison, count: usize, context: Context) -> Outcome<Option<Range<usize>>> {
+        let Some(values) = self.operand_values(comparison, count, context)? else { return Ok(None) };
+        let (mut least, mut most) = (count + 1, 0);
+        for value in values {
+            let Atomic::Integer(position) = value else { return Ok(None) };
+            let position = position.clamp(0, count as i64 + 1) as usize;
+            (least, most) = (least.min(position), most.max(position));
+        }
+        Ok(match comparison.op {
+            CompareOp::Equal => Some(least.saturating_sub(1)..most),
+            CompareOp::Less => Some(0..most.saturating_sub(1)),
+            CompareOp::LessEqual => Some(0..most),
+            CompareOp::Greater => Some(least..count),
+            CompareOp::GreaterEqual => Some(least.saturating_sub(1)..count),
+            CompareOp::NotEqual => None,
+        })
+    }
+
+    /// The values of a key, or of the items themselves, once they are worth keeping.
+    fn keys(
+        &mut self,
+        whole: Whole<'_, 'd>,
+        key: Option<(ExprId, Subject)>,
+        is_general: bool,
+    ) -> Outcome<Option<Rc<Keys<'d>>>> {
+        let derivation = if is_general { Derivation::GeneralKeys } else { Derivation::ValueKeys };
+        let name = self.key_of(derivation, whole, key.map(|(key, _)| key));
+        self.derived(name, whole.len(), |run| {
+            let mut keys = Keys::default();
+            run.nested(whole.len(), false, |run| {
+                (0..whole.len()).try_for_each(|place| run.add_key(&mut keys, whole, place, key, is_general))
+            })?;
+            Ok(Rc::new(keys))
+        })
+    }
+
+    fn add_key(
+        &mut self,
+        keys: &mut Keys<'d>,
+        whole: Whole<'_, 'd>,
+        place: usize,
+        key: Option<(ExprId, Subject)>,
+        is_general: bool,
+    ) -> Outcome<()> {
+        let one = || Items::Own(Sequence::from_buf([whole.item(place)]));
+        let items = match (key, whole) {
+            (None, Whole::Nodes(all)) if all.nodes[place].is_namespace() => {
+                Ok(Items::Own(single(Atomic::String(self.string_of(all.nodes[place])?.into()))))
+            }
+            (None, _) => Ok(one()),
+            (Some((key, Subject::Context)), _) => self.at_place(whole, place, (1, 1), |run, at| run.items(key, at)),
+            (Some((key, Subject::Variable(slot))), _) => {
+                self.evaluator.bind_items(slot, Ok(one()));
+                self.items(key, Context::of(NodeRef::ROOT))
+            }
+        };
+        let is_clean = self.evaluator.ignored.take().is_none();
+        let items = match items {
+            Ok(items) if is_clean && (is_general || items.len() <= 1) => items,
+            Err(Failure::CostLimit) => return Err(Failure::CostLimit),
+            _ => {
+                keys.failing.push(place as u32);
+                return Ok(());
+            }
+        };
+        let is_atomic = |item: &Item<'_>| matches!(item, Item::Atomic(_));
+        keys.is_no_step |= is_atomic(&whole.item(place)) || !items.iter().all(is_atomic);
+        keys.has_several |= items.len() > 1;
+        for value in self.atoms(&items, is_general)? {
+            self.charge(ENTRY + value.read_bytes() as u64 / 16)?;
+            keys.is_mixed |= keys.values.first().is_some_and(|(_, first)| first.atomic_type() != value.atomic_type());
+            keys.typed = keys.typed.or_else(|| domain(&value).filter(|domain| *domain != AtomicType::String));
+            keys.values.push((place as u32, value));
+        }
+        Ok(())
+    }
+
+    /// Evaluates something with an item of a sequence as the context item.
+    pub(super) fn at_place<T>(
+        &mut self,
+        whole: Whole<'_, 'd>,
+        place: usize,
+        (position, size): (usize, usize),
+        evaluate: impl FnOnce(&mut Self, Context) -> Outcome<T>,
+    ) -> Outcome<T> {
+        match whole {
+            Whole::Nodes(all) => evaluate(self, Context { node: all.nodes[place], position, size }),
+            Whole::Items(all) => self.focused(&all.items[place], (position, size), evaluate),
+        }
+    }
+
+    fn table(&mut self, keys: &Keys<'d>, wanted: AtomicType) -> Outcome<Rc<Table>> {
+        if let Some((_, table)) = keys.tables.borrow().iter().find(|(domain, _)| *domain == wanted) {
+            return Ok(table.clone());
+        }
+        let (mut entries, mut doubtful) = (Vec::with_capacity(keys.values.len()), keys.failing.clone());
+        for (place, value) in &keys.values {
+            self.charge(ENTRY + value.read_bytes() as u64 / 16)?;
+            match within(value, wanted) {
+                Some(value) => entries.push((compare::hash(&value, false), *place)),
+                None => doubtful.push(*place),
+            }
+        }
+        entries.sort_unstable();
+        entries.dedup();
+        doubtful.sort_unstable();
+        doubtful.dedup();
+        let (hashes, places): (Vec<u64>, Vec<u32>) = entries.into_iter().unzip();
+        let table = Rc::new(Table { hashes, places: places.into(), doubtful });
+        keys.tables.borrow_mut().push((wanted, table.clone()));
+        Ok(table)
+    }
+
+    /// The items within a range whose keys may be equal to some values; `None` unless these are of one domain.
+    fn find_equal(&mut self, keys: &Keys<'d>, values: &[Atomic<'d>], range: &Range<usize>) -> Outcome<Option<Found>> {
+        let wanted = match values.first() {
+            Some(value) => keys.probe(value).map(|(wanted, _)| wanted),
+            None => Some(keys.typed.unwrap_or(AtomicType::String)),
+        };
+        let Some(wanted) = wanted else { return Ok(None) };
+        let (table, mut equal) = (self.table(keys, wanted)?, SmallVec::new());
+        for value in values {
+            self.charge(ENTRY + value.read_bytes() as u64 / 16)?;
+            let Some((_, probe)) = keys.probe(value).filter(|(domain, _)| *domain == wanted) else { return Ok(None) };
+            if !value.is_nan() {
+                let hash = compare::hash(&probe, false);
+                let start = table.hashes.partition_point(|other| *other < hash);
+                let end = start + table.hashes[start..].partition_point(|other| *other == hash);
+                let found = among(&table.places[start..end], range);
+                equal.push(start + found.start..start + found.end);
+            }
+        }
+        Ok(Some(Found { doubtful: among(&table.doubtful, range), table, equal }))
+    }
+
+    /// The places of what was found, or else all of a range.
+    fn places(&mut self, found: Option<Found>, range: Range<usize>) -> Outcome<Places> {
+        self.charge(1)?;
+        let Some(found) = found else { return Ok(Places::all(range)) };
+        let (count, Found { table, equal, doubtful }) = (found.len(), found);
+        if let ([one], true) = (&equal[..], doubtful.is_empty()) {
+            return Ok(Places::new(Some(table.places.clone()), one.clone()));
+        }
+        if count > range.len() / MERGED {
+            return Ok(Places::all(range));
+        }
+        self.charge(count as u64)?;
+        let mut places = table.doubtful[doubtful].to_vec();
+        equal.into_iter().for_each(|entries| places.extend_from_slice(&table.places[entries]));
+        places.sort_unstable();
+        places.dedup();
+        Ok(Places::new(Some(places[..].into()), 0..places.len()))
+    }
+
+    /// The places of the items that may be equal to some others.
+    #[inline(never)]
+    pub(super) fn equal_places(
+        &mut self,
+        long: Long<'_, 'd>,
+        others: &[Item<'d>],
+        is_general: bool,
+    ) -> Outcome<Places> {
+        let found = match self.keys(long.whole, None, is_general)? {
+            Some(keys) => {
+                let values = self.atoms(others, is_general)?;
+                self.find_equal(&keys, &values, &long.range)?
+            }
+            None => None,
+        };
+        Ok(Places { first: long.range.start, ..self.places(found, long.range)? })
+    }
+
+    /// The atomic values of `items/key` for a part of a sequence, as a part of those for all of it.
+    #[inline(never)]
+    pub(super) fn keys_of_part(
+        &mut self,
+        Long { whole, range }: Long<'_, 'd>,
+        key: ExprId,
+    ) -> Outcome<Option<Items<'d>>> {
+        let facts = self.query.facts(key);
+        if facts.kind() == Type::NodeSet || facts.has_variables() || facts.uses_position() {
+            return Ok(None);
+        }
+        let keys = self.keys(whole, Some((key, Subject::Context)), true)?;
+        let Some(keys) = keys.filter(|keys| keys.failing.is_empty() && !keys.is_no_step) else { return Ok(None) };
+        let values = || keys.values.iter().map(|(_, value)| Item::Atomic(value.clone())).collect();
+        let all = keys.items.get_or_init(|| Items::Shared(Items::Own(values()).into_shared()));
+        Ok(Some(all.part(keys.before(range.start)..keys.before(range.end))))
+    }
+
+    /// How many items pass a predicate such as `number(price) > $limit`, if their keys in order tell.
+    pub(super) fn rank(&mut self, whole: Whole<'_, 'd>, predicate: ExprId) -> Outcome<Option<usize>> {
+        let Some(comparison) = self.ordering(predicate) else { return Ok(None) };
+        let keys = self.keys(whole, Some((comparison.key, Subject::Context)), comparison.is_general)?;
+        let Some(keys) = keys.filter(|keys| keys.failing.is_empty() && !keys.has_several && !keys.is_mixed) else {
+            return Ok(None);
+        };
+        let values = self.operand_values(&comparison, whole.len(), Context::of(NodeRef::ROOT))?;
+        let Some([value]) = values.as_deref() else { return Ok(None) };
+        let Some((wanted, probe)) = keys.probe(value) else { return Ok(None) };
+        let Some(sorted) = self.sorted(&keys, wanted)? else { return Ok(None) };
+        self.charge(ENTRY * (2 + probe.read_bytes() as u64 / 4))?;
+        let holds = |key: &Atomic<'_>| matches!(compare::general(comparison.op, key, &probe), Ok(true));
+        Ok(Some(match comparison.op {
+            CompareOp::Less | CompareOp::LessEqual => sorted.partition_point(holds),
+            _ => sorted.len() - sorted.partition_point(|key| !holds(key)),
+        }))
+    }
+
+    /// Whether [`Self::rank`] may answer for a predicate.
+    pub(super) fn is_ranking(&mut self, predicate: ExprId) -> bool {
+        self.ordering(predicate).is_some()
+    }
+
+    fn ordering(&mut self, predicate: ExprId) -> Option<Comparison> {
+        let facts = self.query.facts(predicate);
+        let comparison = self.comparison(predicate, Subject::Context)?;
+        let is_order = !matches!(comparison.op, CompareOp::Equal | CompareOp::NotEqual);
+        (is_order && facts.has_variables() && !facts.uses_position()).then_some(comparison)
+    }
+
+    fn sorted(&mut self, keys: &Keys<'d>, wanted: AtomicType) -> Outcome<Option<Sorted<'d>>> {
+        if let Some((_, sorted)) = keys.sorted.borrow().iter().find(|(domain, _)| *domain == wanted) {
+            return Ok(sorted.clone());
+        }
+        let read: usize = keys.values.iter().map(|(_, value)| 1 + value.read_bytes() / 16).sum();
+        self.charge(read as u64 * (1 + u64::from(keys.values.len().max(1).ilog2())))?;
+        let values: Option<Vec<_>> = keys.values.iter().map(|(_, value)| within(value, wanted)).collect();
+        let sorted = values.map(|mut values| {
+            values.retain(|value| !value.is_nan());
+            values.sort_unstable_by(|a, b| compare::order(a, b).ok().flatten().unwrap_or(Ordering::Equal));
+            Sorted::from(values)
+        });
+        keys.sorted.borrow_mut().push((wanted, sorted.clone()));
+        Ok(sorted)
+    }
+}
