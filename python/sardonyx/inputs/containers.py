@@ -51,7 +51,7 @@ def unpack(file: IO[bytes] | bytes, limits: Limits, on_skip: Callable[[str, str]
     """
     if isinstance(file, bytes):
         if len(file) <= _SMALL_BYTES and container_format(file[:HEAD_BYTES]) is None:
-            return iter([Member("", Stream([file]))])
+            return iter([Member("", Stream((), start=file))])
         file = io.BytesIO(file)
     return _Unpacker(file, limits, on_skip).members()
 

@@ -28,9 +28,10 @@ class Stream:
 
     closed = False  # pyarrow asks for it
 
-    def __init__(self, source: Iterable[bytes], error: DocumentError | None = None) -> None:
+    def __init__(self, source: Iterable[bytes], error: DocumentError | None = None, start: bytes = b"") -> None:
+        """The bytes are those of `start` and then of `source`."""
         self._chunks = iter(source)
-        self._buffer = b""
+        self._buffer = start
         self._error = error
 
     def peek(self, size: int) -> bytes:
@@ -53,10 +54,18 @@ class Stream:
 
     def read_fully(self, size: int) -> bytes:
         """`size` bytes; fewer only at the end."""
-        parts = []
-        while size > 0 and (data := self.read(size)):
-            parts.append(data)
-            size -= len(data)
+        parts, missing = [self._buffer], size - len(self._buffer)
+        try:
+            while missing > 0 and (data := next(self._chunks, None)) is not None:
+                parts.append(data)
+                missing -= len(data)
+        except DocumentError as error:
+            self._error = error
+        self._buffer = b""
+        if missing > 0 and self._error is not None:
+            raise self._error
+        if missing < 0:
+            parts[-1], self._buffer = parts[-1][:missing], parts[-1][missing:]
         return b"".join(parts)
 
     def close(self) -> None:

@@ -56,6 +56,8 @@ struct Ways {
     /// One subscription for each way, sorted. Before it stands the number of a string that some node must have for the
     /// way to be open, if the conversion has such a guard.
     subscriptions: Vec<(Option<u32>, u32)>,
+    /// Where the subscriptions of each such string begin.
+    starts: HashMap<u32, u32, FixedState>,
 }
 
 #[derive(Debug)]
@@ -179,7 +181,9 @@ impl Screens {
                 }
             }
             subscriptions.sort_unstable();
-            Box::new(Ways { conversion, subscriptions })
+            let starts =
+                (0..subscriptions.len()).rev().filter_map(|at| Some((subscriptions[at].0?, at as u32))).collect();
+            Box::new(Ways { conversion, subscriptions, starts })
         })
     }
 
@@ -237,15 +241,6 @@ impl Screens {
         contexts.sort_unstable();
         contexts
     }
-}
-
-/// What follows the items at the start that `are_before`, in time that grows with the logarithm of their number.
-fn skipping<T>(items: &[T], are_before: impl Fn(&T) -> bool) -> &[T] {
-    let mut bound = 1;
-    while items.get(bound).is_some_and(&are_before) {
-        bound *= 2;
-    }
-    &items[bound / 2 + items[bound / 2..bound.min(items.len())].partition_point(are_before)..]
 }
 
 /// Whether a node of some kind may come from an origin, apart from its name.
@@ -351,24 +346,23 @@ impl<'d> Search<'_, 'd> {
 
     /// The subscriptions whose ways may be open in this document; it stops behind [`MOST_FOLLOWED`].
     fn open(&self, ways: &Ways) -> Vec<u32> {
-        let (segment, mut rest) = (&*self.screens.part.segment, &ways.subscriptions[..]);
-        let has_keys = matches!(rest, [(Some(_), _), ..]);
-        let mut strings = if has_keys { self.strings() } else { &[] };
-        let mut open = Vec::new();
-        while let Some(&(key, subscription)) = rest.first().filter(|_| open.len() <= MOST_FOLLOWED) {
-            if has_keys {
-                strings = skipping(strings, |string| Some(*string) < key);
-                let Some(&string) = strings.first() else { break };
-                if key != Some(string) {
-                    rest = skipping(rest, |(key, _)| *key < Some(string));
-                    continue;
-                }
+        let (segment, all, mut open) = (&*self.screens.part.segment, &ways.subscriptions[..], Vec::new());
+        let reads_stream = |subscription: &u32| {
+            let wanted = segment.stream_of(*subscription);
+            wanted == ANY_STREAM || Some(wanted) == self.stream
+        };
+        let mut add = |run: &mut dyn Iterator<Item = &(Option<u32>, u32)>| {
+            let room = MOST_FOLLOWED + 1 - open.len();
+            open.extend(run.map(|(_, subscription)| *subscription).filter(reads_stream).take(room));
+        };
+        if !matches!(all, [(Some(_), _), ..]) {
+            add(&mut all.iter());
+        } else if all.len() <= self.strings().len() / 4 {
+            add(&mut all.iter().filter(|(key, _)| key.is_some_and(|key| self.strings().binary_search(&key).is_ok())));
+        } else {
+            for (string, start) in self.strings().iter().filter_map(|string| ways.starts.get_key_value(string)) {
+                add(&mut all[*start as usize..].iter().take_while(|(key, _)| *key == Some(*string)));
             }
-            let wanted = segment.stream_of(subscription);
-            if wanted == ANY_STREAM || Some(wanted) == self.stream {
-                open.push(subscription);
-            }
-            rest = &rest[1..];
         }
         open
     }

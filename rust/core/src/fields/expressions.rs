@@ -24,10 +24,11 @@ pub(super) enum Selected {
 
 impl Selected {
     /// The string-value.
+    #[inline]
     pub(super) fn text<'a>(&'a self, document: &'a Document) -> &'a str {
         match self {
             Selected::Node(node) => match node.namespace_number() {
-                Some(number) => document.namespaces(node.id())[number].1,
+                Some(number) => namespace_uri(document, node.id(), number),
                 None => document.string_value(node.id()),
             },
             Selected::Text(text) | Selected::Typed(text) => text,
@@ -36,12 +37,18 @@ impl Selected {
     }
 
     /// The node of the tree that it is.
+    #[inline]
     pub(super) fn node(&self) -> Option<NodeId> {
         match self {
             Selected::Node(node) if !node.is_namespace() => Some(node.id()),
             _ => None,
         }
     }
+}
+
+#[cold]
+fn namespace_uri(document: &Document, element: NodeId, number: usize) -> &str {
+    document.namespaces(element)[number].1
 }
 
 /// Keeps the workers that no thread is using.

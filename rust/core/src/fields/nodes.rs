@@ -5,6 +5,7 @@ use sardonyx_document::{Document, Node, NodeId, NodeKind};
 const XSI: &str = "http://www.w3.org/2001/XMLSchema-instance";
 
 /// Whether it is an element without text that has `xsi:nil="true"`, or a `null` in a JSON array.
+#[inline]
 pub(super) fn is_null(document: &Document, id: NodeId) -> bool {
     let says_null = |attribute: NodeId| {
         let (name, value) = (document.name(attribute), document.string_value(attribute));
@@ -14,7 +15,9 @@ pub(super) fn is_null(document: &Document, id: NodeId) -> bool {
             _ => false,
         }
     };
-    document.string_value(id).trim_ascii().is_empty() && document.attributes(id).any(says_null)
+    document.attributes(id).next().is_some()
+        && document.string_value(id).trim_ascii().is_empty()
+        && document.attributes(id).any(says_null)
 }
 
 fn inside(document: &Document, id: NodeId) -> &[Node] {

@@ -25,13 +25,17 @@ pub(super) fn bytes_without_name(bytes: &[u8], name: &[u8]) -> usize {
         let rest = tag[1..].strip_prefix(b"/").unwrap_or(&tag[1..]);
         matches!(tag[1], b'!' | b'?') || rest.len() < name.len() || rest.starts_with(name)
     };
-    let (initial, mut start) = (name[0], 0);
-    while let Some(block) = bytes[start..].first_chunk::<{ LANES + 2 }>() {
+    // The first and the last byte, since many names share a prefix.
+    let (initial, last, mut start) = (name[0], name.len() - 1, 0);
+    while let Some(block) = bytes[start..].first_chunk::<{ LANES + 2 }>()
+        && let Some(ends) = bytes.get(start + last..).and_then(<[u8]>::first_chunk::<{ LANES + 2 }>)
+    {
         // Without branches, so that the compiler compares all lanes at once.
         let is_candidate = |at: usize| {
-            let (next, is_end_tag) = (block[at + 1], block[at + 1] == b'/');
-            let is_named = (next == initial) | (is_end_tag & (block[at + 2] == initial));
-            (block[at] == b'<') & (is_named | (next == b'!') | (next == b'?'))
+            let is_named = |at: usize| (block[at] == initial) & (ends[at] == name[last]);
+            let next = block[at + 1];
+            (block[at] == b'<')
+                & (is_named(at + 1) | ((next == b'/') & is_named(at + 2)) | (next == b'!') | (next == b'?'))
         };
         if (0..LANES).fold(false, |any, at| any | is_candidate(at))
             && let Some(at) = (0..LANES).find(|at| block[*at] == b'<' && may_matter(&bytes[start + at..]))
