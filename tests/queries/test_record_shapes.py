@@ -47,7 +47,7 @@ def _named(shape: RecordShape) -> str:
 @pytest.mark.parametrize("shape", EVERYDAY + JOINS + SPELLINGS, ids=_named)
 def test_a_shape_is_right_and_linear(shape: RecordShape) -> None:
     require_right_answer(shape, SMALL, Broker())
-    units = 4 * UNITS if shape.name == "three lists" else UNITS
+    units = 2 * UNITS if shape.name == "three lists" else UNITS
     broker = Broker(BrokerSettings(limits=Limits(cost_limit=units * ORDERS)))
     broker.register_many([shape.subscription()])
     assert broker.match(LARGE) == [shape.name]

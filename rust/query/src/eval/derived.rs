@@ -4,8 +4,8 @@
 //! sequence that is shared has an identity, and what is derived from it without variables is kept under that identity and
 //! is shared in turn. The siblings before a node are a part of its parent's children, so they are found by bisection.
 //!
-//! A value is kept only once as much work has been done since it was first asked for as making it takes, and only if
-//! making it meets no error. Otherwise the caller evaluates as it would without this module.
+//! A value is made once as much work has been done since it was first asked for as making it takes, and is kept only if
+//! that meets no error. Otherwise the caller evaluates as it would without this module.
 
 use super::axes::{self, is_downward, is_sideways};
 use super::memo::{Key, Known, Memoised};
@@ -104,10 +104,11 @@ impl<'d> Evaluation<'_, 'd> {
     }
 
     /// The value of a key, which is derived from so many nodes or items; `None` if the caller has to do without.
+    /// `is_due`: doing without costs as much as deriving, even once.
     pub(super) fn derived<T: Memoised<'d>>(
         &mut self,
         key: Option<Key>,
-        size: usize,
+        (size, is_due): (usize, bool),
         compute: impl FnOnce(&mut Self) -> Outcome<T>,
     ) -> Outcome<Option<T>> {
         let Some(key) = key else { return Ok(None) };
@@ -115,12 +116,13 @@ impl<'d> Evaluation<'_, 'd> {
         let now = self.evaluator.work();
         let state = match self.evaluator.memo.derived.values.get(&key[..]) {
             Some(State::Known(known)) => return Ok(T::give(known)),
-            Some(State::Asked(since)) if now.abs_diff(*since) >= size as u64 => {
+            Some(State::Refused) => return Ok(None),
+            Some(State::Asked(since)) if !is_due && now.abs_diff(*since) < size as u64 => return Ok(None),
+            None if !is_due => State::Asked(now),
+            Some(State::Asked(_)) | None => {
                 let value = self.attempt(ALLOWANCE * size as u64, compute)?;
                 value.map_or(State::Refused, |value| State::Known(value.keep()))
             }
-            Some(_) => return Ok(None),
-            None => State::Asked(now),
         };
         let known = if let State::Known(known) = &state { Some(known) } else { None };
         let (value, bytes) = (known.and_then(T::give), 96 + size_of_val(&key[..]) + known.map_or(0, Known::bytes));
@@ -146,7 +148,7 @@ impl<'d> Evaluation<'_, 'd> {
             return Ok(None);
         }
         let key = self.key_of(derivation, whole, expr);
-        self.derived(key, whole.len(), compute)
+        self.derived(key, (whole.len(), matches!(derivation, Derivation::Items)), compute)
     }
 
     /// Nodes as items.
@@ -199,7 +201,7 @@ impl<'d> Evaluation<'_, 'd> {
         let Long { whole, range: Range { start: 0, end } } = long else { return Ok(None) };
         let mut key = self.key_of(Derivation::Running, whole, None);
         key.iter_mut().for_each(|key| key.push(function as u64));
-        let running = self.derived(key, whole.len(), |run| {
+        let running = self.derived(key, (whole.len(), false), |run| {
             let (mut running, kind) = (Sequence::new(), run.atom(&whole.item(0))?.atomic_type());
             for item in (0..whole.len()).map(|place| whole.item(place)) {
                 // An extreme is promoted only at the end.
@@ -316,7 +318,7 @@ impl<'d> Evaluation<'_, 'd> {
         {
             return Ok(None);
         }
-        let found = self.derived(Some(key), size, |run| {
+        let found = self.derived(Some(key), (size, false), |run| {
             let mut found = anchor.map_or_else(|| sources.into(), |id| NodeList::from_slice(&[NodeRef::tree(id)]));
             let (mut at, mut step) = (first, Step { axis: first_axis, ..query.step(first) });
             while at != last {

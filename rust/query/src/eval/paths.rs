@@ -308,7 +308,8 @@ impl<'d> Evaluation<'_, 'd> {
         most: usize,
     ) -> Outcome<Option<Nodes<'d>>> {
         let Some(long) = nodes.long().filter(|_| self.query.facts(predicate).has_variables()) else { return Ok(None) };
-        let candidates = self.candidates(long.clone(), &[(predicate, Subject::Context)], Context::of(NodeRef::ROOT))?;
+        let candidates =
+            self.candidates(long.clone(), &[(predicate, Subject::Context)], false, Context::of(NodeRef::ROOT))?;
         if let Some(places) = candidates.exact() {
             return Ok(Some(nodes.part(places)));
         }

@@ -107,7 +107,8 @@ impl<'d> Evaluator<'d> {
     }
 
     /// The places of some items, without those for which one of some conditions is known to be false. The conditions are
-    /// cells of the program, and the variables that they have before their subject are bound.
+    /// cells of the program, and the variables that they have before their subject are bound. `has_loops`: each item
+    /// starts other loops, so that even one scan costs more than an index.
     ///
     /// # Errors
     /// More cost than the limit.
@@ -116,10 +117,13 @@ impl<'d> Evaluator<'d> {
         program: Program<'d>,
         items: &Items<'d>,
         conditions: &[(ExprId, Subject)],
+        has_loops: bool,
         focus: &Focus<'d>,
     ) -> Outcome<Places> {
         match items.long() {
-            Some(long) => self.strict(program, focus, |run, context| run.candidates(long, conditions, context)),
+            Some(long) => {
+                self.strict(program, focus, |run, context| run.candidates(long, conditions, has_loops, context))
+            }
             None => Ok(Places::all(0..items.len())),
         }
     }

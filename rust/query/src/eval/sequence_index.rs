@@ -259,17 +259,19 @@ impl<'d> Evaluation<'_, 'd> {
         if let Some(long) = items.long()
             && let Some(guard) = self.guard(binder, slot, body, is_tried)
         {
-            return self.candidates(long, &[(guard, Subject::Variable(slot))], context);
+            return self.candidates(long, &[(guard, Subject::Variable(slot))], false, context);
         }
         Ok(Places::all(0..items.len()))
     }
 
-    /// The places of the items for which none of some conditions is known to be false.
+    /// The places of the items for which none of some conditions is known to be false. `is_due`: an item costs
+    /// more than its entry in an index.
     #[inline(never)]
     pub(super) fn candidates(
         &mut self,
         Long { whole, mut range }: Long<'_, 'd>,
         conditions: &[(ExprId, Subject)],
+        is_due: bool,
         context: Context,
     ) -> Outcome<Places> {
         let (first, count, mut is_exact) = (range.start, range.len(), !conditions.is_empty());
@@ -302,7 +304,7 @@ impl<'d> Evaluation<'_, 'd> {
         let mut best: Option<Found> = None;
         for (comparison, subject) in equalities {
             if best.as_ref().is_none_or(|best| best.len() > 1)
-                && let Some(keys) = self.keys(whole, Some((comparison.key, subject)), comparison.is_general)?
+                && let Some(keys) = self.keys(whole, Some((comparison.key, subject)), comparison.is_general, is_due)?
                 && let Some(values) = self.operand_values(&comparison, count, context)?
                 && let Some(found) = self.find_equal(&keys, &values, &range)?
                 && best.as_ref().is_none_or(|best| found.len() < best.len())
@@ -358,10 +360,11 @@ impl<'d> Evaluation<'_, 'd> {
         whole: Whole<'_, 'd>,
         key: Option<(ExprId, Subject)>,
         is_general: bool,
+        is_due: bool,
     ) -> Outcome<Option<Rc<Keys<'d>>>> {
         let derivation = if is_general { Derivation::GeneralKeys } else { Derivation::ValueKeys };
         let name = self.key_of(derivation, whole, key.map(|(key, _)| key));
-        self.derived(name, whole.len(), |run| {
+        self.derived(name, (whole.len(), is_due), |run| {
             let mut keys = Keys::default();
             run.nested(whole.len(), false, |run| {
                 (0..whole.len()).try_for_each(|place| run.add_key(&mut keys, whole, place, key, is_general))
@@ -496,7 +499,7 @@ impl<'d> Evaluation<'_, 'd> {
         others: &[Item<'d>],
         is_general: bool,
     ) -> Outcome<Places> {
-        let found = match self.keys(long.whole, None, is_general)? {
+        let found = match self.keys(long.whole, None, is_general, false)? {
             Some(keys) => {
                 let values = self.atoms(others, is_general)?;
                 self.find_equal(&keys, &values, &long.range)?
@@ -517,7 +520,7 @@ impl<'d> Evaluation<'_, 'd> {
         if facts.kind() == Type::NodeSet || facts.has_variables() || facts.uses_position() {
             return Ok(None);
         }
-        let keys = self.keys(whole, Some((key, Subject::Context)), true)?;
+        let keys = self.keys(whole, Some((key, Subject::Context)), true, false)?;
         let Some(keys) = keys.filter(|keys| keys.failing.is_empty() && !keys.is_no_step) else { return Ok(None) };
         let values = || keys.values.iter().map(|(_, value)| Item::Atomic(value.clone())).collect();
         let all = keys.items.get_or_init(|| Items::Shared(Items::Own(values()).into_shared()));
@@ -527,7 +530,7 @@ impl<'d> Evaluation<'_, 'd> {
     /// How many items pass a predicate such as `number(price) > $limit`, if their keys in order tell.
     pub(super) fn rank(&mut self, whole: Whole<'_, 'd>, predicate: ExprId) -> Outcome<Option<usize>> {
         let Some(comparison) = self.ordering(predicate) else { return Ok(None) };
-        let keys = self.keys(whole, Some((comparison.key, Subject::Context)), comparison.is_general)?;
+        let keys = self.keys(whole, Some((comparison.key, Subject::Context)), comparison.is_general, false)?;
         let Some(keys) = keys.filter(|keys| keys.failing.is_empty() && !keys.has_several && !keys.is_mixed) else {
             return Ok(None);
         };

@@ -230,7 +230,7 @@ impl<'d> Evaluation<'_, 'd> {
         };
         if let Some(long) = items.long().filter(|_| self.query.facts(predicate).has_variables()) {
             let candidates =
-                self.candidates(long.clone(), &[(predicate, Subject::Context)], Context::of(NodeRef::ROOT))?;
+                self.candidates(long.clone(), &[(predicate, Subject::Context)], false, Context::of(NodeRef::ROOT))?;
             if let Some(places) = candidates.exact() {
                 return Ok(items.part(places));
             }
@@ -362,7 +362,7 @@ impl<'d> Evaluation<'_, 'd> {
         {
             let mut key = self.key_of(Derivation::Call, whole, others());
             key.iter_mut().for_each(|key| key.push(function as u64));
-            if let Some(value) = self.derived(key, items.len(), |run| call(run, values.clone()))? {
+            if let Some(value) = self.derived(key, (items.len(), false), |run| call(run, values.clone()))? {
                 return Ok(value);
             }
         }

@@ -118,17 +118,18 @@ impl<'a> Run<'_, 'a> {
         later: &[Clause],
         focus: &Focus<'a>,
     ) -> Outcome<Places> {
-        let mut conditions = Vec::new();
+        let (mut conditions, mut has_loops) = (Vec::new(), false);
         if items.is_indexable() {
             self.charge(later.len() as u64)?;
             conditions.extend(own.iter().map(|condition| (*condition, Subject::Context)));
             for clause in later.iter().take_while(|clause| !matches!(clause, Clause::For { may_fail: true, .. })) {
+                has_loops |= matches!(clause, Clause::For { .. });
                 if let Clause::Where(condition) = clause {
                     conditions.push((*condition, Subject::Variable(slot)));
                 }
             }
         }
-        self.evaluator.candidates(self.cells(0), items, &conditions, focus)
+        self.evaluator.candidates(self.cells(0), items, &conditions, has_loops, focus)
     }
 
     /// Whether all conditions hold at an item; one that does not decides, whether others fail or not.
