@@ -37,12 +37,13 @@ class Selection:
         index = self.prefilter.filters.build(self.settings, None).broker.index
         reference: Any = SimpleNamespace(index=lambda: index, limits=Limits().model_dump(), unpacking={})
         envelopes = [each for name in Profile.names() for each in Profile.load(name).envelopes]
-        task = WantedTask(reference, envelopes, Limits(), 2000)
+        task = WantedTask(reference, envelopes, Limits(), 2000, [Profile.load("cap")])
         columns = pa.array(payloads), pa.array(["id"] * len(payloads)), pa.array([stream] * len(payloads))
         return [row for part in task([columns]) for row in part.to_pylist()]
 
     def wanted(self, *payloads: str, stream: str = "s") -> list[str]:
-        return [row["payload"].decode() for row in self.rows(*payloads, stream=stream) if row["payload"] is not None]
+        rows = self.rows(*payloads, stream=stream)
+        return [row["payload"].decode() for row in rows if row["payload"] is not None and not row["content_type"]]
 
 
 @pytest.fixture

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 
 import pyarrow as pa
@@ -14,11 +14,10 @@ from sardonyx.inputs.encoding import as_bytes
 from sardonyx.inputs.parsed import PARSED, trees_of, with_tree
 from sardonyx.model import Document
 from sardonyx.publishing.subscriptions import LiveSubscriptions
-from sardonyx.routing.interests import EVERYTHING, conditions, filters_of
+from sardonyx.routing.necessary import register_necessary
 from sardonyx.store.interests import read_indirect
-from sardonyx.subscriptions.lookups import weakened
 
-__all__ = ["Demand", "register_necessary", "widen"]
+__all__ = ["Demand"]
 
 _JOIN, _OTHER = "join\n", "other\n"
 """How the ids of necessary filters begin: they name a target, whose search ends at the first hit."""
@@ -79,22 +78,6 @@ class Demand:
             is_join = pc.starts_with(table["subscription_id"].cast(pa.string()), _JOIN)
             rows.update(table["document"].filter(is_join).to_pylist())
         return {row: set() for row in sorted(rows)}
-
-
-def register_necessary(broker: Broker, subscriptions: pa.Table, prefix: str) -> None:
-    """Register for each subscription, under its id with a prefix, a filter that every document it needs satisfies."""
-    if not subscriptions.num_rows:
-        return
-    ids = pc.binary_join_element_wise(prefix, subscriptions["subscription_id"], "")
-    plain, *sharper = filters_of(conditions(weakened(subscriptions).set_column(0, "subscription_id", ids)))
-    widen(broker, (letter.subscription_id for letter in broker.register_many(plain).refused))
-    for table in sharper:
-        broker.register_many(table)
-
-
-def widen(broker: Broker, refused: Iterable[str | None]) -> None:
-    """Let the filters that a broker has refused, since they exceed its limits, stand for every document."""
-    broker.register_many([(name, EVERYTHING) for name in refused if name is not None])
 
 
 def _columns(documents: Sequence[Document]) -> tuple[pa.Array, pa.Array]:

@@ -11,12 +11,13 @@ import sqlalchemy as sa
 
 from sardonyx.store import tables
 from sardonyx.store.changes import as_tables
-from sardonyx.store.db.database import has_tenants, version_of
+from sardonyx.store.db.catalog import Catalog
+from sardonyx.store.db.database import Database, has_tenants, version_of
 from sardonyx.store.once import changed_ids
 from sardonyx.subscriptions.lookups import FUNCTION
 from sardonyx.subscriptions.tabular import FIELDS, SCHEMA
 
-__all__ = ["ActiveChanges", "read_active", "read_indirect"]
+__all__ = ["ActiveChanges", "keeps_outlines", "read_active", "read_indirect"]
 
 
 class ActiveChanges(NamedTuple):
@@ -30,6 +31,11 @@ class ActiveChanges(NamedTuple):
     """Those that are new, replaced or resumed, with the columns `tabular.SCHEMA`."""
     area_streams: Sequence[str | None]
     """The streams of all subscriptions with an area, changed or not; None stands for every stream."""
+
+
+def keeps_outlines(database: Database, connection: sa.Connection) -> bool:
+    """Whether the store's service takes outlines in place of unwanted alerts."""
+    return bool(Catalog.of(connection, database.namespace).matching_tables({tables.alert_outline.name: ["outline"]}))
 
 
 @contextmanager

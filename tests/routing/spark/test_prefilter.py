@@ -265,6 +265,8 @@ def test_the_webhook_gets_the_notifications_of_a_single_service(pair: Pair) -> N
     pair.check(spark)
     assert not [record for record in pair.admin.read(pair.wanted) if b"aborted" in record.value()]
     assert pair.notified("near") == ["no-near-1"]
+    far = [record.value() for record in pair.admin.read(pair.wanted) if b'"far-1"' in record.value()]
+    assert [b"severity" in each for each in far] == [False]
     assert len(pair.notified("big")) == 2
     pair.admin.send(pair.topic, [(None, "<quote/>"), (None, None)])
     until(lambda: " 0 handed over, 1 dead letter" in pair.errors(), "a batch of which nothing is handed over")

@@ -8,22 +8,25 @@ from datetime import UTC, datetime
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 
 from sardonyx import Subscription
 from sardonyx.errors import SettingsError, SubscriptionFileError
 from sardonyx.profiles import Profile
+from sardonyx.publishing.outlines import outlines_in
 from sardonyx.service import Service, ServiceSettings
 from sardonyx.settings import BrokerSettings, Limits
 from sardonyx.store import Delivery, Store
 from sardonyx.store.suspension import suspend
 from sardonyx.system.storage import LocalFolder
+from tests.support.databases import sql
 from tests.support.formats import alert, atom, cancel, edxl, invoice, sbdh
 
 pytest.importorskip("pyspark")
 
-from sardonyx.spark.pipeline.prefilter import stage
+from sardonyx.spark.pipeline.prefilter import stage, task
 from sardonyx.spark.pipeline.prefilter.progress import CaughtUp, ProgressReporter
 from sardonyx.spark.pipeline.settings import PipelineSettings
 from sardonyx.spark.portability import Py4JError
@@ -90,16 +93,25 @@ def test_cancellations_and_envelopes(selection: Selection) -> None:
     assert selection.wanted(minor, edxl(minor), atom(minor), sbdh(invoice()), *wanted) == wanted
 
 
-def test_an_area_needs_the_alerts_that_cancellations_inherit_from(selection: Selection, tmp_path: Path) -> None:
+def test_an_area_needs_only_the_outlines_of_unwanted_alerts(selection: Selection, tmp_path: Path) -> None:
+    def outlined(*payloads: str, stream: str = "s") -> list[list[str]]:
+        bodies = (row["payload"] for row in selection.rows(*payloads, stream=stream) if row["content_type"])
+        return [[each.document_id for each in outlines_in(body, stream)] for body in bodies]
+
     minor = alert("2", SHORE, severity="Minor")
     service = Service(ServiceSettings(data=tmp_path, streams={"s": {"profile": "cap"}}))
     cancellations = Subscription("near", "/cap:alert[cap:msgType = 'Cancel']", stream="s")
     service.register(cancellations, Delivery(area='{"type": "Point", "coordinates": [0, 0]}'))
     service.store.close()
-    assert selection.wanted(minor, "<a/>") == [minor]
-    assert selection.wanted(minor, stream="other") == []
+    payloads = (minor, "<a/>", edxl(minor, alert("3", SHORE)), cancel("4", "2"))
+    assert (selection.wanted(*payloads), outlined(*payloads)) == ([payloads[-1]], [["2"], ["2", "3"]])
+    assert outlined(minor, stream="other") == []
+    with patch.object(task, "_outlines", lambda: None):  # executors without the extra
+        assert selection.wanted(minor) == [minor]
+    sql(tmp_path / "sardonyx.db", "DROP TABLE sardonyx_alert_outline")  # the store of an earlier release
+    assert Selection(selection.store).wanted(minor) == [minor]
     selection.store.unregister("near")
-    assert selection.wanted(minor) == []
+    assert selection.rows(minor)[0]["payload"] is None
 
 
 def test_what_is_sent(selection: Selection) -> None:

@@ -2,21 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
-
-import pyarrow as pa
-import pyarrow.compute as pc
+from collections.abc import Iterator, Sequence
 
 from sardonyx.broker import Broker
 from sardonyx.model import Subscription
 from sardonyx.profiles import Profile
-from sardonyx.routing.interests import EVERYTHING, conditions, filters_of
+from sardonyx.routing.necessary import register_necessary, widen
 from sardonyx.settings import BrokerSettings
-from sardonyx.spark.pipeline.prefilter.task import ENVELOPE, WANTED
+from sardonyx.spark.pipeline.prefilter.task import ENVELOPE, OUTLINE, WANTED
 from sardonyx.spark.subscriptions.source import Built, Source
 from sardonyx.store.following import StoreReader
-from sardonyx.store.interests import read_active
-from sardonyx.subscriptions.lookups import weakened
+from sardonyx.store.interests import keeps_outlines, read_active
 from sardonyx.subscriptions.tabular import Defaults
 
 __all__ = ["NecessaryFilters"]
@@ -25,7 +21,7 @@ _OF_SUBSCRIPTION = f"{WANTED}subscription "
 
 
 class NecessaryFilters(Source):
-    """An index for `Index.route_batch`, with the targets `WANTED` and `ENVELOPE`. Only changes are read."""
+    """An index for `Index.route_batch`, with the targets `WANTED`, `OUTLINE` and `ENVELOPE`. Only changes are read."""
 
     is_store = True
 
@@ -56,37 +52,32 @@ class NecessaryFilters(Source):
             with read_active(connection, self._version) as changes:
                 broker.unregister(_OF_SUBSCRIPTION + name for name in changes.removed)
                 for table in changes.registered:
-                    ids = pc.binary_join_element_wise(_OF_SUBSCRIPTION, table["subscription_id"], "")
-                    _register(broker, conditions(weakened(table).set_column(0, "subscription_id", ids)))
-            others = {each.subscription_id: each for each in _of_profiles(self._profiles, changes.area_streams)}
+                    register_necessary(broker, table, _OF_SUBSCRIPTION)
+            # The service of an earlier release needs whole alerts.
+            target = OUTLINE if keeps_outlines(store, connection) else WANTED
+            of_profiles = _of_profiles(self._profiles, changes.area_streams, target)
+            others = {each.subscription_id: each for each in of_profiles}
         broker.unregister(self._of_profiles - others.keys())
-        _widen(broker, (letter.subscription_id for letter in broker.register_many(others.values()).refused))
+        widen(broker, (letter.subscription_id for letter in broker.register_many(others.values()).refused))
         self._version, self._of_profiles = changes.version, set(others)
         return Built((self._identity, self._version), broker)
 
 
-def _register(broker: Broker, queries: pa.Table) -> None:
-    plain, *sharper = filters_of(queries)
-    _widen(broker, (letter.subscription_id for letter in broker.register_many(plain).refused))
-    for table in sharper:
-        broker.register_many(table)
+def _of_profiles(
+    profiles: Sequence[Profile], area_streams: Sequence[str | None], target: str
+) -> Iterator[Subscription]:
+    """Filters for envelopes, and for the documents that the service needs although no subscription matches them.
 
-
-def _widen(broker: Broker, refused: Iterable[str | None]) -> None:
-    """What is refused here, because the limits are lower than the service's, stands for every document."""
-    broker.register_many([(name, EVERYTHING) for name in refused if name is not None])
-
-
-def _of_profiles(profiles: Sequence[Profile], area_streams: Sequence[str | None]) -> Iterator[Subscription]:
-    """Filters for envelopes, and for the documents that the service needs although no subscription matches them."""
+    Those for alerts whose area a cancellation may inherit lead to `target`.
+    """
     for profile in profiles:
         places, prefixes = profile.document, profile.prefixes()
         for envelope in profile.envelopes:
             yield Subscription(ENVELOPE + envelope.root, f"/*[local-name() = '{envelope.root}']")
         # An update or cancellation goes to the recipients of its alert.
-        needed: list[tuple[str, str | None]] = [(query, None) for query in places.references]
+        needed: list[tuple[str, str, str | None]] = [(WANTED, query, None) for query in places.references]
         if places.references and (places.area or places.geocode):
             # One without an area has that of its alert, and counts as everywhere if the service lacks the alert.
-            needed += [(query, stream) for query in places.root or places.id for stream in area_streams]
-        for number, (query, stream) in enumerate(needed):
-            yield Subscription(f"{WANTED}{profile.folder} {number}", query, namespaces=prefixes, stream=stream)
+            needed += [(target, query, stream) for query in places.root or places.id for stream in area_streams]
+        for number, (own, query, stream) in enumerate(needed):
+            yield Subscription(f"{own}{profile.folder} {number}", query, namespaces=prefixes, stream=stream)

@@ -23,7 +23,7 @@ def forwarded_records(documents: DataFrame, settings: PipelineSettings) -> DataF
 
     The value is the original one if that fits. A document that cannot be forwarded has a `refusal`, and its record
     tells the service so. `has_unread_key` says whether the service, reading the source, would have used the key,
-    and `is_dated` whether a header replaces `timestamp`.
+    and `is_dated` whether a header replaces `timestamp`. `outline` is the content type of a value that is one.
     """
     source, has = settings.source, set(documents.columns)
     nothing = sf.lit(None).cast("binary")
@@ -40,7 +40,8 @@ def forwarded_records(documents: DataFrame, settings: PipelineSettings) -> DataF
         "timestamp": sf.col("timestamp"),
         "key": key if source.key_is_id else nothing,
         "headers": _headers(documents, settings, own),
-        "original": original,
+        "original": sf.when(sf.col("matches.content_type").isNull(), original),
+        "outline": sf.col("matches.content_type"),
         "decoded": sf.col("matches.payload"),
         "failure": failure,
         "is_dated": _has(own, "timestamp"),
@@ -68,7 +69,8 @@ def forwarded_records(documents: DataFrame, settings: PipelineSettings) -> DataF
     )
     with_fault = sf.transform(sf.concat(headers, sf.array(fault)), lambda it: _header(it["key"], _cut(it["value"])))
     unlabelled = headers_named(headers, [name for name in HEADERS if name not in CONTENT_HEADERS])
-    written = by_form(with_fault, headers, unlabelled)
+    labelled = sf.concat(unlabelled, sf.array(_header("content-type", sf.col("outline"))))
+    written = by_form(with_fault, headers, sf.when(sf.col("outline").isNull(), unlabelled).otherwise(labelled))
     if is_reported:
         written = sf.concat(written, sf.array(_header(completion.HEADER, sf.lit(""))))
     return rows.select(
@@ -79,6 +81,7 @@ def forwarded_records(documents: DataFrame, settings: PipelineSettings) -> DataF
         "timestamp",
         "is_dated",
         "has_unread_key",
+        sf.when(sf.col("failure").isNull(), sf.col("outline")).alias("outline"),
     )
 
 

@@ -73,7 +73,8 @@ class Prefilter:
         """The column `matches` for `hand_over`, of a matcher with the `filters`."""
         envelopes = tuple(dict.fromkeys(each for profile in self._profiles for each in profile.envelopes))
         room, _ = kafka_record_bytes(self._settings.sink.options)
-        task = WantedTask(matcher.index.reference(), envelopes, self._settings.limits, room - _HEADERS_BYTES)
+        of_alerts = tuple(each for each in self._profiles if each.document.references)
+        task = WantedTask(matcher.index.reference(), envelopes, self._settings.limits, room - _HEADERS_BYTES, of_alerts)
         function = column_function(task)
         column: Column = function(sf.col("payload"), sf.col("document_id"), sf.col("stream"))
         return column.alias("matches")
@@ -83,8 +84,11 @@ class Prefilter:
         # Cached and counted, because Spark's Kafka sink delivers no `Observation`.
         records = forwarded_records(documents, self._settings).persist()
         try:
-            totals = ("count(*) documents", "count(value) - count(refusal) handed_over", "count(refusal) dead_letters")
-            counts: dict[str, int] = records.selectExpr(*totals, "count_if(has_unread_key) keys").collect()[0].asDict()
+            totals = ["count(*) documents", "count(value) - count(refusal) - count(outline) handed_over"]
+            totals += ("count(refusal) dead_letters", "count(outline) outlines", "count_if(has_unread_key) keys")
+            counts: dict[str, int] = records.selectExpr(*totals).collect()[0].asDict()
+            if not counts["outlines"]:
+                del counts["outlines"]
             if counts.pop("keys") and self._warns_of_keys:
                 self._warns_of_keys = False
                 _LOG.warning(
@@ -94,7 +98,7 @@ class Prefilter:
             if counts["dead_letters"]:
                 for (refusal,) in records.select("refusal").dropna().take(_LOGGED):
                     _LOG.warning("document %r is not handed over: %s", *refusal)
-            if counts["handed_over"] or counts["dead_letters"]:
+            if counts["handed_over"] or counts["dead_letters"] or "outlines" in counts:
                 ordered = _in_order(records)
                 writer = ordered.select("key", "value", "headers", sf.lit(0).alias("partition")).write
                 writer.format("kafka").options(**self._settings.sink.options).save()

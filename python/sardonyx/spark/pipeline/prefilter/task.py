@@ -3,26 +3,30 @@
 from __future__ import annotations
 
 import gzip
+import logging
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from functools import cache
+from typing import Any
 
 import pyarrow as pa
 import pyarrow.compute as pc
 from pyspark.sql.types import BinaryType, StringType, StructType
 
 from sardonyx import _core
-from sardonyx.errors import DocumentError
+from sardonyx.errors import DocumentError, MissingExtraError
 from sardonyx.inputs.encoding import as_bytes
 from sardonyx.inputs.envelopes import Envelope, unwrap
 from sardonyx.inputs.parsed import trees_of, with_tree
+from sardonyx.profiles import Profile
 from sardonyx.settings import Limits
 from sardonyx.spark.column.answers import answers
 from sardonyx.spark.schemas import arrow_type
 from sardonyx.spark.worker import IndexReference
 
-__all__ = ["ENVELOPE", "WANTED", "WantedTask"]
+__all__ = ["ENVELOPE", "OUTLINE", "WANTED", "WantedTask"]
 
-WANTED, ENVELOPE = "wanted\n", "envelope\n"
+WANTED, OUTLINE, ENVELOPE = "wanted\n", "outline\n", "envelope\n"
 """How the ids of filters begin: they name a target, whose search ends at the first hit."""
 
 
@@ -30,7 +34,8 @@ WANTED, ENVELOPE = "wanted\n", "envelope\n"
 class WantedTask:
     """`payload`, `document_id` and `stream` in; a wanted document's `payload` out, or the `failure` to get it.
 
-    What cannot be parsed or decided here is wanted: the service has its own limits, and keeps the dead letters.
+    What cannot be parsed or decided here is wanted: the service has its own limits, and keeps the dead letters. Of an
+    unwanted alert whose area the service needs, the payload is an outline, and has that `content_type`.
     """
 
     index: IndexReference
@@ -38,7 +43,10 @@ class WantedTask:
     limits: Limits
     compress_above_bytes: int
     """A larger payload might not fit into a record."""
+    profiles: Sequence[Profile] = ()
+    """Those whose alerts have outlines."""
     kind = StructType().add("payload", BinaryType()).add("failure_kind", StringType()).add("failure", StringType())
+    kind = kind.add("content_type", StringType())
 
     def __call__(self, columns: Iterable[tuple[pa.Array, ...]]) -> Iterator[pa.Array]:
         """Decide on all batches of one task."""
@@ -64,23 +72,51 @@ class WantedTask:
                 else:
                     kinds[row], failures[row] = error["kind"], error["message"]
             sent: list[bytes | None] = [None] * part.num_rows
-            for row in wanted | _rows(hits, ENVELOPE):
+            types, outlined = list[str | None]([None] * part.num_rows), _rows(hits, OUTLINE)
+            for row in wanted | outlined | _rows(hits, ENVELOPE):
                 payload = _value(payloads[row])
                 payload = with_tree(payload, trees.get(payload))
-                if row in wanted or self._holds_wanted(index, payload, part.column("stream")[row].as_py()):
+                target = WANTED if row in wanted else OUTLINE if row in outlined else None
+                target = target or self._target_of_contents(index, payload, part.column("stream")[row].as_py())
+                if target == OUTLINE and (outline := self._outline(payload)) is not None:
+                    sent[row], types[row] = outline
+                elif target is not None:
                     value = as_bytes(payload)
                     sent[row] = gzip.compress(value, 6, mtime=0) if len(value) > self.compress_above_bytes else value
-            arrays = [pa.array(sent, pa.binary()), pa.array(kinds, pa.string()), pa.array(failures, pa.string())]
+            arrays = [pa.array(sent, pa.binary()), *(pa.array(each, pa.string()) for each in (kinds, failures, types))]
             yield pa.StructArray.from_arrays(arrays, fields=list(arrow_type(self.kind)))
 
-    def _holds_wanted(self, index: _core.Index, envelope: bytes | str, stream: str | None) -> bool:
+    def _target_of_contents(self, index: _core.Index, envelope: bytes | str, stream: str | None) -> str | None:
         try:
             contents = [each for kind in self.envelopes for each in unwrap(envelope, [kind], self.limits)]
         except DocumentError:
-            return True
+            return WANTED
         payloads, streams = pa.array(contents, pa.binary()), pa.array([stream] * len(contents), pa.string())
         hits, errors = map(pa.record_batch, index.route_batch(payloads, streams, trees=trees_of(contents)))
-        return bool(errors.num_rows or _rows(hits, WANTED))
+        return WANTED if errors.num_rows or _rows(hits, WANTED) else OUTLINE if _rows(hits, OUTLINE) else None
+
+    def _outline(self, payload: bytes | str) -> tuple[bytes, str] | None:
+        """The body and its content type; None if the profiles disagree, so that the service must read the alert."""
+        if (outlines := _outlines()) is None:
+            return None
+        bodies = {outlines.outline_body(each, payload, self.limits) for each in self.profiles} - {None}
+        if len(bodies) != 1 or len(body := bodies.pop()) > self.compress_above_bytes:
+            return None
+        return body, outlines.OUTLINE_TYPE
+
+
+@cache
+def _outlines() -> Any:
+    """The module that makes outlines, if the worker has its extra."""
+    try:
+        from sardonyx.publishing import outlines
+    except (ImportError, MissingExtraError):
+        logging.getLogger("sardonyx").warning(
+            "a subscription has an area, so all alerts are forwarded whole; install the extra `service` on the "
+            "executors to forward only the ids and areas of unwanted ones"
+        )
+        return None
+    return outlines
 
 
 def _rows(hits: pa.RecordBatch, target: str) -> set[int]:
