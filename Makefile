@@ -163,7 +163,8 @@ quick: install ## the Python tests without Spark and without the long ones (3 to
 # tests/support/soak.py says which tests each of these parts has.
 SOAK_MARKED := $(addprefix soak-,core properties joins sql spark spark-kills spark-3.5 spark-4.0 spark-newest wheel \
 	service service-kills service-memory brokers broker-kills routing sites sites-spark sites-releases prefilter \
-	simulation simulation-service simulation-driver simulation-executors simulation-prefilter simulation-site)
+	growing growing-kills simulation simulation-service simulation-driver simulation-executors simulation-prefilter \
+	simulation-grown simulation-site)
 SOAK_PARTS := $(SOAK_MARKED) soak-volume soak-parser
 .PHONY: $(SOAK_PARTS)
 

@@ -52,6 +52,7 @@ BENCHMARKS = {
     "queues": "routing between queues with 1,000 XPath filters, beside the XPath selectors of ActiveMQ Artemis",
     "publishing": "CPU time of the service for each alert: singly and in bulk, with and without a profile",
     "storing": "CPU time of PostgreSQL for Store.publish beside COPY, and of the service in bulk beside match_batch",
+    "growing": "CPU time of executors, driver, PostgreSQL and service on Spark, beside the service alone",
     "once": "CPU time of publishing with `once_per` and a million live keys, beside publishing without it",
     "endpoints": "CPU time of the service with 10,000 endpoints: start-up, metrics, overview, keys, publishing",
     "fan_out": "CPU time and memory of importing webhooks and of one alert to all, beside a bare aiohttp client",
@@ -80,7 +81,7 @@ _COMPARING = (
     "spark_column",
     "spark_files",
 )
-_SIZED = ("esper", "stateful", "propagation", "fan_out", "storing")
+_SIZED = ("esper", "stateful", "propagation", "fan_out", "storing", "growing")
 
 
 @click.command(epilog="\b\n" + "\n".join(f"{name}: {about}" for name, about in BENCHMARKS.items()))

@@ -37,11 +37,14 @@ jobs:
           - sites-spark
           - sites-releases
           - prefilter
+          - growing
+          - growing-kills
           - simulation
           - simulation-service
           - simulation-driver
           - simulation-executors
           - simulation-prefilter
+          - simulation-grown
           - simulation-site
           - volume
           - parser

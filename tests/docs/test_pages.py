@@ -15,6 +15,7 @@ ELSEWHERE = {
     ("guides/relational.md", "Follow notifications"): "tests/sql/test_page.py",
     ("guides/routing.md", "Publish and subscribe at a site"): "tests/routing/kafka/test_sites.py",
     ("guides/delivery.md", "Receive notifications by webhook"): "tests/service/test_page.py",
+    ("guides/service-operations.md", "Publish from your own Spark job"): "tests/spark/test_spark_publishing.py",
     ("guides/connectors.md",): "tests/service/connectors/test_example.py",
     ("guides/joins.md", "Get notified when a value changes"): "tests/docs/test_time_pages.py",
     ("guides/joins.md", "Get notified when a sender falls silent"): "tests/docs/test_time_pages.py",

@@ -1,9 +1,10 @@
-"""The properties of time hold on Spark: in a pipeline, through the prefilter, and on a site."""
+"""The properties of time hold on Spark: in a pipeline, through the prefilter, for the service, and on a site."""
 
 import pytest
 
 from tests.simulation.cases import check_mixes, check_switch, check_together, each_switch
 from tests.support.simulator.runners import cluster
+from tests.support.simulator.runners.grown import GrownRunner
 from tests.support.simulator.runners.prefilter import PrefilterRunner
 from tests.support.simulator.runners.site import SiteRunner
 from tests.support.simulator.runners.spark import SparkRunner
@@ -54,6 +55,12 @@ def test_on_the_executors(running, case):
 @soak_cases("prefilter")
 def test_through_the_prefilter(running, case):
     check_case(PrefilterRunner(running), case)
+
+
+@pytest.mark.soak
+@soak_cases("grown")
+def test_for_the_service(running, server, case):
+    check_case(GrownRunner(running, server), case)
 
 
 @pytest.mark.soak

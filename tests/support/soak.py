@@ -32,11 +32,14 @@ PARTS = {
     "sites-spark": ["tests/routing/spark/", "tests/routing/kafka/test_hub.py"],
     "sites-releases": ["tests/routing/kafka/test_beside_release", "tests/routing/test_restructuring_beside_release"],
     "prefilter": ["tests/routing/spark/test_prefilter"],
+    "growing": ["tests/routing/spark/test_growing"],
+    "growing-kills": ["tests/routing/spark/test_growing.py::test_kills"],
     "simulation": ["tests/simulation/"],
     "simulation-service": ["tests/simulation/test_service.py"],
     "simulation-driver": [f"{_ON_SPARK}test_on_the_driver"],
     "simulation-executors": [f"{_ON_SPARK}test_on_the_executors"],
     "simulation-prefilter": [f"{_ON_SPARK}test_through_the_prefilter"],
+    "simulation-grown": [f"{_ON_SPARK}test_for_the_service"],
     "simulation-site": [f"{_ON_SPARK}test_on_a_site"],
 }
 """Prefixes of test ids. The longest matching prefix decides, so `core` has the tests that no other part names."""

@@ -6,6 +6,7 @@ import dataclasses
 import json
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -13,6 +14,7 @@ import click
 
 from sardonyx.cli import codes, common, java, places
 from sardonyx.cli.documents import EXTRACT, PROFILE, RECORD
+from sardonyx.cli.run_service import run_service
 from sardonyx.compat.cli import old_flag
 from sardonyx.errors import MissingExtraError, SardonyxError, SettingsError
 from sardonyx.inputs.documents import check_record
@@ -74,6 +76,17 @@ def _options(whose: str) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
     type=click.Path(exists=True, dir_okay=False, path_type=Path),
     help="A pipeline as YAML; command-line options override it.",
 )
+@click.option(
+    "--service",
+    "service_file",
+    type=click.Path(exists=True, dir_okay=False, path_type=Path),
+    help="A service's settings: publish its topics that have `runs_on: spark` into its store.",
+)
+@click.option(
+    "--connections",
+    type=click.IntRange(1),
+    help="With --service: the tasks that publish at a time, each over one connection to the store.  [default: 16]",
+)
 @click.option("--source", metavar="PATH", help="Documents: a file, a folder (read recursively), or a glob pattern.")
 @click.option("--source-format", metavar="NAME", help="Spark's format of the source.  [default: binaryFile]")
 @old_flag("--source-kind", "--source-format", ("files", "records", "parquet", "jsonl"))
@@ -81,7 +94,11 @@ def _options(whose: str) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
 @RECORD
 @EXTRACT
 @PROFILE
-@click.option("--stream", metavar="NAME", help="The stream of the documents, for subscriptions to a stream.")
+@click.option(
+    "--stream",
+    metavar="NAME",
+    help="The stream of the documents, for subscriptions to a stream. With --service: the only stream to publish.",
+)
 @click.option(
     "-s",
     "--subscriptions",
@@ -108,7 +125,7 @@ def _options(whose: str) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
 @click.option(
     "--trigger",
     metavar="WHEN",
-    help="For streams: available_now, or seconds between batches.  [default: available_now]",
+    help="For streams: available_now, or seconds between batches.  [default: available_now; 1 with --service]",
 )
 @click.option(
     "--allow-state-loss",
@@ -130,7 +147,9 @@ def _options(whose: str) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
 @click.option("--cores", type=click.IntRange(1), help="Parallel tasks, in a local session.  [default: 2]")
 @click.option("--json", "as_json", is_flag=True, help="A report of each batch, as JSON lines on standard output.")
 @click.pass_context
-def run(context: click.Context, /, config_file: Path | None, as_json: bool, **given: Any) -> None:
+def run(
+    context: click.Context, /, config_file: Path | None, service_file: Path | None, as_json: bool, **given: Any
+) -> None:
     """Run subscriptions over documents with Spark.
 
     Spark reads the documents and writes the results, in any of its formats: files, tables, topics. With a checkpoint
@@ -143,6 +162,7 @@ def run(context: click.Context, /, config_file: Path | None, as_json: bool, **gi
       sardonyx run --source inbox/ -s alerts.yaml --sink results/ --checkpoint state/ --trigger 5
       sardonyx run --source dump.xml --record article -s queries.txt --sink out/
       sardonyx run --config pipeline.yaml
+      sardonyx run --service service.yaml
 
     \b
     A pipeline as YAML (docs/reference/settings.md has all settings):
@@ -152,15 +172,22 @@ def run(context: click.Context, /, config_file: Path | None, as_json: bool, **gi
       checkpoint: state
       trigger: 5
     """
+    if service_file is None and given["connections"] is not None:
+        raise click.UsageError("--connections needs --service")
     with common.failures():
         spark = load_spark()
         from sardonyx.compat import spark_config, spark_pipeline, spark_progress
 
-        merged, old_totals = read_settings(config_file, given), spark_progress.Totals()
-        if spark_config.old_keys(merged):
-            context.exit(spark_pipeline.run_command(merged, as_json))
-        settings: PipelineSettings = spark.PipelineSettings(**merged)
-        _check(settings)
+        old_totals = spark_progress.Totals()
+        if service_file is not None:
+            start, resumes = partial(run_service, service_file, given | {"config_file": config_file}), True
+        else:
+            merged = read_settings(config_file, given)
+            if spark_config.old_keys(merged):
+                context.exit(spark_pipeline.run_command(merged, as_json))
+            settings: PipelineSettings = spark.PipelineSettings(**merged)
+            _check(settings)
+            start, resumes = partial(spark.run_pipeline, settings), settings.checkpoint is not None
         totals: dict[str, int] = {}
         refused = 0
 
@@ -170,15 +197,17 @@ def run(context: click.Context, /, config_file: Path | None, as_json: bool, **gi
             for name, count in batch.counts.items():
                 totals[name] = totals.get(name, 0) + count
             if as_json:
-                click.echo(json.dumps(dataclasses.asdict(batch) | old_totals.json_keys(batch)))
+                click.echo(
+                    json.dumps(dataclasses.asdict(batch) | ({} if service_file else old_totals.json_keys(batch)))
+                )
             else:
                 click.echo(described(batch), err=True)
 
         try:
             with spark_failures(), common.plain_warnings():
-                spark.run_pipeline(settings, report)
+                start(report)
         except KeyboardInterrupt:
-            click.echo("stopped; the next run resumes from here" if settings.checkpoint else "stopped", err=True)
+            click.echo("stopped; the next run resumes from here" if resumes else "stopped", err=True)
             context.exit(codes.INTERRUPTED)
     if not as_json:
         click.echo(f"in all: {counted(totals)}", err=True)
@@ -301,7 +330,7 @@ def counted(counts: Mapping[str, int]) -> str:
     """Counts of documents as words; what is rare is named only where it happened."""
     of_joins, unjoined = counts.get("joined", 0), counts.get("join_dead_letters", 0)
     found = [
-        f"{counts.get('matched_documents', 0):,} matched",
+        f"{counts['stored']:,} stored" if "stored" in counts else f"{counts.get('matched_documents', 0):,} matched",
         common.counted(counts.get("notifications", 0) + of_joins, "notification")
         + (f" ({of_joins:,} of joins)" if of_joins else ""),
     ]
@@ -311,6 +340,10 @@ def counted(counts: Mapping[str, int]) -> str:
         common.counted(counts.get("dead_letters", 0) + unjoined, "dead letter")
         + (f" ({unjoined:,} of joins)" if unjoined else ""),
     ]
+    if outlines := counts.get("outlines"):
+        parts.append(f"{common.counted(outlines, 'alert')} as id and area")
+    if duplicates := counts.get("duplicates"):
+        parts.append(common.counted(duplicates, "duplicate"))
     if undecided := counts.get("undecided_pairs"):
         parts.append(common.counted(undecided, "undecided pair"))
     if unread := counts.get("field_errors"):

@@ -27,7 +27,7 @@ from sardonyx.publishing.tenants.storage import StorageQuota
 from sardonyx.publishing.tenants.suspending import Isolated, Suspender
 from sardonyx.store.documents import arrived, runs
 from sardonyx.store.lookup import Lookup
-from sardonyx.store.matching import Matcher, Select
+from sardonyx.store.matching import Matcher, Matches, Select
 from sardonyx.store.publishing import PublishPolicy, Transaction
 from sardonyx.store.records import Published
 from sardonyx.store.scope import tenant_of
@@ -117,6 +117,24 @@ class Transactions:
         if (select := self._select(None, prepared, also)) is not None:
             transaction = transaction._replace(policy=transaction.policy._replace(select=select))
         return [each for run in runs(prepared) for each in transaction.publish(run, match)]
+
+    def joined(
+        self, transaction: Transaction, documents: Sequence[Document], numbers: Sequence[int], matches: Matches
+    ) -> int:
+        """Write what joins have made of stored documents with distinct ids, as `Transaction.joined`.
+
+        Areas apply. Those who follow a reference were notified when the documents were stored.
+        """
+        lookup, by_id = Lookup(transaction), dict(zip((each.document_id for each in documents), numbers, strict=True))
+        recipients = Recipients(References(self._population.streams, lookup), self._population.areas, self.parts)
+
+        def select(document: Document, matched: Sequence[str]) -> Sequence[str]:
+            ids, undecided = recipients.in_area(document, matched)
+            if undecided:
+                lookup.add_letters(by_id[document.document_id], undecided)
+            return ids
+
+        return transaction._replace(policy=transaction.policy._replace(select=select)).joined(documents, by_id, matches)
 
     def committed(self) -> None:
         """Let memory follow the suspensions that a transaction has written."""

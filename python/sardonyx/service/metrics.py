@@ -8,6 +8,7 @@ from collections import Counter as Tally
 from collections import deque
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from functools import cache
 
 from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram, generate_latest
@@ -31,6 +32,15 @@ _UNCOUNTED = 100
 _Outcome = tuple[str | None, bool, DeadLetter | None, int, str | None]
 """Of a document: its stream, whether it is a duplicate, its refusal, its notifications, its warning."""
 _ReadFlags = Callable[[], Mapping[tuple[str, ...], bool]]
+_OF_PIPELINES = {
+    "lag_seconds": "Spark has published all that the source had so long ago.",
+    "lag_records": "The unread offsets of a topic that Spark publishes.",
+    "documents": "Documents that Spark has read.",
+    "stored": "Documents that Spark has stored, because they are wanted.",
+    "duplicates": "Documents that Spark has dropped as duplicates.",
+    "dead_letters": "Dead letters that Spark has written.",
+    "notifications": "Notifications that Spark has created.",
+}
 _log = logging.getLogger("sardonyx")
 
 
@@ -83,8 +93,9 @@ class Metrics(Collector):
         self._notifications.inc(count)
 
     def watch(self, runners: Callable[[], Iterable[Runner]]) -> None:
-        """Add the failures and duplicates of sources. `runners` is called at each scrape."""
+        """Add the failures, duplicates and lags of sources. `runners` is called at each scrape."""
         self.registry.register(_Sources(runners))
+        self.registry.register(_Pipelines(runners))
 
     def published(self, published: Iterable[Published], seconds: float) -> None:
         """Count the documents of one transaction."""
@@ -164,6 +175,29 @@ class _Sources(Collector):
             family = kind(name, text, labels=["source", "stream"])
             for labels, count in counts.items():
                 family.add_metric(labels, count)
+            yield family
+
+
+@dataclass(eq=False)
+class _Pipelines(Collector):
+    """The sources that Spark publishes, as of the service's last look at the store."""
+
+    runners: Callable[[], Iterable[Runner]]
+
+    def collect(self) -> Iterator[Metric]:
+        """A lag that is unknown is left out."""
+        states = {state.key: state for each in self.runners() if (state := each.pipeline) is not None}
+        now = datetime.now(UTC)
+        values = {
+            key: {"lag_seconds": it.lag_seconds(now), "lag_records": it.lag_records, **it.counts._asdict()}
+            for key, it in states.items()
+        }
+        for name, text in _OF_PIPELINES.items():
+            kind = GaugeMetricFamily if name.startswith("lag_") else CounterMetricFamily
+            family = kind(f"sardonyx_pipeline_{name}", text, labels=["source", "stream"])
+            for key, own in values.items():
+                if (value := own[name]) is not None:
+                    family.add_metric(key, value)
             yield family
 
 

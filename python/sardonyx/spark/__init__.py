@@ -9,6 +9,7 @@ Needs PySpark 3.5 or later, see docs/install.md. `matcher` makes a column functi
     notification_rows(matched).show()
 
 `join` joins documents, `match_each_batch` follows changing subscriptions, and `record_rows` splits large files.
+`publish_each_batch` publishes into the store of a service.
 
 Names load on first use, so that a worker process imports only what it runs.
 """
@@ -29,6 +30,7 @@ if TYPE_CHECKING:
     from sardonyx.spark.pipeline.results import read_results
     from sardonyx.spark.pipeline.runner import BatchReport, run_pipeline
     from sardonyx.spark.pipeline.settings import PipelineSettings, SinkSettings, SourceSettings
+    from sardonyx.spark.publishing.each_batch import publish_each_batch
     from sardonyx.spark.streams.each_batch import match_each_batch
     from sardonyx.spark.streams.own_readers import skipped_files
 
@@ -48,6 +50,7 @@ _PLACES = {
     "matcher": "column.functions",
     "notification_rows": "column.functions",
     "prepare": "column.population",
+    "publish_each_batch": "publishing.each_batch",
     "read_results": "pipeline.results",
     "record_rows": "inputs.records",
     "run_pipeline": "pipeline.runner",
@@ -70,6 +73,7 @@ __all__ = [
     "matcher",
     "notification_rows",
     "prepare",
+    "publish_each_batch",
     "read_results",
     "record_rows",
     "run_pipeline",

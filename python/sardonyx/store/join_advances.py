@@ -21,7 +21,7 @@ _advance, _document = tables.join_advance.c, tables.document.c
 
 
 class Advance(NamedTuple):
-    """Some equal calls of `JoinEngine.advance`, or one call of `JoinEngine.pause` or `JoinEngine.report_progress`."""
+    """Some equal calls of `JoinEngine.advance`, or one call of `pause`, `report_progress`, or `join` for a pipeline."""
 
     tenant: str
     """Whose joins it concerns; empty for the operator."""
@@ -36,6 +36,8 @@ class Advance(NamedTuple):
     stream_sets: Sequence[int] | None = None
     """The ids of the stream sets whose time passes; None for all."""
     progress: Sequence[InputProgress] | None = None
+    documents: Sequence[int] | None = None
+    """The numbers of documents that a pipeline has stored. They arrive at `advanced_at`, in this order."""
 
 
 class Logged(NamedTuple):
@@ -57,9 +59,9 @@ def write(connection: sa.Connection, advances: Sequence[Advance], next_document:
 
 
 def _row(advance: Advance) -> dict[str, Any]:
-    """The column `held` has a list of streams, or an object with that list and the stream sets or the progress."""
+    """The column `held` has a list of streams, or an object with that list and the field that has no column."""
     row = advance._asdict()
-    scope = {name: value for name in ("stream_sets", "progress") if (value := row.pop(name)) is not None}
+    scope = {name: value for name in ("stream_sets", "progress", "documents") if (value := row.pop(name)) is not None}
     held = {"held": advance.held, **scope} if scope else advance.held
     return row | {"held": json.dumps(held), "pause": advance.pause and json.dumps(advance.pause)}
 
@@ -74,7 +76,7 @@ def _advance_of(row: sa.Row[Any]) -> Advance:
             list(map(tuple, down)), list(map(tuple, lasting)), dated, list(map(tuple, read)), documents_follow
         )
     given = (row.tenant, row.time_us, scope["held"], row.most, row.advanced_at, row.calls)
-    return Advance(*given, pause, scope.get("stream_sets"), progress)
+    return Advance(*given, pause, scope.get("stream_sets"), progress, scope.get("documents"))
 
 
 def last(database: Database) -> int:

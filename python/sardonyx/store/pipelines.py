@@ -19,7 +19,7 @@ from sardonyx.store import tables
 from sardonyx.store.db import engines
 from sardonyx.store.db.database import Database
 
-__all__ = ["Counts", "Key", "Options", "Pipeline", "RevokedError", "Run", "load", "load_in", "replace_offsets"]
+__all__ = ["Counts", "Key", "Options", "Pipeline", "RevokedError", "Run", "find", "load", "load_in", "replace_offsets"]
 
 _pipeline, _offset = tables.pipeline.c, tables.pipeline_offset.c
 _MARK = "INSERT INTO sardonyx_pipeline_document (document) SELECT unnest(%s::bigint[])"
@@ -96,11 +96,22 @@ class Pipeline:
     """The offsets between these and the ends that the driver saw last."""
     counts: Counts
 
+    def lag_seconds(self, now: datetime) -> float | None:
+        """The time since `completed_until`."""
+        return None if self.completed_until is None else max((now - self.completed_until).total_seconds(), 0)
+
 
 def load(database: Database, key: Key) -> Pipeline | None:
     """The state of a source; None unless the service has granted it."""
     with database.reading() as connection:
         return load_in(connection, key)
+
+
+def find(database: Database, source_id: str) -> Key | None:
+    """The granted source with an id that only one stream may have."""
+    asked = sa.select(_pipeline.stream).filter_by(source_id=source_id, is_revoked=False)
+    with database.reading() as connection:
+        return None if (stream := connection.scalar(asked)) is None else Key(source_id, stream)
 
 
 def load_in(connection: sa.Connection, key: Key) -> Pipeline | None:
@@ -152,6 +163,14 @@ class Run(NamedTuple):
         with database.writing(publishes=True) as connection:
             values = {"run": run.token, "error": None, "reported_at": sa.func.current_timestamp()}
             return run if connection.execute(taken.values(values)).rowcount else None
+
+    def state(self, database: Database) -> Pipeline:
+        """The state of its source."""
+        with database.writing(publishes=True) as connection:
+            self._hold(connection)
+            state = load_in(connection, self.key)
+        assert state is not None
+        return state
 
     def note_stored(self, connection: sa.Connection, numbers: Iterable[int], times_us: Mapping[int, int]) -> None:
         """In a publish transaction: mark its new documents, and queue those that have a time here for the joins."""

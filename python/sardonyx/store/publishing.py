@@ -115,21 +115,29 @@ class Transaction(NamedTuple):
             join_advances.write(self.connection, matches.advances, None)
         self._record([], {}, matches, {}, {})
 
+    def joined(self, documents: Sequence[Document], numbers: dict[str, int], matches: Matches) -> int:
+        """As `advance`, for what joins have made of stored documents; returns how many notifications these caused."""
+        if matches.advances:
+            join_advances.write(self.connection, matches.advances, None)
+        published: dict[str, Published] = {}
+        self._record(documents, numbers, matches, published, {}, is_new=False)
+        return sum(len(each.subscriptions) for each in published.values())
+
     def _record(
         self, new: Sequence[Document], numbers: dict[str, int], matches: Matches, published: dict[str, Published],
-        refused: dict[str, DeadLetter],
+        refused: dict[str, DeadLetter], *, is_new: bool = True,
     ) -> None:  # fmt: skip
-        """Write what some new documents have caused, and add each document to `published` or to `refused`."""
+        """Write what some documents have caused, and add each document to `published` or to `refused`."""
         connection, allowance = self.connection, self.policy.allowance
         letters: list[DeadLetter] = []
         if matches.letters:
-            if self.policy.quarantines:
+            if self.policy.quarantines and is_new:
                 refused.update(self._withdraw_unreadable(numbers, matches))
                 new = [each for each in new if each.document_id in numbers]
             letters = [each for each in matches.letters if each.document_id not in refused]
             letters = letters if allowance is None else allowance.admit_letters(connection, letters)
         backlog, notifying = Backlog.read(connection), new
-        waiting: Collection[int] = numbers.values()
+        waiting: Collection[int] = numbers.values() if is_new else ()
         if self.policy.backlog_of is not None and any(map(self.policy.backlog_of, new)):
             notifying = self._withhold(new, numbers, matches, self.policy.backlog_of)
             waiting = [numbers[each.document_id] for each in notifying]

@@ -18,6 +18,7 @@ __all__ = [
     "Cause",
     "DeliveryTotals",
     "EndpointState",
+    "PipelineStatus",
     "Published",
     "Registered",
     "SourceState",
@@ -393,6 +394,26 @@ class Backtest:
 
 
 @dataclass(frozen=True, slots=True)
+class PipelineStatus:
+    """How far Spark has published a source. The counts are of its completed batches."""
+
+    lag_seconds: float | None
+    """All that the source had so long ago is published; None if that is unknown."""
+    lag_records: int | None
+    """For a topic, the offsets that were unread when the driver last looked."""
+    documents: int
+    """The documents that were read."""
+    stored: int
+    """Those that were wanted."""
+    duplicates: int
+    """Those that the store had already."""
+    dead_letters: int
+    """The dead letters that they caused."""
+    notifications: int
+    """The notifications that they caused, without those of joins and delayed subscriptions."""
+
+
+@dataclass(frozen=True, slots=True)
 class SourceState:
     """A feed or folder, and how reading it goes."""
 
@@ -416,3 +437,5 @@ class SourceState:
     """How many documents its first poll has stored without notifying; None if that poll did notify."""
     warnings: tuple[str, ...] = ()
     """What the operator should know although it works, such as a loss. Only the running service has these."""
+    pipeline: PipelineStatus | None = None
+    """For a source that Spark publishes. Only the running service has this."""

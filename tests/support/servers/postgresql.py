@@ -60,6 +60,11 @@ class Servers:
                 self._start(home, parameters)
         return f"postgresql://postgres@/postgres?host={home}"
 
+    def crash(self, name: str) -> None:
+        """End a server without a checkpoint, and start it again."""
+        home = self.folder / name
+        self._run("pg_ctl", "-D", home / "data", "-w", "-t", 300, "-l", home / "log", "-m", "immediate", "restart")
+
     def stop(self) -> None:
         """Stop all servers, whichever process started them."""
         for found in self.folder.glob("*/data/postmaster.pid"):

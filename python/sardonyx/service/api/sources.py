@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import asdict
 from datetime import datetime
 from functools import cache
 from typing import Annotated, Any
@@ -53,6 +54,18 @@ class SourceFields(FeedAddress):
     notify_backlog: bool = Field(default=True, description=_BACKLOG)
 
 
+class PipelineProgress(Model):
+    """How far Spark has published a source. The counts are of its completed batches."""
+
+    lag_seconds: float | None = Field(description="All that the source had so long ago is published.")
+    lag_records: int | None = Field(description="For a topic, the unread offsets when the driver last looked.")
+    documents: int = Field(description="The documents that were read.")
+    stored: int = Field(description="Those that were wanted.")
+    duplicates: int = Field(description="Those that the store had already.")
+    dead_letters: int = Field(description="The dead letters that they caused.")
+    notifications: int = Field(description="Their notifications, without those of joins and delayed subscriptions.")
+
+
 class SourceStatus(Model):
     """A source, and how reading it goes."""
 
@@ -81,6 +94,7 @@ class SourceStatus(Model):
         "that the server repeats was replaced by `***`."
     )
     withheld_count: int | None = Field(description="How many documents its first poll has stored without notifying.")
+    pipeline: PipelineProgress | None = Field(default=None, description="For a source that Spark publishes.")
 
 
 class FeedChoice(Model):
@@ -222,4 +236,5 @@ def _status(source: Listed) -> dict[str, Any]:
     found = {
         name: getattr(source if hasattr(source, name) else source.state, name) for name in SourceStatus.model_fields
     }
-    return found | {"repairs": (source.state.repairs or "").split()}
+    pipeline = source.state.pipeline and asdict(source.state.pipeline)
+    return found | {"repairs": (source.state.repairs or "").split(), "pipeline": pipeline}

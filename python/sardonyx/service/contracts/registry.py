@@ -20,6 +20,7 @@ _SOURCES = {
     "folder": "sardonyx.service.connectors.folder:FolderSettings",
     "kafka": "sardonyx.service.connectors.kafka.settings:TopicSettings",
     "numbered": "sardonyx.service.connectors.feed.numbered:NumberedSettings",
+    "pipeline": "sardonyx.service.connectors.pipeline:JobSettings",
     "mqtt": "sardonyx.service.connectors.messaging.settings:MqttSourceSettings",
     "amqp10": "sardonyx.service.connectors.messaging.settings:Amqp10SourceSettings",
     "amqp091": "sardonyx.service.connectors.messaging.settings:Amqp091SourceSettings",

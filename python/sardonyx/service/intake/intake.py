@@ -22,6 +22,7 @@ from sardonyx.store.db.failures import retried
 from sardonyx.store.reading.queries import Queries
 from sardonyx.store.records import Published
 from sardonyx.store.service.maintenance.retention import delete_dead_letter
+from sardonyx.store.service.pipelines import Unjoined
 
 __all__ = ["Intake"]
 
@@ -115,6 +116,11 @@ class Intake(Reader):
         if times := letter_times(documents, published):
             await asyncio.to_thread(self._date_letters, times)
         return published
+
+    async def join_stored(self, page: Unjoined, source: Input | None = None) -> None:
+        """As `Publishing.join_stored`; that counts as progress of the `source`."""
+        self._note_reading(filter(None, [source]))
+        await self._publishing.join_stored(page)
 
     def _date_letters(self, times: Mapping[int, datetime]) -> None:
         with self._store.writing() as connection:

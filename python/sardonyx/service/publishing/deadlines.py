@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
 from typing import NamedTuple
@@ -176,6 +176,11 @@ class Deadlines:
             return []
         self.has_fired = True
         return [Advance(tenant_key(owner), 0, (), 0, datetime.now(UTC), 0, progress=inputs)]
+
+    def note_joined(self, numbers: Mapping[str, Sequence[int]], now: datetime) -> list[Advance]:
+        """Note which documents of a pipeline each owner's joins have met; returns what must be logged."""
+        self.has_fired |= bool(numbers)
+        return [Advance(tenant_key(owner), 0, (), 0, now, 0, documents=own) for owner, own in numbers.items()]
 
     def make_way(
         self, documents: Sequence[Document], complete: Complete, prepare: Callable[[Collection[str]], None]

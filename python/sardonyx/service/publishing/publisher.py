@@ -6,7 +6,8 @@ import asyncio
 from bisect import bisect_left
 from collections.abc import Callable, Collection, Container, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from datetime import datetime
+from dataclasses import replace
+from datetime import UTC, datetime
 from functools import partial
 from itertools import accumulate, takewhile
 from operator import attrgetter
@@ -32,11 +33,13 @@ from sardonyx.service.tenants.registry import Tenants
 from sardonyx.store import join_advances, uptime
 from sardonyx.store.db.failures import is_disconnect, retried
 from sardonyx.store.db.fence import fence_of
+from sardonyx.store.documents import runs
 from sardonyx.store.join_advances import Advance
 from sardonyx.store.lookup import Lookup
 from sardonyx.store.matching import Matches
 from sardonyx.store.publishing import Transaction
 from sardonyx.store.records import Published
+from sardonyx.store.service import pipelines
 from sardonyx.store.service.join_snapshots import OPERATOR
 from sardonyx.store.service.operator_joins import OperatorJoins
 from sardonyx.system.group_commit import GroupCommit
@@ -156,6 +159,73 @@ class Publisher:
         if matches.advances:
             self._committed(0)
         return bool(matches.advances), bool(unfinished)
+
+    def join_stored(self, page: pipelines.Unjoined) -> int:
+        """Join documents that a pipeline has stored and matched; returns the number of notifications that joins made.
+
+        Call it within `between`. After an error, the documents that are not joined are still in the pipeline's queue.
+        """
+        start = notified = 0
+        while start < len(page.documents):
+            count, more = retried(partial(self._join_stored_once, page.documents[start:], page.times_us[start:]))
+            start, notified = start + count, notified + more
+        return notified
+
+    def _join_stored_once(self, stored: Sequence[tuple[int, Document]], times_us: Sequence[int]) -> tuple[int, int]:
+        """One transaction; returns how many of the first documents it has joined, and their notifications."""
+        self.repair()
+        now = datetime.now(UTC)
+        documents = next(runs([replace(each, arrival=now) for _, each in stored]))
+        numbers = [number for number, _ in stored[: len(documents)]]
+        is_dated = {each.stream or "": True for each in documents}
+        self.timekeeper.pauses.note_documents(is_dated)
+        self._catch_up_pauses(is_dated.keys())
+        declared_us = [time_us for each, time_us in zip(documents, times_us, strict=False) if each.timestamp is None]
+        reports = self._reports([(documents, None, is_dated, Read({}, declared_us))])
+        with self._undoing():
+            count, matches = self._join(reports, documents, numbers, now)
+            with self._transaction() as transaction:
+                uptime.save_dated(transaction.connection, self.timekeeper.pauses.unsaved)
+                notified = self._transactions.joined(transaction, documents[:count], numbers[:count], matches)
+                pipelines.mark_joined(transaction.connection, numbers[:count])
+        self.timekeeper.pauses.unsaved.clear()
+        self._committed(0)
+        return count, notified
+
+    def _join(
+        self, reports: _Reports, documents: Sequence[Document], numbers: Sequence[int], now: datetime
+    ) -> tuple[int, Matches]:
+        """As `_match` for joins alone: how many of the first documents they have met, and what they have found.
+
+        The advances name these documents, since a replay cannot tell their order from their numbers.
+        """
+        if not self.deadlines.has_joins:
+            return len(documents), Matches()
+        reports.tell([OPERATOR])
+        count, matches = self.deadlines.make_way(documents, self._complete, reports.tell)
+        routes: dict[str, Sequence[int]] = {}
+
+        def prepare(found: Mapping[str, Sequence[int]]) -> None:
+            routes.update(found)
+            reports.tell(found)
+
+        if count and self._tenant_joins.is_used:
+            most = min(
+                count, bisect_left(list(accumulate(len(it.payload or b"") for it in documents)), _JOINED_BYTES) + 1
+            )
+            join, count = self._tenant_joins.joiner(documents[:most], self._suspender.withhold, prepare), 0
+            while count < most and matches.size() < UNWRITTEN_SIZE:
+                more, found = join(count, most, UNWRITTEN_SIZE, documents_at_once(self._fair.shares))
+                count += more
+                matches.extend(found)
+        if count and self._joins.is_used:
+            routes[OPERATOR] = range(count)
+            found = self._complete(OPERATOR, self._joins.join(documents[:count]))
+            found.mark_earlier(self._population.broker, documents[:count])
+            matches.extend(found)
+        met = {owner: own for owner, route in routes.items() if (own := [numbers[at] for at in route if at < count])}
+        matches.extend(Matches(advances=self.deadlines.note_joined(met, now)))
+        return count, reports.logged_with(matches)
 
     def pause(self, now: datetime, streams: Collection[str] = ()) -> None:
         """Tell joins what `Timekeeper.pauses_for` gives, and log what that changes. Call it within `between`."""

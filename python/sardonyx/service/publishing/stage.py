@@ -31,6 +31,7 @@ from sardonyx.store.records import Published
 from sardonyx.store.scope import NOTICES, prefix_in
 from sardonyx.store.service.maintenance.opening import start_id_rule
 from sardonyx.store.service.operator_joins import OperatorJoins
+from sardonyx.store.service.pipelines import Unjoined
 
 __all__ = ["Publishing"]
 
@@ -151,6 +152,14 @@ class Publishing:
         if self._has_new_rule:
             self._has_new_rule = start_id_rule(self.store, records=True)
         return await self._enqueue(documents, read=read)
+
+    async def join_stored(self, page: Unjoined) -> None:
+        """Give the joins some documents that a pipeline has stored."""
+
+        def join() -> None:
+            self._publisher.on_timed(self._publisher.join_stored(page))
+
+        await asyncio.to_thread(self._publisher.between, join)
 
     def _enqueue(
         self, documents: Sequence[Document], also: Mapping[str, Sequence[str]] | None = None, read: Read | None = None

@@ -148,13 +148,13 @@ class TenantJoins(JoinMemory):
 
     def joiner(
         self, documents: Sequence[Document], withhold: Callable[[dict[str, str]], None],
-        prepare: Callable[[Collection[str]], None],
+        prepare: Callable[[Mapping[str, Sequence[int]]], None],
     ) -> Callable[[int, int, int, int], tuple[int, Matches]]:  # fmt: skip
         """A function that joins some new documents, from one position up to another; call it for consecutive ranges.
 
         The function also takes the two limits of `join_in_step`, and returns how many documents it has joined. Routing
         and converting to Arrow cost mostly per call, so they are done here for all documents. `commit` or `repair` must
-        follow. `withhold` is that of `FairMatcher`. `prepare` first gets the tenants that the documents concern.
+        follow. `withhold` is that of `FairMatcher`. `prepare` first gets the documents' positions by tenant.
         """
         routes = self._route(documents)
         prepare(routes)

@@ -12,6 +12,7 @@ from typing import Any, ParamSpec, TypeVar
 
 from sardonyx.service.clock import Clock
 from sardonyx.service.intake.intake import Intake
+from sardonyx.service.publishing.outages import Input
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.service.sources.masking import Masker
 from sardonyx.service.sources.memory import Memory
@@ -87,6 +88,8 @@ class Context:
     tenancy: Tenancy | None = None
     """None for a source of the operator."""
     masker: Masker = field(default_factory=Masker)
+    input: Input = field(default_factory=lambda: Input(""))
+    """What the joins know of the source while it has no partitions."""
 
     async def work(self, blocking: Callable[_P, _T], *args: _P.args, **kwargs: _P.kwargs) -> _T:
         """Call a blocking function as one of the workers."""

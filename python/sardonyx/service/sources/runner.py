@@ -28,8 +28,10 @@ from sardonyx.service.sources.first_poll import FirstPoll
 from sardonyx.service.sources.health import Health, printable
 from sardonyx.service.sources.masking import Masker
 from sardonyx.service.sources.memory import Memory
+from sardonyx.service.sources.pipelines import PipelineSource
 from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.details import Outage
+from sardonyx.store.pipelines import Pipeline
 from sardonyx.store.records import Published
 from sardonyx.system.threads import OwnThreads
 
@@ -109,6 +111,11 @@ class Runner:
         """By partition. It is replaced whole, since other threads read it."""
         self._stream_count: int | None = None
 
+    @property
+    def pipeline(self) -> Pipeline | None:
+        """The last known state of a source that Spark publishes. Thread-safe."""
+        return self._source.state if isinstance(self._source, PipelineSource) else None
+
     async def run(self) -> None:
         """Follow the source until this is cancelled, and close it."""
         try:
@@ -143,7 +150,8 @@ class Runner:
                 self._first_poll = FirstPoll(shared, memory)
                 if self.notifies_backlog:  # the setting was removed before the poll was complete
                     await self._end_first_poll()
-            self._source = self._make(Context(shared, memory, self._workers, self._tenancy, self._masker))
+            context = Context(shared, memory, self._workers, self._tenancy, self._masker, self._inputs[None])
+            self._source = self._make(context)
         except Exception as error:  # noqa: BLE001  it is shown, and must not end the source
             return await self._fail(error)
         if self.poll_seconds is None or not memory.failures or memory.due_at is None:

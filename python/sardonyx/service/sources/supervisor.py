@@ -19,10 +19,11 @@ from sardonyx.service.settings import ServiceSettings
 from sardonyx.service.sources.context import Shared, Tenancy
 from sardonyx.service.sources.extractor import Extractor
 from sardonyx.service.sources.masking import Masker, secrets_of
+from sardonyx.service.sources.pipelines import retire_pipelines
 from sardonyx.service.sources.runner import Runner
 from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.db.fence import DisplacedError
-from sardonyx.store.records import SourceState
+from sardonyx.store.records import PipelineStatus, SourceState
 from sardonyx.store.scope import prefix_in
 from sardonyx.store.sources import set_followed
 from sardonyx.store.store import Store
@@ -96,6 +97,7 @@ class Supervisor:
             async with aclosing(self.shared), asyncio.TaskGroup() as tasks:
                 self._group, self._tasks = tasks, {each: tasks.create_task(each.run()) for each in self.runners}
                 try:
+                    await retire_pipelines(self.shared, {(each.name, each.stream) for each in self.runners})
                     await asyncio.Event().wait()
                 finally:
                     self._group = None
@@ -131,11 +133,15 @@ class Supervisor:
         return [*(progress for each in runners for progress in each.progress(now)), *paused]
 
     def with_quiet_polls(self, stored: Sequence[SourceState]) -> list[SourceState]:
-        """The stored states with what is not stored: warnings, and the times of later polls that found nothing new."""
+        """The stored states with what is not in them: warnings, lags, and the times of polls that found nothing new."""
         quiet = {(each.name, each.stream): each.memory.quiet_poll for each in self.runners if each.memory is not None}
         warned = {(each.name, each.stream): each.health.warnings for each in self.runners}
         states = [replace(each, warnings=warned.get((each.source_id, each.stream), ())) for each in stored]
+        on_spark = {(each.name, each.stream): state for each in self.runners if (state := each.pipeline) is not None}
         for at, each in enumerate(states):
+            if (state := on_spark.get((each.source_id, each.stream))) is not None:
+                lag = (state.lag_seconds(self.shared.clock.now()), state.lag_records)
+                each = states[at] = replace(each, pipeline=PipelineStatus(*lag, *state.counts))
             if times := quiet.get((each.source_id, each.stream)):
                 states[at] = replace(each, checked_at=times[0], succeeded_at=times[0], due_at=times[1])
         return states

@@ -50,7 +50,10 @@ class StoreSource(Source):
             warnings.append("has subscriptions with once_per, which Spark ignores: repeats notify them too")
         if left_out := self._reader.count_matched_apart():
             warnings.append(f"has delayed subscriptions or joins of tenants ({left_out:,}), which Spark leaves out")
-        told = tuple(f"{self.name} {warning}; with prefilter, the service matches them" for warning in warnings)
+        told = tuple(
+            f"{self.name} {warning}; the service matches them with runs_on: spark, or behind a prefilter"
+            for warning in warnings
+        )
         return Built((self._identity, index.version), index.broker, tuple(index.refused), told)
 
     def _note_areas(self, areas: Mapping[str, str | None]) -> None:

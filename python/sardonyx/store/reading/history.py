@@ -16,6 +16,8 @@ from sardonyx.store.scope import EVERYTHING, TENANT_NOTICES, Scope
 _PAGE_ROWS = 50
 _INLINE_BYTES = 64 * 1024
 _document, _notification = tables.document.c, tables.notification.c
+_IS_OWN = ~sa.exists().where(tables.pipeline_document.c.document == _document.number)
+"""Whether no pipeline has stored a document."""
 
 
 def newest_documents(store: Store, stream: str | None, scope: Scope = EVERYTHING) -> Iterator[Any]:
@@ -34,25 +36,41 @@ def newest_documents(store: Store, stream: str | None, scope: Scope = EVERYTHING
 
 
 def documents_after(store: Store, number: int, streams: Collection[str] | None) -> Iterator[tuple[int, Document]]:
-    """The documents after a number, with their numbers, oldest first. Without `streams`, all but tenants' notices."""
+    """The documents after a number that no pipeline has stored, with their numbers, oldest first.
+
+    Without `streams`, all but tenants' notices.
+    """
     # Through the index on `stream`, each page would sort all that is left.
     is_wanted = _document.stream.not_like(TENANT_NOTICES) if streams is None else (_document.stream + "").in_(streams)
-    query = tables.document.select().where(is_wanted).order_by("number").limit(_PAGE_ROWS)
+    query = tables.document.select().where(is_wanted, _IS_OWN).order_by("number").limit(_PAGE_ROWS)
     while True:
         with store.reading() as connection:
             rows = connection.execute(query.where(_document.number > number)).all()
         if not rows:
             return
-        for row in rows:
-            stream = row.stream or None
-            yield row.number, Document(row.document_id, row.payload, stream, row.timestamp, arrival=row.received_at)
+        yield from map(_numbered, rows)
         number = rows[-1].number
 
 
+def documents_in(connection: sa.Connection, numbers: Sequence[int]) -> list[tuple[int, Document]]:
+    """Those of some documents that are still stored, with their numbers, in the given order."""
+    rows = connection.execute(tables.document.select().where(_document.number.in_(numbers))) if numbers else ()
+    found = dict(map(_numbered, rows))
+    return [(number, found[number]) for number in numbers if number in found]
+
+
+def _numbered(row: sa.Row[Any]) -> tuple[int, Document]:
+    stream = row.stream or None
+    return row.number, Document(row.document_id, row.payload, stream, row.timestamp, arrival=row.received_at)
+
+
 def count_after(store: Store, number: int) -> tuple[Counter[str], int]:
-    """By stream, how many documents there are after a number; and the number of the last, or else the same number."""
+    """By stream, how many documents after a number no pipeline has stored; and the last number, or else the same."""
     stream = _document.stream + sa.literal_column("''")  # or the whole index on `stream` might be read
-    asked = sa.select(stream, sa.func.count(), sa.func.max(_document.number)).where(_document.number > number)
+    marked = tables.pipeline_document.c.document
+    own = sa.func.count() - sa.func.count(marked)
+    both = tables.document.outerjoin(tables.pipeline_document, (marked == _document.number) & (marked > number))
+    asked = sa.select(stream, own, sa.func.max(_document.number)).select_from(both).where(_document.number > number)
     with store.reading() as connection:
         rows = connection.execute(asked.group_by(stream)).all()
     return Counter({name: count for name, count, _ in rows}), max((last for *_, last in rows), default=number)

@@ -34,6 +34,11 @@ class Lookups:
             except SettingsError as error:
                 raise SettingsError(f"look-up {name!r}: {error.message}") from None
 
+    def disconnect(self) -> None:
+        """Close their idle connections; the next query opens a new one."""
+        for query in self._queries.values():
+            query.disconnect()
+
     def close(self) -> None:
         """Close their connections."""
         for query in self._queries.values():

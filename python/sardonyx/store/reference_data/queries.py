@@ -67,6 +67,10 @@ class LookupQuery:
         self._rows = f"WITH sardonyx_lookup (k, v) AS (\n{settings.query.strip().rstrip(';')}\n)"
         self._key_type: str | None = None
 
+    def disconnect(self) -> None:
+        """Close its idle connections; the next `run` opens a new one."""
+        self._engine.dispose()
+
     def close(self) -> None:
         """Close its connections."""
         engines.close(self._engine)

@@ -8,6 +8,7 @@ from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
+from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
 from itertools import groupby, islice
@@ -273,7 +274,8 @@ class JoinMemory(ABC):
         def repeat(logged: Logged) -> None:
             while due and due[0][0] <= logged.advance.advanced_at:
                 due.popleft()[1]()
-            self._repeat(owners[logged.advance.tenant], logged, after)
+            if self._repeat(owner := owners[logged.advance.tenant], logged, after):
+                full.add(owner)
 
         while page := list(islice(stored, _REPLAYED)):
             start = 0
@@ -293,16 +295,27 @@ class JoinMemory(ABC):
             advance = next(advances, None)
         return full
 
-    def _repeat(self, owner: str, logged: Logged, after: Mapping[str, _Position]) -> None:
+    def _repeat(self, owner: str, logged: Logged, after: Mapping[str, _Position]) -> bool:
+        """Repeat an advance; returns whether the state had no room for one of its documents."""
+        is_full = False
         if logged.number > after[owner].advance and (broker := self._broker_of(owner)) is not None:
             if (pause := logged.advance.pause) is not None:
                 broker.joins.pause(logged.advance.time_us, pause)
             if (progress := logged.advance.progress) is not None:
                 broker.joins.report_progress(progress)
+            if (numbers := logged.advance.documents) is not None:
+                is_full = self._meet_again(owner, numbers, logged.advance.advanced_at)
             for _ in range(logged.advance.calls):
                 _advanced(broker.joins, logged.advance)
             self._unsaved.add(owner)
         self._last_advance = max(self._last_advance, logged.number)
+        return is_full
+
+    def _meet_again(self, owner: str, numbers: Sequence[int], arrival: datetime) -> bool:
+        """Let an owner's joins meet documents that a pipeline has stored; returns whether one found no room."""
+        with self._store.reading() as connection:
+            stored = [(at, replace(each, arrival=arrival)) for at, each in history.documents_in(connection, numbers)]
+        return bool(self._meet(stored, {owner: _Position(0, 0)}, Reception(self._settings, is_replay=True)))
 
     def _meet(
         self, stored: Sequence[tuple[int, Document]], after: Mapping[str, _Position], reception: Reception

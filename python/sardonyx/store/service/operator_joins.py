@@ -6,11 +6,13 @@ import hashlib
 import logging
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from datetime import datetime
+from datetime import UTC, datetime
 from pathlib import Path
 
 from sardonyx.broker import Broker
 from sardonyx.document_batches import processors
+from sardonyx.joins.output import Joined
+from sardonyx.joins.reception import Reception
 from sardonyx.model import Document
 from sardonyx.store import SavedIndex, Store, join_advances
 from sardonyx.store.db.fence import fence_of
@@ -94,6 +96,11 @@ class OperatorJoins(JoinMemory):
         self._last_advance = last_advance
         if self.is_used and self._is_local:
             self.save()
+
+    def join(self, documents: Sequence[Document]) -> Joined:
+        """Join documents with their arrivals as a replay would, without matching. `commit` or `restore` must follow."""
+        arrived = Reception(self._settings, is_replay=True).receive(documents, datetime.now(UTC))
+        return self._index.broker.joins.join(arrived, threads=self._threads).objects(arrived)
 
     def owners(self) -> list[str]:
         """The operator, if there are joins."""

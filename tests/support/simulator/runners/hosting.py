@@ -15,13 +15,14 @@ class Host:
         self._owners = list(dict.fromkeys([None, *(query.tenant for query in world.queries)]))
         self._refused = []
         self._clock, self.service = clock, None
+        # Until a stream has had a document, only `timestamps` tells that it is dated, so that outages add no time.
+        dated = dict.fromkeys(CLOCK_SKEW, "/*/@at")
+        joins = {"lateness": f"{world.lateness} s", "grace": f"{GRACE} s", "timestamps": dated}
+        self.broker = {"joins": joins, "threads": 1}
 
     async def start(self, **settings):
         """Start or restart the service. Returns the runners of its sources, which nothing reads yet."""
-        # Until a stream has had a document, only `timestamps` tells that it is dated, so that outages add no time.
-        dated = dict.fromkeys(CLOCK_SKEW, "/*/@at")
-        joins = {"lateness": f"{self._world.lateness} s", "grace": f"{GRACE} s", "timestamps": dated}
-        given = ServiceSettings(data=self._folder / "data", broker={"joins": joins, "threads": 1}, **settings)
+        given = ServiceSettings(data=self._folder / "data", broker=self.broker, **settings)
         self.service = Service(given, self._clock)
         await self.service.start()
         return self.service.stages.supervisor.runners

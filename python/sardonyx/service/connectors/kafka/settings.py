@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from typing import Any, Self
+from typing import Any, Literal, Self
 
 from pydantic import Field, model_validator
 
 from sardonyx.kafka.cluster import Cluster
+from sardonyx.service.connectors.pipeline import check_for_spark
 from sardonyx.service.contracts.sources import Source, SourceSettings
+from sardonyx.store.pipelines import Options
 
 __all__ = ["TopicSettings", "is_topic"]
 
@@ -38,6 +40,10 @@ class TopicSettings(SourceSettings, frozen=True):
         min_length=1,
         description="The consumer group for its offsets. By default `sardonyx-service-ID-STREAM`.",
     )
+    runs_on: Literal["service", "spark"] = Field(
+        default="service",
+        description="Who reads and matches the topic. With `spark`, that is `sardonyx run --service FILE`.",
+    )
 
     @model_validator(mode="after")
     def _check(self) -> Self:
@@ -63,6 +69,11 @@ class TopicSettings(SourceSettings, frozen=True):
         if self.kafka not in service_settings.kafka:
             raise self._refusal(f"the setting kafka has no cluster {self.kafka!r}")
         own = {each.name for each in self.parts()}
+        if self.runs_on == "spark":
+            check_for_spark(self, service_settings)
+            namesakes = [part.name for each in service_settings.streams[name].sources for part in each.parts()]
+            if any(namesakes.count(each) > 1 for each in own):
+                raise self._refusal(f"the stream {name!r} has this topic twice; on Spark it can have it only once")
         for other, stream in service_settings.streams.items():
             # With shared offsets, one would continue after records that only the other has read.
             sources = (each for each in stream.sources if getattr(each, "group", None) == self.group)
@@ -71,10 +82,13 @@ class TopicSettings(SourceSettings, frozen=True):
                 raise self._refusal(f"the streams {name!r} and {other!r} need a group each")
 
     def source(self, context: Any) -> Source:
-        """The source that reads the topic."""
-        from sardonyx.service.connectors.kafka.source import TopicSource  # needs the extra `kafka`
+        """The source that reads the topic, or that follows Spark."""
+        from sardonyx.service.connectors.kafka.source import SparkTopicSource, TopicSource  # need the extra `kafka`
 
         cluster = Cluster(f"kafka.{self.kafka}", context.shared.settings.kafka[self.kafka])
         group = self.group or f"sardonyx-service-{context.service_id}-{context.stream}"
         skips_history = cluster.config.get("auto.offset.reset") in ("latest", "largest", "end")
-        return TopicSource(context, cluster, self._topics[0], group, f"{self.name} {group}" if skips_history else None)
+        topic = TopicSource(context, cluster, self._topics[0], group, f"{self.name} {group}" if skips_history else None)
+        if self.runs_on == "spark":
+            return SparkTopicSource(context, Options(self.record, self.skip_repeated_records, group), topic)
+        return topic

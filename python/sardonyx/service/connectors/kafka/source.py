@@ -12,12 +12,14 @@ from sardonyx.kafka.connection import Connection
 from sardonyx.kafka.reader import Reader
 from sardonyx.kafka.records import Received, read_record
 from sardonyx.service.connectors.kafka.producer import Prefilter, Producer
-from sardonyx.service.contracts.sources import Batch, Source
+from sardonyx.service.contracts.sources import Batch, Source, SourceError
 from sardonyx.service.sources.context import Context
 from sardonyx.service.sources.named_streams import NamedStreams
-from sardonyx.store.service import kafka_offsets, outbox
+from sardonyx.service.sources.pipelines import PipelineSource, new_loss, take_back
+from sardonyx.store.pipelines import Key, Options
+from sardonyx.store.service import kafka_offsets, outbox, pipelines
 
-__all__ = ["KafkaLink", "TopicSource"]
+__all__ = ["KafkaLink", "SparkTopicSource", "TopicSource"]
 
 
 class KafkaLink(Source):
@@ -54,6 +56,8 @@ class TopicSource(KafkaLink):
         """
         super().__init__(cluster)
         self._store, self._stream = context.shared.store, context.stream or None
+        self._shared, self._key = context.shared, Key(context.memory.source_id, context.stream)
+        self._marks = context.marks
         self._messages = context.shared.intake.message_reader(MessageReader(), self._stream)
         self._topic, self._group, self._skips_history_as = topic, group, skips_history_as
         self._saved: tuple[str, dict[int, int]] | None = None
@@ -84,16 +88,29 @@ class TopicSource(KafkaLink):
         await self._save_offsets()
         await self._connection.call(self._reader.commit)
 
+    async def hand_over(self) -> pipelines.Start:
+        """Where it would begin to read, for Spark to begin there instead."""
+        await self._open()
+        await self._connection.call(self._reader.close)
+        return pipelines.Start(*self._reader.position, self._reader.has_lost)
+
     async def _open(self) -> None:
         store, name = self._store, self._skips_history_as
+        of_spark = await take_back(self._shared, self._key) if self._shared.settings.is_postgresql else None
         is_first = name is not None and not await asyncio.to_thread(outbox.has_joined, store, name)
         stored = await asyncio.to_thread(kafka_offsets.load, store, self._group, self._topic)
+        follows_spark = False
+        if of_spark is not None and of_spark.options.group == self._group:
+            stored, follows_spark = {str(of_spark.topic_id): dict(of_spark.offsets)}, True
+            self._reader.has_lost |= bool(new_loss(of_spark, self._marks))
         self._fetched = await asyncio.to_thread(kafka_offsets.load, store, self._group, self._topic, "fetched")
         for topic_id, offsets in stored.items():
             self._note_fetched(topic_id, offsets)
-        await self._connection.call(self._reader.open, is_first, stored)
+        await self._connection.call(self._reader.open, is_first, stored, follows_spark)
         self._saved = None
         await self._save_offsets()
+        if of_spark is not None:
+            await asyncio.to_thread(pipelines.remove, store, self._key)
         if name is not None and is_first:
             await asyncio.to_thread(outbox.note_joined, store, name)
 
@@ -135,3 +152,19 @@ class TopicSource(KafkaLink):
 
     def _disconnect(self) -> None:
         self._reader.close()
+
+
+class SparkTopicSource(PipelineSource):
+    """A topic that Spark reads. The service connects to Kafka only to find the offsets at which Spark begins."""
+
+    def __init__(self, context: Context, options: Options, topic: TopicSource) -> None:
+        super().__init__(context, options, topic.hand_over)
+        self._source = topic
+
+    def explain(self, error: BaseException) -> str:
+        """Any error, without the cluster's secrets."""
+        return str(error) if isinstance(error, SourceError) else self._source.explain(error)
+
+    async def close(self) -> None:
+        """Disconnect."""
+        await self._source.close()

@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 import hashlib
-import json
 import logging
 import threading
-from collections import deque
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
@@ -18,6 +16,7 @@ from pyspark.sql.streaming.query import StreamingQuery
 from sardonyx.kafka.completion import Completion, group_of
 from sardonyx.spark.pipeline.settings import FILE_FORMATS, PipelineSettings
 from sardonyx.spark.portability import Py4JError
+from sardonyx.spark.streams.caught_up import KafkaEnds, has_reached, last_progress, shows_no_backlog
 from sardonyx.spark.streams.logs import SparkLogs
 
 __all__ = ["CaughtUp", "ProgressReporter"]
@@ -30,11 +29,7 @@ _STARTING = threading.Lock()
 _PATIENCE = timedelta(minutes=1)
 """So long the progress may be unknown before the user is told."""
 _TIMEOUT_MS = "10000"
-_MOST_PROBES = 1000
 _LOG = logging.getLogger("sardonyx")
-
-_Offsets = Mapping[str, Mapping[str, int]]
-"""By topic and partition."""
 
 
 class CaughtUp:
@@ -47,8 +42,7 @@ class CaughtUp:
         self._limits = {
             name: it for name, it in options.items() if name in ("maxfilespertrigger", "maxbytespertrigger")
         }
-        self._probes: deque[tuple[datetime, _Offsets]] = deque()
-        """The ends that Kafka had at some moments, and that no batch has reached yet."""
+        self._ends = KafkaEnds()
 
     def at(self, progress: Mapping[str, Any]) -> datetime | None:
         """The latest such moment that the JSON of a `StreamingQueryProgress` shows, if any."""
@@ -59,22 +53,12 @@ class CaughtUp:
         if progress["batchId"] <= self._replayed and not is_idle:
             return None  # its offsets are from before the restart
         if self._format == "kafka":
-            return self._probed(moment, source["latestOffset"], source["endOffset"])
+            return self._ends.reached(moment, source)
         return moment if is_idle or self._took_all(source) else None
-
-    def _probed(self, moment: datetime, latest: _Offsets | None, end: _Offsets | None) -> datetime | None:
-        """A stream that always lags behind Kafka makes progress all the same."""
-        if latest is not None and len(self._probes) < _MOST_PROBES:
-            self._probes.append((moment, latest))
-        found = None
-        while self._probes and has_reached(end, self._probes[0][1]):
-            found = self._probes.popleft()[0]
-        return found
 
     def _took_all(self, source: Mapping[str, Any]) -> bool:
         if self._format not in (*FILE_FORMATS, "binaryFile", "csv", "text"):
-            metrics = source.get("metrics") or {}
-            return bool(metrics.get("numFilesOutstanding") == "0" or source["endOffset"] == source["latestOffset"])
+            return shows_no_backlog(source)
         if not self._limits or "maxbytespertrigger" in self._limits:
             return not self._limits
         # After a full batch, Spark may take the rest of its last listing instead of listing again.
@@ -82,16 +66,6 @@ class CaughtUp:
         entries = (log.read_plain(str(number)) for number in range(max(last - 1, 0), last + 1))
         most = int(self._limits["maxfilespertrigger"])
         return all(each is not None and len(each.splitlines()) - 1 < most for each in entries)
-
-
-def has_reached(end: _Offsets | None, latest: _Offsets) -> bool:
-    """Whether a batch ends at or after some offsets of Kafka. A topic that has been deleted does not count.
-
-    >>> [has_reached({"orders": {"0": 5}}, {"orders": {"0": offset}}) for offset in (5, 6)]
-    [True, False]
-    """
-    pairs = ((end.get(topic, own), own) for topic, own in latest.items()) if end is not None else None
-    return pairs is not None and all(read.get(number, 0) >= own[number] for read, own in pairs for number in own)
 
 
 class ProgressReporter:
@@ -146,7 +120,7 @@ class ProgressReporter:
 
     def follow(self, query: StreamingQuery) -> None:
         """Report what a running stream has completed. Call it about once a second."""
-        if (progress := _last_progress(query)) and progress["timestamp"] != self._seen:
+        if (progress := last_progress(query)) and progress["timestamp"] != self._seen:
             self._seen = progress["timestamp"]
             until = None if self._interval is None else self._caught_up.at(progress)
             if until is not None or not self._is_announced:  # the batch may have created the topic
@@ -167,7 +141,7 @@ class ProgressReporter:
         """After a stream has ended without an error. With `available_now`, it has all that was there at its start."""
         if self._interval is not None:
             return
-        if self._has_read_all(_last_progress(query)):
+        if self._has_read_all(last_progress(query)):
             self._report(self._started_at)
         else:
             self._warn("the run may have left data unread and reports no progress, so the service's joins wait")
@@ -228,9 +202,3 @@ class ProgressReporter:
         if message[:40] not in self._warned:
             self._warned.add(message[:40])
             _LOG.warning("%s", message)
-
-
-def _last_progress(query: StreamingQuery) -> dict[str, Any] | None:
-    progress: Any = query.lastProgress
-    found: dict[str, Any] | None = json.loads(progress.json) if hasattr(progress, "json") else progress
-    return found

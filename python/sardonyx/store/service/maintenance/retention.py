@@ -34,7 +34,7 @@ _UNFINISHED = (tables.waiting_document, tables.notification_batch, tables.held_n
 _PARTS = (tables.notification, tables.shared_result, tables.derived_document, tables.dead_letter)
 """What is deleted with a document, and may be large."""
 
-_document, _told = tables.document.c, tables.notification.c
+_document, _told, _unjoined = tables.document.c, tables.notification.c, tables.pipeline_document.c
 _endpoint, _letter, _attempt = tables.endpoint.c, tables.dead_letter.c, tables.attempt.c
 _IS_ON_SCHEDULE = sa.and_(
     _endpoint.time_zone.is_not(None),
@@ -222,6 +222,7 @@ def _old_documents(
         # What came while the clock was ahead must not hold up what came later.
         _document.received_at <= now,
         *(~sa.exists().where(table.c.document == _document.number) for table in _UNFINISHED),
+        ~sa.exists().where(_unjoined.document == _document.number, _unjoined.source_id.is_not(None)),
     )
     before = now - timedelta(days=days)
     with store.reading() as connection:

@@ -1,0 +1,165 @@
+"""`publish_each_batch`: a job of the user's publishes into the service's store."""
+
+from __future__ import annotations
+
+import logging
+import os
+import threading
+import time
+import weakref
+from collections import defaultdict
+from collections.abc import Mapping
+from contextlib import suppress
+from datetime import datetime
+from typing import Any
+
+from pyspark.sql import Column, DataFrame
+from pyspark.sql import functions as sf
+from pyspark.sql.streaming.query import StreamingQuery
+
+from sardonyx.errors import SettingsError
+from sardonyx.publishing.settings import PublishingSettings, read_file
+from sardonyx.spark.portability import require_classic
+from sardonyx.spark.publishing.driver import CONNECTIONS, HEARTBEAT_S, Driver, reason
+from sardonyx.spark.publishing.row_task import COUNTS, RowTask
+from sardonyx.spark.streams.caught_up import KafkaEnds, last_progress, shows_no_backlog
+from sardonyx.store import pipelines
+from sardonyx.store.db.failures import DATABASE_ERRORS
+from sardonyx.store.pipelines import Counts, Run
+
+__all__ = ["PublishEachBatch", "publish_each_batch"]
+
+_IDLE_S = 10.0
+"""So often Spark publishes the progress of a stream without new data, by default."""
+_PATIENCE_S = 60.0
+"""So long the progress may be unknown before the user is told."""
+_LOG = logging.getLogger("sardonyx")
+
+
+def publish_each_batch(
+    service: str | os.PathLike[str],
+    pipeline: str,
+    *,
+    payload: str | Column,
+    document_id: str | Column,
+    timestamp: str | Column | None = None,
+    connections: int = CONNECTIONS,
+) -> PublishEachBatch:
+    """Make a function for `DataStreamWriter.foreachBatch` that publishes documents into the store of a service.
+
+    `service` is the service's settings file, in which a stream has the source `{pipeline: NAME}`, and `pipeline` is
+    that name. Executors decode, match and write the rows of each partition in order, in at most `connections` tasks
+    with one connection each. The service joins and delivers.
+
+    `document_id` must be the same when Spark repeats a row, which then adds nothing. `timestamp` is the event time
+    for joins. The function also takes a table, as `each(df, 0)`. It needs classic Spark and the extra `service`.
+
+    Raises `SettingsError` unless the store is in PostgreSQL, and the service has run with this source.
+
+        each = publish_each_batch("service.yaml", "orders", payload="xml", document_id="id")
+        each.follow(df.writeStream.foreachBatch(each).option("checkpointLocation", "state").start())
+    """
+    require_classic("publish_each_batch")
+    if connections < 1:
+        raise SettingsError(f"connections is {connections}; it must be at least 1")
+    said = read_file(service)
+    driver = Driver(said.get("store"), said.get("schema"), PublishingSettings.read(service))
+    try:
+        key = pipelines.find(driver.store, f"pipeline:{pipeline}")
+        if key is None or (run := Run.begin(driver.store, key)) is None:
+            raise SettingsError(
+                f"the service has no source {{pipeline: {pipeline}}}: add it to a stream in {os.fspath(service)}, and "
+                "start or restart the service"
+            )
+    except BaseException:
+        driver.close()
+        raise
+    return PublishEachBatch(driver, run, (payload, document_id, timestamp), connections)
+
+
+class PublishEachBatch:
+    """The function that `publish_each_batch` returns. A later one for the same source ends its right to publish."""
+
+    def __init__(self, driver: Driver, run: Run, columns: tuple[str | Column | None, ...], connections: int) -> None:
+        self._driver, self._store, self._run = driver, driver.store, run
+        self._columns, self._connections = columns, connections
+        self._has_failed = threading.Event()
+        weakref.finalize(self, driver.close)
+
+    def __call__(self, batch: DataFrame, batch_id: int) -> None:  # noqa: ARG002  the ids of documents tell a replay
+        """Publish a batch. Raises Spark's errors, and `SettingsError` once the right to publish has ended."""
+        options, context = self._run.state(self._store).options, batch.sparkSession.sparkContext
+        payload, name, moment = (sf.col(each) if isinstance(each, str) else each for each in self._columns)
+        assert name is not None
+        assert payload is not None
+        time_us = sf.lit(None).cast("long") if moment is None else sf.unix_micros(moment.cast("timestamp"))
+        rows = batch.select(payload.alias("payload"), name.cast("string").alias("name"), time_us.alias("time_us"))
+        if (kind := rows.schema[0].dataType.simpleString()) not in ("binary", "string"):
+            raise SettingsError(f"payload must be binary or a string, but it is {kind}")
+        try:
+            task = RowTask(self._driver.target(context), self._run, options)
+            parts = rows.coalesce(self._connections).mapInArrow(task, COUNTS).collect()
+        except Exception as error:
+            self._has_failed.set()
+            with suppress(*DATABASE_ERRORS):
+                self._run.report(self._store, error=reason(error))
+            raise
+        self._run.report(self._store, Counts.total(Counts(*row) for row in parts), ends_batch=True, error=None)
+
+    def follow(self, query: StreamingQuery) -> None:
+        """Wait for the end of a query, as `awaitTermination` does, and tell the service how far it has read.
+
+        Once this has been called for a source, the service's joins wait whenever its job is behind or stopped. The
+        progress is exact for Kafka. Files and Delta tables count as read only when a trigger finds nothing new.
+        """
+        progress, reported_at, known_at, has_ended = _Progress(), -HEARTBEAT_S, time.monotonic(), False
+        unsent: dict[str, Any] = {"interval_seconds": _IDLE_S}
+        try:
+            while True:
+                if (until := progress.completed_until(last_progress(query))) is not None:
+                    unsent["completed_until"], known_at = until, time.monotonic()
+                elif time.monotonic() - known_at >= _PATIENCE_S:
+                    known_at = float("inf")
+                    _LOG.warning(
+                        "every batch for a minute may have left data unread, so the service's joins wait. Unless that "
+                        "is a backlog, shorten the trigger, so that some trigger finds nothing new"
+                    )
+                if unsent or time.monotonic() - reported_at >= HEARTBEAT_S:
+                    with suppress(*DATABASE_ERRORS):  # a batch reports these
+                        self._run.report(self._store, **unsent)
+                        unsent, reported_at = {}, time.monotonic()
+                if has_ended:
+                    return
+                has_ended = bool(query.awaitTermination(1))
+        except BaseException as error:
+            if not self._has_failed.is_set():
+                with suppress(SettingsError, *DATABASE_ERRORS):
+                    self._run.report(self._store, error=reason(error))
+            raise
+
+
+class _Progress:
+    """Finds the latest moment at which all sources of a query had nothing that is not published by now."""
+
+    def __init__(self) -> None:
+        self._seen: str | None = None
+        self._ends: dict[int, KafkaEnds] = defaultdict(KafkaEnds)
+        self._read: dict[int, datetime] = {}
+        self._until: datetime | None = None
+
+    def completed_until(self, progress: Mapping[str, Any] | None) -> datetime | None:
+        """That moment, if the JSON of a `StreamingQueryProgress` shows a new one."""
+        if not progress or not progress["sources"] or progress["timestamp"] == self._seen:
+            return None
+        self._seen, moment = progress["timestamp"], datetime.fromisoformat(progress["timestamp"])
+        for at, source in enumerate(progress["sources"]):
+            if source["description"].startswith("Kafka"):
+                read = self._ends[at].reached(moment, source)
+            else:
+                read = moment if source["startOffset"] == source["endOffset"] or shows_no_backlog(source) else None
+            if read is not None:
+                self._read[at] = read
+        if len(self._read) < len(progress["sources"]) or (until := min(self._read.values())) == self._until:
+            return None
+        self._until = until
+        return until

@@ -1,0 +1,65 @@
+"""`TopicTask`: an executor reads ranges of a topic, publishes them, and moves their offsets in the store."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import closing
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from sardonyx.kafka.clients import Consumer, KafkaException
+from sardonyx.kafka.cluster import Cluster
+from sardonyx.kafka.ranges import Range, range_reader, read_range
+from sardonyx.kafka.records import read_record
+from sardonyx.spark.publishing.driver import reason
+from sardonyx.spark.publishing.target import SourceWriter, Target
+from sardonyx.store.db.failures import DATABASE_ERRORS
+from sardonyx.store.pipelines import Counts, Options, RevokedError, Run
+
+__all__ = ["Outcome", "TopicTask"]
+
+
+class Outcome(NamedTuple):
+    """What a task has published, and why it did not get to the end."""
+
+    counts: Counts
+    error: str | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class TopicTask:
+    """Any number of attempts may run, also at once: each skips what the store's offsets cover.
+
+    The offset moves after the documents are committed. What is published again in between is a duplicate.
+    """
+
+    target: Target
+    run: Run
+    options: Options
+    cluster: Cluster = field(repr=False)
+    topic: str
+
+    def __call__(self, ranges: Sequence[Range]) -> Outcome:
+        """Publish some ranges, each in order. A failure of Kafka or of the store is left to the driver to retry."""
+        counts = Counts()
+        try:
+            with (
+                self.target.writing(self.run, self.options) as source,
+                closing(range_reader(self.cluster, str(self.options.group))) as consumer,
+            ):
+                for wanted in ranges:
+                    for more in self._publish(source, consumer, wanted):
+                        counts = Counts.total((counts, more))
+        except KafkaException as error:
+            return Outcome(counts, self.cluster.explain(error))
+        except (RevokedError, *DATABASE_ERRORS) as error:
+            return Outcome(counts, reason(error))
+        return Outcome(counts)
+
+    def _publish(self, source: SourceWriter, consumer: Consumer, wanted: Range) -> Iterator[Counts]:
+        reader, position = source.reader, self.run.advance(source.store, wanted.partition, wanted.start)
+        while position < wanted.end:
+            for records, offset in read_range(consumer, self.topic, wanted._replace(start=position)):
+                yield source.publish([read_record(reader, each, self.topic).message for each in records])
+                if (position := self.run.advance(source.store, wanted.partition, offset)) > offset:
+                    break

@@ -1,0 +1,255 @@
+"""`sardonyx run --service`: the driver's loop for the Kafka sources that the service leaves to Spark.
+
+A batch is all that a topic had at one moment, so that the service can join its documents in the order of their times.
+The offsets are in the store, where the service finds them when it takes the topic back; there is no checkpoint.
+"""
+
+from __future__ import annotations
+
+import logging
+import threading
+import time
+import uuid
+from collections.abc import Callable, Sequence
+from concurrent.futures import FIRST_EXCEPTION, ThreadPoolExecutor, wait
+from contextlib import closing, suppress
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, NamedTuple, Protocol
+
+from sardonyx.errors import SettingsError
+from sardonyx.kafka.clients import KafkaException
+from sardonyx.kafka.cluster import Cluster
+from sardonyx.kafka.ranges import Extent, Probe, Range
+from sardonyx.spark.publishing.driver import CONNECTIONS, HEARTBEAT_S, Driver, PublishingError, reason
+from sardonyx.spark.publishing.topic_task import Outcome, TopicTask
+from sardonyx.store.db.failures import DATABASE_ERRORS
+from sardonyx.store.pipelines import Counts, Key, Pipeline, RevokedError, Run
+
+if TYPE_CHECKING:
+    from pyspark import SparkContext
+
+__all__ = ["Executors", "SparkExecutors", "Topic", "TopicBatch", "publish_topics"]
+
+_POLL_S = 0.2
+_LONGEST_PAUSE_S = 10.0
+_LOG = logging.getLogger("sardonyx")
+
+
+class Topic(NamedTuple):
+    """A source of the service that reads one topic."""
+
+    key: Key
+    cluster: Cluster
+    name: str
+
+
+class TopicBatch(NamedTuple):
+    """A batch that had records, and is complete."""
+
+    key: Key
+    number: int
+    version: int
+    """That of the store's subscriptions at its end."""
+    counts: Counts
+    duration_s: float
+
+
+class Executors(Protocol):
+    """Runs tasks. Thread-safe."""
+
+    context: SparkContext | None
+
+    def run(self, task: TopicTask, shares: Sequence[Sequence[Range]]) -> list[Outcome]:
+        """Run a task for each share. Raises `PublishingError` if a later call may succeed."""
+
+    def cancel(self) -> None:
+        """End the running calls."""
+
+
+class SparkExecutors:
+    """The `Executors` of a Spark application, whose other jobs are left alone."""
+
+    def __init__(self, context: SparkContext) -> None:
+        self.context: SparkContext | None = context
+        self._context, self._tag = context, f"sardonyx-{uuid.uuid4().hex}"
+
+    def run(self, task: TopicTask, shares: Sequence[Sequence[Range]]) -> list[Outcome]:
+        """One job."""
+        from py4j.protocol import Py4JJavaError
+
+        self._context.addJobTag(self._tag)  # of this thread only
+        self._context.setJobDescription(f"publishing {task.run.key}")
+        try:
+            return self._context.parallelize(shares, len(shares)).map(task).collect()
+        except Py4JJavaError as error:
+            if self._context._jsc is None or self._context._jsc.sc().isStopped():
+                raise
+            raise PublishingError(f"Spark: {reason(error)}") from None
+
+    def cancel(self) -> None:
+        """Cancel the jobs."""
+        self._context.cancelJobsWithTag(self._tag)
+
+
+def publish_topics(
+    driver: Driver, topics: Sequence[Topic], executors: Executors, on_batch: Callable[[TopicBatch], None], *,
+    trigger_s: float | None, connections: int = CONNECTIONS, stop: threading.Event | None = None,
+) -> None:  # fmt: skip
+    """Publish a batch of each topic every `trigger_s`, until `stop` is set or Ctrl-C comes; with None, one batch.
+
+    Topics share the `connections`, but each has at least one. `on_batch` is called from a thread for each topic.
+    Raises `RevokedError`. A single batch also raises `PublishingError`, and `SettingsError` unless the service has
+    granted the source; otherwise these are waited out.
+    """
+    stop, share = stop or threading.Event(), max(connections // len(topics), 1)
+    loops = [_Loop(driver, each, executors, on_batch, trigger_s, share, stop) for each in topics]
+    with ThreadPoolExecutor(len(loops), "sardonyx-topic") as threads:
+        running = [threads.submit(each.run) for each in loops]
+        try:
+            while not stop.is_set():
+                done, rest = wait(running, _POLL_S, FIRST_EXCEPTION)
+                if not rest or any(each.exception() for each in done):
+                    break
+        finally:
+            stop.set()
+            while wait(running, _POLL_S).not_done:
+                executors.cancel()
+    for each in running:
+        each.result()
+
+
+def shares_of(ranges: Sequence[Range], count: int) -> list[list[Range]]:
+    """Ranges in at most so many shares of similar size.
+
+    >>> [[each.partition for each in share] for share in shares_of([Range(0, 0, 2), Range(1, 0, 9), Range(2, 4, 8)], 2)]
+    [[1], [2, 0]]
+    """
+    shares: list[list[Range]] = [[] for _ in ranges[:count]]
+    sizes = [0] * len(shares)
+    for each in sorted(ranges, key=lambda each: each.start - each.end):
+        at = sizes.index(min(sizes))
+        shares[at].append(each)
+        sizes[at] += each.end - each.start
+    return shares
+
+
+class _Loop:
+    """The batches of one topic."""
+
+    def __init__(
+        self, driver: Driver, topic: Topic, executors: Executors, on_batch: Callable[[TopicBatch], None],
+        trigger_s: float | None, connections: int, stop: threading.Event,
+    ) -> None:  # fmt: skip
+        self._driver, self._store, self._topic, self._executors = driver, driver.store, topic, executors
+        self._on_batch, self._trigger_s, self._connections, self._stop = on_batch, trigger_s, connections, stop
+        self._run: Run | None = None
+        self._probe: Probe | None = None
+        self._jobs = ThreadPoolExecutor(1, "sardonyx-job")
+        self._counts = Counts()
+        """Of the attempts at the current batch."""
+        self._batches = 0
+
+    def run(self) -> None:
+        with self._jobs, closing(self):
+            failures = 0
+            while not self._stop.is_set():
+                began = time.monotonic()
+                if (error := self._attempt()) is None:
+                    if failures:
+                        _LOG.warning("%s is published again", self._topic.key)
+                    if self._trigger_s is None:
+                        return
+                    failures, pause_s = 0, max(self._trigger_s, _POLL_S) - (time.monotonic() - began)
+                elif self._stop.is_set():
+                    break
+                else:
+                    self._report_error(error)
+                    if self._trigger_s is None:
+                        raise PublishingError(f"{self._topic.key}: {error}")
+                    failures, pause_s = failures + 1, min(failures + 1, _LONGEST_PAUSE_S)
+                    if failures.bit_count() == 1:
+                        _LOG.warning("%s: %s; retrying (attempt %d)", self._topic.key, error, failures)
+                self._pause(pause_s)
+            self._report_error("the run was stopped")
+
+    def close(self) -> None:
+        if self._probe is not None:
+            self._probe.close()
+
+    def _attempt(self) -> str | None:
+        """Publish a batch; returns why that has failed."""
+        try:
+            self._run = self._run or Run.begin(self._store, self._topic.key)
+            if self._run is None:
+                missing = "the service has not left it to Spark yet; start or restart the service with these settings"
+                if self._trigger_s is None:
+                    raise SettingsError(f"{self._topic.key}: {missing}")
+                return missing
+            self._publish(self._run)
+        except (KafkaException, TimeoutError) as error:
+            return self._topic.cluster.explain(error)
+        except (PublishingError, *DATABASE_ERRORS) as error:
+            return reason(error)
+        return None
+
+    def _publish(self, run: Run) -> None:
+        began, state = time.monotonic(), run.state(self._store)
+        probe = self._probe = self._probe or Probe(self._topic.cluster, self._topic.name, str(state.options.group))
+        until, extent = datetime.now(UTC), probe.extent()
+        starts = self._starts(run, probe, state, extent)
+        ranges = [Range(number, starts[number], end) for number, _, end in extent.ranges if starts[number] < end]
+        if ranges:
+            run.report(self._store, end_offsets=_total(extent), interval_seconds=self._trigger_s or 0)
+            target = self._driver.target(self._executors.context)
+            outcomes = self._job(run, probe, TopicTask(target, run, state.options, *self._topic[1:]), ranges)
+            self._counts = Counts.total([self._counts, *(each.counts for each in outcomes)])
+            if error := next((each.error for each in outcomes if each.error), None):
+                raise PublishingError(error)
+        done = {"completed_until": until, "end_offsets": _total(extent), "interval_seconds": self._trigger_s or 0}
+        run.report(self._store, self._counts, ends_batch=True, error=None, **done)
+        counts, self._counts = self._counts, Counts()
+        if ranges or any(counts):
+            version, duration_s = self._store.version, time.monotonic() - began
+            self._on_batch(TopicBatch(run.key, self._batches, version, counts, duration_s))
+            self._batches += 1
+        with suppress(KafkaException):  # only the store's offsets count
+            probe.commit(extent.topic_id, starts | {each.partition: each.end for each in ranges})
+
+    def _starts(self, run: Run, probe: Probe, state: Pipeline, extent: Extent) -> dict[int, int]:
+        is_same = state.topic_id == extent.topic_id
+        if not is_same:
+            _LOG.warning(
+                "the topic %s was re-created; records of the former one that were unread are lost", self._topic.name
+            )
+        starts = probe.resume(extent, state.offsets if is_same else {})
+        if not is_same or starts != state.offsets:
+            has_lost = not is_same or any(starts.get(number) != at for number, at in state.offsets.items())
+            run.reposition(self._store, extent.topic_id, starts, has_lost=has_lost)
+        return starts
+
+    def _job(self, run: Run, probe: Probe, task: TopicTask, ranges: Sequence[Range]) -> list[Outcome]:
+        """Run the tasks, and meanwhile show that the run is alive, and how far the topic has grown."""
+        job = self._jobs.submit(self._executors.run, task, shares_of(ranges, self._connections))
+        while not wait([job], HEARTBEAT_S).done:
+            ends = {}
+            with suppress(KafkaException, TimeoutError):
+                ends = {"end_offsets": _total(probe.extent())}
+            with suppress(RevokedError, *DATABASE_ERRORS):  # the tasks notice these too
+                run.report(self._store, None, ends_batch=False, error=None, **ends)
+        return job.result()
+
+    def _pause(self, seconds: float) -> None:
+        end = time.monotonic() + seconds
+        while not self._stop.wait(max(min(end - time.monotonic(), HEARTBEAT_S), 0)) and time.monotonic() < end:
+            if self._run is not None:
+                with suppress(*DATABASE_ERRORS):
+                    self._run.report(self._store)
+
+    def _report_error(self, error: str) -> None:
+        if self._run is not None:
+            with suppress(*DATABASE_ERRORS):
+                self._run.report(self._store, error=error)
+
+
+def _total(extent: Extent) -> int:
+    return sum(each.end for each in extent.ranges)

@@ -1,0 +1,214 @@
+"""The driver and the tasks of `sardonyx run --service`, with Kafka and PostgreSQL but without a JVM."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+import uuid
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+from click.testing import CliRunner
+from confluent_kafka import Producer
+
+from sardonyx import Subscription
+from sardonyx.cli import main
+from sardonyx.errors import SettingsError
+from sardonyx.kafka import ranges
+from sardonyx.service import Service, ServiceSettings
+from sardonyx.store.pipelines import RevokedError, Run
+from tests.service.conftest import soon
+from tests.support.kafka_admin import Administrator
+from tests.support.servers import kafka
+
+pytest.importorskip("pyspark")
+
+from sardonyx.spark.publishing.driver import PublishingError
+from tests.support.growing import InProcess, on_event_loop, run_topics
+
+
+class Setup:
+    """A topic with two partitions, and a store."""
+
+    def __init__(self, servers: str, database: str, folder: Path) -> None:
+        self.admin, self.topic, self._database, self._folder = (
+            Administrator(servers),
+            uuid.uuid4().hex,
+            database,
+            folder,
+        )
+        self.admin.create(self.topic, partitions=2)
+
+    def settings(self, runs_on: str = "spark") -> ServiceSettings:
+        source = {"kafka": "main", "topic": self.topic, "group": self.topic, "runs_on": runs_on}
+        return ServiceSettings(
+            data=self._folder, store=self._database, kafka={"main": self.admin.cluster},
+            streams={"s": {"sources": [source]}}, broker={"joins": {"grace": "0 s"}},
+        )  # fmt: skip
+
+    @asynccontextmanager
+    async def serving(self, runs_on: str = "spark") -> AsyncIterator[Service]:
+        service = Service(self.settings(runs_on))
+        await service.start()
+        (source,) = service.stages.supervisor.runners
+        reading = asyncio.create_task(service.stages.supervisor.run())
+        try:
+            await soon(lambda: runs_on == "service" or source.pipeline)
+            yield service
+        finally:
+            reading.cancel()
+            await asyncio.wait([reading])
+            await service.close()
+
+    def send(self, *payloads: str, partition: int = 0, second: float | None = None) -> None:
+        headers = {} if second is None else {"timestamp": str(1_700_000_000 + second)}
+        self.admin.send(self.topic, [(None, each) for each in payloads], partition=partition, headers=headers)
+
+    async def run(self, executors: Any = None, **options: Any) -> Any:
+        return await asyncio.to_thread(run_topics, self.settings(), executors, **options)
+
+    def told(self, service: Service) -> list[str]:
+        found = service.notifications(limit=1000)
+        return [f"{each.subscription_id}:{each.document_id.removeprefix(self.topic + '-')}" for each in found]
+
+
+@pytest.fixture
+def setup(cluster: tuple[str, kafka.Line], database: str, tmp_path: Path) -> Setup:
+    return Setup(cluster[0], database, tmp_path)
+
+
+@on_event_loop
+async def test_each_side_goes_on_where_the_other_has_stopped(setup: Setup, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(ranges.Probe, "commit", lambda *_: None)  # as if the driver were killed before that
+    setup.send("<a/>", "<b/>")
+    async with setup.serving("service") as service:
+        service.register(Subscription("a", "/a"))
+        await soon(lambda: setup.admin.offsets(setup.topic).get((setup.topic, 0), [0])[0] == 2)
+        before = setup.told(service)
+        with pytest.raises(SettingsError, match="has not left it to Spark yet"):
+            await setup.run()
+    setup.send("<a/>", "<b/>")
+    async with setup.serving() as service:
+        assert (await setup.run())[:3] == (2, 1, 0)
+        assert (await setup.run()).documents == 0
+        service.register(Subscription("b", "/b"))
+    setup.send("<b/>")
+    async with setup.serving("service") as service:
+        await soon(lambda: "b:0-4" in setup.told(service))
+        assert setup.told(service) == [*before, "a:0-2", "b:0-4"]
+
+
+@on_event_loop
+async def test_a_run_stops_when_the_service_takes_its_topic_back(setup: Setup) -> None:
+    class Overtaken(InProcess):
+        def run(self, task: Any, shares: Sequence[Any]) -> Any:
+            super().run(task, shares[:1])
+            is_halfway.set()
+            is_taken.wait(60)
+            return super().run(task, shares[1:])
+
+    is_halfway, is_taken = threading.Event(), threading.Event()
+    async with setup.serving() as service:
+        service.register(Subscription("j", "/a[id->x] FOLLOWED BY{x = y, 1 h} /b[id->y]", "xscl"))
+        setup.send("<b><id>1</id></b>", "<b><id>2</id></b>", second=10)
+        setup.send("<a><id>1</id></a>", partition=1, second=0)
+    running = asyncio.create_task(setup.run(Overtaken()))
+    await soon(is_halfway.is_set)
+    async with setup.serving("service") as service:
+        await soon(lambda: setup.told(service))
+        is_taken.set()
+        with pytest.raises(RevokedError, match="no longer leave"):
+            await running
+        assert (setup.told(service), service.dead_letters()) == (["j:0-0"], [])
+
+
+@on_event_loop
+async def test_failed_and_repeated_tasks_add_nothing(setup: Setup, monkeypatch: pytest.MonkeyPatch) -> None:
+    class Twice(InProcess):
+        def run(self, task: Any, shares: Sequence[Any]) -> Any:
+            first = super().run(task, shares)
+            service.register(Subscription("b", "/b"))
+            return [*first, *super().run(task, shares)]
+
+    def dying(run: Run, store: Any, partition: int, offset: int) -> int:
+        if offset == 4:
+            raise PublishingError("the executor is lost")
+        return advance(run, store, partition, offset)
+
+    advance = Run.advance
+    monkeypatch.setattr(ranges, "_RECORDS", 2)
+    async with setup.serving() as service:
+        service.register(Subscription("a", "/a"))
+        setup.send(*["<a/>"] * 5, "<b/>")
+        with monkeypatch.context() as patch, pytest.raises(PublishingError, match="the executor is lost"):
+            patch.setattr(Run, "advance", dying)
+            await setup.run()
+        await soon(lambda: "on Spark: the executor is lost" in (service.sources()[0].error or ""))
+        assert service.sources()[0].pipeline.lag_records == 4
+        assert (await setup.run(Twice()))[:3] == (4, 1, 2)
+        assert setup.told(service) == [f"a:0-{offset}" for offset in range(5)]
+
+
+@on_event_loop
+async def test_transactions_deleted_records_and_a_new_topic(setup: Setup) -> None:
+    async with setup.serving() as service:
+        service.register(Subscription("a", "/a"))
+        (source,) = service.stages.supervisor.runners
+        writer = Producer({**setup.admin.cluster, "transactional.id": setup.topic})
+        writer.init_transactions(120)
+        for end in (writer.commit_transaction, writer.abort_transaction):
+            writer.begin_transaction()
+            writer.produce(setup.topic, "<a/>", partition=0)
+            assert writer.flush(60) == 0
+            end(60)
+        while setup.admin.offsets(setup.topic)[setup.topic, 0][0] < 4:  # Kafka writes its markers a moment later
+            await setup.run()
+        assert (setup.told(service), source.pipeline.lost_at) == (["a:0-0"], None)
+
+        setup.send("<a/>", "<a/>")
+        setup.admin.expire(setup.topic, 5)
+        await setup.run()
+        await soon(lambda: source.health.loss(service.stages.clock.now()))
+        setup.admin.recreate(setup.topic, partitions=3)
+        setup.send("<a/>", partition=2)
+        await setup.run()
+        assert setup.told(service) == ["a:0-0", "a:0-5", "a:2-0"]
+
+
+@on_event_loop
+async def test_a_backlog_raises_no_false_alarm_and_holds_little(setup: Setup, monkeypatch: pytest.MonkeyPatch) -> None:
+    """One partition has all requests, and the other all replies but one."""
+    monkeypatch.setattr("sardonyx.store.service.pipelines._PAGE_ROWS", 4)
+    stop = threading.Event()
+    async with setup.serving() as service:
+        service.register(Subscription("late", "/a[id->x] NOT FOLLOWED BY{x = y, 2 s} /b[id->y]", "xscl"))
+        for n in range(12):
+            setup.send(f"<a><id>{n}</id></a>", second=10 * n)
+            setup.send(f"<b><id>{n if n != 3 else -1}</id></b>", partition=1, second=10 * n + 1)
+        running = asyncio.create_task(setup.run(trigger_s=0.2, stop=stop))
+        try:
+            await soon(lambda: setup.told(service) and not service.deadlines().open)
+        finally:
+            stop.set()
+            await running
+        assert (setup.told(service), service.dead_letters()) == (["late:0-3"], [])
+        await soon(lambda: "the run was stopped" in (service.sources()[0].error or ""))
+
+
+@pytest.mark.parametrize(
+    ("settings", "options", "said"),
+    [
+        ({}, [], "give a Kafka source `runs_on: spark`, and set `store` to the URL of a PostgreSQL database"),
+        ({}, ["--checkpoint", "state"], "--checkpoint does not go with --service"),
+        ({}, ["--trigger", "soon"], "it must be available_now, or the seconds between batches"),
+        ({"store": "postgresql://db/x"}, ["--stream", "t"], "the stream 't' leaves no topic to Spark"),
+    ],
+)
+def test_the_command_refuses_before_spark_starts(tmp_path: Path, settings: Any, options: list[str], said: str) -> None:
+    (file := tmp_path / "service.yaml").write_text(yaml.safe_dump(settings))
+    result = CliRunner().invoke(main, ["run", "--service", str(file), *options])
+    assert (result.exit_code, said in result.output) == (2, True), result.output
