@@ -154,8 +154,11 @@ class MatchReport(OldDuration):
             rows, column, _results = batch.columns
             # Ids come as strings once and as numbers often: a million matches make no million strings.
             ids = column.dictionary.to_pylist()
-            for row, number in zip(rows.to_pylist(), column.indices.to_pylist(), strict=True):
-                found[row].append(ids[number])
+            names, start = list(map(ids.__getitem__, column.indices.to_pylist())), 0
+            runs = pc.run_end_encode(rows)
+            for row, end in zip(runs.values.to_pylist(), runs.run_ends.to_pylist(), strict=True):
+                found[row] += names[start:end]
+                start = end
         for names in found:
             names.sort()
         return found

@@ -9,7 +9,7 @@ from itertools import islice
 from typing import Any
 
 from pydantic import TypeAdapter, ValidationError
-from pydantic_core import from_json
+from pydantic_core import SchemaValidator, core_schema, from_json
 
 from sardonyx.model import Document, parse_time
 from sardonyx.service.problems import Problem
@@ -23,6 +23,16 @@ _NOT_BLANK = re.compile(rb"\S")
 _LONG_BYTES = 1024 * 1024
 _FLAT = re.compile(rb'(?:[^"]{0,1000}"[^"\\]*+(?:\\.[^"\\]*+)*+"){1,6}[^"]{0,1000}')
 _FIELDS = TypeAdapter(dict[str, bytes | None])
+_IN_UTF8 = re.compile(rb"""<[A-Za-z]|<\?xml version=["']1\.0["'](?:\?>| encoding=["'](?i:utf-8)["'])""")
+"""The start of a text whose bytes are read as the same document."""
+_TEXT = core_schema.typed_dict_field(core_schema.str_schema(), required=False)
+_USUAL = SchemaValidator(
+    core_schema.typed_dict_schema(
+        {"payload": core_schema.typed_dict_field(core_schema.bytes_schema()), "document_id": _TEXT, "timestamp": _TEXT},
+        extra_behavior="forbid",
+    )
+)
+"""Gives a payload as bytes: text would be decoded, only to be encoded again for matching and for the store."""
 
 
 def _spans(body: bytes) -> Iterator[tuple[int, int]]:
@@ -44,7 +54,9 @@ def read_lines(body: bytes, stream: str, document_bytes: int) -> Iterator[Docume
     for start, end in _spans(body):
         try:
             is_long = end - start > _LONG_BYTES
-            fields = _long_line(body[start:end], document_bytes) if is_long else _short_line(body[start:end])
+            fields = (
+                _long_line(body[start:end], document_bytes) if is_long else _short_line(body[start:end], document_bytes)
+            )
             payload, name = fields.pop("payload"), fields.pop("document_id", None)
             moment = fields.pop("timestamp", None)
             if fields:
@@ -58,7 +70,13 @@ def read_lines(body: bytes, stream: str, document_bytes: int) -> Iterator[Docume
             raise Problem(422, "invalid_line", f"line {number}: {reason}", line=number) from None
 
 
-def _short_line(line: bytes) -> Any:
+def _short_line(line: bytes, document_bytes: int) -> Any:
+    try:
+        fields = _USUAL.validate_json(line)
+        if _IN_UTF8.match(fields["payload"]) and len(fields["payload"]) <= document_bytes:
+            return fields
+    except ValidationError:
+        pass
     try:
         return from_json(line, cache_strings="keys")
     except ValueError:

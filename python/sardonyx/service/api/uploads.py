@@ -73,14 +73,15 @@ class Upload:
 
     async def _receive(self) -> bytes:
         """The rest of the body, or just over `LARGE_BYTES` of it; cheaper than `Request.stream`'s generator."""
-        body = bytearray()
-        while self._has_more and len(body) <= LARGE_BYTES:
+        chunks, size = list[bytes](), 0
+        while self._has_more and size <= LARGE_BYTES:
             message = await self._request.receive()
             if message["type"] != "http.request":
                 raise ClientDisconnect
             self._has_more = message.get("more_body", False)
-            body += message.get("body", b"")
-        return bytes(body)
+            chunks.append(chunk := message.get("body", b""))
+            size += len(chunk)
+        return b"".join(chunks)
 
     @asynccontextmanager
     async def read(self) -> AsyncIterator[None]:
@@ -175,8 +176,7 @@ class Upload:
 
     def _lines(self, body: bytes) -> Iterator[Document]:
         settings = self._service.settings
-        if body.count(b"\n") >= settings.limits.request_documents:
-            self._check_count(lines.count_lines(body, settings.limits.request_documents))
+        self._check_count(lines.count_lines(body, settings.limits.request_documents))
         return lines.read_lines(body, self.stream, settings.broker.limits.document_bytes)
 
     def _message(self, body: bytes) -> Message:

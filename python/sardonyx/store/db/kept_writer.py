@@ -10,6 +10,10 @@ from sardonyx.store.db import engines, wal
 
 __all__ = ["KeptWriter"]
 
+_SETTINGS = ("cache_size = -12000", "temp_store = MEMORY")
+"""With the default cache of 2 MB, 500 documents displace the pages of the indexes, which are then written and read
+several times in one transaction. Each statement also copies the old pages that it changes to a temporary journal."""
+
 
 class KeptWriter:
     """A reusable context manager that gives a connection in a write transaction, as `Database.writing` does.
@@ -43,6 +47,8 @@ class KeptWriter:
             except IndexError:
                 self._connection = connection = self._engine.connect().execution_options(is_kept=True)
                 connection.begin()
+                for setting in _SETTINGS:
+                    engines.execute(connection, f"PRAGMA {setting}")
             try:
                 engines.execute(connection, "BEGIN IMMEDIATE")
             except BaseException:
