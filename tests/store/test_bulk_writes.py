@@ -1,12 +1,15 @@
 """Many notifications are written in other ways than few, with the same rows as the outcome."""
 
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
 import sqlalchemy as sa
 
 from sardonyx import Document
-from sardonyx.store import Store, notifications
+from sardonyx.inputs.encoding import as_bytes
+from sardonyx.inputs.parsed import parsed
+from sardonyx.store import Store, notifications, tables
 from sardonyx.store.db.components import STORE
 from sardonyx.store.notifications import Backlog, FanOut
 from tests.support.databases import sql
@@ -143,3 +146,16 @@ def test_only_the_foreign_key_of_new_documents_goes_unchecked(database: str) -> 
             "CREATE TRIGGER audited AFTER INSERT ON notification EXECUTE FUNCTION audited()",
         )
         assert is_checked(store, "audited")
+
+
+@pytest.mark.parametrize("is_dated", [False, True])
+def test_many_documents_keep_their_values_and_order(place: str | Path, is_dated: bool) -> None:
+    moments = [datetime(2026, 1, 1, at % 24, tzinfo=UTC) if is_dated and at % 2 else None for at in range(len(NAMES))]
+    payloads = [parsed(b"<a/>"), b"<b/>", "<é/>", None] * len(NAMES)
+    given = [Document(*each) for each in zip(NAMES, payloads, ["s", None] * len(NAMES), moments, strict=False)]
+    with Store(place) as store:
+        store.publish(given, store.broker())
+        with store.reading() as connection:
+            columns = tables.document.c["document_id", "payload", "stream", "timestamp"]
+            stored = connection.execute(sa.select(*columns).order_by(tables.document.c.number)).all()
+    assert stored == [(it.document_id, as_bytes(it.payload), it.stream or "", it.timestamp) for it in given]

@@ -34,11 +34,16 @@ _SAME = sa.select(tables.document.c.number).where(
     tables.document.c.payload == sa.bindparam("payload"),
 )
 _INSERT = (
-    "INSERT INTO document (document_id, stream, timestamp, received_at, payload) VALUES {} "
+    "INSERT INTO document (document_id, stream, timestamp, received_at, payload) {} "
     "ON CONFLICT (stream, document_id) DO NOTHING RETURNING document_id, number"
 )
 _ROW = {"sqlite": "(?, ?, ?, ?, ?)", "postgresql": "(%s, %s, %s, %s, %s)"}
 _INSERT_ROWS = 1000
+_INSERT_ARRAYS = _INSERT.format(
+    "SELECT * FROM unnest(%b::text[], %b::text[], %s::timestamptz[], %s::timestamptz[], %b::bytea[])"
+)
+_ARRAYS_FROM = 10
+"""psycopg parses a statement with more than 50 parameters anew each time, which takes as long as matching."""
 
 
 def is_storable(name: str) -> bool:
@@ -122,16 +127,23 @@ def write_documents(
     numbers: dict[str, int] = {}
     arrival, received_at = None, None
     for start in range(0, len(documents), _INSERT_ROWS):
-        values: list[object] = []
+        values, size = list[object](), 0
         for document in documents[start : start + _INSERT_ROWS]:
             if document.arrival is not arrival:  # most documents share theirs
                 arrival, received_at = document.arrival, as_written(document.arrival, dialect)
             timestamp = document.timestamp and as_written(document.timestamp, dialect)
             payload = as_bytes(document.payload)
             values += (document.document_id, document.stream or "", timestamp, received_at, payload)
+            size += len(payload)
             if len(payload) > _LARGE_BYTES:
                 connection.info["has_large_parameters"] = True  # for `Database.writing`
-        numbers.update(engines.execute(connection, _insert(dialect, len(values) // 5), *values).fetchall())
+        statement, rows = _INSERT_ARRAYS, len(values) // 5
+        # An array is one more copy of the payloads.
+        if dialect == "postgresql" and rows > _ARRAYS_FROM and size <= _LARGE_BYTES:
+            values = [values[at::5] for at in range(5)]
+        else:
+            statement = _insert(dialect, rows)
+        numbers.update(engines.execute(connection, statement, *values).fetchall())
     repeated, differing = {}, []
     for document in documents:
         if (name := document.document_id) not in numbers:
@@ -147,7 +159,7 @@ def write_documents(
 
 @lru_cache(16)
 def _insert(dialect: str, rows: int) -> str:
-    return _INSERT.format(", ".join(rows * [_ROW[dialect]]))
+    return _INSERT.format("VALUES " + ", ".join(rows * [_ROW[dialect]]))
 
 
 def as_written(moment: datetime | None, dialect: str) -> datetime | str | None:

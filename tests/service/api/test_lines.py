@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import json
+from dataclasses import replace
 
 import pytest
 
 from sardonyx import Document
+from sardonyx.inputs.encoding import as_bytes
 from sardonyx.service.api.lines import count_lines, read_lines
 from sardonyx.service.problems import Problem
 
@@ -25,7 +27,8 @@ from sardonyx.service.problems import Problem
 def test_payloads_are_those_of_the_standard_library(line: bytes, end: bytes) -> None:
     body = b"\n \t" + line + b"\r\n\n" + line + end
     assert count_lines(body, 10) == 2
-    assert list(read_lines(body, "s", 1000)) == [Document("", json.loads(line)["payload"], "s")] * 2
+    found = [replace(each, payload=as_bytes(each.payload)) for each in read_lines(body, "s", 1000)]
+    assert found == [Document("", as_bytes(json.loads(line)["payload"]), "s")] * 2
 
 
 @pytest.mark.parametrize("line", [b"x", b'{"payload": "<a/>"} 1', b'{"payload": "\xff"}', b"[" * 5000, b"[]"])
@@ -33,3 +36,23 @@ def test_a_bad_line_is_named_by_its_number(line: bytes) -> None:
     with pytest.raises(Problem) as raised:
         list(read_lines(b'{"payload": "<a/>"}\n\n' + line, "s", 1000))
     assert raised.value.fields()["line"] == 3
+
+
+@pytest.mark.parametrize("ensure_ascii", [False, True])
+@pytest.mark.parametrize(
+    ("payload", "kind"),
+    [
+        ("<a>é😀\n</a>", bytes),
+        ("<?xml version='1.0' encoding='UTF-8'?><a>é</a>", bytes),
+        ('<?xml version="1.0"?><a/>', bytes),
+        ("<?xml version='1.0' encoding='latin1'?><a>é</a>", str),
+        ("\ufeff<a/>", str),
+        ("<\0a\0/\0>\0", str),
+        ("<a>\ud800</a>", str),
+        (f"<a>{60 * 'é'}</a>", str),
+    ],
+)
+def test_only_payloads_in_utf8_become_bytes(payload: str, kind: type, ensure_ascii: bool) -> None:
+    line = json.dumps({"document_id": "é", "payload": payload}, ensure_ascii=ensure_ascii)
+    (document,) = read_lines(line.encode("utf-8", "surrogatepass"), "s", 100)
+    assert (document.document_id, type(document.payload), as_bytes(document.payload)) == ("é", kind, as_bytes(payload))
