@@ -44,7 +44,7 @@ def run(full: bool) -> Iterator[Figure]:
             pq.write_table(pa.table({"payload": _invoices(20_000, 10)}), file, use_dictionary=False)
             documents = spark.read.parquet(str(file))
             assert _column(documents.limit(200)).collect() == _from_xml(documents.limit(200)).collect()
-            times = [[_job(way(documents)) for way in (_from_xml, _column)] for _ in range(2 + rounds)][2:]
+            times = [[_job(way(documents)) for way in (_from_xml, _column)] for _ in range(4 + rounds)][4:]
             yield Figure(_TITLE, "from_xml / the column", median_ratio(*map(list, zip(*times, strict=True))), "times")
     finally:
         spark.stop()

@@ -155,6 +155,7 @@ def test_decimals_are_exact_or_refused() -> None:
     texts = [
         f"{draw.choice('+- ')}{digits()}0.{digits()}{draw.choice(['', '', 'e2', 'E-3', 'e+40'])}" for _ in range(3000)
     ]
+    texts += [f"{sign}{digits()}1{point}" for sign in "- " for point in ("", ".", ".5", ".125") for _ in range(20)]
     report = Broker().match_batch([f"<a>{text}</a>" for text in texts], fields={"f": ("/a", "decimal(8,3)")})
     with localcontext(prec=100):
         wanted = [each if abs(each) < 10**5 and each * 1000 % 1 == 0 else None for each in map(Decimal, texts)]

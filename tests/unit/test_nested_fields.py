@@ -128,7 +128,7 @@ def test_the_cost_is_linear_in_the_elements(path: str, language: str) -> None:
 
 @pytest.mark.parametrize("limits", [{"cost_limit": 20_000}, {"output_bytes": 20_000}])
 def test_an_array_beyond_the_limits_is_null_as_a_whole(limits: dict[str, int]) -> None:
-    fields = {"before": "/o/@id", **lines(q=("q", "date"), n="count(preceding::q)"), "after": "name(/*)"}
+    fields = {"before": "/o/@id", **lines(q=("q", "date"), n="concat(., /o, /o, /o)"), "after": "name(/*)"}
     report = read(f"<o id='7'>{'<l><q>1</q></l>' * 500}</o>", fields, **limits)
     assert report.fields.to_pylist() == [{"before": "7", "lines": None, "after": "o"}]
     [error] = report.field_errors.to_pylist()

@@ -1,14 +1,12 @@
 //! `FieldReader`, and the fields of a batch as Arrow.
 
 use crate::index::Index;
-use arrow_array::builder::{StringBuilder, UInt32Builder};
+use arrow_array::builder::{LargeStringBuilder, StringBuilder, UInt32Builder};
 use arrow_array::types::{
     Date32Type, Decimal128Type, Float32Type, Float64Type, Int8Type, Int16Type, Int32Type, Int64Type,
     TimestampMicrosecondType,
 };
-use arrow_array::{
-    ArrayRef, ArrowPrimitiveType, BooleanArray, LargeStringArray, ListArray, PrimitiveArray, RecordBatch, StructArray,
-};
+use arrow_array::{ArrayRef, ArrowPrimitiveType, BooleanArray, ListArray, PrimitiveArray, RecordBatch, StructArray};
 use arrow_buffer::{NullBuffer, OffsetBuffer};
 use arrow_pyarrow::PyArrowType;
 use arrow_schema::{ArrowError, DataType, Fields as ArrowFields, Schema, SchemaRef, TimeUnit};
@@ -164,7 +162,10 @@ fn column(kind: &DataType, slots: &[Slot<'_>]) -> Result<ArrayRef, ArrowError> {
             let texts = slots.iter().map(|slot| {
                 if let Some((record, Cell::Text(place))) = slot { Some(&record.text[place.clone()]) } else { None }
             });
-            Arc::new(texts.collect::<LargeStringArray>())
+            let bytes = texts.clone().flatten().map(str::len).sum();
+            let mut builder = LargeStringBuilder::with_capacity(slots.len(), bytes);
+            builder.extend(texts);
+            Arc::new(builder.finish())
         }
         DataType::Boolean => {
             let truths =

@@ -94,6 +94,9 @@ impl Scalar {
                 plain.map_or_else(|| self.exact(text, 0, least, greatest), |number| Ok(Cell::Whole(number)))
             }
             Scalar::Decimal(precision, scale) => {
+                if let Some(number) = short_decimal(text, precision, scale) {
+                    return Ok(Cell::Whole(number.into()));
+                }
                 let largest = 10i128.pow(precision.into()) - 1;
                 self.exact(text, scale, -largest, largest)
             }
@@ -165,6 +168,20 @@ impl Scalar {
     fn out_of_range(self) -> Reason {
         format!("is outside the range of {self}; use a wider type").into()
     }
+}
+
+/// [`Scalar::exact`] for the usual amount: digits and a point, which fit the type and 64 bits as they are written.
+fn short_decimal(text: &str, precision: u8, scale: u8) -> Option<i64> {
+    let unsigned = text.strip_prefix('-').unwrap_or(text).as_bytes();
+    let (whole, rest) = unsigned.split_at(unsigned.iter().position(|byte| *byte == b'.').unwrap_or(unsigned.len()));
+    let decimals = rest.get(1..).unwrap_or_default();
+    let padding = usize::from(scale).checked_sub(decimals.len())?;
+    if whole.is_empty() || whole.len() + usize::from(scale) > usize::from(precision.min(18)) {
+        return None;
+    }
+    let add = |sum: i64, byte: &u8| byte.is_ascii_digit().then(|| sum * 10 + i64::from(byte - b'0'));
+    let size = whole.iter().chain(decimals).try_fold(0, add)? * 10i64.pow(padding as u32);
+    Some(if unsigned.len() < text.len() { -size } else { size })
 }
 
 /// Whether some format may read a text. Counts of seconds or milliseconds since 1970 have none.

@@ -63,6 +63,7 @@ impl Workers {
             snapshot: Arc::downgrade(snapshot),
             names: snapshot.segments.iter().map(|_| Default::default()).collect(),
             items: Vec::new(),
+            cells: 0,
             text_bytes: 0,
         })
     }
@@ -80,7 +81,8 @@ pub struct Worker {
     pub(super) names: Vec<(SymbolCache, DocumentSymbols)>,
     /// Room for the items of values.
     pub(super) items: Vec<Selected>,
-    /// The room for texts that the next record begins with.
+    /// The room for cells and for texts that the next record begins with.
+    pub(super) cells: usize,
     pub(super) text_bytes: usize,
 }
 

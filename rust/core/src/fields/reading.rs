@@ -14,7 +14,7 @@ use std::ops::Range;
 const QUOTED_CHARACTERS: usize = 200;
 /// What a value weighs beside its text, in bytes.
 const VALUE_BYTES: usize = 32;
-/// A worker keeps room for so many items, and a record begins with room for at most so many bytes of text.
+/// A worker keeps room for so many items, and a record begins with room for at most so many cells, and bytes of text.
 const KEPT: usize = 1024;
 
 /// Why a column is given up.
@@ -52,7 +52,8 @@ struct Reading<'d> {
 
 /// The fields of the document that the worker has begun.
 pub(super) fn read(fields: &Fields, worker: &mut Worker, document: &Document, limits: Limits) -> Record {
-    let (cells, text) = (vec![Cell::Null; fields.columns], String::with_capacity(worker.text_bytes));
+    let (mut cells, text) = (Vec::with_capacity(worker.cells), String::with_capacity(worker.text_bytes));
+    cells.resize(fields.columns, Cell::Null);
     let mut reading = Reading {
         fields,
         document,
@@ -80,6 +81,7 @@ pub(super) fn read(fields: &Fields, worker: &mut Worker, document: &Document, li
     record.errors.sort_by_key(|error| error.field);
     items.shrink_to(KEPT);
     (worker.items, worker.text_bytes) = (items, (2 * record.text.len()).min(KEPT));
+    worker.cells = record.cells.len().min(KEPT);
     record
 }
 
@@ -234,7 +236,7 @@ impl<'d> Reading<'d> {
                     "is the text of a JSON object or array; select one of its members, or make the field a struct";
                 return Ok(Err(reason.into()));
             }
-            if scalar != Scalar::String {
+            if scalar != Scalar::String && document.node(node).last > node + 1 {
                 let (is_joined, visits) = nodes::joins_texts(document, node);
                 self.charge(visits)?;
                 if is_joined {

@@ -239,7 +239,12 @@ impl<'t> Reader<'t> {
         self.spaces();
         let name = self.word();
         let is_named = |names: &str| names.split(' ').any(|known| known.as_bytes().eq_ignore_ascii_case(name));
-        let named = ZONES.iter().find(|(_, names)| is_named(names)).map(|(minutes, _)| minutes * MINUTE);
+        // Searching the names takes longer than all the rest of a time.
+        let named = match name {
+            b"" => None,
+            b"Z" | b"GMT" | b"UTC" => Some(0),
+            _ => ZONES.iter().find(|(_, names)| is_named(names)).map(|(minutes, _)| minutes * MINUTE),
+        };
         if named.is_none() && !name.is_empty() {
             if name.len() <= 5 && self.digits() == 0 && self.rest.iter().all(|byte| b" 0123456789".contains(byte)) {
                 self.error = ZONE_NAME;
