@@ -251,8 +251,8 @@ def _insert_fan_outs(connection: sa.Connection, fan_outs: Sequence[FanOut], of_n
 def _copy(connection: sa.Connection, rows: Sequence[Row], has_details: bool, of_new_documents: bool) -> bool:
     """Write rows by PostgreSQL's COPY, with one look-up for each subscription; False if COPY cannot be used.
 
-    The foreign key costs the server a query for each row, a third of its time. So it is not checked for the rows of new
-    documents, if the role may skip it and no other trigger would be skipped too.
+    The foreign key costs the server a query for each row, almost half of its time. So it is not checked for the rows of
+    new documents, if the role may skip it and no other trigger would be skipped too.
     """
     names = list({row[2] for row in rows})
     may_set = _MAY_SET[(connection.dialect.server_version_info or ()) >= (15,)]
