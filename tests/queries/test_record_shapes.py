@@ -35,6 +35,9 @@ SPELLINGS = [
         ("xquery", "for $o in //order return //customer[@id = $o/@customer][1]/name"),
         ("xquery", "for $o in //order where count($o/following-sibling::order) < 3 return $o/total"),
         ("xquery", "for $o in //order where $o/@customer = $o/../../customers/customer/@id return $o/total"),
+        ("xquery", "for $o in //order, $c in //customer let $k := $c/@id where $k = $o/@customer return $c/name"),
+        ("xquery", "for $o in //order, $c in //customer let $k := +$c/@no, $v := +$o/buyer where $v eq $k return 1"),
+        ("xpath3", "//order[some $c in //customer satisfies (let $k := $c/@id return $k = @customer)]"),
         ("xquery", "for $d in distinct-values(//date/xs:date(.)) return count(//order[xs:date(date) eq $d])"),
     )
 ]
@@ -75,6 +78,11 @@ _LOOPS = (
     "for $b at $j in {all} let $z := 1 idiv $b/@n where $z = 0 and {a} {op} {b} return $j",
     "for $b in {all}, $c in $b/k where {b} {op} {a} return string($c)",
     "for $b in {all}, $c in 1 idiv ($b/@n + $i - 70) where {b} {op} {a} return $c",
+    "for $b in {all} let $k := {b}, $v := {a}, $w := $k where $w {op} $v return count($k)",
+    "for $b at $j in {all} let $k := ({b}, $j) where $k {op} {a} return $j",
+    "for $b in {all} let $v := ({a}, $b/@n) where {b} {op} $v return count($v)",
+    "$a/(for $b in {all} let $k := ({b}, @n) where $k {op} {a} return count($k))",
+    "some $b in {all} satisfies (let $k := {b} return $k {op} {a})",
     "for $b in {all}/self::*[{own} {op} {a}] return $b/@n/string()",
     "some $b in {all} satisfies ($b/@n > 4 and {b} {op} {a})",
     "every $b in {all} satisfies not({b} {op} {a})",

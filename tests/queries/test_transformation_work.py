@@ -3,7 +3,7 @@
 import pyarrow as pa
 import pytest
 
-from sardonyx import Broker, _core
+from sardonyx import Broker, BrokerSettings, Limits, _core
 from tests.support.drivers import engine
 
 COUNT = 300
@@ -126,3 +126,17 @@ def test_conditions_on_positions_are_looked_up(form: str) -> None:
         if all(isinstance(price, int) for price in prices):
             candidates = shared.profile_transformations([_core.Document.parse(payload)])["candidates"]
             assert candidates == len(pa.record_batch(found[0]))
+
+
+@pytest.mark.parametrize("op", ["=", "!=", "<", "<=", ">", ">="])
+def test_long_lists_are_not_compared_pair_by_pair(op: str) -> None:
+    lists = [("1", "1"), ("1", "2"), ("2", "1"), ("12", "23"), ("23", "12"), ("2", "13"), ("2", "12"), ("2", "23")]
+
+    def document(copies: int) -> str:
+        records = (("".join(f"<a>{x}</a>" for x in a) + "".join(f"<b>{x}</b>" for x in b)) * copies for a, b in lists)
+        return "<o>{}</o>".format("".join(f"<r n='{n}'>{record}</r>" for n, record in enumerate(records)))
+
+    query = f"for $r in /o/r where $r/a {op} $r/b return string($r/@n)"
+    broker = Broker(BrokerSettings(limits=Limits(cost_limit=200_000)))
+    broker.register("q", query, language="xquery")
+    assert broker.transform(document(500)) == broker.transform(document(1))

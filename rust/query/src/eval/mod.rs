@@ -28,7 +28,7 @@ mod value_index;
 
 pub use compare::compare_numbers;
 pub use program::{Focus, Host, Program};
-pub use sequence_index::{Places, Subject};
+pub use sequence_index::{Let, Places, Subject};
 pub use value::{Computed, Items, NodeRef, Value};
 
 use crate::eval::lists::ElementLists;

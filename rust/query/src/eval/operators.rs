@@ -58,6 +58,9 @@ impl<'d> Evaluation<'_, 'd> {
             }
         }
         let (mut left, mut right) = (self.items(a, context)?, self.items(b, context)?);
+        if right.is_empty() {
+            return Ok(false);
+        }
         if op == CompareOp::Equal && left.len() >= LONG {
             self.keep_equal(&mut left, &right)?;
             right = right.bound();

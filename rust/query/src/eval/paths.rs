@@ -309,7 +309,7 @@ impl<'d> Evaluation<'_, 'd> {
     ) -> Outcome<Option<Nodes<'d>>> {
         let Some(long) = nodes.long().filter(|_| self.query.facts(predicate).has_variables()) else { return Ok(None) };
         let candidates =
-            self.candidates(long.clone(), &[(predicate, Subject::Context)], false, Context::of(NodeRef::ROOT))?;
+            self.candidates(long.clone(), &[(predicate, Subject::Context)], &[], false, Context::of(NodeRef::ROOT))?;
         if let Some(places) = candidates.exact() {
             return Ok(Some(nodes.part(places)));
         }

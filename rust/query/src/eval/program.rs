@@ -1,6 +1,6 @@
 //! Strict evaluation, for transformations: dynamic errors are raised, and the caller does the counting.
 
-use super::{Constants, Context, Evaluation, Evaluator, Items, Places, SharedMemo, Subject};
+use super::{Constants, Context, Evaluation, Evaluator, Items, Let, Places, SharedMemo, Subject};
 use crate::ir::cells::{Constant, ExprId, Query};
 use crate::ir::symbols::DocumentSymbols;
 use crate::library::{Item, Meter, Outcome, Sequence};
@@ -107,8 +107,9 @@ impl<'d> Evaluator<'d> {
     }
 
     /// The places of some items, without those for which one of some conditions is known to be false. The conditions are
-    /// cells of the program, and the variables that they have before their subject are bound. `has_loops`: each item
-    /// starts other loops, so that even one scan costs more than an index.
+    /// cells of the program, and the variables that they have before their subject are bound; `lets` are those
+    /// behind it, in their order. `has_loops`: each item starts other loops, so that even one scan costs more than an
+    /// index.
     ///
     /// # Errors
     /// More cost than the limit.
@@ -117,12 +118,13 @@ impl<'d> Evaluator<'d> {
         program: Program<'d>,
         items: &Items<'d>,
         conditions: &[(ExprId, Subject)],
+        lets: &[Let],
         has_loops: bool,
         focus: &Focus<'d>,
     ) -> Outcome<Places> {
         match items.long() {
             Some(long) => {
-                self.strict(program, focus, |run, context| run.candidates(long, conditions, has_loops, context))
+                self.strict(program, focus, |run, context| run.candidates(long, conditions, lets, has_loops, context))
             }
             None => Ok(Places::all(0..items.len())),
         }

@@ -33,6 +33,13 @@ pub enum Subject {
     Variable(u32),
 }
 
+/// The slot and the value of a `let` between a loop and its conditions.
+pub type Let = (u32, ExprId);
+type Lets = SmallVec<[Let; 2]>;
+
+/// A key, how it names its item, and the `let`s that it reads.
+type Keyed<'k> = (ExprId, Subject, &'k [Let]);
+
 /// Places in a sequence, counted from 0; ascending.
 #[derive(Debug)]
 pub struct Places {
@@ -121,6 +128,9 @@ struct Comparison {
     is_general: bool,
     key: ExprId,
     operand: ExprId,
+    /// What has to be bound before each of the two.
+    key_lets: Lets,
+    operand_lets: Lets,
 }
 
 /// The type that stands for all with which a value compares and shares its hash.
@@ -182,16 +192,24 @@ impl Found {
 }
 
 impl<'d> Evaluation<'_, 'd> {
-    /// Whether an expression has only variables whose slots pass a test. The next charge pays for finding out.
-    fn has_only(&mut self, expr: ExprId, is_allowed: impl Fn(u32) -> bool) -> bool {
-        let mut open = SmallVec::<[u32; 16]>::from_slice(&[expr]);
+    /// Those of some `let`s that an expression reads, in their order; `None` unless the slots of all other variables,
+    /// also in these, pass a test. The next charge pays for finding out.
+    fn lets_of(&mut self, expr: ExprId, lets: &[Let], is_allowed: impl Fn(u32) -> bool) -> Option<Lets> {
+        let (mut open, mut read) = (SmallVec::<[u32; 16]>::from_slice(&[expr]), SmallVec::<[usize; 4]>::new());
         for _ in 0..MOST_CELLS {
-            let Some(id) = open.pop() else { return true };
+            let Some(id) = open.pop() else { return Some(read.into_iter().map(|at| lets[at]).collect()) };
             self.evaluator.meter.cost = self.evaluator.meter.cost.saturating_add(1);
             match self.query.as_expr(id) {
                 Some(_) if !self.query.facts(id).has_variables() => {}
                 Some(Expr::Variable(slot)) if is_allowed(slot) => {}
-                Some(Expr::Variable(_) | Expr::Host(_)) => return false,
+                Some(Expr::Variable(slot)) => {
+                    let at = lets.binary_search_by_key(&slot, |(own, _)| *own).ok()?;
+                    if let Err(place) = read.binary_search(&at) {
+                        read.insert(place, at);
+                        open.push(lets[at].1);
+                    }
+                }
+                Some(Expr::Host(_)) => return None,
                 _ => {
                     self.query.cells[id as usize].map_references(|child| {
                         open.push(child);
@@ -200,11 +218,11 @@ impl<'d> Evaluation<'_, 'd> {
                 }
             }
         }
-        false
+        None
     }
 
     /// A condition as a comparison of something about its subject with something else.
-    fn comparison(&mut self, condition: ExprId, subject: Subject) -> Option<Comparison> {
+    fn comparison(&mut self, condition: ExprId, subject: Subject, lets: &[Let]) -> Option<Comparison> {
         let (op, a, b, is_general) = match self.query.expr(condition) {
             Expr::General(op, a, b) => (op, a, b, true),
             Expr::Value(op, a, b) => (op, a, b, false),
@@ -213,36 +231,42 @@ impl<'d> Evaluation<'_, 'd> {
         let query = self.query;
         let has_focus = |expr| query.facts(expr).uses_context() || query.facts(expr).uses_position();
         let has_variables = |expr| query.facts(expr).has_variables();
-        let (op, key, operand) =
-            [(op, a, b), (op.mirrored(), b, a)].into_iter().find(|&(_, key, operand)| match subject {
-                Subject::Context => has_focus(key) && !has_variables(key) && !has_focus(operand),
-                Subject::Variable(slot) => {
-                    has_variables(key)
-                        && !has_focus(key)
-                        && self.has_only(key, |other| other == slot)
-                        && self.has_only(operand, |other| other < slot)
+        [(op, a, b), (op.mirrored(), b, a)].into_iter().find_map(|(op, key, operand)| {
+            let (key_lets, operand_lets) = match subject {
+                Subject::Context if has_focus(key) && !has_variables(key) && !has_focus(operand) => {
+                    (Lets::new(), Lets::new())
                 }
-            })?;
-        Some(Comparison { op, is_general, key, operand })
+                Subject::Variable(slot) if has_variables(key) && !has_focus(key) => {
+                    let own = self.lets_of(key, lets, |other| other == slot);
+                    let own = own.filter(|own| !own.iter().any(|(_, value)| has_focus(*value)))?;
+                    (own, self.lets_of(operand, lets, |other| other < slot)?)
+                }
+                _ => return None,
+            };
+            Some(Comparison { op, is_general, key, operand, key_lets, operand_lets })
+        })
     }
 
-    /// The condition without which the body of a loop adds nothing to its value. `is_tried`: only errors matter.
-    fn guard(&self, binder: Binder, slot: u32, mut body: ExprId, is_tried: bool) -> Option<ExprId> {
+    /// The condition without which the body of a loop adds nothing to its value, and the `let`s before it.
+    /// `is_tried`: only errors matter.
+    fn guard(&self, binder: Binder, mut slot: u32, mut body: ExprId, is_tried: bool) -> Option<(ExprId, Lets)> {
+        let mut lets = Lets::new();
         loop {
             match self.query.expr(body) {
                 Expr::Bind(inner, own, value, rest)
                     if own > slot
                         && (inner == Binder::Let || (inner == binder && !self.query.facts(value).can_fail())) =>
                 {
-                    body = rest;
+                    lets.extend((inner == Binder::Let).then_some((own, value)));
+                    (slot, body) = (own, rest);
                 }
                 Expr::If(condition, _, no) if binder == Binder::For => {
-                    return (self.query.expr(no) == Expr::Sequence(NONE)).then_some(condition);
+                    return (self.query.expr(no) == Expr::Sequence(NONE)).then_some((condition, lets));
                 }
                 Expr::Call(Function::Not, arguments) if binder == Binder::Every => {
-                    return Some(self.argument(arguments, 0));
+                    return Some((self.argument(arguments, 0), lets));
                 }
-                _ => return (binder == Binder::Some || is_tried).then_some(body),
+                _ => return (binder == Binder::Some || is_tried).then_some((body, lets)),
             }
         }
     }
@@ -257,9 +281,9 @@ impl<'d> Evaluation<'_, 'd> {
         context: Context,
     ) -> Outcome<Places> {
         if let Some(long) = items.long()
-            && let Some(guard) = self.guard(binder, slot, body, is_tried)
+            && let Some((guard, lets)) = self.guard(binder, slot, body, is_tried)
         {
-            return self.candidates(long, &[(guard, Subject::Variable(slot))], false, context);
+            return self.candidates(long, &[(guard, Subject::Variable(slot))], &lets, false, context);
         }
         Ok(Places::all(0..items.len()))
     }
@@ -271,6 +295,7 @@ impl<'d> Evaluation<'_, 'd> {
         &mut self,
         Long { whole, mut range }: Long<'_, 'd>,
         conditions: &[(ExprId, Subject)],
+        lets: &[Let],
         is_due: bool,
         context: Context,
     ) -> Outcome<Places> {
@@ -283,7 +308,7 @@ impl<'d> Evaluation<'_, 'd> {
                 open.extend([(b, subject), (a, subject)]);
                 continue;
             }
-            match self.comparison(condition, subject) {
+            match self.comparison(condition, subject, lets) {
                 Some(comparison) if self.query.call(comparison.key) == Some(Function::Position) => {
                     let places = self.positions(&comparison, count, context)?;
                     is_exact &= places.is_some() && comparison.op != CompareOp::Equal;
@@ -303,8 +328,9 @@ impl<'d> Evaluation<'_, 'd> {
         }
         let mut best: Option<Found> = None;
         for (comparison, subject) in equalities {
+            let key = (comparison.key, subject, &comparison.key_lets[..]);
             if best.as_ref().is_none_or(|best| best.len() > 1)
-                && let Some(keys) = self.keys(whole, Some((comparison.key, subject)), comparison.is_general, is_due)?
+                && let Some(keys) = self.keys(whole, Some(key), comparison.is_general, is_due)?
                 && let Some(values) = self.operand_values(&comparison, count, context)?
                 && let Some(found) = self.find_equal(&keys, &values, &range)?
                 && best.as_ref().is_none_or(|best| found.len() < best.len())
@@ -323,11 +349,19 @@ impl<'d> Evaluation<'_, 'd> {
         context: Context,
     ) -> Outcome<Option<SmallVec<[Atomic<'d>; 1]>>> {
         let most = if comparison.is_general { count } else { 1 };
-        let values = self.attempt(OPERAND * count as u64, |run| match run.items(comparison.operand, context)? {
-            items if items.len() > most => Ok(None),
-            items => run.atoms(&items, comparison.is_general).map(Some),
+        let values = self.attempt(OPERAND * count as u64, |run| {
+            match run.items_after(&comparison.operand_lets, comparison.operand, context)? {
+                items if items.len() > most => Ok(None),
+                items => run.atoms(&items, comparison.is_general).map(Some),
+            }
         })?;
         Ok(values.flatten())
+    }
+
+    /// The value of an expression that reads some `let`s. The loop binds them anew in each turn.
+    fn items_after(&mut self, lets: &[Let], expr: ExprId, context: Context) -> Outcome<Items<'d>> {
+        lets.iter().try_for_each(|(slot, value)| self.bind(*slot, *value, context))?;
+        self.items(expr, context)
     }
 
     fn atoms(&mut self, items: &[Item<'d>], is_general: bool) -> Outcome<SmallVec<[Atomic<'d>; 1]>> {
@@ -358,12 +392,15 @@ impl<'d> Evaluation<'_, 'd> {
     fn keys(
         &mut self,
         whole: Whole<'_, 'd>,
-        key: Option<(ExprId, Subject)>,
+        key: Option<Keyed<'_>>,
         is_general: bool,
         is_due: bool,
     ) -> Outcome<Option<Rc<Keys<'d>>>> {
         let derivation = if is_general { Derivation::GeneralKeys } else { Derivation::ValueKeys };
-        let name = self.key_of(derivation, whole, key.map(|(key, _)| key));
+        let lets = key.map_or(&[][..], |(.., lets)| lets);
+        let exprs = key.map(|(key, ..)| key).into_iter().chain(lets.iter().map(|(_, value)| *value));
+        let mut name = self.key_of(derivation, whole, exprs);
+        name.iter_mut().for_each(|name| name.extend(lets.iter().map(|(slot, _)| u64::from(*slot))));
         self.derived(name, (whole.len(), is_due), |run| {
             let mut keys = Keys::default();
             run.nested(whole.len(), false, |run| {
@@ -378,7 +415,7 @@ impl<'d> Evaluation<'_, 'd> {
         keys: &mut Keys<'d>,
         whole: Whole<'_, 'd>,
         place: usize,
-        key: Option<(ExprId, Subject)>,
+        key: Option<Keyed<'_>>,
         is_general: bool,
     ) -> Outcome<()> {
         let one = || Items::Own(Sequence::from_buf([whole.item(place)]));
@@ -387,10 +424,10 @@ impl<'d> Evaluation<'_, 'd> {
                 Ok(Items::Own(single(Atomic::String(self.string_of(all.nodes[place])?.into()))))
             }
             (None, _) => Ok(one()),
-            (Some((key, Subject::Context)), _) => self.at_place(whole, place, (1, 1), |run, at| run.items(key, at)),
-            (Some((key, Subject::Variable(slot))), _) => {
+            (Some((key, Subject::Context, _)), _) => self.at_place(whole, place, (1, 1), |run, at| run.items(key, at)),
+            (Some((key, Subject::Variable(slot), lets)), _) => {
                 self.evaluator.bind_items(slot, Ok(one()));
-                self.items(key, Context::of(NodeRef::ROOT))
+                self.items_after(lets, key, Context::of(NodeRef::ROOT))
             }
         };
         let is_clean = self.evaluator.ignored.take().is_none();
@@ -520,7 +557,7 @@ impl<'d> Evaluation<'_, 'd> {
         if facts.kind() == Type::NodeSet || facts.has_variables() || facts.uses_position() {
             return Ok(None);
         }
-        let keys = self.keys(whole, Some((key, Subject::Context)), true, false)?;
+        let keys = self.keys(whole, Some((key, Subject::Context, &[])), true, false)?;
         let Some(keys) = keys.filter(|keys| keys.failing.is_empty() && !keys.is_no_step) else { return Ok(None) };
         let values = || keys.values.iter().map(|(_, value)| Item::Atomic(value.clone())).collect();
         let all = keys.items.get_or_init(|| Items::Shared(Items::Own(values()).into_shared()));
@@ -530,7 +567,7 @@ impl<'d> Evaluation<'_, 'd> {
     /// How many items pass a predicate such as `number(price) > $limit`, if their keys in order tell.
     pub(super) fn rank(&mut self, whole: Whole<'_, 'd>, predicate: ExprId) -> Outcome<Option<usize>> {
         let Some(comparison) = self.ordering(predicate) else { return Ok(None) };
-        let keys = self.keys(whole, Some((comparison.key, Subject::Context)), comparison.is_general, false)?;
+        let keys = self.keys(whole, Some((comparison.key, Subject::Context, &[])), comparison.is_general, false)?;
         let Some(keys) = keys.filter(|keys| keys.failing.is_empty() && !keys.has_several && !keys.is_mixed) else {
             return Ok(None);
         };
@@ -553,7 +590,7 @@ impl<'d> Evaluation<'_, 'd> {
 
     fn ordering(&mut self, predicate: ExprId) -> Option<Comparison> {
         let facts = self.query.facts(predicate);
-        let comparison = self.comparison(predicate, Subject::Context)?;
+        let comparison = self.comparison(predicate, Subject::Context, &[])?;
         let is_order = !matches!(comparison.op, CompareOp::Equal | CompareOp::NotEqual);
         (is_order && facts.has_variables() && !facts.uses_position()).then_some(comparison)
     }

@@ -116,6 +116,7 @@ impl<'d> Evaluation<'_, 'd> {
             }
             Expr::InstanceOf(kind, a) => {
                 let items = self.items(a, context)?;
+                self.charge(items.len() as u64 / 8)?;
                 Ok(single(Atomic::Boolean(library::is_instance(&items, kind, self.document))))
             }
             Expr::Treat(kind, a) => {
@@ -134,7 +135,7 @@ impl<'d> Evaluation<'_, 'd> {
     }
 
     /// Binds the variable of a `let`.
-    fn bind(&mut self, slot: u32, value: ExprId, context: Context) -> Outcome<()> {
+    pub(super) fn bind(&mut self, slot: u32, value: ExprId, context: Context) -> Outcome<()> {
         match self.items(value, context) {
             Err(Failure::CostLimit) => return Err(Failure::CostLimit),
             value => self.evaluator.bind_items(slot, value),
@@ -229,8 +230,13 @@ impl<'d> Evaluation<'_, 'd> {
             })
         };
         if let Some(long) = items.long().filter(|_| self.query.facts(predicate).has_variables()) {
-            let candidates =
-                self.candidates(long.clone(), &[(predicate, Subject::Context)], false, Context::of(NodeRef::ROOT))?;
+            let candidates = self.candidates(
+                long.clone(),
+                &[(predicate, Subject::Context)],
+                &[],
+                false,
+                Context::of(NodeRef::ROOT),
+            )?;
             if let Some(places) = candidates.exact() {
                 return Ok(items.part(places));
             }

@@ -118,18 +118,19 @@ impl<'a> Run<'_, 'a> {
         later: &[Clause],
         focus: &Focus<'a>,
     ) -> Outcome<Places> {
-        let (mut conditions, mut has_loops) = (Vec::new(), false);
+        let (mut conditions, mut lets, mut has_loops) = (Vec::new(), Vec::new(), false);
         if items.is_indexable() {
             self.charge(later.len() as u64)?;
             conditions.extend(own.iter().map(|condition| (*condition, Subject::Context)));
             for clause in later.iter().take_while(|clause| !matches!(clause, Clause::For { may_fail: true, .. })) {
-                has_loops |= matches!(clause, Clause::For { .. });
-                if let Clause::Where(condition) = clause {
-                    conditions.push((*condition, Subject::Variable(slot)));
+                match clause {
+                    Clause::For { .. } => has_loops = true,
+                    Clause::Let(own, value) => lets.push((*own, *value)),
+                    Clause::Where(condition) => conditions.push((*condition, Subject::Variable(slot))),
                 }
             }
         }
-        self.evaluator.candidates(self.cells(0), items, &conditions, has_loops, focus)
+        self.evaluator.candidates(self.cells(0), items, &conditions, &lets, has_loops, focus)
     }
 
     /// Whether all conditions hold at an item; one that does not decides, whether others fail or not.

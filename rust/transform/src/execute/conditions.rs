@@ -6,6 +6,8 @@ use crate::error::TransformError;
 use crate::evaluate::Outcome;
 use crate::plan::{ConditionId, ConditionKind, Constant, StreamId};
 use crate::program::Program;
+use foldhash::fast::FixedState;
+use hashbrown::HashSet;
 use memchr::memmem::Finder;
 use sardonyx_document::NodeId;
 use sardonyx_query::library::compare::satisfies;
@@ -16,6 +18,8 @@ use std::ops::Range;
 
 /// Sets of so many bindings are made for what a unit of the evaluator costs.
 const BINDINGS_OF_A_UNIT: u64 = 512;
+/// Two lists are compared pair by pair unless both are longer.
+const PAIRED: usize = 16;
 
 /// Bindings on their way through conditions.
 ///
@@ -241,6 +245,12 @@ impl<'a> Execution<'a> {
                 self.compute(*b)?;
                 self.each(*a, count, |execution, binding, nodes| {
                     let others = execution.nodes_of(*b, binding as u32);
+                    if nodes.len().min(others.len()) > PAIRED {
+                        if execution.long_lists_compare(nodes, *op, others)? {
+                            holds.insert(binding);
+                        }
+                        return Ok(());
+                    }
                     for a in nodes {
                         let text = execution.text_at(a);
                         let least = others.clone().map(|b| text.len().min(execution.text_at(b).len()) / 16);
@@ -303,6 +313,19 @@ impl<'a> Execution<'a> {
             each(self, binding, nodes)?;
         }
         Ok(())
+    }
+
+    /// Whether any text of one list compares so with any of another, without looking at each pair.
+    fn long_lists_compare(&mut self, nodes: Range<u32>, op: CompareOp, others: Range<u32>) -> Outcome<bool> {
+        let units = nodes.clone().chain(others.clone()).map(|at| 2 + self.text_at(at).len() as u64 / 16).sum();
+        self.evaluator.charge(units)?;
+        let (mut texts, others) = (nodes.map(|at| self.text_at(at)), others.map(|at| self.text_at(at)));
+        if op == CompareOp::Equal {
+            let others: HashSet<&str, FixedState> = others.collect();
+            return Ok(texts.any(|text| others.contains(text)));
+        }
+        let extremes = [others.clone().min(), others.max()];
+        Ok(texts.any(|text| extremes.iter().flatten().any(|other| satisfies(op, Some(text.cmp(other))))))
     }
 
     fn lower_case_at(&mut self, at: u32) -> Outcome<Text<'a>> {
