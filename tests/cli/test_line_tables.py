@@ -162,7 +162,7 @@ def test_a_drafted_type_changes_no_value(name: str, values: list[str], kind: str
 
 def test_a_draft_has_namespaces_arrays_and_distinct_names() -> None:
     first = "<o xmlns='urn:1' no='a'><id>1</id><l><id>x</id><t c='1'>2</t><t/></l><l/><p>a <b>b</b>\u2028#</p></o>"
-    second = "<c:k xmlns:c='urn:1' xml:lang='de'><documentId xmlns='urn:2'>2</documentId><n>a</n><n>b</n></c:k>"
+    second = "<c:k xmlns:c='urn:1' xml:lang='de'><documentId xmlns='urn:2'>2</documentId><n xmlns=''>a</n><n>b</n></c:k>"
     taxes = {
         "each": "ns:t",
         "fields": {"t_value": {"path": ".", "type": "bigint"}, "c": {"path": "@c", "type": "bigint"}},

@@ -91,6 +91,10 @@ def test_every_type_arrives_as_that_of_spark(spark):
     full, empty = typed.collect()
     assert list(full) == [each for _, value in cases.values() for each in (value, [value])]
     assert set(empty) == {None}
+    members = {f"f{n}": each for n, each in enumerate(kinds)}
+    nested = {"lines": {"each": "/r[*]", "fields": {"inner": {"fields": members}}}}
+    rows = documents.select(matcher([])("payload", fields=nested).alias("m")).select("m.fields.lines").collect()
+    assert [row.lines and row.lines[0].inner for row in rows] == [full, None]
 
 
 def test_fields_follow_notifications_and_errors_are_dead_letters(orders):

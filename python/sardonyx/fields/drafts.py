@@ -126,7 +126,7 @@ class Draft:
         _name(columns, set(reserved))
         uris: dict[str, list[str]] = {}
         for uri, prefix in self._prefixes.items():
-            if uri in self._used and uri != _XML:
+            if uri in self._used and uri not in (_XML, ""):
                 uris.setdefault(prefix, []).append(uri)
         lines = ["field_options:", "  namespaces:"] if uris else []
         lines += [f"    {_key(prefix)}: {_quoted(own if len(own) > 1 else own[0])}" for prefix, own in uris.items()]
