@@ -30,7 +30,7 @@ Run: TypeAlias = Document | DeadLetter | Dump | tables.Rows
 
 _SMALL_FILE_BYTES = 256 * 1024
 """A file up to this size is read in one piece."""
-_RUN_BYTES = 2 * 1024 * 1024
+_RUN_BYTES = 4 * 1024 * 1024
 
 RECORD = click.option(
     "--record", metavar="NAME",

@@ -159,7 +159,12 @@ def _parquet(file: IO[bytes], schema: pa.Schema) -> Iterator[Write]:
 
     def write(rows: pa.Table) -> None:
         nonlocal size
-        waiting.extend(rows.cast(schema).to_batches())
+        # `Table.cast` would take its time for every column.
+        columns = [
+            each if each.type == kind else each.cast(kind)
+            for each, kind in zip(rows.columns, schema.types, strict=True)
+        ]
+        waiting.extend(pa.table(columns, schema=schema).to_batches())
         size += rows.nbytes
         if size >= _ROW_GROUP_BYTES:
             flush()

@@ -16,7 +16,7 @@ import pyarrow.compute as pc
 from sardonyx.broker import Broker
 from sardonyx.cli import common
 from sardonyx.cli.documents import with_hints
-from sardonyx.cli.fields import as_texts
+from sardonyx.cli.fields import OWN_COLUMNS, as_texts
 from sardonyx.cli.match_batches import DOCUMENTS, Batch
 from sardonyx.errors import DocumentError, EvaluationError
 from sardonyx.fields import Fields, FieldTally
@@ -28,7 +28,7 @@ from sardonyx.subscriptions.unreadable import UnreadableTally
 
 __all__ = ["BatchMatcher", "Matched"]
 
-_MOST_ROWS = 8192
+_MOST_ROWS = 16_384
 _MOST_MATCHES = 200_000
 
 
@@ -90,15 +90,23 @@ class Matched:
 
     def table(self) -> pa.Table:
         """The rows of `--output`: for each parsed document its id, its subscriptions and its fields."""
-        rows = numbers(0, len(self.batch))
-        counted = pc.value_counts(self.matches["document"].cast(pa.int64()))
-        counts = counted.field("counts").take(pc.index_in(rows, counted.field("values"))).fill_null(0)
-        ends = pa.concat_arrays([pa.array([0], pa.int64()), pc.cumulative_sum(counts)])
-        ids = pa.LargeListArray.from_arrays(ends, self.matches["subscription_id"].dictionary_decode())
-        table = pa.table({"document_id": self.batch.ids(), "subscription_ids": ids})
-        if (fields := self.report.fields) is not None:
-            table = pa.table(table.columns + fields.columns, table.column_names + fields.column_names)
+        fields = self.report.fields
+        names, columns = ([], []) if fields is None else (fields.column_names, fields.columns)
+        table = pa.table([self.batch.ids(), self._subscription_ids(), *columns], [*OWN_COLUMNS.names, *names])
         return table.take(self.parsed()) if self.failed else table
+
+    def _subscription_ids(self) -> pa.Array:
+        """For each row, the list of its subscriptions."""
+        if not self.report.matches.num_rows:
+            zeros = pa.Array.from_buffers(
+                pa.int32(), len(self.batch) + 1, [None, pa.py_buffer(bytes(4 * len(self.batch) + 4))]
+            )
+            return pa.ListArray.from_arrays(zeros, pa.nulls(0, pa.string()))
+        counted = pc.value_counts(self.matches["document"].cast(pa.int64()))
+        places = pc.index_in(numbers(0, len(self.batch)), counted.field("values"))
+        counts = counted.field("counts").take(places).fill_null(0)
+        ends = pa.concat_arrays([pa.array([0], pa.int64()), pc.cumulative_sum(counts)])
+        return pa.LargeListArray.from_arrays(ends, self.matches["subscription_id"].dictionary_decode())
 
     def add_letters(self, letters: Sequence[DeadLetter]) -> list[DeadLetter]:
         """Add dead letters to the rows with their ids. Gives those of other documents, grouped by their ids."""
