@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import random
 import re
-import resource
 import subprocess
 import sys
 import tempfile
@@ -27,7 +26,7 @@ from sardonyx import Broker
 
 __all__ = ["run"]
 
-_MATCH = ("-m", "sardonyx", "match", "--threads", "1", "--overwrite")
+_MATCH = ("match", "--threads", "1", "--overwrite")
 _FIELDS = {
     "id": ("@id", "long", "Int64"),
     "customer": ("customer/name", "string", "Utf8"),
@@ -35,21 +34,42 @@ _FIELDS = {
     "total": ("total", "double", "Float64"),
 }
 """The path of each column, its type, and that type for xml2arrow."""
+_SARDONYX = """
+from sardonyx.cli import main
+def work(arguments):
+    main(arguments, standalone_mode=False)
+"""
 _XML2ARROW = """
-import sys, pyarrow, pyarrow.parquet, xml2arrow
-orders = xml2arrow.XmlToArrowParser("columns.yaml").parse(sys.argv[1])["orders"]
-pyarrow.parquet.write_table(pyarrow.table(orders), "theirs.parquet")
+import pyarrow, pyarrow.parquet, xml2arrow
+def work(arguments):
+    orders = xml2arrow.XmlToArrowParser("columns.yaml").parse(arguments[0])["orders"]
+    pyarrow.parquet.write_table(pyarrow.table(orders), "theirs.parquet")
+"""
+_TIMED = """
+import pathlib, sys, time
+*options, tiny, whole = sys.argv[1:]
+times = []
+for name in (tiny, tiny, whole):
+    sys.stdout.seek(0)
+    sys.stdout.truncate()
+    began = time.process_time()
+    work([*options, name])
+    times.append(time.process_time() - began)
+pathlib.Path("seconds").write_text(str(times[2] - times[1]))
 """
 _BATCH_BYTES = 80_000_000
 _DECLARATION = re.compile(rb"\A(?:\xef\xbb\xbf)?<\?xml[^>]*>")
 
 
-def _python(folder: Path, *arguments: str) -> float:
-    """The CPU seconds of a Python process, whose standard output goes to the file `printed`."""
-    before = sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2])
+def _seconds(folder: Path, program: str, *arguments: str) -> float:
+    """The CPU time of a program's work on its last argument, beyond that on the tiny input before it.
+
+    Both run in one new process, because imports vary by more than the work takes. Its output is in the file `printed`.
+    """
     with (folder / "printed").open("wb") as printed:
-        subprocess.run([sys.executable, *arguments], cwd=folder, stdout=printed, stderr=subprocess.DEVNULL, check=True)
-    return sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2]) - before
+        command = [sys.executable, "-c", program + _TIMED, *arguments]
+        subprocess.run(command, cwd=folder, stdout=printed, stderr=subprocess.DEVNULL, check=True)
+    return float((folder / "seconds").read_text())
 
 
 def _peak_megabytes(folder: Path, *arguments: str) -> float:
@@ -96,21 +116,19 @@ def _dump_to_table(folder: Path, orders: int, rounds: int) -> Iterator[Figure]:
     for name, count in {"one.xml": 1, "all.xml": orders, "more.xml": 4 * orders}.items():
         _write_orders(folder / name, count)
     fields = [f"--field={name}:{kind}=/order/{path}" for name, (path, kind, _) in _FIELDS.items()]
-    ways = {"ours": (*_MATCH, "--record", "order", "-o", "ours.parquet", *fields), "theirs": ("-c", _XML2ARROW)}
-    works = {
-        f"{name} {file}": lambda way=way, file=file: _python(folder, *way, file)
-        for file in ("one.xml", "all.xml")
-        for name, way in ways.items()
+    options = (*_MATCH, "--record", "order", "-o", "ours.parquet", *fields)
+    ways = {
+        "ours": lambda: _seconds(folder, _SARDONYX, *options, "one.xml", "all.xml"),
+        "theirs": lambda: _seconds(folder, _XML2ARROW, "one.xml", "all.xml"),
     }
-    times = _least(works, rounds)
+    spent = _least(ways, rounds)
     ours, theirs = (pq.read_table(folder / f"{name}.parquet", columns=list(_FIELDS)).to_pydict() for name in ways)
     assert ours == theirs
     title, megabytes = "command line, a dump to Parquet", (folder / "all.xml").stat().st_size / 1e6
-    spent = {name: times[f"{name} all.xml"] - times[f"{name} one.xml"] for name in ways}
     yield Figure(title, "Sardonyx", megabytes / spent["ours"], "MB/s")
     yield Figure(title, "xml2arrow", megabytes / spent["theirs"], "MB/s")
     yield Figure(title, "time of Sardonyx / xml2arrow", spent["ours"] / spent["theirs"], "times", 0.7)
-    peak, larger = (_peak_megabytes(folder, *ways["ours"], file) for file in ("all.xml", "more.xml"))
+    peak, larger = (_peak_megabytes(folder, "-m", "sardonyx", *options, file) for file in ("all.xml", "more.xml"))
     yield Figure(title, "peak RSS", peak, "MB")
     yield Figure(title, "peak RSS with four times the records", larger, "MB")
 
@@ -138,7 +156,7 @@ def _beside_match_batch(folder: Path, samples: Sequence[bytes], rounds: int) -> 
         return time.process_time() - began
 
     def command(*arguments: str) -> float:
-        return _python(folder, *_MATCH, "-s", "rules.sdx", *arguments)
+        return _seconds(folder, _SARDONYX, *_MATCH, "-s", "rules.sdx", *arguments)
 
     def printing(*arguments: str) -> float:
         seconds = command("--json", *arguments)
@@ -147,14 +165,16 @@ def _beside_match_batch(folder: Path, samples: Sequence[bytes], rounds: int) -> 
         return seconds
 
     ways = {
-        "files to JSON lines": lambda: printing("files"),
-        "a dump to JSON lines": lambda: printing("--record", "/dump/*", "dump.xml"),
-        "a dump to Parquet": lambda: command("--record", "/dump/*", "-o", "ours.parquet", "dump.xml"),
+        "files to JSON lines": lambda: printing("one.xml", "files"),
+        "a dump to JSON lines": lambda: printing("--record", "/dump/*", "tiny.xml", "dump.xml"),
+        "a dump to Parquet": lambda: command("--record", "/dump/*", "-o", "ours.parquet", "tiny.xml", "dump.xml"),
     }
-    first = next(number for number, document in enumerate(documents) if broker.match(document))
-    times = _least({"start-up": lambda: command("--json", f"files/{first:06}.xml"), "engine": engine, **ways}, rounds)
+    matching = next(document for document in documents if broker.match(document))
+    (folder / "one.xml").write_bytes(matching)
+    (folder / "tiny.xml").write_bytes(b"<dump>%b</dump>" % _DECLARATION.sub(b"", matching))
+    times = _least({"engine": engine, **ways}, rounds)
     assert pq.read_table(folder / "ours.parquet")["subscription_ids"].combine_chunks().flatten().to_pylist() == wanted
-    return {name: (times[name] - times["start-up"]) / times["engine"] for name in ways}
+    return {name: times[name] / times["engine"] for name in ways}
 
 
 def _fits_in_a_dump(document: bytes) -> bool:
