@@ -119,33 +119,12 @@ def test_many_rows_go_to_the_chosen_schema_and_fire_row_triggers(database: str) 
     assert sql(database, "TABLE notification") == []
 
 
-def test_only_the_foreign_key_of_new_documents_goes_unchecked(database: str) -> None:
-    def is_checked(store: Store, name: str) -> bool:
-        """A check locks the document's row."""
-        store.publish([Document(name, "<a/>")], store.broker())
-        assert sql(database, f"SELECT count(*) FROM notification WHERE document_id = '{name}'") == [(1200,)]
-        return sql(database, f"SELECT xmax::text <> '0' FROM document WHERE document_id = '{name}'")[0][0]
-
-    role = f"writer_{sql(database, 'SELECT current_database()')[0][0]}"
+def test_the_users_functions_run_with_triggers_on(database: str) -> None:
     with Store(database) as store:
         store.register_many((str(number), "/a") for number in range(1200))
-        assert not is_checked(store, "privileged")
-        with store.writing() as connection:
-            row = (1, "privileged", "again", None, None)
-            notifications.append(connection, Backlog.read(connection), 1200 * [row], (), of_new_documents=True)
-            assert connection.exec_driver_sql("SHOW session_replication_role").scalar() == "origin"
-        with pytest.raises(sa.exc.IntegrityError):
-            append(store, [], [FanOut(99, "99", 20 * NAMES)])
-        tables = f"{', '.join(STORE.tables)}, notification_number_seq, document_number_seq"
-        sql(database, f"CREATE ROLE {role} LOGIN", f"GRANT ALL ON {tables} TO {role}")
-        with Store(database.replace("postgres@", f"{role}@")) as ordinary:
-            assert is_checked(ordinary, "ordinary")
-        sql(
-            database,
-            "CREATE FUNCTION audited() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END'",
-            "CREATE TRIGGER audited AFTER INSERT ON notification EXECUTE FUNCTION audited()",
-        )
-        assert is_checked(store, "audited")
+        sql(database, "ALTER TABLE notification ADD role text DEFAULT current_setting('session_replication_role')")
+        store.publish([Document("1", "<a/>")], store.broker())
+    assert sql(database, "SELECT role, count(*) FROM notification GROUP BY 1") == [("origin", 1200)]
 
 
 @pytest.mark.parametrize("is_dated", [False, True])

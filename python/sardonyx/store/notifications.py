@@ -74,24 +74,12 @@ FROM (
 """
 """For SQLite, where it takes half the time of rows."""
 _BEFORE_COPY = """
-SELECT NOT (relhasrules OR row_security_active(oid)),
-relkind = 'r' AND {may_set} AND current_setting('session_replication_role') = 'origin' AND NOT EXISTS (
-    SELECT FROM pg_catalog.pg_trigger AS t LEFT JOIN pg_catalog.pg_constraint AS c ON c.oid = t.tgconstraint
-    WHERE t.tgrelid = pg_class.oid AND t.tgtype & 4 <> 0 AND c.conname IS DISTINCT FROM 'notification_document_fkey'
-), ARRAY(
+SELECT NOT (relhasrules OR row_security_active(oid)), ARRAY(
     SELECT (SELECT s.endpoint FROM subscription AS s WHERE s.subscription_id = given.name AND s.endpoint IS NOT NULL)
     FROM unnest(%b::text[]) WITH ORDINALITY AS given (name, place) ORDER BY place
 ) FROM pg_catalog.pg_class WHERE oid = 'notification'::regclass
 """
-"""Whether COPY does what INSERT does, which a user's rules and policies prevent; whether this role may turn triggers
-off, and the foreign key is the only one that an insert fires; and some subscriptions' endpoints."""
-_MAY_SET = {
-    True: "has_parameter_privilege('session_replication_role', 'SET')",
-    False: "current_setting('is_superuser') = 'on'",
-}
-"""By whether the server is PostgreSQL 15 or later."""
-_UNCHECKED_FROM = 1000
-"""Fewer rows do not repay that the server plans its prepared statements again after triggers were turned off."""
+"""Whether COPY does what INSERT does, which a user's rules and policies prevent; and some subscriptions' endpoints."""
 _COPIED_FROM = 64
 """Fewer rows do not repay the further round trips of a COPY."""
 _Item = TypeVar("_Item")
@@ -154,18 +142,8 @@ def _backlog(drains: frozenset[str], has_held: bool) -> str:
     return _BACKLOG.format(*(f"EXISTS (SELECT 1 FROM {name})" if may else "false" for name, may in queues.items()))
 
 
-def append(
-    connection: sa.Connection,
-    backlog: Backlog,
-    rows: Sequence[Row],
-    fan_outs: Sequence[FanOut],
-    *,
-    of_new_documents: bool = False,
-) -> None:
-    """Add `rows`, and then `fan_outs`, which may be queued.
-
-    With `of_new_documents` this transaction has inserted all their documents, so the foreign key cannot fail.
-    """
+def append(connection: sa.Connection, backlog: Backlog, rows: Sequence[Row], fan_outs: Sequence[FanOut]) -> None:
+    """Add `rows`, and then `fan_outs`, which may be queued."""
     if backlog.has_batches and rows:
         flush(connection)
     if backlog.has_held:
@@ -181,8 +159,8 @@ def append(
         small += len(ids) if len(ids) <= MANY else 0
         parts = (ids[start : start + MANY] for start in range(0, len(ids), MANY))
         batches += [{"document": each.document, "subscription_ids": json.dumps(part)} for part in parts]
-    _insert(connection, rows, of_new_documents)
-    _insert_fan_outs(connection, direct, of_new_documents)
+    _insert(connection, rows)
+    _insert_fan_outs(connection, direct)
     if batches:
         connection.execute(sa.insert(tables.notification_batch), batches)
     if small > MANY // 4:
@@ -221,7 +199,7 @@ def release_unread(connection: sa.Connection, subscription_ids: Collection[str])
         connection.exec_driver_sql(f"DELETE {held}", names)
 
 
-def _insert(connection: sa.Connection, rows: Sequence[Row], of_new_documents: bool) -> None:
+def _insert(connection: sa.Connection, rows: Sequence[Row]) -> None:
     """Write rows, each for its subscription's current endpoint."""
     dialect = connection.dialect.name
     if len(rows) == 1 and len(rows[0]) == len(COLUMNS) and dialect == "sqlite":
@@ -230,33 +208,24 @@ def _insert(connection: sa.Connection, rows: Sequence[Row], of_new_documents: bo
     has_details = bool(rows) and max(map(len, rows)) > len(COLUMNS)
     details = (", details", _DETAILS[dialect]) if has_details else ("", "")
     for part in _parts(rows, _row_size):
-        if (
-            dialect == "sqlite"
-            or len(part) < _COPIED_FROM
-            or not _copy(connection, part, has_details, of_new_documents)
-        ):
+        if dialect == "sqlite" or len(part) < _COPIED_FROM or not _copy(connection, part, has_details=has_details):
             engines.execute(connection, _INSERT_NOTIFICATIONS[dialect].format(*details), json.dumps(part))
 
 
-def _insert_fan_outs(connection: sa.Connection, fan_outs: Sequence[FanOut], of_new_documents: bool) -> None:
+def _insert_fan_outs(connection: sa.Connection, fan_outs: Sequence[FanOut]) -> None:
     """As `_insert`."""
     is_single = len(fan_outs) == 1 and len(fan_outs[0].subscription_ids) == 1
     for part in _parts(fan_outs, _fan_out_size):
         if connection.dialect.name == "sqlite" and not is_single:
             engines.execute(connection, _INSERT_FAN_OUTS, json.dumps(part))
         else:
-            _insert(connection, [row for each in part for row in each.rows()], of_new_documents)
+            _insert(connection, [row for each in part for row in each.rows()])
 
 
-def _copy(connection: sa.Connection, rows: Sequence[Row], has_details: bool, of_new_documents: bool) -> bool:
-    """Write rows by PostgreSQL's COPY, with one look-up for each subscription; False if COPY cannot be used.
-
-    The foreign key costs the server a query for each row, almost half of its time. So it is not checked for the rows of
-    new documents, if the role may skip it and no other trigger would be skipped too.
-    """
+def _copy(connection: sa.Connection, rows: Sequence[Row], *, has_details: bool) -> bool:
+    """Write rows by PostgreSQL's COPY, with one look-up for each subscription; False if COPY cannot be used."""
     names = list({row[2] for row in rows})
-    may_set = _MAY_SET[(connection.dialect.server_version_info or ()) >= (15,)]
-    may_copy, may_skip, found = engines.execute(connection, _BEFORE_COPY.format(may_set=may_set), names).fetchone()
+    may_copy, found = engines.execute(connection, _BEFORE_COPY, names).fetchone()
     if not may_copy:
         return False
     columns, complete = list(COLUMNS), list[tuple[Any, ...]](rows)
@@ -267,11 +236,7 @@ def _copy(connection: sa.Connection, rows: Sequence[Row], has_details: bool, of_
         columns.append("endpoint")
         complete = [(*row, endpoints.get(row[2])) for row in complete]
     types = ["int8", *("text" for _ in columns[1:])]
-    if skips := may_skip and of_new_documents and len(rows) >= _UNCHECKED_FROM:
-        engines.execute(connection, "SET LOCAL session_replication_role = replica")
     engines.copy(connection, f"notification ({', '.join(columns)})", types, complete)
-    if skips:
-        engines.execute(connection, "SET LOCAL session_replication_role = origin")
     return True
 
 
@@ -334,7 +299,7 @@ def flush(connection: sa.Connection, limit: int | None = None) -> None:
 def _write_batches(connection: sa.Connection, numbers: Sequence[int]) -> int:
     taken = connection.execute(_TAKE_BATCHES, {"numbers": numbers}) if numbers else ()
     fan_outs = [FanOut(number, name, json.loads(ids)) for _, number, name, ids in sorted(taken)]
-    _insert_fan_outs(connection, fan_outs, of_new_documents=False)
+    _insert_fan_outs(connection, fan_outs)
     return sum(len(each.subscription_ids) for each in fan_outs)
 
 

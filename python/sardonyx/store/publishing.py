@@ -141,7 +141,7 @@ class Transaction(NamedTuple):
         if self.policy.backlog_of is not None and any(map(self.policy.backlog_of, new)):
             notifying = self._withhold(new, numbers, matches, self.policy.backlog_of)
             waiting = [numbers[each.document_id] for each in notifying]
-        notified = self._notify(notifying, numbers, matches, backlog, letters, is_new)
+        notified = self._notify(notifying, numbers, matches, backlog, letters)
         undecided: dict[str, list[DeadLetter]] = {}
         if letters:
             for letter in letters:
@@ -204,7 +204,7 @@ class Transaction(NamedTuple):
 
     def _notify(
         self, new: Sequence[Document], numbers: Mapping[str, int], found: Matches, backlog: Backlog,
-        letters: list[DeadLetter], is_new: bool,
+        letters: list[DeadLetter],
     ) -> dict[str, tuple[str, ...]]:  # fmt: skip
         """Write the notifications in the order of their documents; returns the recipients of each.
 
@@ -239,7 +239,7 @@ class Transaction(NamedTuple):
             told = {row[1] for row in own}
             self._keep_derived([each for each in found.derived if each.document_id in told], caused, numbers, timed)
         if rows or fan_outs:
-            notifications.append(self.connection, backlog, rows, fan_outs, of_new_documents=is_new)
+            notifications.append(self.connection, backlog, rows, fan_outs)
         return notified
 
     def _select(
