@@ -19,7 +19,7 @@ from sardonyx.store import Delivery
 from sardonyx.store.scope import Tenant
 from tests.service.conftest import make
 
-STREAMS = {"cap": {"profile": "cap"}, "shop": {}}
+STREAMS = {"cap": {"profile": "cap"}, "shop": {}, "bills": {"profile": "ubl"}}
 Payload = str | bytes | Message
 
 

@@ -3,11 +3,17 @@
 import random
 import threading
 from collections import Counter
+from datetime import timedelta
 
 import pytest
 
 from sardonyx.inputs.messages import Message
+from sardonyx.publishing.batch import Batch
+from sardonyx.publishing.demand import Demand
+from sardonyx.publishing.transactions import Transactions
+from sardonyx.store.db.failures import ConflictError
 from tests.publishing.conftest import Rig
+from tests.service.tenants.conftest import COSTLY, order
 from tests.support.formats import FAR, HERE, NEAR, SEVERE, alert, cancel, refer
 
 
@@ -43,6 +49,68 @@ def test_a_repeat_under_another_name_is_dropped(rig):
     rig.subscribe("all", "/b", "shop")
     overlap(rig, *([Message(b"<b/>", name, idempotency_key="k")] for name in "xy"), "shop")
     assert len(rig.received("all")) == 1
+
+
+@pytest.mark.parametrize("is_in_transaction", [False, True])
+def test_the_service_drops_a_repeat_that_a_writer_has_just_stored(rig, monkeypatch, is_in_transaction):
+    rig.subscribe("all", "/b", "shop")
+    executor, rivals = rig.executor(), [Message(b"<b/>", "writer", idempotency_key="k")]
+    owner, name = (Batch, "settle") if is_in_transaction else (Transactions, "prepare")
+    step = getattr(owner, name)
+
+    def after_the_writer(*arguments):
+        if rivals:
+            executor.send(rivals.pop(), stream="shop")
+        return step(*arguments)
+
+    monkeypatch.setattr(owner, name, after_the_writer)
+    rig.send(Message(b"<b/>", "service", idempotency_key="k"), Message(b"<b/>", "other"), stream="shop")
+    assert rig.received("all") == ["writer", "other"]
+    assert rig.column("SELECT kind FROM dead_letter") == []
+
+
+@pytest.mark.parametrize(
+    ("quota", "query"), [({"cost_limit": 1000}, COSTLY), ({"notification_bytes_per_day": 100}, "/*")]
+)
+def test_writers_share_the_strikes_of_a_subscription_until_it_changes(rig, quota, query):
+    acme, writers = rig.tenant("acme", **quota), [rig.executor(), rig, rig.executor()]
+
+    def is_suspended_after(writer, name: str, root: str = "new") -> bool:
+        writer.send(Message(f"<{root}>{order(12)}</{root}>".encode(), name), stream="shop")
+        return rig.column("SELECT suspended_at IS NOT NULL FROM subscription")[0]
+
+    rig.subscribe("s", f"/old{query}", "shop", owner=acme)
+    assert [is_suspended_after(writers[0], name, "old") for name in "ab"] == [False, False]
+    rig.subscribe("s", f"/new{query}", "shop", owner=acme)
+    assert list(map(is_suspended_after, writers, "cde")) == [False, False, True]
+
+
+def test_a_suspension_in_a_lost_attempt_takes_no_earlier_notification(rig):
+    rig.subscribe("s", "/a", "shop", owner=rig.tenant("acme", notification_bytes_per_day=500))
+    conflicts = [ConflictError("once")]
+
+    def lose(*_):
+        if conflicts:
+            raise conflicts.pop()
+
+    rig.executor().send(*(Message(b"<a/>", name) for name in "abcde"), stream="shop", on_stored=lose)
+    assert rig.received("@acme:s") == ["a", "b"]
+    assert rig.column("SELECT kind FROM dead_letter") == 3 * ["quota"]
+    assert rig.column("SELECT suspended_at IS NOT NULL FROM subscription") == [True]
+
+
+def test_a_subscription_that_loses_its_delay_during_a_refresh_gets_the_batch(rig, monkeypatch):
+    executor, refresh = rig.executor(), Demand.refresh
+    rig.subscribe("s", "/a", "shop", delay=timedelta(microseconds=1))
+
+    def after_the_change(demand: Demand) -> None:
+        monkeypatch.undo()
+        rig.subscribe("s", "/a", "shop")
+        refresh(demand)
+
+    monkeypatch.setattr(Demand, "refresh", after_the_change)
+    assert executor.send(Message(b"<a/>", "1"), stream="shop").stored == 1
+    assert rig.received("s") == ["1"]
 
 
 @pytest.mark.parametrize("by_service", [False, True])

@@ -16,7 +16,7 @@ from sardonyx.service import ServiceSettings
 from sardonyx.settings import Limits
 from sardonyx.store.service.maintenance import retention
 from tests.publishing.conftest import Rig
-from tests.support.formats import FAR, HERE, NEAR, SEVERE, THERE, alert, cancel, edxl, refer
+from tests.support.formats import FAR, HERE, NEAR, SEVERE, THERE, alert, cancel, edxl, invoice, refer
 
 CANCELS = "/cap:alert[cap:msgType = 'Cancel']"
 MADE = "for $s in //cap:severity[. = 'Severe'] return <s>{$s/text()}</s>"
@@ -74,6 +74,59 @@ def test_alerts_give_the_notifications_of_the_service(rig, make_rig, size):
     rig.send(*ALERTS)
     assert (again.documents, again.stored, again.unwanted, again.dead_letters, again.duplicates) == (15, 0, 3, 2, 10)
     assert (rig.log(), rig.column(letters)) == (expected, alone.column(letters))
+
+
+@pytest.mark.parametrize("size", [1, 10])
+def test_unwanted_documents_hold_their_ids(rig, make_rig, size):
+    sent = (
+        Message(b"<no/>", "t-0-1", "key", place="1"),
+        Message(b"<yes/>", "t-0-2", "key", place="2"),
+        Message(b"<no/>", "t-0-3", place="3"),
+        Message(b"<no/>", "t-0-4", place="4", idempotency_key="k"),
+        *(Message(invoice("1", *each).encode(), stream="bills") for each in [("mill",), ("farm", "Invoice", "yes")]),
+        Message(invoice("1", note="yes").encode(), stream="bills"),
+    )
+    alone = make_rig(None)
+    for each, writer in ((rig, rig.executor()), (alone, alone)):
+        each.subscribe("shop", "/yes", "shop")
+        each.subscribe("bills", "//*[. = 'yes']", "bills")
+        for start in range(0, len(sent), size):
+            writer.send(*sent[start : start + size], stream="shop")
+        each.subscribe("later", "/no", "shop")
+        writer.send(sent[0], Message(b"<no/>", "t-0-5", place="5", idempotency_key="k"), stream="shop")
+    assert rig.log() == alone.log()
+    assert [name[:4] for name in rig.received("shop")] == ["key#"]
+    assert [name[:2] for name in rig.received("bills")] == ["1~", "1#"]
+    assert rig.column("SELECT document_id FROM sardonyx_alert_outline ORDER BY 1") == ["1", "key", "t-0-4"]
+
+
+@pytest.mark.parametrize("expressions", [1, 17])
+@pytest.mark.parametrize("kind", ["Cancel", "Update"])
+def test_the_key_of_an_unwanted_alert_ends_as_in_the_service(rig, make_rig, kind, expressions):
+    sent = (
+        alert("a", NEAR),
+        alert("minor", NEAR, severity="Minor"),
+        alert("repeat", NEAR),
+        alert("end", FAR, kind=kind, references=refer("minor")),
+        alert("news", NEAR),
+    )
+    for each, writer in ((rig, rig.executor()), (alone := make_rig(None), alone)):
+        for number in range(expressions):
+            each.subscribe(str(number), SEVERE, once_per=f"concat(//cap:circle, {number})")
+        for message in sent:
+            writer.send(message)
+    assert rig.received("0") == ["a", "end", "news"]
+    assert rig.log() == alone.log()
+    assert rig.column("SELECT document_id FROM sardonyx_alert_outline") == (["minor"] if expressions == 1 else [])
+
+
+def test_the_cancellation_of_an_unwanted_alert_spares_its_namesake(rig, make_rig):
+    sent = (alert("a", NEAR, sent="2026-03-01T08:00:00+01:00"), alert("a", NEAR, severity="Minor"), cancel("c", "a"))
+    for each, writer in ((rig, rig.executor()), (alone := make_rig(None), alone)):
+        each.subscribe("s", SEVERE)
+        for message in sent:
+            writer.send(message)
+    assert rig.received("s") == alone.received("s") == ["a"]
 
 
 def test_joins_delays_and_look_ups_get_their_documents(database, make_rig):

@@ -12,8 +12,9 @@ from sardonyx.publishing.identity import Incoming, ProfileOf, causal_order, disa
 from sardonyx.publishing.recipients import Recipients
 from sardonyx.publishing.references import References
 from sardonyx.settings import Limits
+from sardonyx.store.db.failures import ConflictError
 from sardonyx.store.documents import arrived, runs
-from sardonyx.store.lookup import Found
+from sardonyx.store.lookup import Found, Lookup
 from sardonyx.store.matching import Matches
 from sardonyx.store.publishing import Transaction
 from sardonyx.store.records import Published
@@ -44,6 +45,7 @@ class Batch:
         )
         published: list[Published] = []
         if lookup.has_rivals:
+            documents = _with_ids_of_repeated(documents, lookup)
             recipients.watch(documents)
         for run in independent_runs(documents, references):
             results = transaction.publish(run, lambda new: _with_envelope_results(match(new), new))
@@ -53,6 +55,16 @@ class Batch:
             published += self._finish(run, results, references)
             recipients.forward()
         return [each for _, each in sorted(zip(order, published, strict=True))]
+
+    def settle(self, published: Sequence[Published], lookup: Lookup, recipients: Recipients) -> None:
+        """Just before the commit, consider what rivals have committed since `publish`. Raises `ConflictError`."""
+        pairs = zip(self.documents, published, strict=True)
+        new = {each.number: document for document, each in pairs if each.number and not each.is_duplicate}
+        if keys := list(filter(None, map(_repeat_key, new.values()))):
+            lookup.lock_references()
+            if lookup.known_repeat_keys(keys, new):
+                raise ConflictError("another writer has a repeat of a message")
+        recipients.settle(new)
 
     def _finish(self, run: Sequence[Document], results: list[Published], references: References) -> list[Published]:
         """Flag unrecognised documents, and let references and repeats find the new ones."""
@@ -93,6 +105,21 @@ def independent_runs(documents: Sequence[Document], references: References) -> I
                 start, stated = position, set()
             stated.update(each.document_id for each in messages)
     yield from runs(documents[start:])
+
+
+def _repeat_key(document: Document) -> str | None:
+    return document.repeat_key if isinstance(document, Incoming) else None
+
+
+def _with_ids_of_repeated(documents: list[Document], lookup: Lookup) -> list[Document]:
+    """Make a duplicate of each repeat whose original another writer or source has brought since it was read."""
+    if not any(keys := list(map(_repeat_key, documents))):
+        return documents
+    ids, named = lookup.repeated_ids(filter(None, keys)), []
+    for key, each in zip(keys, documents, strict=True):
+        name = each.document_id if key is None else ids.setdefault(key, each.document_id)
+        named.append(each if name == each.document_id else replace(each, document_id=name))
+    return named
 
 
 def _with_envelope_results(matches: Matches, documents: Sequence[Document]) -> Matches:

@@ -11,9 +11,10 @@ from sardonyx import _core
 from sardonyx.errors import LimitError, SardonyxError
 from sardonyx.model import Document
 from sardonyx.profiles import Facts
-from sardonyx.publishing.identity import facts_of
+from sardonyx.publishing.identity import Incoming, facts_of, fingerprint
+from sardonyx.publishing.outlines import Outline
 from sardonyx.publishing.references import References
-from sardonyx.settings import BrokerSettings
+from sardonyx.settings import BrokerSettings, Limits
 from sardonyx.store import once
 from sardonyx.store.db.database import version_of
 from sardonyx.store.lookup import StatedId
@@ -27,6 +28,8 @@ __all__ = ["KeyReader", "Rules"]
 _BYTES_PER_COST = 32
 """Each evaluation checks the document's encoding, which its cost limit does not count."""
 _NO_KEYS = Keys()
+_OUTLINED_PATHS = 16
+"""With more different expressions for a stream, storing an unwanted alert costs less than reading its keys."""
 
 
 class Rules:
@@ -35,6 +38,7 @@ class Rules:
     def __init__(self) -> None:
         self.by_id: dict[str, Rule] = {}
         self._version: int | None = None
+        self._paths: dict[str | None, dict[str, KeyPath]] = {}
 
     def refresh(self, connection: Any) -> None:
         """Apply what has changed in the store, as a connection sees it."""
@@ -44,7 +48,35 @@ class Rules:
                 if name not in changed:
                     self.by_id.pop(name, None)
             self.by_id.update(changed)
-            self._version = version
+            self._version, self._paths = version, {}
+
+    def keys(self, alert: Incoming, limits: Limits, cost_limit: int) -> dict[str, int | None] | None:
+        """For its outline, the digest of an alert's key by each expression of its stream; None if that costs too much.
+
+        For the thread that refreshes.
+        """
+        assert alert.facts is not None
+        if (paths := self._paths.get(alert.stream)) is None:
+            distinct = {each.path for each in self.by_id.values() if each.stream in (None, alert.stream)}
+            paths = self._paths[alert.stream] = {_name_of(each): each for each in distinct}
+        if not 0 < len(paths) <= _OUTLINED_PATHS:
+            return None if paths else {}
+        try:
+            tree = _core.Document.parse(alert.payload or b"", limits.for_core())
+            keys = {name: path.read(tree, max(1, cost_limit // len(paths))) for name, path in paths.items()}
+        except SardonyxError:
+            return None
+        status = _status([alert.facts])
+        return {name: None if key is None else digest_of(status + key) for name, key in keys.items()}
+
+
+def _name_of(path: KeyPath) -> str:
+    return fingerprint(repr(tuple(path)))
+
+
+def _status(messages: Sequence[Facts]) -> str:
+    """Begins a key: an exercise may have the very words of a real alert. References count only within one status."""
+    return " ".join(sorted({each.status or "" for each in messages})) + "\0"
 
 
 class KeyReader:
@@ -74,8 +106,7 @@ class KeyReader:
         references, messages = self._references, self._messages(document)
         if not messages:
             return Keys(self._digests(document, rules))
-        # An exercise may have the very words of a real alert. References count only within one status.
-        status = " ".join(sorted({each.status or "" for each in messages})) + "\0"
+        status = _status(messages)
         if not any(each.is_cancellation for each in messages):
             own = self._digests(document, rules, status)
             # A warning that is lowered and raised again is news, although it has had that key before.
@@ -86,7 +117,8 @@ class KeyReader:
         parents = list(
             {each.number: each for each in (*references.of(document), *references.late(document, 0))}.values()
         )
-        cancelled = (document, *(each.document for each in (*parents, *references.ancestors(parents))))
+        stored = [(None, document), *parents, *references.ancestors(parents)]
+        cancelled = (each for number, own in stored for each in (own, *references.outlined(own, number)))
         return Keys(ended=[key for each in cancelled for key in self._digests(each, rules, status)])
 
     def is_cancellation(self, document: Document) -> bool:
@@ -112,6 +144,9 @@ class KeyReader:
             if not outdated.issuperset(stated):
                 yield parent
             outdated.update(referenced)
+        for each in self._references.outlined(document):
+            if not outdated.issuperset(self._references.stated_ids(each)[0]):
+                yield each
 
     def key(self, document: Document, name: str, path: KeyPath) -> str | None:
         """The key of a document for one subscription. Raises `SardonyxError` if it cannot be read."""
@@ -121,6 +156,8 @@ class KeyReader:
     def _digests(
         self, document: Document, rules: Sequence[tuple[str, Rule]], status: str = ""
     ) -> list[tuple[str, Rule, int]]:
+        if isinstance(document, Outline):
+            return self._outlined_digests(document, rules)
         payload = document.payload or b""
         try:
             tree = _core.Document.parse(payload, self._limits)
@@ -140,6 +177,14 @@ class KeyReader:
             costs[path] = max(costs.get(path, (0, name)), (self._cost_limit(name, size) // shares[prefix], name))
         digests = {path: self._digest(document, tree, name, path, cost, status) for path, (cost, name) in costs.items()}
         return [(name, rule, digest) for name, rule in rules if (digest := digests[rule.path]) is not None]
+
+    def _outlined_digests(self, alert: Outline, rules: Sequence[tuple[str, Rule]]) -> list[tuple[str, Rule, int]]:
+        names = {path: _name_of(path) for path in {rule.path for _, rule in rules}}
+        if unknown := [name for name, rule in rules if names[rule.path] not in alert.keys]:
+            remark = f"it was unwanted and is not stored, so its update or cancellation ends no key of {unknown[0]!r}"
+            self._references.streams.warn(alert, "outline", remark, "once_per may suppress a later alert")
+        digests = ((name, rule, alert.keys.get(names[rule.path])) for name, rule in rules)
+        return [(name, rule, digest) for name, rule, digest in digests if digest is not None]
 
     def _cost_limit(self, name: str, size: int) -> int:
         if (key := (prefix_in(name), size >> 20)) not in self._cost_limits:

@@ -1,11 +1,13 @@
-"""`Outline`: what is kept of an alert that nobody wants, in place of the alert.
+"""`Outline`: what is kept of a document that nobody wants, in place of the document.
 
-A cancellation without an area has that of its alert, and the id of an alert depends on the earlier ones.
+The id of a document depends on the earlier ones. A cancellation without an area has that of its alert, and it ends the
+alert's keys of `once_per`.
 """
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 from datetime import datetime
 
 from pydantic import TypeAdapter, ValidationError
@@ -14,29 +16,32 @@ from sardonyx.errors import DocumentError, NotWellFormedError
 from sardonyx.inputs.parsed import parsed
 from sardonyx.model import Document
 from sardonyx.profiles import Facts, Profile
-from sardonyx.profiles.naming import Content, contents_of, handling_of
+from sardonyx.profiles.naming import contents_of, handling_of
 from sardonyx.profiles.regions import AreaBlock, Region
-from sardonyx.publishing.identity import Incoming, fingerprint
+from sardonyx.publishing.identity import Incoming, content_of, fingerprint
 from sardonyx.settings import Limits
-from sardonyx.store.lookup import StatedId
+from sardonyx.store.lookup import OutlineRow
 
 __all__ = ["OUTLINE_TYPE", "Outline", "can_outline", "outline_body", "outlines_in"]
 
 OUTLINE_TYPE = "application/vnd.sardonyx.outlines+json"
 """The content type of a message whose body is from `outline_body`."""
 
+_Blocks = tuple[tuple[AreaBlock, ...], ...]
+
 
 @dataclass(frozen=True, slots=True)
 class _Stored:
     """The JSON of an outline."""
 
-    document_id: str
-    sender: str | None
-    qualifiers: tuple[str, ...]
-    status: str | None
-    timestamp: datetime | None
     fingerprint: str
-    regions: tuple[tuple[AreaBlock, ...], ...]
+    document_id: str = ""
+    sender: str | None = None
+    qualifiers: tuple[str, ...] = ()
+    status: str | None = None
+    timestamp: datetime | None = None
+    regions: _Blocks = ()
+    keys: Mapping[str, int | None] | None = None
 
 
 _ONE, _MANY = TypeAdapter(_Stored), TypeAdapter(list[_Stored])
@@ -44,18 +49,32 @@ _ONE, _MANY = TypeAdapter(_Stored), TypeAdapter(list[_Stored])
 
 @dataclass(frozen=True, slots=True)
 class Outline(Incoming):
-    """An alert without its payload. It gets its id as the alert would, but is not published."""
+    """A document without its payload. It gets its id as the document would, but is not published."""
 
     fingerprint: str = ""
     """That of the payload."""
     regions: tuple[Region, ...] = ()
+    """Empty unless it is an alert that others may refer to."""
+    keys: Mapping[str, int | None] = field(default_factory=dict)
+    """Of an alert, what `Rules.keys` gave when it came."""
 
     @classmethod
-    def of(cls, alert: Incoming, profile: Profile) -> Outline:
+    def of(
+        cls, document: Document, regions: tuple[Region, ...] = (), keys: Mapping[str, int | None] | None = None
+    ) -> Outline:
+        """The outline of a document. Without `regions` it only holds the id, and the key of repeats."""
+        name, stream, content = document.document_id, document.stream, content_of(document)
+        if not isinstance(document, Incoming):
+            return cls(name, None, stream, fingerprint=content)
+        return cls(
+            name, None, stream, None, document.facts, document.has_stated_id, former_id=document.former_id,
+            repeat_key=document.repeat_key, fingerprint=content, regions=regions, keys=keys or {},
+        )  # fmt: skip
+
+    @classmethod
+    def of_alert(cls, alert: Incoming, profile: Profile, keys: Mapping[str, int | None]) -> Outline:
         """The outline of a document whose facts `can_outline`."""
-        assert alert.facts is not None
-        stored = _stored(Content(alert.payload or b"", alert.facts, alert.was_wrapped), profile)
-        return _outline(stored, alert.document_id, alert.stream, has_stated_id=alert.has_stated_id)
+        return cls.of(alert, tuple(Region(blocks, None) for blocks in _blocks(alert.payload or b"", profile)), keys)
 
     @classmethod
     def read(cls, text: str, document_id: str, stream: str | None) -> Outline:
@@ -63,16 +82,20 @@ class Outline(Incoming):
         return _outline(_ONE.validate_json(text), document_id, stream)
 
     def content(self) -> str:
-        """The `fingerprint` of the alert."""
+        """The `fingerprint` of the document."""
         return self.fingerprint
 
-    def row(self) -> tuple[Document, StatedId, str]:
+    def row(self) -> OutlineRow:
         """What `Lookup.add_outlines` takes."""
-        facts = self.facts
-        assert facts is not None
-        name, blocks = facts.document_id or "", tuple(each.blocks for each in self.regions)
-        stored = _Stored(name, facts.sender, facts.qualifiers, facts.status, facts.timestamp, self.fingerprint, blocks)
-        return self, (facts.sender, name), _ONE.dump_json(stored).decode()
+        facts, stated = self.facts, None
+        if facts is None:
+            stored = _Stored(self.fingerprint)
+        elif not self.regions:
+            stored = _Stored(self.fingerprint, sender=facts.sender, qualifiers=facts.qualifiers)
+        else:
+            stored = _stored(self.fingerprint, facts, tuple(each.blocks for each in self.regions), self.keys or None)
+            stated = (stored.sender, stored.document_id)
+        return OutlineRow(self, stated, self.repeat_key, _ONE.dump_json(stored, exclude_defaults=True).decode())
 
 
 def can_outline(facts: Facts | None) -> bool:
@@ -95,7 +118,8 @@ def outline_body(profile: Profile, payload: bytes | str, limits: Limits) -> byte
         contents = contents_of(profile, payload, handling_of(profile, payload, unwrap=True), limits)
     except DocumentError:
         return None
-    outlines = [_stored(each, profile) for each in contents if can_outline(each.facts)]
+    alerts = (each for each in contents if can_outline(each.facts))
+    outlines = [_stored(fingerprint(each.payload), each.facts, _blocks(each.payload, profile)) for each in alerts]
     return _MANY.dump_json(outlines) if outlines else None
 
 
@@ -107,14 +131,19 @@ def outlines_in(body: bytes | str, stream: str | None) -> list[Outline]:
         raise NotWellFormedError(f"its content type is {OUTLINE_TYPE}, but it is not from a prefilter") from None
 
 
-def _stored(alert: Content, profile: Profile) -> _Stored:
-    facts, places = alert.facts, profile.document
+def _blocks(alert: bytes | str, profile: Profile) -> _Blocks:
+    """The blocks of each region; at least one region, which is empty if the area is unknown."""
+    places = profile.document
     try:
-        regions = tuple(each.blocks for each in profile.regions(alert.payload)) if places.area or places.geocode else ()
-    except DocumentError:  # its area is unknown
+        regions = tuple(each.blocks for each in profile.regions(alert)) if places.area or places.geocode else ()
+    except DocumentError:
         regions = ()
+    return regions or ((),)
+
+
+def _stored(content: str, facts: Facts, regions: _Blocks, keys: Mapping[str, int | None] | None = None) -> _Stored:
     about = (facts.document_id or "", facts.sender, facts.qualifiers, facts.status, facts.timestamp)
-    return _Stored(*about, fingerprint(alert.payload), regions or ((),))
+    return _Stored(content, *about, regions, keys)
 
 
 def _outline(stored: _Stored, document_id: str, stream: str | None, *, has_stated_id: bool = False) -> Outline:
@@ -124,5 +153,6 @@ def _outline(stored: _Stored, document_id: str, stream: str | None, *, has_state
     )  # fmt: skip
     regions = tuple(Region(blocks, None) for blocks in stored.regions)
     return Outline(
-        document_id, None, stream, None, facts, has_stated_id, fingerprint=stored.fingerprint, regions=regions
-    )
+        document_id, None, stream, None, facts, has_stated_id,
+        fingerprint=stored.fingerprint, regions=regions, keys=stored.keys or {},
+    )  # fmt: skip

@@ -117,7 +117,13 @@ class References:
 
     def of(self, document: Document, number: int | None = None) -> list[Found]:
         """The documents that it updates or cancels, and that were stored before it."""
-        return list({each.number: each for found in self._resolve(document, number) for each, _ in found}.values())
+        named = (each for found in self._resolve(document, number) for each, _ in found)
+        return list({each.number: each for each in named if not isinstance(each.document, Outline)}.values())
+
+    def outlined(self, document: Document, number: int | None = None) -> list[Outline]:
+        """As `of`, for the unwanted alerts that are not stored."""
+        named = (each for found in self._resolve(document, number, with_outlines=True) for each, _ in found)
+        return [each.document for each in named if isinstance(each.document, Outline)]
 
     def ancestors(self, parents: Sequence[Found]) -> Iterator[Found]:
         """The documents that some documents refer to, directly or not, nearest first."""
@@ -203,7 +209,7 @@ class References:
             return own
         parts: list[Part] = []
         seen: set[tuple[int, bytes | str]] = set()
-        pending = list(self._resolve(document, number, content))
+        pending = list(self._resolve(document, number, content, with_outlines=True))
         while pending:
             found = pending.pop()
             if not found:
@@ -219,7 +225,7 @@ class References:
                     return _everywhere("it refers to a document of unknown area", own.parts)
                 seen.add((at, message.payload))
                 if _inherits(profile, message):
-                    pending += self._resolve(earlier, at, message)
+                    pending += self._resolve(earlier, at, message, with_outlines=True)
                 else:
                     parts += document_area(profile, message.payload, geocodes).parts
         shape = union([part.shape for part in parts])
@@ -260,12 +266,12 @@ class References:
         return any((its.sender, its.document_id, its.timestamp, its.status) in named for its in theirs if its.timestamp)
 
     def _resolve(
-        self, document: Document, number: int | None, only: Content | None = None
+        self, document: Document, number: int | None, only: Content | None = None, *, with_outlines: bool = False
     ) -> Iterator[list[tuple[Found, int]]]:
         """For each reference the messages that it may mean, each as a stored document and a position in its contents.
 
-        With `only`, these are the references of that message, which may also mean others in the same envelope, and
-        the outlines of alerts that are not stored. Those have no recipients, so only an area needs them.
+        With `only`, these are the references of that message, which may also mean others in the same envelope.
+        Unless it is `with_outlines`, those of unwanted alerts are sought only where a namesake would take their place.
         """
         messages = self._messages(document) if only is None else [only.facts]
         named = [(*each, own.status) for own in messages for each in own.references]
@@ -283,7 +289,7 @@ class References:
                 if each.number not in positions:
                     positions[each.number] = _positions(self._messages(each.document))
                 candidates += [(each, *own) for own in positions[each.number].get((sender, name, status), ())]
-            if only is not None:
+            if with_outlines or (candidates and all(each[2] != sent for each in candidates)):
                 outlines = self.lookup.outlines_by_stated_id(document.stream, sender, name).items()
                 for outline in (Outline.read(text, own, document.stream) for own, text in outlines):
                     if outline.facts is not None and outline.facts.status == status:

@@ -88,6 +88,8 @@ class Transactions:
                 yield Transaction(connection, policy, version, broker.generation)
                 if self._settle is not None:
                     self._settle()
+                if tenants.strikes.has_unshared:
+                    tenants.strikes.share(connection, version)
                 self.suspender.write(connection)
                 if quota is not None:
                     quota.meter.settle(connection)
@@ -111,8 +113,7 @@ class Transactions:
             policy = transaction.policy._replace(select=select, backlog_of=backlog_of)
             published = prepared.publish(transaction._replace(policy=policy), match, references, recipients)
             if references.lookup.has_rivals:
-                new = {each.number for each in published if each.number and not each.is_duplicate}
-                self._settle = partial(recipients.settle, new)
+                self._settle = partial(prepared.settle, published, references.lookup, recipients)
             return published
         if (select := self._select(None, prepared, also)) is not None:
             transaction = transaction._replace(policy=transaction.policy._replace(select=select))
@@ -137,7 +138,7 @@ class Transactions:
         return transaction._replace(policy=transaction.policy._replace(select=select)).joined(documents, by_id, matches)
 
     def committed(self) -> None:
-        """Let memory follow the suspensions that a transaction has written."""
+        """Let memory follow the suspensions that a transaction has written, and forget any others."""
         if self.suspender.committed():
             self._population.has_suspensions = True
             self._population.with_lookups.release()

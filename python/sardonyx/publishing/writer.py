@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Container, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from functools import partial
@@ -32,6 +32,7 @@ from sardonyx.store import Store, notifications, sources
 from sardonyx.store.changes import withdrawn
 from sardonyx.store.db import timeouts
 from sardonyx.store.db.failures import ConflictError, retried
+from sardonyx.store.documents import is_storable
 from sardonyx.store.following import open_served as open_store
 from sardonyx.store.lookup import Lookup
 from sardonyx.store.matching import Matches
@@ -64,7 +65,7 @@ class Written:
     documents: int = 0
     stored: int = 0
     unwanted: int = 0
-    """Documents that no subscription needs. Only the outline of an alert is kept."""
+    """Documents that no subscription needs. At most an outline of each is kept."""
     dead_letters: int = 0
     """Documents that were refused."""
     notifications: int = 0
@@ -83,6 +84,8 @@ class _Portion:
     brought: list[Brought]
     faulty: list[tuple[Message, DeadLetter]]
     by_content: dict[int, int]
+    offsets: set[str]
+    """The names that come from places in a log, which no other document will have."""
     attempts: int = 0
     unwanted: int = 0
     refused: set[int] = field(default_factory=set)
@@ -122,6 +125,8 @@ class Writer:
         self._transactions = Transactions(population, self._tenants, DelayedMatching(population, self._tenants))
         self._demand, self._remarks = Demand(population), Remarks(population.streams)
         self.intake = Reader(population, self._tenants, self._demand)
+        self._struck_version = population.index.version
+        """That of the subscriptions whose strikes are in memory."""
 
     def save(self) -> Path:
         """Write the current index to the folder, which other writers can then start from; returns the file."""
@@ -141,21 +146,27 @@ class Writer:
         """
         self._refresh()
         self._tenants.require_open(stream)
-        call, intake = _Call(stream, source, on_stored, Written()), self.intake
+        call, intake = _Call(stream, source, on_stored, written := Written()), self.intake
         named = [intake.events.named(each, stream) for each in messages]
         decoder = intake.decoder(source, stream, record, skip_repeated_records)
+        places = {each.place for each in messages if each.place and each.name and not each.document_id}
         for decoded in decoder.portions(named) if decoder.is_needed(named) else [named]:
-            portion, written = _Portion(*intake.read_all(decoded, stream, MESSAGES, reads_times=False)), call.written
+            offsets = {each.name for each in decoded if isinstance(each, Message) and each.place in places}
+            portion = _Portion(*intake.read_all(decoded, stream, MESSAGES, reads_times=False), offsets)
             retried(partial(self._write, call, portion))
             written.documents += len(portion.brought) + len(portion.faulty)
             written.unwanted += portion.unwanted
             written.dead_letters += len(portion.refused) + len(portion.faulty)
-        return call.written
+        return written
 
     def _refresh(self) -> None:
         if self._store.version < self._population.index.version:  # the store was restored from a backup
             self._load()
         self._population.catch_up()
+        self._tenants.strikes.expire()
+        if self._struck_version != (version := self._population.index.version):
+            self._struck_version = version
+            self._tenants.strikes.forgive_all("")  # the store keeps those of the subscriptions that have not changed
         self._demand.refresh()
         self._population.load_streams()
         self._tenants.load(self._store)
@@ -164,35 +175,44 @@ class Writer:
         """What an earlier attempt has committed is a duplicate now."""
         portion.attempts += 1
         if portion.attempts > 1:
+            # What the lost attempt has suspended must get the earlier documents again.
+            self._transactions.committed()
             self._refresh()
         kept, by_content = list[Brought](), dict[int, int]()
-        wanted = self._demand.wanted([each.document for each in portion.brought])
+        shares = self._transactions.match_filters.shares if self._tenants else 1
+        wanted = self._demand.wanted([each.document for each in portion.brought], shares)
         for position, each in enumerate(portion.brought):
-            if (document := wanted.get(position) or self._needed(each.document)) is not None:
+            if (document := wanted.get(position) or self._needed(each.document, portion.offsets)) is not None:
                 kept.append(each._replace(document=document))
                 if portion.attempts == 1 and position in wanted and id(each.document) in portion.by_content:
                     by_content[id(document)] = position
         portion.unwanted = len(portion.brought) - sum(not isinstance(each.document, Outline) for each in kept)
         new, outlines = self.intake.new(kept, MESSAGES, by_content)
-        for run in list(independent_runs(new, self.intake.references)) or ([[]] if outlines else []):
+        must_write = outlines or self._transactions.suspender.is_pending or self._tenants.strikes.has_unshared
+        for run in list(independent_runs(new, self.intake.references)) or ([[]] if must_write else []):
             self._commit(call, portion, run, outlines)
             outlines = []
         if portion.faulty:
             with self._store.writing() as connection:
                 self.intake.quarantine(connection, portion.faulty, call.stream, call.source)
 
-    def _needed(self, document: Document) -> Document | None:
-        """What references need of a document that satisfies no subscription."""
-        references = self.intake.references
-        if not isinstance(document, Incoming):
+    def _needed(self, document: Document, offsets: Container[str]) -> Document | None:
+        """What later documents need of one that satisfies no subscription."""
+        references, has_own_id = self.intake.references, document.document_id not in offsets
+        if isinstance(document, Incoming):
+            if document.envelope_matches or isinstance(document, Outline):
+                return document
+            if references.are_followed(document.stream) and (profile := self.intake.profile(document.stream)):
+                if can_outline(document.facts):
+                    limits, cost_limit = self._settings.broker.limits, self._tenants.lowest_cost_limit
+                    keys = self._population.once.keys(document, limits, cost_limit)
+                    return document if keys is None else Outline.of_alert(document, profile, keys)
+                if references.stated_ids(document)[1] or references.wrapped(document):
+                    return document
+            has_own_id = has_own_id or document.has_stated_id or document.repeat_key is not None
+        if not has_own_id:
             return None
-        if document.envelope_matches or isinstance(document, Outline):
-            return document
-        if not references.are_followed(document.stream) or (profile := self.intake.profile(document.stream)) is None:
-            return None
-        if can_outline(document.facts):
-            return Outline.of(document, profile)
-        return document if references.stated_ids(document)[1] or references.wrapped(document) else None
+        return Outline.of(document) if is_storable(document.document_id) else document  # which becomes a dead letter
 
     def _commit(self, call: _Call, portion: _Portion, run: list[Document], outlines: Sequence[Outline]) -> None:
         for_joins = list(self._demand.readers(run))
@@ -212,7 +232,7 @@ class Writer:
                     if at in numbers
                 ]
                 call.on_stored(connection, list(numbers.values()), witnesses)
-            self._check(transaction, run, published)
+            self._check(transaction, published)
         self._transactions.committed()
         self.intake.log_refusals(published)
         self._remarks.note(published)
@@ -241,16 +261,10 @@ class Writer:
             with_lookups.add_to(matches, matched, self._store.notification_ids, self._transactions.match_lookups)
         return matches
 
-    def _check(self, transaction: Transaction, run: Sequence[Document], published: Sequence[Published]) -> None:
+    def _check(self, transaction: Transaction, published: Sequence[Published]) -> None:
         """Raise `ConflictError` if the store has changed so that the documents must be named or matched again."""
         if any(each.refused is not None and each.refused.kind == "document_differs" for each in published):
             raise ConflictError("another writer has a document with the same id")
-        lookup = Lookup(transaction)
-        keys = [each.repeat_key for each in run if isinstance(each, Incoming) and each.repeat_key is not None]
-        if keys and lookup.has_rivals and (own := [each.number for each in published if each.number]):
-            lookup.lock_references()
-            if lookup.known_repeat_keys(keys, own):
-                raise ConflictError("another writer has a repeat of a message")
         gone = withdrawn(transaction.connection, transaction.version) if published else set()
         if gone and not all(gone.isdisjoint(each.subscriptions) for each in published):
             raise ConflictError("a recipient was removed or suspended")

@@ -22,7 +22,7 @@ from sardonyx.store.documents import as_written, is_storable, write_letters
 from sardonyx.store.publishing import UNREADABLE, Transaction
 from sardonyx.store.scope import TENANT_NOTICES
 
-__all__ = ["UNTIMED", "Found", "Lookup", "Missed", "StatedId"]
+__all__ = ["UNTIMED", "Found", "Lookup", "Missed", "OutlineRow", "StatedId"]
 
 StatedId = tuple[str | None, str]
 """A sender and the id that it gave."""
@@ -54,8 +54,16 @@ _BY_ALIAS = (
     .limit(_NAMESAKES)
 )
 _outline = tables.alert_outline.c
-_OUTLINES = sa.select(_outline.document_id, _outline.outline).where(_outline.stream == sa.bindparam("stream"))
-_OUTLINES_BY_IDS = _OUTLINES.where(_outline.document_id.in_(sa.bindparam("ids", expanding=True)))
+_OUTLINES_BY_IDS = {
+    dialect: f"SELECT document_id, outline FROM sardonyx_alert_outline WHERE stream = {stream} AND document_id {among}"
+    for dialect, stream, among in (
+        ("sqlite", "?", "IN (SELECT value FROM json_each(?))"),
+        ("postgresql", "%s", "= ANY (ARRAY(SELECT json_array_elements_text(%s::json)))"),
+    )
+}
+_OUTLINED_ALIASES = """
+SELECT alias FROM sardonyx_alert_outline WHERE alias = ANY (ARRAY(SELECT json_array_elements_text(%s::json)))
+"""
 # The concatenation keeps a database from reading the whole stream in the order of its index.
 _OUTLINES_BY_ALIAS = (
     sa.select(_outline.document_id, _outline.outline)
@@ -91,6 +99,10 @@ _OTHERS_ALIASES = """
 SELECT value FROM json_array_elements_text(%s::json)
 WHERE EXISTS (SELECT 1 FROM sardonyx_document_alias WHERE alias = value AND document <> ALL (%s::bigint[]))
 """
+_HOLDERS = """
+SELECT alias, (SELECT document_id FROM document WHERE number = known.document) FROM sardonyx_document_alias AS known
+WHERE alias = ANY (ARRAY(SELECT json_array_elements_text(%s::json)))
+"""
 _REACH = f"""
 SELECT number, (SELECT count(*) FROM notification WHERE document = named.number)
     + (SELECT count(*) FROM sardonyx_suppressed WHERE document = named.number)
@@ -122,6 +134,23 @@ class Found(NamedTuple):
 
     number: int
     document: Document
+
+
+class OutlineRow(NamedTuple):
+    """The outline of an unwanted document."""
+
+    document: Document
+    stated: StatedId | None
+    """By what others may refer to it."""
+    repeat_key: str | None
+    text: str
+
+    @property
+    def alias(self) -> str:
+        """A document that states its id has no repeat key, so one alias is enough."""
+        if self.stated is not None:
+            return _digest(*self.stated)
+        return "" if self.repeat_key is None else _REPEAT + self.repeat_key
 
 
 class Missed(NamedTuple):
@@ -254,6 +283,20 @@ class Lookup:
         """Those of some keys that a stored document, of any stream, has. `besides` is as in `referenced`."""
         return {alias.removeprefix(_REPEAT) for alias in self._known_aliases([_REPEAT + key for key in keys], besides)}
 
+    def outlined_repeat_keys(self, keys: Iterable[str]) -> set[str]:
+        """Those of some keys that the outline of an unwanted document has."""
+        if not (self.is_shared and (aliases := [_REPEAT + key for key in keys])):
+            return set()
+        with self._connection() as connection:
+            found = engines.execute(connection, _OUTLINED_ALIASES, json.dumps(aliases)).fetchall()
+        return {alias.removeprefix(_REPEAT) for (alias,) in found}
+
+    def repeated_ids(self, keys: Iterable[str]) -> dict[str, str]:
+        """By repeat key, the id of a stored document that has it. Only on PostgreSQL."""
+        with self._connection() as connection:
+            found = engines.execute(connection, _HOLDERS, json.dumps([_REPEAT + key for key in keys])).fetchall()
+        return {alias.removeprefix(_REPEAT): name for alias, name in found}
+
     def _add_aliases(self, rows: Sequence[tuple[int, str]]) -> None:
         if rows:
             with self._connection(writes=True) as connection:
@@ -288,9 +331,14 @@ class Lookup:
         return {wanted[alias] for alias in self._known_aliases(list(wanted), besides)}
 
     @property
+    def is_shared(self) -> bool:
+        """Whether the store may have writers beside the service."""
+        return self._source.engine.dialect.name == "postgresql"
+
+    @property
     def has_rivals(self) -> bool:
         """Whether other writers may commit during this transaction."""
-        return isinstance(self._source, sa.Connection) and self._source.dialect.name == "postgresql"
+        return isinstance(self._source, sa.Connection) and self.is_shared
 
     def lock_references(self) -> None:
         """Within a transaction, wait until no other writer links documents, and keep them from it until the commit."""
@@ -309,13 +357,12 @@ class Lookup:
             yield from self._read(_BY_NUMBERS, stream, numbers=numbers[start : start + _IDS])
 
     def outlines_by_ids(self, stream: str | None, ids: Iterable[str]) -> dict[str, str]:
-        """By id, the outlines of unwanted alerts."""
-        names, found = list(filter(is_storable, ids)), dict[str, str]()
+        """By id, the outlines of unwanted documents."""
+        if not (names := list(filter(is_storable, ids))):
+            return {}
         with self._connection() as connection:
-            for start in range(0, len(names), _IDS):
-                asked = {"stream": stream or "", "ids": names[start : start + _IDS]}
-                found.update((name, text) for name, text in connection.execute(_OUTLINES_BY_IDS, asked))
-        return found
+            asked, given = _OUTLINES_BY_IDS[connection.dialect.name], json.dumps(names, ensure_ascii=False)
+            return dict(engines.execute(connection, asked, stream or "", given).fetchall())
 
     def outlines_by_stated_id(self, stream: str | None, sender: str | None, name: str) -> dict[str, str]:
         """As `outlines_by_ids`, for the newest of those that state an id."""
@@ -323,15 +370,15 @@ class Lookup:
             asked = {"stream": stream or "", "alias": _digest(sender, name)}
             return {row.document_id: row.outline for row in connection.execute(_OUTLINES_BY_ALIAS, asked)}
 
-    def add_outlines(self, outlines: Sequence[tuple[Document, StatedId, str]], now: datetime) -> None:
-        """Keep the outlines of some alerts. Raises `ConflictError` if another writer has taken one of their ids."""
-        rows = sorted((each.stream or "", each.document_id, _digest(*stated), text) for each, stated, text in outlines)
+    def add_outlines(self, outlines: Sequence[OutlineRow], now: datetime) -> None:
+        """Keep some outlines. Raises `ConflictError` if another writer has taken one of their ids."""
+        rows = sorted((it.document.stream or "", it.document.document_id, it.alias, it.text) for it in outlines)
         if rows:
             with self._connection(writes=True) as connection:
                 dialect = connection.dialect.name
                 added = engines.execute(connection, _ADD_OUTLINES[dialect], as_written(now, dialect), json.dumps(rows))
                 if added.rowcount < len(rows):
-                    raise ConflictError("another writer has an alert with the same id")
+                    raise ConflictError("another writer has an unwanted document with the same id")
 
     def referring_to(self, stream: str | None, stated: Iterable[StatedId]) -> list[Found]:
         """The documents that refer to one of some ids."""

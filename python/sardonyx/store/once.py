@@ -47,7 +47,7 @@ _AHEAD_MS = 86_400_000
 
 _key, _suppressed, _total = tables.once_key.c, tables.suppressed.c, tables.suppressed_total.c
 _known, _former, _gone = tables.subscription.c, tables.former_subscription.c, tables.unregistered.c
-_TERMS = ("once_per", "namespaces", "ignore_namespaces", "once_per_seconds", "area", "delay_seconds")
+_TERMS = ("once_per", "namespaces", "ignore_namespaces", "once_per_seconds", "area", "delay_seconds", "stream")
 
 
 def _statements(template: str, *types: str) -> dict[str, str]:
@@ -111,6 +111,7 @@ class Rule(NamedTuple):
     tag: int
     """Marks its keys, which thus count until the subscription is removed, or gets another `once_per` or area."""
     delay_ms: int
+    stream: str | None
 
     @classmethod
     def of(cls, number: int, row: Any) -> Rule:
@@ -118,7 +119,7 @@ class Rule(NamedTuple):
         path = KeyPath.of(row.once_per, row.namespaces, row.ignore_namespaces)
         tag = digest_of(f"{number}\0{row.once_per}\0{row.area or ''}")
         window, delay = row.once_per_seconds or DEFAULT_SECONDS, row.delay_seconds or 0
-        return cls(number, path, round(1000 * window), tag, round(1000 * delay))
+        return cls(number, path, round(1000 * window), tag, round(1000 * delay), row.stream)
 
 
 class Keys(NamedTuple):

@@ -7,12 +7,15 @@ from datetime import datetime
 from typing import NamedTuple
 
 import sqlalchemy as sa
+from sqlalchemy.dialects import postgresql
 
 from sardonyx.store import tables
+from sardonyx.store.db import engines
 from sardonyx.store.db.database import Database
+from sardonyx.store.db.namespace import Lock
 from sardonyx.store.subscriptions import next_version
 
-__all__ = ["Suspension", "mark_told", "suspend", "suspended", "untold"]
+__all__ = ["Suspension", "add_strikes", "mark_told", "suspend", "suspended", "untold"]
 
 _subscription = tables.subscription.c
 _IS_SUSPENDED = _subscription.suspended_at.is_not(None)
@@ -41,6 +44,35 @@ def suspend(connection: sa.Connection, reasons: Mapping[str, str], now: datetime
     values = {"version": version, "suspended_at": now, "suspended_reason": sa.bindparam("reason")}
     rows = [{"name": name, "reason": reason} for name, reason in reasons.items()]
     connection.execute(statement.values(silence_told_at=None, **values), rows)
+
+
+def add_strikes(
+    connection: sa.Connection, strikes: Mapping[tuple[str, int], datetime], version: int, since: datetime
+) -> dict[str, int]:
+    """On PostgreSQL, record when subscriptions, as of a version, have exceeded a quota on the documents with a hash.
+
+    Returns on how many documents each has done so since a time and since it last changed, in all processes.
+    """
+    strike, insert = tables.strike.c, postgresql.insert(tables.strike)
+    engines.lock(connection, Lock.REFERENCES)  # so that each writer counts the strikes of all others
+    connection.execute(
+        insert.on_conflict_do_update(
+            index_elements=["subscription_id", "document"],
+            set_={"version": insert.excluded.version, "struck_at": insert.excluded.struck_at},
+        ),
+        [
+            {"subscription_id": name, "document": document, "version": version, "struck_at": at}
+            for (name, document), at in strikes.items()
+        ],
+    )
+    connection.execute(sa.delete(tables.strike).where(strike.struck_at <= since))
+    names = sa.literal(list({name for name, _ in strikes}), postgresql.ARRAY(sa.Text))
+    counted = sa.select(strike.subscription_id, sa.func.count()).where(
+        strike.subscription_id == sa.any_(names),
+        strike.subscription_id == _subscription.subscription_id,
+        strike.version >= _subscription.version,
+    )
+    return {name: count for name, count in connection.execute(counted.group_by(strike.subscription_id))}  # noqa: C416
 
 
 def suspended(database: Database) -> int:

@@ -56,6 +56,7 @@ __all__ = [
     "source_item",
     "store",
     "stream",
+    "strike",
     "subscription",
     "suppressed",
     "suppressed_total",
@@ -232,9 +233,10 @@ alert_outline = Table(
     Column("received_at", MOMENT, nullable=False),
     Index(None, "stream", "received_at"),
 )
-"""The alerts that nobody wanted, and that a pipeline or a prefilter has therefore not stored in `document`.
+"""The documents that nobody wanted, and that a pipeline or a prefilter has therefore not stored in `document`.
 
-`alias` is that of `document_alias`. `outline` is a JSON object with the alert's id, sender, time and area.
+`alias` is that of `document_alias`, or empty. `outline` is a JSON object with a hash of the content, and for an alert
+with its id, sender, time, area and keys of `once_per`.
 """
 
 notification = Table(
@@ -619,6 +621,16 @@ usage = Table(
     "sardonyx_usage", metadata, Column("prefix", Text, primary_key=True), Column("full_at", Double, nullable=False)
 )
 """On PostgreSQL, the POSIX time at which the tenant with a prefix has all of `notification_bytes_per_day` again."""
+
+strike = Table(
+    "sardonyx_strike",
+    metadata,
+    Column("subscription_id", Text, primary_key=True),
+    Column("document", BigInteger, primary_key=True, autoincrement=False),
+    Column("version", BigInteger, nullable=False),
+    Column("struck_at", MOMENT, nullable=False),
+)
+"""On PostgreSQL, hashes of the documents on which a subscription has exceeded a quota, as it was at a version."""
 
 for _table, _id, _order in (
     (subscription, "subscription_id", "number"),

@@ -63,9 +63,9 @@ def new_documents(brought: Sequence[tuple[Document, int]], policy: Policy, refer
 
 
 def _known(references: References, stream: str | None, ids: Collection[str]) -> dict[str, Found]:
-    """Those of some ids that a stored document has, or the outline of an unwanted alert."""
+    """Those of some ids that a stored document has, or the outline of an unwanted one."""
     known = references.lookup.by_ids(stream, ids)
-    if references.are_followed(stream):
+    if references.lookup.is_shared or references.are_followed(stream):  # a prefilter outlines only alerts
         for name, text in references.lookup.outlines_by_ids(stream, set(ids).difference(known)).items():
             known[name] = Found(UNSTORED, Outline.read(text, name, stream))
     return known

@@ -15,6 +15,7 @@ from dataclasses import replace
 from sardonyx.broker import Broker
 from sardonyx.errors import UnknownSubscriptionError
 from sardonyx.model import DeadLetter, Document, Notification, Subscription
+from sardonyx.publishing.identity import content_of
 from sardonyx.publishing.tenants.owners import Owner, Owners
 from sardonyx.settings import BrokerSettings
 from sardonyx.store.matching import BrokerMatcher, Matches
@@ -187,7 +188,7 @@ class FairMatcher:
 
     def _strike(self, names: Sequence[str], document: Document, limit: int) -> None:
         ids = {self._stored_id(name): name for name in names if self._counts(name, document)}
-        key = (document.stream, hash(document.payload), document.document_id)
+        key = (document.stream, content_of(document), document.document_id)
         if due := self._tenants.strikes.add(ids, key, "cost_limit", limit):
             self._withhold({ids[name]: reason for name, reason in due.items()})
 

@@ -37,6 +37,11 @@ class Suspender:
         self._pending: dict[int, dict[str, str]] = {}
         """Reasons by stored id, under the version of the subscriptions that they were matched with."""
 
+    @property
+    def is_pending(self) -> bool:
+        """Whether a suspension waits for a transaction."""
+        return bool(self._pending)
+
     def withhold(self, due: dict[str, str]) -> None:
         """Stop matching subscriptions, given with the reason."""
         if due:

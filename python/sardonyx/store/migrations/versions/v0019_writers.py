@@ -1,4 +1,4 @@
-"""What several writers share: the outlines of unwanted alerts, and tenants' daily quotas."""
+"""What several writers share: the outlines of unwanted documents, and tenants' daily quotas and strikes."""
 
 import sqlalchemy as sa
 from alembic import op
@@ -25,4 +25,14 @@ def upgrade() -> None:
         sa.Column("full_at", sa.Double, nullable=False),
         sa.PrimaryKeyConstraint("prefix", name="sardonyx_usage_pkey"),
     )
-    copy_privileges((outline.name, "sardonyx_document_alias"), (usage.name, "sardonyx_tenant"))
+    strike = op.create_table(
+        "sardonyx_strike",
+        sa.Column("subscription_id", sa.Text),
+        sa.Column("document", sa.BigInteger, autoincrement=False),
+        sa.Column("version", sa.BigInteger, nullable=False),
+        sa.Column("struck_at", sa.DateTime(timezone=True), nullable=False),
+        sa.PrimaryKeyConstraint("subscription_id", "document", name="sardonyx_strike_pkey"),
+    )
+    copy_privileges(
+        (outline.name, "sardonyx_document_alias"), (usage.name, "sardonyx_tenant"), (strike.name, "sardonyx_tenant")
+    )
