@@ -10,7 +10,7 @@ import sys
 import tempfile
 import time
 import urllib.request
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import NamedTuple
@@ -28,7 +28,7 @@ __all__ = ["run"]
 
 _PARTITIONS, _EXECUTOR_CORES, _SERVER_CORES = 4, 100, 16
 _WARM_UP = 2000
-_PATIENCE_S = 1800
+_PATIENCE_S, _IDLE_S = 1800, 10
 
 
 class _Case(NamedTuple):
@@ -36,6 +36,22 @@ class _Case(NamedTuple):
     profile: str
     one_in: int
     """Of so many documents, one is wanted."""
+
+
+class _Cost(NamedTuple):
+    """In seconds."""
+
+    cpu: float
+    """For each document."""
+    idle: float
+    """CPU time for each second without documents."""
+    wall: float
+    """For each document."""
+
+    @property
+    def marginal(self) -> float:
+        """CPU time for each further document."""
+        return max(self.cpu - self.idle * self.wall, 0)
 
 
 _CASES = (
@@ -85,14 +101,24 @@ class _Installation:
         self._stack.callback(process.send_signal, signal.SIGINT)
         self._driver = process.pid
 
-    def publish(self, count: int, filters: int) -> dict[str, float]:
-        """CPU time for each document, in microseconds, by the part that has spent it."""
-        before, numbers = self._spent(), range(self._sent, self._sent + count)
+    def publish(self, count: int, filters: int) -> None:
+        """Write documents to the topic, and wait until they are published."""
+        numbers = range(self._sent, self._sent + count)
         self._admin.send(self._topic, ((None, self._document(each, filters)) for each in numbers))
         self._sent += count
         until(self._has_read_all, "the end of the topic", _PATIENCE_S)
         time.sleep(1.5)  # the service reads the log once a second
-        return {name: (seconds - before[name]) * 1e6 / count for name, seconds in self._spent().items()}
+
+    def measure(self, count: int, filters: int) -> dict[str, _Cost]:
+        """What publishing costs each part."""
+        busy, busy_s = self._during(lambda: self.publish(count, filters))
+        idle, idle_s = self._during(lambda: time.sleep(_IDLE_S))
+        return {name: _Cost(busy[name] / count, idle[name] / idle_s, busy_s / count) for name in busy}
+
+    def _during(self, work: Callable[[], None]) -> tuple[dict[str, float], float]:
+        before, began = self._spent(), time.monotonic()
+        work()
+        return {name: seconds - before[name] for name, seconds in self._spent().items()}, time.monotonic() - began
 
     def _document(self, number: int, filters: int) -> str:
         text, mark = self._texts[number % len(self._texts)], f"c{number % filters}"
@@ -120,14 +146,20 @@ def _storm() -> bytes:
     return Profile.load("cap").sample("storm.xml")
 
 
-def _figures(title: str, alone: Mapping[str, float], grown: Mapping[str, float]) -> Iterator[Figure]:
-    for where, spent in (("alone", alone), ("on Spark", grown)):
-        yield from (Figure(title, f"{where}, {name}", us, "µs/document") for name, us in spent.items())
-    share = (grown["driver"] + grown["service"]) / alone["service"]
+def _figures(title: str, alone: Mapping[str, _Cost], grown: Mapping[str, _Cost]) -> Iterator[Figure]:
+    for where, costs in (("alone", alone), ("on Spark", grown)):
+        for name, cost in costs.items():
+            yield Figure(title, f"{where}, {name}", cost.cpu * 1e6, "µs/document")
+            yield Figure(title, f"{where}, {name}, beyond idling", cost.marginal * 1e6, "µs/document")
+            yield Figure(title, f"{where}, {name}, idle", cost.idle * 1000, "ms/s")
+    yield Figure(title, "on Spark, rate", 1 / grown["service"].wall, "documents/s")
+    share = (grown["driver"].cpu + grown["service"].cpu) / alone["service"].cpu
     yield Figure(title, "driver and service / service alone", share, "times", 0.1)
+    share = (grown["driver"].marginal + grown["service"].marginal) / alone["service"].marginal
+    yield Figure(title, "the same beyond idling", share, "times", 0.1)
     # The driver's time is for each batch, not for each document, and so sets no ceiling.
     cores = {"executors": _EXECUTOR_CORES, "PostgreSQL": _SERVER_CORES, "service": 1}
-    ceilings = {name: count * 1e6 / grown[name] for name, count in cores.items() if grown[name]}
+    ceilings = {name: count / grown[name].marginal for name, count in cores.items() if grown[name].marginal}
     limit = min(ceilings, key=ceilings.__getitem__)
     about = f"with {_EXECUTOR_CORES} cores for executors and {_SERVER_CORES} for PostgreSQL, the limit is: {limit}"
     yield Figure(title, "calculated ceiling", ceilings[limit], "documents/s", details=ceilings, about=about)
@@ -149,7 +181,7 @@ def run(full: bool, size: int | None = None) -> Iterator[Figure]:
                     installation.register(filters)
                     if runs_on == "spark":
                         installation.start_spark()
-                    for _ in range(3):
+                    for _ in range(2):
                         installation.publish(_WARM_UP, filters)
-                    spent.append(installation.publish(count, filters))
+                    spent.append(installation.measure(count, filters))
             yield from _figures(f"growing, {case.title}", *spent)

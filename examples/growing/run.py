@@ -27,17 +27,17 @@ SUBSCRIPTIONS = {
         "query": "//cap:info[cap:severity = 'Severe']",
         "area": {"type": "Point", "coordinates": [9.3, 47.6]},
     },
-    "each-kind-once": {"query": "//cap:info[cap:severity = 'Severe']", "once_per": "//cap:event"},
+    "floods-once": {"query": "//cap:info[cap:severity = 'Severe'][cap:event = 'Flood']", "once_per": "//cap:event"},
 }
 
 
 def alerts():
-    """One in a hundred is severe, and every other of these is at the lake. The last message cancels the first."""
+    """One in a hundred is severe, a storm at the lake or a flood elsewhere. The last message cancels the first."""
     storm, cancellation = (Profile.load("cap").sample(name).decode() for name in ("storm.xml", "storm-cancelled.xml"))
     for number in range(ALERTS):
         text = storm.replace("morven-2026-0412", f"alert-{number}")
         text = text.replace(">Severe<", ">Minor<") if number % 100 else text
-        yield text.replace("47.", "57.") if number % 200 else text
+        yield text.replace("47.", "57.").replace(">Severe thunderstorm<", ">Flood<") if number % 200 else text
     yield cancellation.replace("morven-2026-0412", "alert-0")
 
 

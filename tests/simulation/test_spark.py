@@ -21,9 +21,9 @@ def running():
         yield started
 
 
-def soak_cases(runner_name):
+def soak_cases(runner_name, seeds=SEEDS):
     """The switches of the runner's known faults, and the seeds of its mixes."""
-    return pytest.mark.parametrize("case", [*each_switch(runner_name), *range(SEEDS)])
+    return pytest.mark.parametrize("case", [*each_switch(runner_name), *range(seeds)])
 
 
 def check_case(runner, case):
@@ -58,7 +58,7 @@ def test_through_the_prefilter(running, case):
 
 
 @pytest.mark.soak
-@soak_cases("grown")
+@soak_cases("grown", SEEDS // 2)  # the last deadlines of each wait for the real clock
 def test_for_the_service(running, server, case):
     check_case(GrownRunner(running, server), case)
 
