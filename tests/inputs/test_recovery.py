@@ -153,3 +153,27 @@ def test_errors_name_the_line_and_say_that_the_rest_is_not_read():
 def test_a_bad_character_in_utf_16_spoils_one_record():
     text = "\ufeff<order n='0'/><order n='1'>\ud800</order><order n='2'/>"
     assert read(text.encode("utf-16-le", "surrogatepass"))[0] == [0, "encoding", 2]
+
+
+@pytest.mark.parametrize("between", [1, 5000])
+@pytest.mark.parametrize("cut", [b"<order n='1'><total", b"<order n='1'><total>100"])
+@pytest.mark.parametrize(
+    ("headless", "letters"), [(b"<order n='2><total>2</total></order>", 1), (b"<total>2</total></order>", 0)]
+)
+def test_the_end_tag_of_a_broken_record_does_not_close_an_earlier_one(between, cut, headless, letters):
+    numbers = range(10, 10 + between)
+    found, warnings = read(b"\n".join([b"<all>", order(0), cut, *map(order, numbers), headless, order(3), b"</all>"]))
+    assert found == [0, "not_well_formed", *numbers, *["not_well_formed"] * letters, 3]
+    assert len(warnings) == 1
+
+
+def test_where_records_nest_a_malformed_one_keeps_its_parts():
+    intact, malformed = (b"<order n='%d'>%s%s</order>" % (n, order(9), flaw) for n, flaw in enumerate([b"", b"<a>"]))
+    assert read(b"<all>" + intact + malformed + order(2) + b"</all>") == ([0, "not_well_formed", 2], [])
+
+
+def test_a_deep_malformed_record_says_that_its_parts_are_not_read():
+    deep = b"<order>" * 100_000 + b"<a>" + b"</order>" * 100_000
+    letter, last = read_documents(b"<all>" + deep + b"\n" + order(1) + b"</all>", record="order")
+    assert "the records inside it, up to line 1, are not read" in letter.message
+    assert last.payload == order(1)

@@ -2,7 +2,7 @@
 
 use memchr::{memchr, memmem};
 
-use super::markup::{SECTIONS, closes, raw_name, tag_end};
+use super::markup::{SECTIONS, closes, raw_name, section_end, tag_end};
 
 /// An end tag is compared with so many open elements at most.
 const SEARCHED_ELEMENTS: usize = 256;
@@ -69,6 +69,28 @@ pub(super) fn cuts(text: &[u8], is_record: impl Fn(&[u8]) -> bool, is_ancestor: 
         Some(Cut { start: start as u64, end: *end as u64 })
     };
     unclosed.into_iter().filter_map(cut).collect()
+}
+
+/// Whether each start tag of `text` has its end tag.
+pub(super) fn is_balanced(text: &[u8]) -> bool {
+    let (mut open, mut rest) = (Vec::new(), text);
+    while let Some(at) = memchr(b'<', rest) {
+        rest = &rest[at..];
+        let length = if rest.starts_with(b"<!") || rest.starts_with(b"<?") {
+            section_end(rest)
+        } else {
+            tag_end(rest).filter(|end| end.is_whole).map(|end| end.end)
+        };
+        let Some((tag, after)) = length.map(|length| rest.split_at(length)) else { return false };
+        match tag.get(1) {
+            Some(b'!' | b'?') => {}
+            Some(b'/') if open.pop() == Some(raw_name(tag, 2)) => {}
+            None | Some(b'/') => return false,
+            Some(_) => open.extend((!closes(tag)).then(|| raw_name(tag, 1))),
+        }
+        rest = after;
+    }
+    open.is_empty()
 }
 
 /// Which open element an end tag closes. It closes none outside the innermost record.

@@ -24,7 +24,7 @@ use std::io::Read;
 
 use super::chars::is_space;
 use super::limits::{Doctype, Limits};
-use cuts::{Cut, cuts};
+use cuts::{Cut, cuts, is_balanced};
 use doctype::DocumentType;
 pub use doctype::Trimmed;
 use markup::{
@@ -110,6 +110,8 @@ pub struct Splitter<R> {
     names: Vec<Box<str>>,
     /// The records ahead that are known to have no end tag, ascending.
     cuts: Vec<Cut>,
+    /// Whether an intact record had elements of its own name inside.
+    records_nest: bool,
     skipped: Option<String>,
     /// Whether the outermost element follows other text in its line, as the `<main>` of a log does.
     is_after_text: bool,
@@ -136,6 +138,9 @@ const KNOWN_NAMES: usize = 16;
 /// from a record that was cut off.
 const LOOKAHEAD_BYTES: usize = 1 << 20;
 
+/// A malformed record with more levels of its name is not read again, since each level would read all below it.
+const REREAD_LEVELS: usize = 64;
+
 /// A record begins with room for at most so many bytes.
 const USUAL_RECORD_BYTES: usize = 16 << 10;
 
@@ -160,6 +165,7 @@ impl<R: Read> Splitter<R> {
             payload_bytes: 0,
             names: Vec::new(),
             cuts: Vec::new(),
+            records_nest: false,
             skipped: None,
             is_after_text: false,
             root_seen: false,
@@ -428,14 +434,35 @@ impl<R: Read> Splitter<R> {
         if raw_name(tag, 1 + usize::from(is_end_tag)) == record.name.as_bytes() {
             if is_end_tag {
                 is_closed = record.is_closed_by_end_tag();
-            } else if is_whole && !closes(tag) {
-                record.depth += 1;
+            } else {
+                // A start tag that is broken has an end tag too, which must not be taken for that of the record.
+                record.deepest = record.deepest.max(record.depth + 1);
+                record.depth += usize::from(!is_whole || !closes(tag));
             }
         }
         self.take(end);
-        if is_closed {
+        if is_closed && !self.ends_by_stray_tag() {
             self.finish_record();
         }
+    }
+
+    /// Whether the record that an end tag has just closed is given up: it was cut off, and the tag is that of a later
+    /// record which lacks its beginning. Where records nest, a malformed one is taken to be whole.
+    fn ends_by_stray_tag(&mut self) -> bool {
+        let Some(record) = self.record.as_ref().filter(|record| record.deepest > 0 && !record.dropped) else {
+            return false;
+        };
+        self.records_nest = self.records_nest || is_balanced(&record.payload);
+        if self.records_nest {
+            return false;
+        }
+        if record.deepest <= REREAD_LEVELS {
+            return self.read_swallowed(SplitterErrorKind::NotWellFormed, "is not closed", 0);
+        }
+        let line = self.window.line();
+        let message = format!("the record is malformed, and the records inside it, up to line {line}, are not read");
+        self.ready = self.record.take().map(|record| Err(record.error(SplitterErrorKind::NotWellFormed, message)));
+        true
     }
 
     /// A start tag outside of records.

@@ -14,13 +14,15 @@ pub(super) struct Open {
     pub(super) dropped: bool,
     /// How many elements of its name are open inside it.
     pub(super) depth: usize,
+    /// The most that were open at once.
+    pub(super) deepest: usize,
     /// Whether a section in it may hold the start of another.
     pub(super) may_nest_sections: bool,
 }
 
 impl Open {
     pub(super) fn new(number: u64, (offset, line): (u64, u64), name: Box<str>, payload: Vec<u8>) -> Open {
-        Open { number, offset, line, name, payload, dropped: false, depth: 0, may_nest_sections: false }
+        Open { number, offset, line, name, payload, dropped: false, depth: 0, deepest: 0, may_nest_sections: false }
     }
 
     /// Notes an end tag of its name; whether that is its own.
