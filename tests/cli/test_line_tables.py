@@ -2,6 +2,7 @@
 
 import csv
 import json
+import warnings
 from pathlib import Path
 from typing import Any
 
@@ -13,6 +14,7 @@ from pyarrow import parquet
 
 from sardonyx import Broker, Fields, Limits, read_documents
 from sardonyx.cli import codes, main
+from sardonyx.fields import exploding
 from tests.support import business_tables
 from tests.support.shared_data import needs_data
 
@@ -78,6 +80,43 @@ def test_inner_arrays_keep_the_values_of_their_parents_and_nothing_is_dropped() 
             ["1", "y", "", "", '["u", "v"]', "2"],
             ["2", "", "", "", "", "0"],
         ]
+
+
+def test_large_parents_are_repeated_in_parts_of_a_bounded_size(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(exploding, "_PART_BYTES", 20_000)
+    orders = [("a", [3, 0]), ("b" * 3000, [0, 40, 2]), ("c", []), ("d" * 30_000, [2]), ("e", [1])]
+    documents = [
+        f"<o id='{name}'>"
+        + "".join(
+            f"<b n='{at}'>" + "".join(f"<l sku='{n}'/>" for n in range(size)) + "</b>" for at, size in enumerate(sizes)
+        )
+        + "</o>"
+        for name, sizes in orders
+    ]
+    fields = Fields.read("f.yaml")
+    with warnings.catch_warnings(action="ignore"):
+        table = Broker().match_batch(documents, fields=fields).fields
+    parts = list(exploding.Explosion(fields._columns, "boxes.lines", (), "")(table))
+    assert all(part.nbytes < 21_000 or len(part) == 1 for part in parts)
+    assert [(row["id"], row["box"], row["sku"]) for part in parts for row in part.to_pylist()] == [
+        (name, str(at) if sizes else None, sku)
+        for name, sizes in orders
+        for at, size in enumerate(sizes or [0])
+        for sku in list(map(str, range(size))) or [None]
+    ]
+
+
+@pytest.mark.parametrize("output", ["o.csv", "o.jsonl"])
+def test_of_two_equally_near_spellings_a_float_has_the_even_one(output: str) -> None:
+    Path("c.xml").write_text("<o><w>2550690.2</w></o>")
+    fields = {
+        "f": ["/o/w", "float"],
+        "a": ["/o/w", "array<float>"],
+        "s": {"each": "/o", "fields": {"w": ["w", "float"]}},
+    }
+    Path("f.yaml").write_text(json.dumps({"fields": fields}))
+    run("match", "--fields", "f.yaml", "-o", output, "b.xml", "c.xml")
+    assert Path(output).read_text(encoding="utf-8").count("2550690.2") == 3
 
 
 def test_arrays_of_values_explode_and_structs_are_json() -> None:
@@ -162,7 +201,9 @@ def test_a_drafted_type_changes_no_value(name: str, values: list[str], kind: str
 
 def test_a_draft_has_namespaces_arrays_and_distinct_names() -> None:
     first = "<o xmlns='urn:1' no='a'><id>1</id><l><id>x</id><t c='1'>2</t><t/></l><l/><p>a <b>b</b>\u2028#</p></o>"
-    second = "<c:k xmlns:c='urn:1' xml:lang='de'><documentId xmlns='urn:2'>2</documentId><n xmlns=''>a</n><n>b</n></c:k>"
+    second = (
+        "<c:k xmlns:c='urn:1' xml:lang='de'><documentId xmlns='urn:2'>2</documentId><n xmlns=''>a</n><n>b</n></c:k>"
+    )
     taxes = {
         "each": "ns:t",
         "fields": {"t_value": {"path": ".", "type": "bigint"}, "c": {"path": "@c", "type": "bigint"}},
@@ -180,6 +221,15 @@ def test_a_draft_has_namespaces_arrays_and_distinct_names() -> None:
             "n": {"path": "/*/n", "type": "array<string>"},
         },
     }
+
+
+def test_a_draft_has_every_name_that_the_parser_takes() -> None:
+    document = "<oraș xmlns:ț='urn:{é}'><ț:județ țară='é41é'>Iași</ț:județ><名前>1</名前></oraș>"
+    drafted = draft(document)
+    fields = Fields(drafted["fields"], **drafted["field_options"])
+    assert Broker().match_batch([document], fields=fields).fields.to_pylist() == [
+        {"județ": "Iași", "țară": "é41é", "名前": 1}
+    ]
 
 
 def test_a_draft_of_json_records() -> None:

@@ -103,7 +103,7 @@ def as_texts(values: pa.ChunkedArray) -> list[str | None]:
     """The values of a field for people and CSV: times in ISO 8601, and arrays and structs as JSON."""
     if _is_text(values.type):
         return list(values.to_pylist())
-    texts = _core.json_texts(values.combine_chunks()).to_pylist()
+    texts = _json_texts(values.combine_chunks()).to_pylist()
     return [None if text == "null" else text.strip('"') for text in texts]
 
 
@@ -115,7 +115,22 @@ def json_objects(table: pa.Table) -> pa.Array:
     {"total": 0.00000000, "ratios": ["-Infinity", null, 1e-07]}
     """
     columns = [column.combine_chunks() for column in table.columns]
-    return _core.json_texts(pa.StructArray.from_arrays(columns, table.column_names))
+    return _json_texts(pa.StructArray.from_arrays(columns, table.column_names))
+
+
+def _json_texts(values: pa.Array) -> pa.Array:
+    """Arrow chooses the digits of a `float`: of 2550690.2 and 2550690.3, which are equally near, the even one."""
+    if (wide := _replacing_floats(values.type, pa.float64())) != values.type:
+        values = values.cast(_replacing_floats(values.type, pa.large_string())).cast(wide)
+    return _core.json_texts(values)
+
+
+def _replacing_floats(kind: pa.DataType, other: pa.DataType) -> pa.DataType:
+    if pa.types.is_list(kind):
+        return pa.list_(kind.value_field.with_type(_replacing_floats(kind.value_type, other)))
+    if pa.types.is_struct(kind):
+        return pa.struct([member.with_type(_replacing_floats(member.type, other)) for member in kind])
+    return other if kind == pa.float32() else kind
 
 
 def _is_text(kind: pa.DataType) -> bool:
@@ -138,7 +153,12 @@ def table_file(path: Path, fields: Fields | None, explode: str | None, overwrite
         raise SettingsError(f"{path} exists already; choose another --output, or replace the file with --overwrite")
     schema = pa.schema([*OWN_COLUMNS, *explosion.schema])
     with durable.replacing(path) as file, _WRITERS[path.suffix.lower()](file, schema) as write:
-        yield lambda rows: write(explosion(rows))
+
+        def write_exploded(rows: pa.Table) -> None:
+            for part in explosion(rows):
+                write(part)
+
+        yield write_exploded
 
 
 @contextmanager

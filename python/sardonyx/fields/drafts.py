@@ -71,11 +71,11 @@ class Draft:
         """Look at a document; raises `DocumentError`."""
         # The core decodes the document and applies the limits. What it writes has no DTD and no entities.
         parser: ElementTree.XMLPullParser[ElementTree.Element] = ElementTree.XMLPullParser(("start-ns", "start"))
-        parser.feed(_core.Document.parse(payload, self._limits).serialize())
+        parser.feed(_masked(_core.Document.parse(payload, self._limits).serialize()))
         root = None
         for _, found in parser.read_events():  # type: ignore[misc]
             if isinstance(found, tuple):
-                self._prefixes.setdefault(found[1], found[0] or "ns")
+                self._prefixes.setdefault(_unmasked(found[1]), _unmasked(found[0]) or "ns")
             elif root is None:
                 root = found
         assert isinstance(root, ElementTree.Element)
@@ -85,7 +85,7 @@ class Draft:
 
     def _step(self, name: str) -> str:
         """The name test for a name in Clark's notation."""
-        uri, _, local = name.removeprefix("{").rpartition("}")
+        uri, _, local = map(_unmasked, name.removeprefix("{").rpartition("}"))
         self._used.add(uri)
         return f"{self._prefixes[uri]}:{local}" if uri else local
 
@@ -98,14 +98,14 @@ class Draft:
     def _add(self, node: _Node, element: ElementTree.Element, depth: int, is_json: bool) -> None:
         for name, value in () if is_json else element.attrib.items():  # JSON has attributes only as markers
             if not name.startswith(f"{{{_XSI}}}") and (attribute := self._child(node, f"@{self._step(name)}")):
-                attribute.values.add(value)
+                attribute.values.add(_unmasked(value))
         if not len(element):
-            node.values.add(element.text or "")
+            node.values.add(_unmasked(element.text or ""))
             return
         node.has_elements = True
-        if any(text and not text.isspace() for text in (element.text, *(child.tail for child in element))):
+        if any(text and not _unmasked(text).isspace() for text in (element.text, *(child.tail for child in element))):
             node.is_mixed = True
-            node.values.add("".join(element.itertext()))
+            node.values.add(_unmasked("".join(element.itertext())))
         elif depth > MOST_LEVELS:
             self.is_cut_short = True
         else:
@@ -131,6 +131,19 @@ class Draft:
         lines = ["field_options:", "  namespaces:"] if uris else []
         lines += [f"    {_key(prefix)}: {_quoted(own if len(own) > 1 else own[0])}" for prefix, own in uris.items()]
         return "".join(f"{line}\n" for line in (*lines, "fields:", *_lines(columns, "  ")))
+
+
+def _masked(xml: str) -> str:
+    """XML for expat, which refuses `}` in a namespace, and in names the letters that XML allows since 2008.
+
+    >>> _masked("<județ/>"), _unmasked(_masked("<județ/>"))
+    ('<judeéc89bé/>', '<județ/>')
+    """
+    return re.sub(r"[^\0-|~]+", lambda found: f"é{found[0].encode().hex()}é", xml)
+
+
+def _unmasked(text: str) -> str:
+    return text if text.isascii() else re.sub("é([0-9a-f]+)é", lambda found: bytes.fromhex(found[1]).decode(), text)
 
 
 def _fields(node: _Node, path: str, words: list[str]) -> Iterator[_Drafted]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterator, Sequence
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -11,6 +11,8 @@ from sardonyx.errors import SettingsError
 from sardonyx.fields.declarations import Field, each_field
 
 __all__ = ["Explosion"]
+
+_PART_BYTES = 16 * 1024 * 1024
 
 
 class Explosion:
@@ -45,18 +47,37 @@ class Explosion:
         self.schema = pa.schema([(each.name, kind) for each, kind in schema])
         """The columns of the fields afterwards."""
 
-    def __call__(self, table: pa.Table) -> pa.Table:
-        """The rows for a table that has the fields among its columns."""
-        for step in self.steps:
-            at = table.column_names.index(step.name)
-            values, table = table.column(at).combine_chunks(), table.remove_column(at)
-            if step.is_array:
-                parents, values = _elements(values)
-                table = table.take(parents)
-            added = zip(step.members, values.flatten(), strict=True) if step.members else [(step, values)]
-            for place, (each, column) in enumerate(added, at):
-                table = table.add_column(place, each.name, column)
-        return table
+    def __call__(self, table: pa.Table) -> Iterator[pa.Table]:
+        """The rows for a table that has the fields among its columns; in parts, since each row repeats its parent."""
+        return _exploded(table, self.steps)
+
+
+def _exploded(table: pa.Table, steps: Sequence[Field]) -> Iterator[pa.Table]:
+    if not steps:
+        yield table
+        return
+    step, at = steps[0], table.column_names.index(steps[0].name)
+    values, table = table.column(at).combine_chunks(), table.remove_column(at)
+    for rows, own in _beside_parents(table, *_elements(values)) if step.is_array else [(table, values)]:
+        added = list(zip(step.members, own.flatten(), strict=True)) if step.members else [(step, own)]
+        columns, names = rows.columns, rows.column_names
+        columns[at:at], names[at:at] = [column for _, column in added], [each.name for each, _ in added]
+        yield from _exploded(pa.table(columns, names), steps[1:])
+
+
+def _beside_parents(table: pa.Table, parents: pa.Array, values: pa.Array) -> Iterator[tuple[pa.Table, pa.Array]]:
+    """The rows `parents`, which ascend, with their `values`; in parts of one row, or of at most `_PART_BYTES`."""
+    if not len(parents):
+        return
+    first = parents[0].as_py()
+    rows = table.slice(first, parents[-1].as_py() + 1 - first)
+    most_copies = pc.max(pc.value_counts(parents).field("counts")).as_py()
+    if len(parents) == 1 or rows.nbytes * most_copies <= _PART_BYTES:
+        yield rows.take(pc.subtract(parents, first)), values
+        return
+    half = len(parents) // 2
+    yield from _beside_parents(table, parents[:half], values[:half])
+    yield from _beside_parents(table, parents[half:], values[half:])
 
 
 def _check_distinct(columns: Sequence[Field]) -> None:
