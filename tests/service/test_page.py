@@ -122,7 +122,9 @@ def test_the_metrics_and_settings_that_the_pages_name_exist(tmp_path: Path) -> N
 
     named = set(re.findall(r"`(sardonyx_\w+)`", manual.read("guides/service-operations.md", "Monitor the service")))
     assert named
-    assert named <= set(re.findall(r"^(?:# TYPE )?(sardonyx_\w+)", asyncio.run(scrape()), re.MULTILINE))
+    # Only a source on Spark gives these a sample, which tests/routing/kafka/test_topics_on_spark.py checks.
+    shown = r"^(?:# TYPE (?=sardonyx_pipeline_lag_))?(sardonyx_\w+)"
+    assert named <= set(re.findall(shown, asyncio.run(scrape()), re.MULTILINE))
 
     in_the_service = manual.read("reference/limits.md", "Deadlines in the service", "The service")
     elsewhere = manual.read("reference/limits.md", "Every way to run", "Deadlines on Spark", "Spark", "Sites")

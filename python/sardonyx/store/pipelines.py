@@ -86,7 +86,7 @@ class Pipeline:
     batches: int
     """How many batches are complete."""
     completed_until: datetime | None
-    """All that the source had at this time is in these batches."""
+    """All that the source had at this time is in these batches. None from a loss until the end of its batch."""
     lost_at: datetime | None
     """When a run last found that Kafka had deleted unread records."""
     topic_id: str | None
@@ -180,18 +180,22 @@ class Run(NamedTuple):
         if times_us:
             engines.execute(connection, _QUEUE, *self.key, batch, list(times_us), list(times_us.values()))
 
-    def advance(self, database: Database, partition: int, offset: int) -> int:
+    def advance(self, database: Database, topic_id: str, partition: int, offset: int) -> int:
         """Note that all records before an offset are published; returns that or the offset of a faster attempt."""
         moved = sa.update(tables.pipeline_offset).filter_by(**self.key._asdict(), partition=partition)
-        moved = moved.values(next_offset=sa.func.greatest(_offset.next_offset, offset))
+        # A task that Spark has given up may outlive the topic.
+        is_same_topic = sa.exists().where(_pipeline.run == self.token, _pipeline.topic_id == topic_id)
+        moved = moved.where(is_same_topic).values(next_offset=sa.func.greatest(_offset.next_offset, offset))
         with database.writing(publishes=True) as connection:
             self._hold(connection)
-            return int(connection.execute(moved.returning(_offset.next_offset)).scalar_one())
+            if (reached := connection.scalar(moved.returning(_offset.next_offset))) is None:
+                raise RevokedError(f"the topic of {self.key} was re-created")
+        return int(reached)
 
     def reposition(self, database: Database, topic_id: str, offsets: Mapping[int, int], *, has_lost: bool) -> None:
         """Between two batches: replace the offsets, because partitions are new, or records were deleted."""
         with database.writing(publishes=True) as connection:
-            lost = {"lost_at": sa.func.current_timestamp()} if has_lost else {}
+            lost = {"lost_at": sa.func.current_timestamp(), "completed_until": None} if has_lost else {}
             self._update(connection, {"topic_id": topic_id, **lost})
             replace_offsets(connection, self.key, offsets)
 

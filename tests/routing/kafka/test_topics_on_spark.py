@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import threading
+import time
 import uuid
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
@@ -21,6 +22,7 @@ from sardonyx.errors import SettingsError
 from sardonyx.kafka import ranges
 from sardonyx.service import Service, ServiceSettings
 from sardonyx.store.pipelines import RevokedError, Run
+from sardonyx.store.service import kafka_offsets
 from tests.service.conftest import soon
 from tests.support.kafka_admin import Administrator
 from tests.support.servers import kafka
@@ -42,11 +44,12 @@ class Setup:
             folder,
         )
         self.admin.create(self.topic, partitions=2)
+        self.cluster_name = "main"
 
     def settings(self, runs_on: str = "spark") -> ServiceSettings:
-        source = {"kafka": "main", "topic": self.topic, "group": self.topic, "runs_on": runs_on}
+        source = {"kafka": self.cluster_name, "topic": self.topic, "group": self.topic, "runs_on": runs_on}
         return ServiceSettings(
-            data=self._folder, store=self._database, kafka={"main": self.admin.cluster},
+            data=self._folder, store=self._database, kafka={self.cluster_name: self.admin.cluster},
             streams={"s": {"sources": [source]}}, broker={"joins": {"grace": "0 s"}},
         )  # fmt: skip
 
@@ -134,10 +137,10 @@ async def test_failed_and_repeated_tasks_add_nothing(setup: Setup, monkeypatch: 
             service.register(Subscription("b", "/b"))
             return [*first, *super().run(task, shares)]
 
-    def dying(run: Run, store: Any, partition: int, offset: int) -> int:
+    def dying(run: Run, store: Any, topic_id: str, partition: int, offset: int) -> int:
         if offset == 4:
             raise PublishingError("the executor is lost")
-        return advance(run, store, partition, offset)
+        return advance(run, store, topic_id, partition, offset)
 
     advance = Run.advance
     monkeypatch.setattr(ranges, "_RECORDS", 2)
@@ -149,6 +152,8 @@ async def test_failed_and_repeated_tasks_add_nothing(setup: Setup, monkeypatch: 
             await setup.run()
         await soon(lambda: "on Spark: the executor is lost" in (service.sources()[0].error or ""))
         assert service.sources()[0].pipeline.lag_records == 4
+        lag = service.stages.metrics.registry.get_sample_value
+        assert lag("sardonyx_pipeline_lag_records", {"source": f"kafka:main/{setup.topic}", "stream": "s"}) == 4
         assert (await setup.run(Twice()))[:3] == (4, 1, 2)
         assert setup.told(service) == [f"a:0-{offset}" for offset in range(5)]
 
@@ -197,6 +202,75 @@ async def test_a_backlog_raises_no_false_alarm_and_holds_little(setup: Setup, mo
             await running
         assert (setup.told(service), service.dead_letters()) == (["late:0-3"], [])
         await soon(lambda: "the run was stopped" in (service.sources()[0].error or ""))
+
+
+@on_event_loop
+async def test_absences_in_the_backlog_after_a_loss_name_it(setup: Setup, monkeypatch: pytest.MonkeyPatch) -> None:
+    class Slow(InProcess):
+        def run(self, task: Any, shares: Sequence[Any]) -> Any:
+            time.sleep(1.5)  # the service sees the loss before its batch is complete
+            return super().run(task, shares)
+
+    monkeypatch.setattr("sardonyx.service.sources.runner._RECOVERY_SECONDS", 0)
+    stop = threading.Event()
+    async with setup.serving() as service:
+        service.register(Subscription("late", "/a[id->x] NOT FOLLOWED BY{x = y, 2 s} /b[id->y]", "xscl"))
+        (source,) = service.stages.supervisor.runners
+        await setup.run()
+        await soon(lambda: source.health.caught_up_at)
+        for n in range(4):
+            setup.send(f"<a><id>{n}</id></a>", partition=1, second=1000 * n)
+        setup.send(*(f"<b><id>{n}</id></b>" for n in range(4)))
+        setup.admin.expire(setup.topic, 4)
+        running = asyncio.create_task(setup.run(Slow(), trigger_s=0.2, stop=stop))
+        try:
+            await soon(lambda: len(setup.told(service)) == 4)
+        finally:
+            stop.set()
+            await running
+        causes = [{outage.cause for outage in each.details.outages} for each in service.notifications()]
+        assert all("lost" in each for each in causes), causes
+
+
+@on_event_loop
+async def test_a_task_that_outlives_its_topic_moves_no_offset(setup: Setup) -> None:
+    class Outliving(InProcess):
+        def run(self, task: Any, shares: Sequence[Any]) -> Any:
+            zombies.append((task, shares))
+            if len(zombies) == 3:
+                assert "re-created" in super().run(*zombies[1])[0].error
+            return super().run(task, shares)
+
+    zombies: list[Any] = []
+    stop = threading.Event()
+    async with setup.serving() as service:
+        service.register(Subscription("a", "/a"))
+        running = asyncio.create_task(setup.run(Outliving(), trigger_s=0.2, stop=stop))
+        try:
+            for count in (1, 2):
+                setup.send("<b/>")
+                await soon(lambda count=count: setup.admin.offsets(setup.topic).get((setup.topic, 0), [0])[0] == count)
+            await asyncio.to_thread(setup.admin.recreate, setup.topic, partitions=2)
+            setup.send("<a/>")
+            await soon(lambda: running.done() or setup.told(service))
+        finally:
+            stop.set()
+            await running
+        assert setup.told(service) == ["a:0-0"]
+
+
+@on_event_loop
+async def test_a_renamed_source_goes_on_from_the_offsets_of_spark(setup: Setup) -> None:
+    async with setup.serving() as service:
+        setup.send("<a/>")
+        await setup.run()
+        await soon(lambda: {0: 1, 1: 0} in kafka_offsets.load(service.store, setup.topic, setup.topic).values())
+        service.register(Subscription("a", "/a"))
+    setup.cluster_name = "renamed"
+    setup.send("<a/>")
+    async with setup.serving("service") as service:
+        await soon(lambda: setup.told(service))
+        assert setup.told(service) == ["a:0-1"]
 
 
 @pytest.mark.parametrize(

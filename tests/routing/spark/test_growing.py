@@ -219,6 +219,7 @@ class Pair:
         return "\n".join(each.read_text()[-3000:] for each in self.folder.glob("**/errors"))
 
 
+@pytest.mark.soak
 def test_a_service_is_switched_to_spark_and_back(cluster: tuple[str, kafka.Line], server: str, tmp_path: Path) -> None:
     with ExitStack() as stack:
         pair = Pair(tmp_path, cluster[0], server, stack)

@@ -26,7 +26,7 @@ from tests.support.formats import alert, atom, cancel, edxl, invoice, sbdh
 
 pytest.importorskip("pyspark")
 
-from sardonyx.spark.pipeline.prefilter import stage, task
+from sardonyx.spark.pipeline.prefilter import filters, stage, task
 from sardonyx.spark.pipeline.prefilter.progress import CaughtUp, ProgressReporter
 from sardonyx.spark.pipeline.settings import PipelineSettings
 from sardonyx.spark.portability import Py4JError
@@ -112,6 +112,14 @@ def test_an_area_needs_only_the_outlines_of_unwanted_alerts(selection: Selection
     assert Selection(selection.store).wanted(minor) == [minor]
     selection.store.unregister("near")
     assert selection.rows(minor)[0]["payload"] is None
+
+
+def test_an_envelope_that_passes_for_an_alert_keeps_its_wanted_contents(selection: Selection) -> None:
+    """As with a profile of the user's whose `root` may be at any depth."""
+    selection.store.register_many([Subscription("all", "/*[local-name() = 'alert']")])
+    of_profiles, anywhere = filters._of_profiles, Subscription(f"{task.OUTLINE}own", "//*[local-name() = 'alert']")
+    with patch.object(filters, "_of_profiles", lambda *given: [*of_profiles(*given), anywhere]):
+        assert selection.wanted(envelope := edxl(alert("1", SHORE))) == [envelope]
 
 
 def test_what_is_sent(selection: Selection) -> None:

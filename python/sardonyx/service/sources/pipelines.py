@@ -52,6 +52,8 @@ class PipelineSource(Source):
         joined = 0
         while True:
             state = await self._look()
+            if new_loss(state, self._marks):
+                yield Batch(follows_loss=True, is_caught_up=False)
             while joined != state.batches:
                 page = await asyncio.to_thread(pipelines.unjoined, self._store, self._key, state.batches)
                 if page.documents:
@@ -105,10 +107,11 @@ class PipelineSource(Source):
             raise SourceError("no run has begun; start one with `sardonyx run --service FILE`")
         if is_followed and (state.silent_seconds or 0) > _SILENT_SECONDS:
             raise SourceError(f"Spark's driver has not reported for more than {_SILENT_SECONDS:g} s")
-        loss = new_loss(state, self._marks)
+        # A loss lasts until its batch is joined, also across a restart.
+        loss = {} if state.completed_until is None else new_loss(state, self._marks)
         is_unaware = not is_followed and state.batches and self._shared.intake.orders_polls
         return Batch(
-            marks=loss, follows_loss=bool(loss), warnings=[_UNFOLLOWED] if is_unaware else (),
+            marks=loss, warnings=[_UNFOLLOWED] if is_unaware else (),
             is_caught_up=not is_followed or state.completed_until is not None, produced_until=state.completed_until,
         )  # fmt: skip
 

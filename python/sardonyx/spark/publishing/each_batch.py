@@ -10,7 +10,7 @@ import weakref
 from collections import defaultdict
 from collections.abc import Mapping
 from contextlib import suppress
-from datetime import datetime
+from datetime import UTC, datetime
 from typing import Any
 
 from pyspark.sql import Column, DataFrame
@@ -22,7 +22,7 @@ from sardonyx.publishing.settings import PublishingSettings, read_file
 from sardonyx.spark.portability import require_classic
 from sardonyx.spark.publishing.driver import CONNECTIONS, HEARTBEAT_S, Driver, reason
 from sardonyx.spark.publishing.row_task import COUNTS, RowTask
-from sardonyx.spark.streams.caught_up import KafkaEnds, last_progress, shows_no_backlog
+from sardonyx.spark.streams.caught_up import KafkaEnds, is_available_now, is_replay, last_progress, shows_no_backlog
 from sardonyx.store import pipelines
 from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.pipelines import Counts, Run
@@ -84,6 +84,8 @@ class PublishEachBatch:
         self._driver, self._store, self._run = driver, driver.store, run
         self._columns, self._connections = columns, connections
         self._has_failed = threading.Event()
+        self._before_query = datetime.now(UTC)
+        """No later than the start of the query that `follow` gets next."""
         weakref.finalize(self, driver.close)
 
     def __call__(self, batch: DataFrame, batch_id: int) -> None:  # noqa: ARG002  the ids of documents tell a replay
@@ -112,7 +114,8 @@ class PublishEachBatch:
         Once this has been called for a source, the service's joins wait whenever its job is behind or stopped. The
         progress is exact for Kafka. Files and Delta tables count as read only when a trigger finds nothing new.
         """
-        progress, reported_at, known_at, has_ended = _Progress(), -HEARTBEAT_S, time.monotonic(), False
+        progress = _Progress(self._before_query if is_available_now(query) else None)
+        reported_at, known_at, has_ended = -HEARTBEAT_S, time.monotonic(), False
         unsent: dict[str, Any] = {"interval_seconds": _IDLE_S}
         try:
             while True:
@@ -129,6 +132,7 @@ class PublishEachBatch:
                         self._run.report(self._store, **unsent)
                         unsent, reported_at = {}, time.monotonic()
                 if has_ended:
+                    self._before_query = datetime.now(UTC)
                     return
                 has_ended = bool(query.awaitTermination(1))
         except BaseException as error:
@@ -141,7 +145,9 @@ class PublishEachBatch:
 class _Progress:
     """Finds the latest moment at which all sources of a query had nothing that is not published by now."""
 
-    def __init__(self) -> None:
+    def __init__(self, listed_at: datetime | None) -> None:
+        """`listed_at` is for a query that reads only what its sources had at its start."""
+        self._listed_at = listed_at
         self._seen: str | None = None
         self._ends: dict[int, KafkaEnds] = defaultdict(KafkaEnds)
         self._read: dict[int, datetime] = {}
@@ -149,9 +155,10 @@ class _Progress:
 
     def completed_until(self, progress: Mapping[str, Any] | None) -> datetime | None:
         """That moment, if the JSON of a `StreamingQueryProgress` shows a new one."""
-        if not progress or not progress["sources"] or progress["timestamp"] == self._seen:
+        if not progress or not progress["sources"] or progress["timestamp"] == self._seen or is_replay(progress):
             return None
         self._seen, moment = progress["timestamp"], datetime.fromisoformat(progress["timestamp"])
+        moment = min(moment, self._listed_at or moment)
         for at, source in enumerate(progress["sources"]):
             if source["description"].startswith("Kafka"):
                 read = self._ends[at].reached(moment, source)

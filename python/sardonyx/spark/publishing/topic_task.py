@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass, field
+from functools import partial
 from typing import NamedTuple
 
 from sardonyx.kafka.clients import Consumer, KafkaException
@@ -38,6 +39,7 @@ class TopicTask:
     options: Options
     cluster: Cluster = field(repr=False)
     topic: str
+    topic_id: str
 
     def __call__(self, ranges: Sequence[Range]) -> Outcome:
         """Publish some ranges, each in order. A failure of Kafka or of the store is left to the driver to retry."""
@@ -57,9 +59,10 @@ class TopicTask:
         return Outcome(counts)
 
     def _publish(self, source: SourceWriter, consumer: Consumer, wanted: Range) -> Iterator[Counts]:
-        reader, position = source.reader, self.run.advance(source.store, wanted.partition, wanted.start)
+        advance = partial(self.run.advance, source.store, self.topic_id, wanted.partition)
+        reader, position = source.reader, advance(wanted.start)
         while position < wanted.end:
             for records, offset in read_range(consumer, self.topic, wanted._replace(start=position)):
                 yield source.publish([read_record(reader, each, self.topic).message for each in records])
-                if (position := self.run.advance(source.store, wanted.partition, offset)) > offset:
+                if (position := advance(offset)) > offset:
                     break

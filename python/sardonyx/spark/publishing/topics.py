@@ -201,7 +201,8 @@ class _Loop:
         if ranges:
             run.report(self._store, end_offsets=_total(extent), interval_seconds=self._trigger_s or 0)
             target = self._driver.target(self._executors.context)
-            outcomes = self._job(run, probe, TopicTask(target, run, state.options, *self._topic[1:]), ranges)
+            task = TopicTask(target, run, state.options, self._topic.cluster, self._topic.name, extent.topic_id)
+            outcomes = self._job(run, probe, task, ranges)
             self._counts = Counts.total([self._counts, *(each.counts for each in outcomes)])
             if error := next((each.error for each in outcomes if each.error), None):
                 raise PublishingError(error)

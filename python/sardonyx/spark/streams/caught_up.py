@@ -10,7 +10,7 @@ from typing import Any
 
 from pyspark.sql.streaming.query import StreamingQuery
 
-__all__ = ["KafkaEnds", "has_reached", "last_progress", "shows_no_backlog"]
+__all__ = ["KafkaEnds", "has_reached", "is_available_now", "is_replay", "last_progress", "shows_no_backlog"]
 
 _MOST_PROBES = 1000
 
@@ -51,6 +51,16 @@ def shows_no_backlog(source: Mapping[str, Any]) -> bool:
     """Whether the progress of a source says that its batch has taken all that was there."""
     metrics = source.get("metrics") or {}
     return bool(metrics.get("numFilesOutstanding") == "0" or source["endOffset"] == source["latestOffset"])
+
+
+def is_replay(progress: Mapping[str, Any]) -> bool:
+    """Whether a progress is that of a batch from before a restart, for which Spark has not asked the sources."""
+    return {"latestOffset", "getOffset"}.isdisjoint(progress["durationMs"])
+
+
+def is_available_now(query: StreamingQuery) -> bool:
+    """Whether a query of classic Spark has the trigger `availableNow`, whose sources show nothing newer."""
+    return "AvailableNow" in query._jsq.streamingQuery().trigger().toString()
 
 
 def last_progress(query: StreamingQuery) -> dict[str, Any] | None:

@@ -85,7 +85,7 @@ class TopicSource(KafkaLink):
 
     async def acknowledge(self, _batch: Batch, /) -> None:
         """Save the offsets in the store, and commit them."""
-        await self._save_offsets()
+        await self.save_offsets(self._reader.position)
         await self._connection.call(self._reader.commit)
 
     async def hand_over(self) -> pipelines.Start:
@@ -108,7 +108,7 @@ class TopicSource(KafkaLink):
             self._note_fetched(topic_id, offsets)
         await self._connection.call(self._reader.open, is_first, stored, follows_spark)
         self._saved = None
-        await self._save_offsets()
+        await self.save_offsets(self._reader.position)
         if of_spark is not None:
             await asyncio.to_thread(pipelines.remove, store, self._key)
         if name is not None and is_first:
@@ -145,8 +145,9 @@ class TopicSource(KafkaLink):
         known = self._fetched.setdefault(topic_id, {})
         known |= {partition: max(offset, known.get(partition, 0)) for partition, offset in offsets.items()}
 
-    async def _save_offsets(self) -> None:
-        if (position := self._reader.position) != self._saved:
+    async def save_offsets(self, position: tuple[str, dict[int, int]]) -> None:
+        """Note that the store has the records of a topic id before some offsets."""
+        if position != self._saved:
             await asyncio.to_thread(kafka_offsets.save, self._store, self._group, self._topic, *position)
             self._saved = position
 
@@ -160,6 +161,11 @@ class SparkTopicSource(PipelineSource):
     def __init__(self, context: Context, options: Options, topic: TopicSource) -> None:
         super().__init__(context, options, topic.hand_over)
         self._source = topic
+
+    async def acknowledge(self, _batch: Batch, /) -> None:
+        """Save Spark's offsets as the group's: a renamed source would otherwise read again all that Spark has read."""
+        if (state := self.state) is not None:
+            await self._source.save_offsets((str(state.topic_id), dict(state.offsets)))
 
     def explain(self, error: BaseException) -> str:
         """Any error, without the cluster's secrets."""

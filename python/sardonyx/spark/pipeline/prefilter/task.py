@@ -73,11 +73,13 @@ class WantedTask:
                     kinds[row], failures[row] = error["kind"], error["message"]
             sent: list[bytes | None] = [None] * part.num_rows
             types, outlined = list[str | None]([None] * part.num_rows), _rows(hits, OUTLINE)
-            for row in wanted | outlined | _rows(hits, ENVELOPE):
+            envelopes = _rows(hits, ENVELOPE)
+            for row in wanted | outlined | envelopes:
                 payload = _value(payloads[row])
                 payload = with_tree(payload, trees.get(payload))
                 target = WANTED if row in wanted else OUTLINE if row in outlined else None
-                target = target or self._target_of_contents(index, payload, part.column("stream")[row].as_py())
+                if row in envelopes and target != WANTED:
+                    target = self._target_of_contents(index, payload, part.column("stream")[row].as_py()) or target
                 if target == OUTLINE and (outline := self._outline(payload)) is not None:
                     sent[row], types[row] = outline
                 elif target is not None:
