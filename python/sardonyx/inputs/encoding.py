@@ -5,7 +5,14 @@ from __future__ import annotations
 import re
 from typing import NamedTuple
 
-__all__ = ["DeclaredEncoding", "as_bytes", "declared_encoding", "without_declaration", "without_encodings"]
+__all__ = [
+    "PLAIN_UTF8",
+    "DeclaredEncoding",
+    "as_bytes",
+    "declared_encoding",
+    "without_declaration",
+    "without_encodings",
+]
 
 _START = r"<\?xml\s"
 _ENCODING = re.compile(rf"""\ufeff?{_START}[^<>]*?(\s*encoding\s*=\s*["']([^"'<>\0]*)["'])""", re.IGNORECASE)
@@ -13,6 +20,8 @@ _WHOLE = rf"{_START}[^<>]*\?>"
 _LEADING, _IN_BYTES = re.compile(rf"\A\ufeff?\s*{_WHOLE}"), re.compile(_WHOLE.encode())
 _DECLARATION = 200
 """Characters in which an XML declaration ends."""
+PLAIN_UTF8 = re.compile(rb"""<[A-Za-z]|<\?xml version=["']1\.0["'](?:\?>| encoding=["'](?i:utf-8)["'])""")
+"""The usual starts of a text whose bytes in UTF-8 are read as the same document."""
 
 
 class DeclaredEncoding(NamedTuple):

@@ -35,7 +35,7 @@ def test_matching_stops_at_the_size_limit(count, shares):
 @pytest.mark.parametrize("operator_joins", [False, True])
 @pytest.mark.parametrize("query", ["<r>{/*/@n}</r>", "<r>{/*}</r>"])
 def test_large_results_are_written_in_portions(site, monkeypatch, query, operator_joins):
-    monkeypatch.setattr(publisher, "_UNWRITTEN_SIZE", LIMIT)
+    monkeypatch.setattr(publisher, "UNWRITTEN_SIZE", LIMIT)
     sizes, record = [], Transaction._record
     monkeypatch.setattr(Transaction, "_record", lambda *given: (sizes.append(given[3].size()), record(*given)))
     operator = site.start()

@@ -11,6 +11,7 @@ from typing import Any
 from pydantic import TypeAdapter, ValidationError
 from pydantic_core import SchemaValidator, core_schema, from_json
 
+from sardonyx.inputs.encoding import PLAIN_UTF8
 from sardonyx.model import Document, parse_time
 from sardonyx.service.problems import Problem
 
@@ -23,8 +24,6 @@ _NOT_BLANK = re.compile(rb"\S")
 _LONG_BYTES = 1024 * 1024
 _FLAT = re.compile(rb'(?:[^"]{0,1000}"[^"\\]*+(?:\\.[^"\\]*+)*+"){1,6}[^"]{0,1000}')
 _FIELDS = TypeAdapter(dict[str, bytes | None])
-_IN_UTF8 = re.compile(rb"""<[A-Za-z]|<\?xml version=["']1\.0["'](?:\?>| encoding=["'](?i:utf-8)["'])""")
-"""The start of a text whose bytes are read as the same document."""
 _TEXT = core_schema.typed_dict_field(core_schema.str_schema(), required=False)
 _USUAL = SchemaValidator(
     core_schema.typed_dict_schema(
@@ -73,7 +72,7 @@ def read_lines(body: bytes, stream: str, document_bytes: int) -> Iterator[Docume
 def _short_line(line: bytes, document_bytes: int) -> Any:
     try:
         fields = _USUAL.validate_json(line)
-        if _IN_UTF8.match(fields["payload"]) and len(fields["payload"]) <= document_bytes:
+        if PLAIN_UTF8.match(fields["payload"]) and len(fields["payload"]) <= document_bytes:
             return fields
     except ValidationError:
         pass
