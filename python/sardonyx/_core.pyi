@@ -533,7 +533,7 @@ class Entities:
         """The same for a binary Arrow array. Documents that lack nothing stay, and so do nulls."""
 
 def concatenated(parts: Sequence[Any]) -> Any:
-    """Row by row, constants and the texts of Arrow arrays of `large_string`, or dictionaries of these, without nulls."""
+    """Row by row, constants and the texts of arrays of `large_string`, or dictionaries of these, without nulls."""
 
 def json_texts(values: Any) -> Any:
     """Each value of an Arrow array of the types of fields as JSON in ASCII, spaced as `json.dumps` does.
