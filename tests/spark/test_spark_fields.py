@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gzip
+import re
 from datetime import UTC, date, datetime
 from decimal import Decimal
 
@@ -16,7 +17,8 @@ from tests.support.shared_data import needs_data
 
 from sardonyx import Fields, Limits, Subscription, _core
 from sardonyx.errors import SettingsError
-from sardonyx.spark import dead_letter_rows, match_counts, matcher, notification_rows, prepare
+from sardonyx.spark import dead_letter_rows, field_reader, match_counts, matcher, notification_rows, prepare
+from sardonyx.spark.column import unanalysed
 from sardonyx.spark.column.shipping import ShippedIndex
 from sardonyx.spark.column.task import MatchTask
 from sardonyx.spark.portability import is_connect
@@ -58,12 +60,92 @@ def test_fields_are_those_of_lxml_in_every_encoding(spark):
 def test_header_and_line_tables_are_those_of_lxml(spark, name):
     files, fields = business_tables.FORMATS[name].files(), business_tables.FORMATS[name].fields
     frame = spark.createDataFrame([(file.name, file.read_bytes()) for file in files], "file string, payload binary")
-    column = matcher([])("payload", fields=Fields(fields, business_tables.NAMESPACES))
-    documents = frame.coalesce(1).select("file", column.alias("m")).select("file", "m.fields.*")
+    typed = Fields(fields, business_tables.NAMESPACES)
+    alone, matched = field_reader(typed)("payload"), matcher([])("payload", fields=typed)
+    both = frame.coalesce(1).select("file", alone.alias("alone"), matched.alias("matched"))
     wanted = [{"file": file.name} | business_tables.expected(file, fields) for file in files]
-    assert [row.asDict(recursive=True) for row in documents.collect()] == wanted
     lines = [{"file": each["file"]} | line for each in wanted for line in each["lines"] or ()]
-    assert [row.asDict(recursive=True) for row in documents.select("file", sf.inline("lines")).collect()] == lines
+    for column in ("alone", "matched"):
+        documents = both.select("file", f"{column}.fields.*")
+        assert [row.asDict(recursive=True) for row in documents.collect()] == wanted
+        assert [row.asDict(recursive=True) for row in documents.select("file", sf.inline("lines")).collect()] == lines
+
+
+def test_a_field_reader_hides_no_error(spark, orders, caplog):
+    read = field_reader(FIELDS | {"lost": "/lost"}, limits=Limits(document_bytes=200))
+    more = spark.createDataFrame([("null", None), ("long", b"<a>%b</a>" % (b"x" * 200))], orders.schema)
+    typed = orders.union(more).coalesce(1).select("id", read("payload").alias("order"))
+    ann, bob, cy, nothing = ("Ann", Decimal("250.50"), None), ("Bob", None, None), ("Cy", None, None), (None,) * 3
+    assert [row.order.fields for row in typed.collect()] == [ann, None, bob, cy, None, nothing, None, None]
+    assert typed.schema["order"].dataType.names == ["fields", "error", "field_errors"]
+    assert dead_letter_rows(typed, "order").select("id", "kind", "field", "field_value").collect() == [
+        ("broken", "not_well_formed", None, None),
+        ("comma", "cast", "total", "1,5"),
+        ("damaged", "source", None, None),
+        ("null", "missing_payload", None, None),
+        ("long", "limit", None, None),
+    ]
+    unread = spark.sql("SELECT string(x'3c613eff3c2f613e') AS payload").select(read("payload")["error"]["kind"])
+    assert unread.first()[0] == "encoding"
+    read.register("read_badly", spark)
+    with pytest.raises(Exception, match="a field reader takes one argument"):
+        spark.sql("SELECT read_badly('<a/>', 1)").collect()
+    spark.sql("SELECT read_badly('<order/>')").collect()
+    assert "field 'lost' is in no document" in caplog.text
+
+
+def test_a_field_reader_refuses_the_current_time():
+    field_reader(Fields({"a": "/a/current-date[. = 'current-date()']"}, language="xpath3"))
+    with pytest.raises(SettingsError, match=r"field 'l\.age': current-date\(\) is not deterministic"):
+        field_reader(
+            Fields({"l": {"each": "//l", "fields": {"age": "current-date() - xs:date(.)"}}}, language="xpath3")
+        )
+
+
+@pytest.mark.parametrize("in_sql", [False, True])
+def test_a_view_with_a_field_reader_reads_one_partition_and_parses_once(spark, tmp_path, capsys, in_sql):
+    rows = spark.range(0, 3, 1, 1).selectExpr("id", "id AS day", "concat('<o><l>', id, '</l><l>9</l></o>') AS payload")
+    rows.write.partitionBy("day").parquet(str(tmp_path / "orders"))
+    for file in tmp_path.glob("orders/day=[02]/part-*"):
+        file.write_bytes(b"a scan of this file fails")
+    read = field_reader({"n": ("/o/l[1]", "int"), "lines": {"each": "/o/l", "fields": {"q": (".", "int")}}})
+    read.register("read_lines", spark)
+    column = (lambda: sf.expr("read_lines(payload)")) if in_sql else (lambda: read("payload"))
+    stored = spark.read.schema(rows.schema).parquet(str(tmp_path / "orders"))
+    typed = stored.select("day", "id", column()["fields"].alias("fields"), column()["error"].alias("error"))
+    typed.select("day", "id", "fields.*", "error").createOrReplaceTempView("typed_days")
+    one_day = spark.sql("SELECT n, error, inline_outer(lines) FROM typed_days WHERE day = 1 AND id > 0")
+    assert one_day.collect() == [(1, None, 1), (1, None, 9)]
+    one_day.explain("formatted")
+    plan = capsys.readouterr().out
+    assert re.search(r"PartitionFilters: .*day#\w+ = 1", plan)
+    assert "GreaterThan(id,0)" in plan
+    (calls,) = re.findall(r"\) ArrowEvalPython\n.*\nArguments: (.*)", plan)
+    assert calls.count("pythonUDF") == 1
+
+
+def test_rows_are_the_same_where_no_schema_can_be_read(orders, monkeypatch):
+    failing = Subscription("failing", "/order[xs:integer(customer) > 1]", "xpath3")
+    matches = matcher([*SUBSCRIPTIONS, failing])
+    own = orders.selectExpr("id AS Value", "payload", "1 AS fields", "2 AS document", "3 AS `a.b`", "4 AS field_errors")
+    columns = {
+        "plain": matches("payload", document_id="Value"),
+        "typed": matches("payload", document_id="Value", fields=FIELDS | {"error": "name(/*)"}),
+        "read": field_reader(FIELDS)("payload"),
+    }
+    stored = own.select("*", *(column.alias(name) for name, column in columns.items())).localCheckpoint()
+    frames = {
+        name: stored.select(*(f"`{each}`" for each in own.columns), stored[name].alias("m.1")) for name in columns
+    }
+    frames["alone"] = stored.select(stored.typed.alias("m.1"))
+    cases = [(dead_letter_rows, name) for name in frames] + [(notification_rows, name) for name in frames]
+    cases.remove((notification_rows, "read"))
+    usual = [shape(frames[name], "m.1") for shape, name in cases]
+    monkeypatch.setattr(unanalysed, "may_be_in_flow", lambda _: True)
+    for (shape, name), wanted in zip(cases, usual, strict=True):
+        found = shape(frames[name], "m.1")
+        assert found.dtypes == wanted.dtypes
+        assert found.collect() == wanted.collect() != []
 
 
 def test_every_type_arrives_as_that_of_spark(spark):

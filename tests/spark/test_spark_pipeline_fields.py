@@ -74,6 +74,22 @@ def test_a_row_for_each_element_and_one_for_each_fault(spark, tmp_path, caplog):
     assert [each.split()[1] for each in caplog.messages if each.startswith("field")] == ["'body.lines.lost'"]
 
 
+def test_only_the_first_fault_of_a_document_repeats_its_arrays(spark, tmp_path):
+    drop(tmp_path / "in", "a", f"<o n='1'><b k='K'>{'<l>many</l>' * 50}</b></o>")
+    drop(tmp_path / "in", "torn", "<o")
+    drop(tmp_path, "s.jsonl", '{"id": "all", "query": "/*"}\n')
+    body = {"path": "/o/b", "fields": {"the.k": "@k", "lines": {"each": "l", "fields": {"q": [".", "int"]}}}}
+    fields = {"body": body, "results": ["//l", "array<string>"], "fields": "/o/@n"}
+    run_pipeline(settings(tmp_path, fields=fields), spark=spark)
+    whole, brief = ("K", [{"q": None}] * 50, ["many"] * 50, "1"), ("K", None, None, "1")
+    assert sorted(stored(spark, tmp_path, "body.`the.k`", "body.lines", "results", "fields"), key=str) == [
+        ("a", "all", None, *whole),
+        *[("a", None, "cast", *brief)] * 49,
+        ("a", None, "cast", *whole),
+        ("torn", None, "not_well_formed", None, None, None, None),
+    ]
+
+
 def test_a_wrong_explode_is_refused_before_spark_starts(tmp_path):
     fields = {"lines": {"each": "/o/l", "fields": {"result": "r"}}, "tags": ["//t", "array<string>"]}
     with pytest.raises(SettingsError, match=r"field 'lines\.result': the results have a column"):

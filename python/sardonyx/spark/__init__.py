@@ -8,8 +8,8 @@ Needs PySpark 3.5 or later, see docs/install.md. `matcher` makes a column functi
     matched = df.select("*", matches("payload", document_id="id").alias("matches"))
     notification_rows(matched).show()
 
-`join` joins documents, `match_each_batch` follows changing subscriptions, and `record_rows` splits large files.
-`publish_each_batch` publishes into the store of a service.
+`field_reader` reads typed columns without subscriptions, `join` joins documents, `match_each_batch` follows changing
+subscriptions, and `record_rows` splits large files. `publish_each_batch` publishes into the store of a service.
 
 Names load on first use, so that a worker process imports only what it runs.
 """
@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING, Any
 from sardonyx.compat.names import old_names
 
 if TYPE_CHECKING:
+    from sardonyx.spark.column.fields import FieldReader, field_reader
     from sardonyx.spark.column.functions import Matcher, dead_letter_rows, match_counts, matcher, notification_rows
     from sardonyx.spark.column.population import Population, prepare
     from sardonyx.spark.inputs.records import record_rows
@@ -36,6 +37,7 @@ if TYPE_CHECKING:
 
 _PLACES = {
     "BatchReport": "pipeline.runner",
+    "FieldReader": "column.fields",
     "KafkaWriter": "kafka",
     "Matcher": "column.functions",
     "PipelineSettings": "pipeline.settings",
@@ -43,6 +45,7 @@ _PLACES = {
     "SinkSettings": "pipeline.settings",
     "SourceSettings": "pipeline.settings",
     "dead_letter_rows": "column.functions",
+    "field_reader": "column.fields",
     "join": "joins.batch",
     "local_session": "session",
     "match_counts": "column.functions",
@@ -59,6 +62,7 @@ _PLACES = {
 
 __all__ = [
     "BatchReport",
+    "FieldReader",
     "KafkaWriter",
     "Matcher",
     "PipelineSettings",
@@ -66,6 +70,7 @@ __all__ = [
     "SinkSettings",
     "SourceSettings",
     "dead_letter_rows",
+    "field_reader",
     "join",
     "local_session",
     "match_counts",

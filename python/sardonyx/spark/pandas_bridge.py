@@ -33,17 +33,17 @@ class _ArrowFrame(pd.DataFrame):  # type: ignore[misc]
     _constructor_sliced = _ArrowSeries
 
 
-def plain_udf(function: ArrowFunction, kind: StructType) -> Any:
+def plain_udf(function: ArrowFunction, kind: StructType, is_deterministic: bool) -> Any:
     """A UDF that can be registered for SQL. PySpark fails the task on a string that is not UTF-8."""
-    return _udf(function, kind, lambda batch: tuple(map(_inferred, batch)))
+    return _udf(function, kind, is_deterministic, lambda batch: tuple(map(_inferred, batch)))
 
 
-def lossless_udf(function: ArrowFunction, kind: StructType) -> Callable[..., Column]:
+def lossless_udf(function: ArrowFunction, kind: StructType, is_deterministic: bool) -> Callable[..., Column]:
     """A function of binary, string, int, bigint and boolean columns, which arrive exactly as they are.
 
     All travel as bytes, beside their types: pandas would fail on invalid UTF-8, and round integers beside nulls.
     """
-    udf = _udf(function, kind, _decoded)
+    udf = _udf(function, kind, is_deterministic, _decoded)
 
     def call(*given: str | Column) -> Column:
         columns = [sf.col(column) if isinstance(column, str) else column for column in given]
@@ -54,13 +54,16 @@ def lossless_udf(function: ArrowFunction, kind: StructType) -> Callable[..., Col
     return call
 
 
-def _udf(function: ArrowFunction, kind: StructType, to_arrays: Callable[[Any], tuple[pa.Array, ...]]) -> Any:
+def _udf(
+    function: ArrowFunction, kind: StructType, is_deterministic: bool, to_arrays: Callable[[Any], tuple[pa.Array, ...]]
+) -> Any:
     def sardonyx(batches: Iterator[tuple[pd.Series, ...]]) -> Iterator[pd.DataFrame]:
         # A single argument does not come in a tuple.
         for values in function(to_arrays(batch if isinstance(batch, tuple) else (batch,)) for batch in batches):
             yield _ArrowFrame(dict(zip(kind.names, map(pd.arrays.ArrowExtensionArray, values.flatten()), strict=True)))
 
-    return sf.pandas_udf(sardonyx, kind).asNondeterministic()  # type: ignore[attr-defined]
+    udf: Any = sf.pandas_udf(sardonyx, kind)
+    return udf if is_deterministic else udf.asNondeterministic()
 
 
 def _inferred(series: pd.Series) -> pa.Array:

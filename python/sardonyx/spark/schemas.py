@@ -21,6 +21,7 @@ __all__ = [
     "arrow_type",
     "field_types",
     "matches_type",
+    "read_type",
 ]
 
 _STRING, _LONG = StringType(), LongType()
@@ -74,6 +75,11 @@ def matches_type(fields: Fields | None) -> StructType:
     if fields is None:
         return MATCHES
     return StructType([*MATCHES, *_struct(("fields", field_types(fields.schema)), ("field_errors", FIELD_ERRORS))])
+
+
+def read_type(fields: Fields) -> StructType:
+    """The type of a `FieldReader`'s column."""
+    return _struct(("fields", field_types(fields.schema)), ("error", REASON), ("field_errors", FIELD_ERRORS))
 
 
 REASON = _struct(("kind", _STRING), ("message", _STRING), ("line", _LONG), ("column", _LONG))

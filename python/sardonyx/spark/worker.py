@@ -20,6 +20,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from sardonyx import _core
+from sardonyx.settings import Limits
 from sardonyx.spark.task_overhead import reduce_task_overhead
 
 if TYPE_CHECKING:
@@ -45,7 +46,8 @@ class IndexReference:
     """Which index a task matches against."""
 
     file: str
-    """The name under which Spark brings the saved index to each executor (`SparkSession.addArtifacts`)."""
+    """The name under which Spark brings the saved index to each executor (`SparkSession.addArtifacts`).
+    Empty for an index without subscriptions."""
     content_hash: str
     """What `Index.save` said of it."""
     limits: Mapping[str, int | str]
@@ -56,6 +58,12 @@ class IndexReference:
     """The other `Limits`: those for compressed payloads."""
     broadcast: Broadcast[Any] | None = dataclasses.field(default=None, compare=False)
     """The `FileBroadcast` that brings the index instead."""
+
+    @classmethod
+    def of(cls, limits: Limits, file: str = "", content_hash: str = "") -> IndexReference:
+        """A saved index, or by default an empty one."""
+        core = limits.for_core()
+        return cls(file, content_hash, core, limits.cost_limit, limits.model_dump(exclude={"cost_limit", *core}))
 
     def __hash__(self) -> int:
         return hash(self.content_hash)
@@ -72,6 +80,8 @@ class IndexReference:
     def index(self) -> _core.Index:
         """The index of this process, loaded by memory map on first use; raises `IndexFormatError`."""
         reduce_task_overhead()
+        if not self.file:
+            return _core.Index(self.limits, self.cost_limit)
         key = json.dumps([self.content_hash, dict(self.limits), self.cost_limit], sort_keys=True)
         with _LOCK:
             index = _CACHE.get(key)

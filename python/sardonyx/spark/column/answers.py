@@ -37,8 +37,8 @@ def answers(
 ) -> Iterator[tuple[pa.RecordBatch, ...]]:
     """Each portion of a task's documents, in order, followed by its `Tables`.
 
-    `names` are those of the columns: `payload`, `document_id`, `stream` and any others. `undated` has the text of each
-    `timestamp` that is still to be read. Raises `SettingsError` if the payload is neither binary nor text.
+    `names` are those of the columns: `payload`, perhaps `document_id` with `stream`, and any others. `undated` has the
+    text of each `timestamp` that is still to be read. Raises `SettingsError` for a payload of another type.
 
     The core answers for a whole portion before it returns, so the next one has as many documents as gave about
     `wanted_bytes` before. It at most doubles: a few documents without results do not admit many with large ones.
@@ -119,6 +119,8 @@ def _with_times(documents: pa.RecordBatch) -> pa.RecordBatch:
 def _unreadable(documents: pa.RecordBatch) -> _Reasons:
     """The rows that cannot be handed to the core. It checks payloads itself."""
     reasons: _Reasons = {}
+    if "document_id" not in documents.schema.names:
+        return reasons
     if "undated" in documents.schema.names:
         faults = documents.column("undated")
         for row in np.flatnonzero(faults.is_valid()).tolist():

@@ -23,6 +23,7 @@ from sardonyx.model import DeadLetter, to_microseconds
 from sardonyx.notification_ids import IdRule, NotificationIds
 from sardonyx.settings import Limits
 from sardonyx.spark.accumulators import logging_on_driver
+from sardonyx.spark.column import unanalysed
 from sardonyx.spark.column.population import Population, given_limits, prepare
 from sardonyx.spark.column.shipping import ShippedIndex
 from sardonyx.spark.column.streams import input_streams, warn_without_stream
@@ -103,7 +104,7 @@ class Matcher:
 
         `fields` is a `sardonyx.Fields`, or its mapping. These typed values are read in the same parse, into the members
         `fields` and `field_errors`; a wrong field raises `SettingsError`, and the logger `sardonyx` names a field that
-        is in no document of a task. Only a matcher without subscriptions needs no `document_id`.
+        is in no document of a task. For fields without subscriptions, use `field_reader`.
 
             matches("payload", document_id="id", fields={"total": ("/order/total", "decimal(12,2)")})
         """
@@ -200,7 +201,10 @@ def notification_rows(documents: DataFrame, matches: str = "matches") -> DataFra
     `matches` is the name of the column that a `Matcher` made, which is dropped; its fields become the last columns.
     Documents without notifications have no row. Raises `SettingsError` if two columns would have one name.
     """
-    added, fields = MATCHES["notifications"].dataType.elementType.names, _field_names(documents, matches)  # type: ignore[attr-defined]
+    if unanalysed.may_be_in_flow(documents):
+        return unanalysed.notifications(documents, quoted(matches))
+    added = MATCHES["notifications"].dataType.elementType.names  # type: ignore[attr-defined]
+    fields = _field_names(_column_type(documents, matches))
     taken = {name.lower() for name in (*added, *documents.columns) if name != matches}
     if both := [name for name in fields if name.lower() in taken]:
         raise SettingsError(f"field {both[0]!r}: notification rows have a column of this name already; rename one")
@@ -213,9 +217,13 @@ def dead_letter_rows(documents: DataFrame, matches: str = "matches") -> DataFram
 
     `subscription_id` is the subscription that failed on the document, and null if the document itself could not be
     processed. If the column has fields, their errors have rows too, with the columns `field` and `field_value`.
+    `matches` is the name of the column that a `Matcher` or a `FieldReader` made.
     """
+    if unanalysed.may_be_in_flow(documents):
+        return unanalysed.dead_letters(documents, quoted(matches))
+    members = _column_type(documents, matches)
     added = {"subscription_id": "string", **{each.name: each.dataType.simpleString() for each in REASON}}
-    has_fields = bool(_field_names(documents, matches))
+    has_fields = bool(_field_names(members))
     if has_fields:
         added |= {"field": "string", "field_value": "string"}  # Kafka and text sources have a column `value`
 
@@ -227,10 +235,9 @@ def dead_letter_rows(documents: DataFrame, matches: str = "matches") -> DataFram
     if has_fields:
         of_fields = sf.col(f"{quoted(matches)}.field_errors")
         of_fields = sf.transform(of_fields, lambda each: each.withField("field_value", each["value"]))
-        letters = sf.concat(
-            sf.transform(letters, lambda each: letter(each, "subscription_id", *REASON.names)),
-            sf.transform(of_fields, lambda each: letter(each, "field", "field_value", "kind", "message")),
-        )
+        of_fields = sf.transform(of_fields, lambda each: letter(each, "field", "field_value", "kind", "message"))
+        of_pairs = sf.transform(letters, lambda each: letter(each, "subscription_id", *REASON.names))
+        letters = sf.concat(of_pairs, of_fields) if "undecided" in members.names else of_fields
     whole = sf.array(letter(error, *REASON.names))
     return _each(documents, matches, sf.when(error.isNull(), letters).otherwise(whole), list(added))
 
@@ -255,13 +262,16 @@ def match_counts(matches: str = "matches", *, fields: bool = False) -> list[Colu
     ]
 
 
-def _field_names(documents: DataFrame, matches: str) -> list[str]:
-    """The names of the fields in a matcher column, whose name Spark takes in any case."""
+def _column_type(documents: DataFrame, matches: str) -> StructType:
+    """The type of a column of structs, whose name Spark takes in any case; empty if there is none."""
     for column in sorted(documents.schema, key=lambda column: column.name != matches):
-        kind = column.dataType
-        if column.name.lower() == matches.lower() and isinstance(kind, StructType):
-            return kind["fields"].dataType.names if "field_errors" in kind.names else []  # type: ignore[attr-defined]
-    return []
+        if column.name.lower() == matches.lower() and isinstance(column.dataType, StructType):
+            return column.dataType
+    return StructType()
+
+
+def _field_names(members: StructType) -> list[str]:
+    return members["fields"].dataType.names if "field_errors" in members.names else []  # type: ignore[attr-defined]
 
 
 def _each(documents: DataFrame, matches: str, elements: Column, added: list[str], *more: Column) -> DataFrame:

@@ -55,9 +55,7 @@ class ShippedIndex:
             os.link(generation.path, self._file)
         except OSError:
             shutil.copyfile(generation.path, self._file)
-        core = limits.for_core()
-        unpacking = limits.model_dump(exclude={"cost_limit", *core})
-        self._reference = IndexReference(name, generation.content_hash, core, limits.cost_limit, unpacking)
+        self._reference = IndexReference.of(limits, name, generation.content_hash)
         self._sessions: WeakSet[SparkSession] = WeakSet()
         self._broadcast: FileBroadcast | None = None
 

@@ -1,4 +1,4 @@
-"""What columns of documents become in Spark's Python workers: notifications, or what joins need of them."""
+"""What columns of documents become in Spark's Python workers: notifications, fields, or what joins need of them."""
 
 from __future__ import annotations
 
@@ -22,11 +22,11 @@ from sardonyx.notification_ids import NotificationIds
 from sardonyx.spark.column import nested
 from sardonyx.spark.column.answers import Tables, answers, with_errors
 from sardonyx.spark.column.large_rows import warn_of_large_rows
-from sardonyx.spark.schemas import MATCHES, WITNESSES, arrow_type, matches_type
+from sardonyx.spark.schemas import MATCHES, WITNESSES, arrow_type, matches_type, read_type
 from sardonyx.spark.worker import OUTPUT_BYTES, ROW_BYTES, IndexReference, as_type, row_bytes, spans, structs
 from sardonyx.subscriptions.streams import StreamTally
 
-__all__ = ["ColumnTask", "MatchTask", "WitnessTask", "WrappedTask", "notification_columns"]
+__all__ = ["ColumnTask", "FieldTask", "MatchTask", "WitnessTask", "WrappedTask", "notification_columns"]
 
 ROW_RESULT_BYTES = 128 * 1024 * 1024
 """Bytes of results in the row of one document, unless `Limits.output_bytes` is larger. The JVM copies a row several
@@ -110,8 +110,7 @@ class MatchTask:
             values, field_errors = others[-2:]
             if tally is not None:
                 tally.add(values, errors, field_errors)
-            records = {"document": nested.row_numbers(len(values)), "fields": structs(values, members[-2].type)}
-            return matches, errors, pa.record_batch(records), field_errors
+            return matches, errors, _records(values, members[-2].type), field_errors
 
         budget = min(max(ROW_RESULT_BYTES, int(self.index.limits["output_bytes"])), MAX_ROW_RESULT_BYTES)
         given = map(partial(_arguments, now_us=time.time_ns() // 1000), columns)
@@ -145,6 +144,36 @@ class MatchTask:
             notifications = nested.lists(offsets, rows, _MATCHES["notifications"].type)
             parts = [notifications, whole.slice(first, last - first), undecided.slice(first, last - first)]
             yield pa.StructArray.from_arrays(parts, fields=list(_MATCHES))
+
+
+@dataclass(frozen=True, slots=True)
+class FieldTask:
+    """`payload` in, `schemas.read_type` out. The fields that are in no document of a task are logged."""
+
+    index: IndexReference
+    """An empty one, which has the limits."""
+    fields: Fields
+
+    @property
+    def kind(self) -> StructType:
+        """The struct's type."""
+        return read_type(self.fields)
+
+    def __call__(self, columns: Iterable[tuple[pa.Array, ...]]) -> Iterator[pa.Array]:
+        """Read all batches of one task."""
+        index, tally, members = self.index.index(), FieldTally(self.fields), list(arrow_type(self.kind))
+
+        def ask(documents: pa.RecordBatch) -> Tables:
+            _, errors, values, field_errors = index.match_batch(documents.column("payload"), fields=self.fields._reader)
+            tally.add(values, errors, field_errors)
+            return _records(values, members[0].type), errors, field_errors
+
+        for part, records, errors, of_fields in answers(map(_only_payload, columns), ("payload",), self.index, ask):
+            values, field_errors = nested.field_members(part.num_rows, errors, records, of_fields)
+            error, _ = nested.faults(part.num_rows, errors)
+            yield pa.StructArray.from_arrays([values, error, field_errors], fields=members)
+        for warning in tally.warnings():
+            _LOG.warning("%s", warning)
 
 
 @dataclass(frozen=True, slots=True)
@@ -211,6 +240,19 @@ def notification_columns(
         hashes.append(ids.make_array(names, subscriptions.slice(start, step), own_streams))
     columns["notification_id"] = hashes[0] if len(hashes) == 1 else pa.concat_arrays(hashes)
     return columns
+
+
+def _records(values: pa.RecordBatch, kind: pa.StructType) -> pa.RecordBatch:
+    """The core's columns of fields as one struct, beside the number of its document."""
+    return pa.record_batch({"document": nested.row_numbers(len(values)), "fields": structs(values, kind)})
+
+
+def _only_payload(given: tuple[pa.Array, ...] | pa.Array) -> tuple[pa.Array, ...]:
+    """The arguments of a call, of which a single one may not come in a tuple."""
+    arguments = given if isinstance(given, tuple) else (given,)
+    if len(arguments) != 1:
+        raise SettingsError("a field reader takes one argument: the payload")
+    return arguments
 
 
 def _arguments(given: tuple[pa.Array, ...], now_us: int) -> tuple[pa.Array, ...]:

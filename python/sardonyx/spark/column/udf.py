@@ -1,7 +1,7 @@
 """A `ColumnTask` as a function of Spark.
 
-It is declared non-deterministic. Of any other function Spark makes two calls when its value is filtered by: one for the
-filter, below, and one for the value.
+By default it is declared non-deterministic. Of a deterministic function Spark makes two calls when its value is
+filtered by: one for the filter, below, and one for the value.
 """
 
 from __future__ import annotations
@@ -18,24 +18,25 @@ from sardonyx.spark.portability import HAS_ARROW_UDF
 __all__ = ["column_function", "sql_function"]
 
 
-def column_function(task: ColumnTask) -> Any:
+def column_function(task: ColumnTask, *, is_deterministic: bool = False) -> Any:
     """A function from columns to a column. They may be binary, string, int, bigint or boolean."""
     if HAS_ARROW_UDF:
-        return sql_function(task)
+        return sql_function(task, is_deterministic=is_deterministic)
     from sardonyx.spark.pandas_bridge import lossless_udf
 
-    return lossless_udf(task, task.kind)
+    return lossless_udf(task, task.kind, is_deterministic)
 
 
-def sql_function(task: ColumnTask) -> Any:
+def sql_function(task: ColumnTask, *, is_deterministic: bool = False) -> Any:
     """A UDF for `spark.udf.register`."""
     if not HAS_ARROW_UDF:
         from sardonyx.spark.pandas_bridge import plain_udf
 
-        return plain_udf(task, task.kind)
+        return plain_udf(task, task.kind, is_deterministic)
 
     # Spark reads from the annotations what it shall hand over, and shows the name in its plans.
     def sardonyx(columns: Iterator[tuple[pa.Array, ...]]) -> Iterator[pa.Array]:
         return task(columns)
 
-    return sf.arrow_udf(sardonyx, task.kind).asNondeterministic()  # type: ignore[attr-defined]
+    udf: Any = sf.arrow_udf(sardonyx, task.kind)
+    return udf if is_deterministic else udf.asNondeterministic()

@@ -7,9 +7,12 @@ ten calls to the JVM.
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 
 from pyspark.sql import DataFrame
 
+from sardonyx.fields import Fields
+from sardonyx.fields.declarations import Field, each_field
 from sardonyx.fields.exploding import Explosion
 from sardonyx.spark.column.functions import quoted
 from sardonyx.spark.schemas import JOINED, REASON
@@ -29,13 +32,15 @@ _TYPES = {field.name: re.sub(r"(\w+):", r"`\1`:", field.dataType.simpleString())
 
 
 def result_rows(
-    matched: DataFrame, joined: DataFrame | None = None, has_fields: bool = False, with_uncertainty: bool = False
+    matched: DataFrame, joined: DataFrame | None = None, fields: Fields | None = None, with_uncertainty: bool = False
 ) -> DataFrame:
-    """Notifications and faults as rows of `schemas.JOINED`, followed by their document's fields if it `has_fields`.
+    """Notifications and faults as rows of `schemas.JOINED`, followed by their document's `fields`.
 
     `matched` has the columns `document_id` and `matches`, and perhaps `error`, which says why there is no payload;
     `joined` is what joins gave of the same documents, and its fields are null. If it has `kind` and `due`, all rows
     have these columns, before the fields. `with_uncertainty` adds the column `uncertainty` between these.
+
+    Of a document's field errors only the first has the arrays, since each of their elements can have an error.
     """
     notification = _row(subscription_id="n.subscription_id", notification_id="n.notification_id", result="n.result")
     reason = ", ".join(f"u.`{name}`" for name in REASON.names)
@@ -46,18 +51,25 @@ def result_rows(
         f"transform(matches.undecided, u -> {undecided})",
         f"array_repeat({failed}, int(matches.error IS NOT NULL))",
     ]
-    if has_fields:
-        unread = _row(error="struct(f.kind, f.message, NULL, NULL)")
-        arrays.append(f"transform(matches.field_errors, f -> {unread})")
-    fields = ["string(NULL) AS uncertainty"] * with_uncertainty + ["matches.fields.*"] * has_fields
-    results = matched.selectExpr("document_id", f"inline(concat({', '.join(arrays)}))", *fields)
+    uncertainty = ["string(NULL) AS uncertainty"] * with_uncertainty
+    unread = f"transform(matches.field_errors, f -> {_row(error='struct(f.kind, f.message, NULL, NULL)')})"
+    if fields is None or not any(each.is_array for each in each_field(fields._columns)):
+        more, typed = ([], []) if fields is None else ([unread], ["matches.fields.*"])
+        results = matched.selectExpr("document_id", f"inline(concat({', '.join(arrays + more)}))", *uncertainty, *typed)
+    else:
+        # In two steps, because Spark copies the columns beside `inline` for each row, even if it then discards them.
+        whole = f"struct(concat({', '.join(arrays)}, slice({unread}, 1, 1)) AS results, matches.fields AS fields)"
+        further = f"slice({unread}, 2, greatest(size(matches.field_errors), 0))"
+        brief = f"struct({further} AS results, {_without_arrays('matches.fields', fields._columns)} AS fields)"
+        parts = matched.selectExpr("document_id", f"inline(array({whole}, {brief}))")
+        results = parts.selectExpr("document_id", "inline(results)", *uncertainty, "fields.*")
     if joined is None:
         return results
     if "due" in joined.columns:
         kind_and_due = ("if(error IS NULL, 'match', NULL) AS kind", "timestamp_micros(NULL) AS due")
         own = map(quoted, results.columns[len(JOINED) :])
         results = results.selectExpr(*JOINED.names, *kind_and_due, *own)
-    return results.unionByName(joined, allowMissingColumns=has_fields)
+    return results.unionByName(joined, allowMissingColumns=fields is not None)
 
 
 def exploded(results: DataFrame, explosion: Explosion) -> DataFrame:
@@ -71,6 +83,19 @@ def exploded(results: DataFrame, explosion: Explosion) -> DataFrame:
             replacement = f"explode_outer({elements}) AS {name}"
         results = results.selectExpr(*(replacement if each == step.name else quoted(each) for each in results.columns))
     return results
+
+
+def _without_arrays(struct: str, members: Sequence[Field]) -> str:
+    """A struct of fields with nulls for its arrays, at any depth."""
+    values = []
+    for each in members:
+        value = f"{struct}.{quoted(each.name)}"
+        if each.is_array:
+            value = f"if(false, {value}, NULL)"  # a null of this type
+        elif each.members:
+            value = _without_arrays(value, each.members)
+        values.append(f"{value} AS {quoted(each.name)}")
+    return f"if({struct} IS NULL, NULL, struct({', '.join(values)}))"
 
 
 def _row(**values: str) -> str:

@@ -24,6 +24,7 @@ from pyspark.sql import functions as sf
 
 from sardonyx import compat
 from sardonyx.errors import SettingsError
+from sardonyx.fields import Fields
 from sardonyx.generations import Generation
 from sardonyx.inputs.entities import Entities
 from sardonyx.profiles import Profile
@@ -233,7 +234,7 @@ def _run_once(
         )
     unseen, streams = FieldAdvice(fields), StreamAdvice(settings)
     metrics = [*_metrics(settings, hooks), *unseen.metrics(), *streams.metrics(population.generation)]
-    results = _observed_results(matched, joined, counts, metrics, advice, settings)
+    results = _observed_results(matched, joined, counts, metrics, advice, settings, fields)
 
     def write() -> None:
         sink.claim()
@@ -364,7 +365,7 @@ def _run_stream(
     def handle(matched: DataFrame, joined: DataFrame | None, batch_id: int) -> None:
         assert each.matcher is not None
         counts, observed = Observation(), [*metrics, *unseen.metrics(), *streams.metrics(each.matcher.generation)]
-        results = _observed_results(matched, joined, counts, observed, advice, settings)
+        results = _observed_results(matched, joined, counts, observed, advice, settings, fields)
         sink.write(results, batch_id, each.matcher)
         _ensure_observed(results, counts)
         report = _report(batch_id, each.matcher, counts, joined, started, dict(each.join_stats), advice, sink)
@@ -465,10 +466,11 @@ def _observed_results(
     metrics: list[Column],
     advice: JoinAdvice,
     settings: PipelineSettings,
+    fields: Fields | None,
 ) -> DataFrame:
     """`result_rows`, whose evaluation fills `counts`."""
     observed = matched.observe(counts, *metrics, *([] if joined is None else advice.metrics()))
-    results = result_rows(observed, joined, bool(settings.fields), settings.with_uncertainty)
+    results = result_rows(observed, joined, fields, settings.with_uncertainty)
     return results if settings.explode is None else exploded(results, settings.explosion())
 
 
