@@ -9,9 +9,10 @@ from __future__ import annotations
 import json
 import re
 from collections import Counter, deque
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass, field
 from itertools import groupby
+from typing import NamedTuple
 from xml.etree import ElementTree
 
 from sardonyx import _core
@@ -19,7 +20,7 @@ from sardonyx.fields.declarations import MOST_LEVELS
 from sardonyx.fields.guessing import TypeGuess
 from sardonyx.settings import Limits
 
-__all__ = ["Draft"]
+__all__ = ["Draft", "Value"]
 
 _MOST_NODES = 2000
 _XML, _XSI = "http://www.w3.org/XML/1998/namespace", "http://www.w3.org/2001/XMLSchema-instance"
@@ -53,11 +54,24 @@ class _Drafted:
     name: str = ""
 
 
+class Value(NamedTuple):
+    """An element or attribute that has a value, or is empty."""
+
+    path: str
+    """From the root element, which is `.`."""
+    type: str
+    """Spark's name of its type."""
+    example: str
+    repeated: str
+    """The path of the innermost element at or above it that a document repeats; empty if there is none."""
+
+
 class Draft:
     """Collects the structure of documents, and writes fields for it. Not thread-safe."""
 
-    def __init__(self, limits: Limits) -> None:
-        self._limits = limits.for_core()
+    def __init__(self, limits: Limits, prefix_of: Callable[[str, str], str] = lambda _uri, own: own) -> None:
+        """`prefix_of` chooses the prefix of a namespace, given its URI and the prefix in the document."""
+        self._limits, self._prefix_of = limits.for_core(), prefix_of
         self._root, self._nodes = _Node("", TypeGuess("")), 0
         self._root_steps: set[str] = set()
         self._prefixes = {_XML: "xml"}
@@ -75,7 +89,8 @@ class Draft:
         root = None
         for _, found in parser.read_events():  # type: ignore[misc]
             if isinstance(found, tuple):
-                self._prefixes.setdefault(_unmasked(found[1]), _unmasked(found[0]) or "ns")
+                if (uri := _unmasked(found[1])) and uri not in self._prefixes:
+                    self._prefixes[uri] = self._prefix_of(uri, _unmasked(found[0]) or "ns")
             elif root is None:
                 root = found
         assert isinstance(root, ElementTree.Element)
@@ -115,6 +130,15 @@ class Draft:
                 if own := self._child(node, step):
                     own.is_repeated |= counts[step] > 1
                     self._add(own, child, depth + 1, is_json)
+
+    @property
+    def roots(self) -> list[str]:
+        """The name tests of the root elements."""
+        return sorted(self._root_steps)
+
+    def values(self) -> Iterator[Value]:
+        """What `yaml` makes fields of, without nesting."""
+        return _values(self._root, ".", "")
 
     def yaml(self, reserved: Collection[str] = ()) -> str:
         """A file for `Fields.read`, with an example of each value. No field has a `reserved` name."""
@@ -163,6 +187,15 @@ def _fields(node: _Node, path: str, words: list[str]) -> Iterator[_Drafted]:
             for member in members:
                 member.words = [*own_words, "value"] if member.path == "." else member.words
             yield _Drafted(own_path, own_words, child, True, members)
+
+
+def _values(node: _Node, path: str, repeated: str) -> Iterator[Value]:
+    if node.values.example is not None or not node.children:
+        yield Value(path, "string" if node.has_elements else node.values.type(), node.values.example or "", repeated)
+    for step, child in node.children.items():
+        if step.startswith("@") or not node.is_mixed:
+            own = step if path == "." else f"{path}/{step}"
+            yield from _values(child, own, own if child.is_repeated else repeated)
 
 
 def _name(columns: list[_Drafted], taken: set[str]) -> None:
