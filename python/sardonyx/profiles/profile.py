@@ -5,15 +5,15 @@ from __future__ import annotations
 import logging
 import os
 import re
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
 from functools import cache, cached_property
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Any
 
 import yaml
-from pydantic import BeforeValidator, Field
+from pydantic import Field
 
 from sardonyx._core import is_json
 from sardonyx.broker import Broker
@@ -21,8 +21,10 @@ from sardonyx.errors import DocumentError, LimitError, SettingsError, Subscripti
 from sardonyx.inputs.envelopes import Envelope, root_name, unwrap
 from sardonyx.inputs.feeds.entries import Entry, ParsedFeed
 from sardonyx.inputs.feeds.formats import format_of
+from sardonyx.inputs.parsed import parsed
 from sardonyx.inputs.payloads import single
 from sardonyx.model import FILTER_LANGUAGES, Document, MatchedNode, parse_time
+from sardonyx.profiles.display import MOST_FIELDS, DisplayField, XPaths, displayed, places_of
 from sardonyx.profiles.prose import laid_out
 from sardonyx.profiles.regions import Region, regions_of
 from sardonyx.settings import BrokerSettings, Limits, Settings
@@ -38,18 +40,12 @@ _TEXT_PLACES = ("link", "summary", "instruction", "language", "end")
 _PLACE_END = -len(" 0000")
 """The id of a reader's filter is its place and a number."""
 _AREA_NODES = 100_000
+_FEED_ROOTS = ("rss", "RDF", "Channel", "feed", None)
+"""None stands for a root after a long prolog."""
 _OTHER_SPACES = "\x85\xa0\u1680\u2028\u2029\u202f\u205f\u3000" + "".join(map(chr, range(0x2000, 0x200B)))
 """White space to Python, but not to XPath."""
 _LOGGED_TIMES: set[tuple[object, str, str]] = set()
 """The faults of times that the log has named: profile, place and reason."""
-
-
-def _several(value: object) -> object:
-    return (value,) if isinstance(value, str) else value
-
-
-XPaths = Annotated[tuple[str, ...], BeforeValidator(_several)]
-"""One XPath or several."""
 
 
 class Example(Settings, frozen=True):
@@ -143,6 +139,10 @@ class Facts:
     """Their language."""
     instructions: tuple[str, ...] = ()
     """Those of `paragraphs` that say what to do."""
+    fields: tuple[tuple[str, str], ...] = ()
+    """Label and value of each field of the profile's `display` that it has, written for people."""
+    headline: str | None = None
+    """One line that is made of these fields, for a format whose title says too little."""
 
 
 class Profile(Settings, frozen=True):
@@ -161,6 +161,9 @@ class Profile(Settings, frozen=True):
         {}, description="The prefixes of queries, each with one URI or several, and `*` at the end of a URI."
     )
     document: Places = Field(description="Where documents have their id, title, time and other facts.")
+    display: tuple[DisplayField, ...] = Field(
+        (), max_length=MOST_FIELDS, description="The fields that messages show, in their order."
+    )
     feed: Feed | None = Field(None, description="How feeds of this format are split into documents.")
     search: Search | None = Field(None, description="Where alerts look for words; by default in the whole document.")
     envelopes: tuple[Envelope, ...] = Field((), description="Wrappers in which its documents travel.")
@@ -204,6 +207,25 @@ class Profile(Settings, frozen=True):
         name = None if is_json(payload) else format_of(ParsedFeed(payload).document)
         return None if name is None else cls.load(name)
 
+    @classmethod
+    def of_document(cls, payload: bytes | str) -> Profile | None:
+        """The included profile that recognises a document, a feed or an envelope's contents; else None. Thread-safe.
+
+        Raises `DocumentError`.
+
+        >>> Profile.of_document(Profile.load("ubl").sample("crane-cii.xml")).name, Profile.of_document("<order/>")
+        ('ubl', None)
+        """
+        if is_json(payload := single(payload)[0]):
+            return None
+        if root_name(payload) in _FEED_ROOTS and (feed := cls.of_feed(payload)) is not None:
+            return feed
+        payload = parsed(payload)
+        others = (each for each in _included() if each.feed is None)
+        return next(
+            (each for each in others if each.unwrap(payload) or each.facts(payload, brief=True).is_recognised), None
+        )
+
     def prefixes(self, language: str = "xpath") -> dict[str, str | tuple[str, ...]]:
         """The namespaces for a query of a language.
 
@@ -227,7 +249,7 @@ class Profile(Settings, frozen=True):
     def facts(self, payload: bytes | str, *, brief: bool = False) -> Facts:
         """What a document says of itself. Raises `DocumentError` for one that cannot be read.
 
-        `brief` is faster, and may leave out title, link, summary, paragraphs, instructions, language and end.
+        `brief` is faster, and may leave out all but the id, the time and what relates it to other documents.
         """
         reader = self._brief_reader if brief else self._facts_reader
         texts: dict[str, list[str]] = {}
@@ -249,6 +271,7 @@ class Profile(Settings, frozen=True):
         references = tuple(_references(" ".join(texts["references"]), sender)) if "references" in texts else ()
         if not brief and "title" not in first and (is_cancellation or references):
             first["title"] = _follow_up_title(is_cancellation, [name for _, name, _ in references])
+        headline, fields = (None, ()) if brief else displayed(self.display, first)
         return Facts(
             "/".join(texts["id"]) if "id" in texts else None,
             self._first_time("time", texts["time"]) if "time" in texts else None,
@@ -266,6 +289,8 @@ class Profile(Settings, frozen=True):
             paragraphs=tuple(filter(None, prose["summary"])) if "summary" in prose else (),
             language=first.get("language", self.default_language),
             instructions=tuple(prose.get("instruction", ())),
+            fields=tuple(fields),
+            headline=headline,
         )
 
     def _first_time(self, place: str, texts: list[str]) -> datetime | None:
@@ -389,7 +414,8 @@ class Profile(Settings, frozen=True):
     @cached_property
     def _facts_reader(self) -> Broker:
         """Finds what a document says of itself, all at once."""
-        return self._reader([place for place in Places.model_fields if place not in _AREA_PLACES], 1)
+        places = [place for place in Places.model_fields if place not in _AREA_PLACES]
+        return self._reader(places, 1, places_of(self.display))
 
     @cached_property
     def _brief_reader(self) -> Broker:
@@ -400,13 +426,18 @@ class Profile(Settings, frozen=True):
     def _area_reader(self) -> Broker:
         return self._reader(_AREA_PLACES, _AREA_NODES + 1)
 
-    def _reader(self, places: Sequence[str], nodes: int) -> Broker:
+    def _reader(self, places: Sequence[str], nodes: int, others: Iterable[tuple[str, Sequence[str]]] = ()) -> Broker:
         queries = (
             (f"{place} {number:04}", query, "xpath", self.prefixes())  # matches are sorted by id
-            for place in places
-            for number, query in enumerate(getattr(self.document, place))
+            for place, paths in (*((each, getattr(self.document, each)) for each in places), *others)
+            for number, query in enumerate(paths)
         )
         return _broker(queries, nodes, self.folder)
+
+
+@cache
+def _included() -> list[Profile]:
+    return [Profile.load(name) for name in Profile.names()]
 
 
 @cache

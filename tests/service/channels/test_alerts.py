@@ -42,7 +42,10 @@ def mailed(opened, mailbox):
             for number, payload in enumerate(payloads):
                 await service.publish(Document(str(number), payload, "s"))
                 await soon(lambda number=number: len(mailbox.mails) > number)
-        return [(mail["Subject"], mail.text.removesuffix("\n\nSubscription: all")) for mail in mailbox.mails]
+        return [
+            (mail["Subject"], re.sub(r"\n\nSubscription: all(\nOpen the alert: \S+)?$", "", mail.text))
+            for mail in mailbox.mails
+        ]
 
     return lambda *payloads, profile="cap", **more: asyncio.run(run(payloads, profile, more))
 

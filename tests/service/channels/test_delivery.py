@@ -41,7 +41,8 @@ def test_a_mail_is_readable_and_a_document_adds_no_header(opened, settings, mail
     first, second, third, fourth = mailbox.mails
     assert (first["Subject"], first["To"]) == ("Hail in Zürich", "ana@example.org")
     assert first["From"] == "Sardonyx <alerts@example.org>"
-    assert first.text == "Stay inside.\n\nhttps://example.org/a\n\nSubscription: storms"
+    link = "Open the alert: http://127.0.0.1:8484/subscriptions/storms"
+    assert first.text == f"Stay inside.\n\nhttps://example.org/a\n\nSubscription: storms\n{link}"
     assert second.keys() == fourth.keys() == first.keys()
     assert fourth.text.startswith("note: a\n.\nQUIT")
     assert (second.recipients, second.get_content_type()) == (["ana@example.org"], "multipart/alternative")
@@ -237,7 +238,8 @@ def test_a_tenants_mail_starts_with_a_confirmation_and_ends_with_one_click(reque
             await soon(lambda: not service.endpoint("@acme:ana").waiting)
 
         mail, leave = mailbox.mails[1], mailbox.link("unsubscribe")
-        assert mail.text.endswith(f"Subscription: storms\n\nUnsubscribe: {leave}")
+        page = link.partition("/confirm/")[0] + "/subscriptions/storms"
+        assert mail.text.endswith(f"Subscription: storms\nOpen the alert: {page}\n\nUnsubscribe: {leave}")
         assert f"\r\nList-Unsubscribe: <{leave}>\r\n".encode() in mail.raw
         assert "List-Unsubscribe-Post" not in mail  # the link is not HTTPS
 

@@ -28,6 +28,18 @@ document:
   end: //atom:entry/cap:expires
   area: [//georss:polygon, //georss:box, //georss:point, //atom:entry/cap:polygon, //atom:entry/cap:circle]
 
+display:
+  - label: Feed
+    path: /atom:feed/atom:title
+  - label: Published
+    path: [/atom:feed/atom:entry/atom:published, /atom:feed/atom:entry/atom:issued]
+    type: time
+  - label: Updated
+    path:
+      - /atom:feed/atom:entry[not(atom:updated = atom:published)]/atom:updated
+      - /atom:feed/atom:entry[not(atom:modified = atom:issued)]/atom:modified
+    type: time
+
 feed:
   root: /atom:feed
   entry: /atom:feed/atom:entry

@@ -22,6 +22,28 @@ document:
   time: //camt:GrpHdr/camt:CreDtTm
   title: [//camt:Acct/camt:Ownr/camt:Nm, //camt:Acct/camt:Id/camt:IBAN, //camt:GrpHdr/camt:MsgId]
 
+# A message may report on several accounts; these fields are those of the first.
+display:
+  - label: Bank message
+    path: //camt:GrpHdr/camt:MsgId
+    headline: Bank message {}
+  - label: Account
+    path: ["(//camt:Acct)[1]/camt:Id/camt:IBAN", "(//camt:Acct)[1]/camt:Id/camt:Othr/camt:Id"]
+    headline: " for {}"
+  - label: Owner
+    path: (//camt:Acct)[1]/camt:Ownr/camt:Nm
+  - label: Closing balance
+    path: (//camt:Acct)[1]/../camt:Bal[camt:Tp//camt:Cd = 'CLBD'][camt:CdtDbtInd = 'CRDT']/camt:Amt
+    type: number
+    unit: &currency (//camt:Acct)[1]/../camt:Bal[camt:Tp//camt:Cd = 'CLBD']/camt:Amt/@Ccy
+  - label: Closing balance (debit)
+    path: (//camt:Acct)[1]/../camt:Bal[camt:Tp//camt:Cd = 'CLBD'][camt:CdtDbtInd = 'DBIT']/camt:Amt
+    type: number
+    unit: *currency
+  - label: Created
+    path: //camt:GrpHdr/camt:CreDtTm
+    type: date
+
 # A message with an element around header and document stays whole: the paths above look inside it.
 envelopes:
   - root: AppHdr

@@ -25,6 +25,12 @@ document:
   cancellation: /cap:alert/cap:msgType[normalize-space() = 'Cancel']
   status: /cap:alert/cap:status
 
+display:
+  - label: Severity
+    path: /cap:alert/cap:info/cap:severity[. != 'Unknown']
+  - label: Issued by
+    path: /cap:alert/cap:info/cap:senderName
+
 search:
   within: /cap:alert/cap:info
   title: cap:headline | cap:event

@@ -49,6 +49,13 @@ document:
     - //rss:item/cap:polygon | //atom:entry/cap:polygon
     - //rss:item/cap:circle | //atom:entry/cap:circle
 
+display:
+  - label: Feed
+    path: //rss:channel/rss:title | /rss:Channel/rss:title
+  - label: Published
+    path: [//rss:item/rss:pubDate, "//rss:item/dc:date"]
+    type: time
+
 feed:
   root: /rss:rss | /rdf:RDF[rss:channel] | /rss:Channel[@rdf:about]
   entry: /rss:rss//rss:item[not(ancestor::rss:item)] | /rdf:RDF/rss:item | /rss:Channel/rss:items/rss:item

@@ -44,6 +44,53 @@ document:
     - /rsm:*/*/*/ram:SellerTradeParty/ram:Name
     - /rsm:*/rsm:ExchangedDocument/ram:ID
 
+display:
+  - label: Invoice
+    path:
+      - /ubl:Invoice[not(cbc:InvoiceTypeCode = 381)]/cbc:ID
+      - /rsm:*/rsm:ExchangedDocument[not(ram:TypeCode = 381)]/ram:ID
+    headline: Invoice {}
+  - label: Credit note
+    path:
+      - /ubl:CreditNote/cbc:ID | /ubl:Invoice[cbc:InvoiceTypeCode = 381]/cbc:ID
+      - /rsm:*/rsm:ExchangedDocument[ram:TypeCode = 381]/ram:ID
+    headline: Credit note {}
+  - label: Order
+    path: /ubl:Order/cbc:ID
+    headline: Order {}
+  - label: Number
+    path: /ubl:*[not(self::ubl:Invoice or self::ubl:CreditNote or self::ubl:Order)]/cbc:ID
+    headline: Document {}
+  - label: Supplier
+    path:
+      - /ubl:*/cac:AccountingSupplierParty/cac:Party/cac:PartyLegalEntity/cbc:RegistrationName
+      - /ubl:*/cac:AccountingSupplierParty/cac:Party/cac:PartyName/cbc:Name
+      - /ubl:*/cac:AccountingSupplierParty/cac:Party/cbc:EndpointID
+      - /rsm:*/*/*/ram:SellerTradeParty/ram:Name
+    headline: " from {}"
+  - label: Customer
+    path:
+      - /ubl:*/*[self::cac:AccountingCustomerParty or self::cac:BuyerCustomerParty]/cac:Party/cac:PartyLegalEntity/cbc:RegistrationName
+      - /ubl:*/*[self::cac:AccountingCustomerParty or self::cac:BuyerCustomerParty]/cac:Party/cac:PartyName/cbc:Name
+      - /rsm:*/*/*/ram:BuyerTradeParty/ram:Name
+  - label: Amount
+    path:
+      - /ubl:*/*[self::cac:LegalMonetaryTotal or self::cac:AnticipatedMonetaryTotal]/cbc:PayableAmount
+      - /rsm:*/*/*/ram:SpecifiedTradeSettlementHeaderMonetarySummation/ram:DuePayableAmount
+    type: number
+    unit: [/ubl:*/*/cbc:PayableAmount/@currencyID, /ubl:*/cbc:DocumentCurrencyCode, /rsm:*/*/*/ram:InvoiceCurrencyCode]
+    headline: ": {}"
+  - label: Issued
+    path: [/ubl:*/cbc:IssueDate, /rsm:*/rsm:ExchangedDocument/ram:IssueDateTime/udt:DateTimeString]
+    type: date
+  - label: Due
+    path:
+      - /ubl:*/cbc:DueDate
+      - /ubl:*/cac:PaymentMeans/cbc:PaymentDueDate
+      - /rsm:*/*/*/ram:SpecifiedTradePaymentTerms/ram:DueDateDateTime/udt:DateTimeString
+    type: date
+    headline: ", due {}"
+
 envelopes:
   - root: StandardBusinessDocument
     namespace: http://www.unece.org/cefact/namespaces/StandardBusinessDocumentHeader

@@ -10,6 +10,24 @@ document:
   time: [/voe:VOEvent/Who/Date, //ISOTime]
   title: [/voe:VOEvent/Why/Inference/Name, /voe:VOEvent/What/Description, /voe:VOEvent/Description, /voe:VOEvent/@ivorn]
 
+display:
+  - label: Role
+    path: /voe:VOEvent/@role
+  - label: Author
+    path: [/voe:VOEvent/Who/Author/shortName, /voe:VOEvent/Who/AuthorIVORN]
+  - label: Observed
+    path: /voe:VOEvent/WhereWhen//ISOTime
+    type: time
+  - label: Right ascension
+    path: //AstroCoords[contains(@coord_system_id, 'FK5') or contains(@coord_system_id, 'ICRS')]/Position2D/Value2/C1
+    unit: //Position2D/@unit
+  - label: Declination
+    path: //AstroCoords[contains(@coord_system_id, 'FK5') or contains(@coord_system_id, 'ICRS')]/Position2D/Value2/C2
+    unit: //Position2D/@unit
+  - label: Error radius
+    path: //Position2D/Error2Radius
+    unit: //Position2D/@unit
+
 examples:
   - title: Observations only, no tests
     query: /voe:VOEvent[@role = 'observation']

@@ -1,21 +1,22 @@
-"""What feeds and messages show of a notification's document: its title, text and link."""
+"""What feeds and messages show of a notification's document: its title, fields, text and link."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
-from datetime import datetime
 
 from shapely.errors import GEOSException
 
 from sardonyx import _core, json_as_xml
 from sardonyx.errors import DocumentError, SubscriptionError
 from sardonyx.inputs.feeds import entry_content
-from sardonyx.inputs.feeds.formats import ROOTS
+from sardonyx.inputs.feeds.entries import ParsedFeed
+from sardonyx.inputs.feeds.formats import ENTRIES, ROOTS, evaluate
 from sardonyx.joins.outline import outline_of
 from sardonyx.model import Document
 from sardonyx.profiles import Facts, Profile
+from sardonyx.profiles.display import written
 from sardonyx.profiles.prose import with_bullets
 from sardonyx.publishing.areas.geometry import read_area
 from sardonyx.publishing.areas.parts import PartSelector
@@ -34,7 +35,7 @@ from sardonyx.store.reading.queries import Queries
 from sardonyx.store.records import StoredNotification
 from sardonyx.store.reference_data.alone import Alone
 
-__all__ = ["FactsReader", "summary", "written"]
+__all__ = ["FactsReader", "summary"]
 
 _UNKNOWN = Facts(None, None, None, None)
 _TITLE_CHARACTERS = 120
@@ -42,6 +43,8 @@ _TITLE_CHARACTERS = 120
 _PARTS = 10
 """Parts of one document that are shown."""
 _LANGUAGE_CHARACTERS = 35
+_RECOGNISED_BYTES = 8 * 2**20
+"""In a stream without a profile or feeds, a larger document is not read for its format."""
 _UNTITLED = "Cancellation"
 """Begins the title that a profile gives a cancellation without one."""
 
@@ -90,7 +93,10 @@ class FactsReader:
     def _document_of(
         self, tenant: str | None, notification: StoredNotification
     ) -> tuple[Queries, Profile | None, bytes] | None:
-        """The owner's view of the store, the stream's profile and the payload; None if no format is known."""
+        """The owner's view of the store, the profile and the payload; None if no format is known.
+
+        The profile is None in a stream of feeds. Any other stream without a profile may have documents of all formats.
+        """
         if (owner := self._tenants.get(tenant)) is None:
             return None
         queries, streams = Queries(self._store, scope=owner.scope), self._population.streams
@@ -99,7 +105,10 @@ class FactsReader:
         has_feeds = notification.stream in streams.added or any(
             each.connector == "feed" for each in self._tenants.settings.stream(notification.stream).sources
         )
-        if profile is None and not has_feeds:
+        is_unknown = profile is None and not has_feeds
+        if is_unknown and (
+            _is_chosen(notification) or queries.document_size(notification.document) > _RECOGNISED_BYTES
+        ):
             return None
         payload = notification.payload  # what a join published has no number
         if (
@@ -108,10 +117,21 @@ class FactsReader:
             and (document := queries.document(notification.document))
         ):
             payload = document.payload
-        return None if payload is None else (queries, profile, payload)
+        if payload is None or (is_unknown and (profile := _recognised(payload)) is None):
+            return None
+        return queries, profile, payload
 
     def facts_of(self, tenant: str | None, notification: StoredNotification) -> Facts:
-        """What a document says of itself, as far as it is known. Ids are as the tenant or operator writes them."""
+        """What a document says of itself, as far as it is known. Ids are as the tenant or operator writes them.
+
+        Its headline takes the place of its title, unless a query has chosen what the recipient may see.
+        """
+        facts = self._facts_of(tenant, notification)
+        if _is_chosen(notification):
+            facts = replace(facts, fields=(), headline=None)
+        return _labelled(replace(facts, title=facts.headline or facts.title))
+
+    def _facts_of(self, tenant: str | None, notification: StoredNotification) -> Facts:
         if (found := self._document_of(tenant, notification)) is None:
             return _UNKNOWN
         queries, profile, payload = found
@@ -120,16 +140,22 @@ class FactsReader:
             if (profile is None or profile.name in ROOTS) and (entry := entry_content(payload)):
                 title = entry.title or cut(" ".join((entry.text or "").split()), _TITLE_CHARACTERS)
                 own = Profile.of_feed(payload)
-                end = None if own is None else own.facts(payload).end
+                own = profile if profile is not None and own is not None and profile.name == own.name else own
+                stated = _UNKNOWN if own is None else own.facts(payload)
                 paragraphs = (with_bullets(entry.text),) if entry.text else ()
-                return Facts(None, None, title, entry.link, end=end, paragraphs=paragraphs)
+                return Facts(
+                    None, stated.timestamp, title, entry.link, end=stated.end, paragraphs=paragraphs,
+                    fields=stated.fields, headline=stated.headline,
+                )  # fmt: skip
             if profile is None:
                 return _UNKNOWN
+            if len(contents := profile.unwrap(payload)) == 1:  # an envelope that was kept whole
+                payload = contents[0]
             facts = self._of_parts(queries, notification, profile, payload)
             if facts.is_cancellation and (facts.title or _UNTITLED).startswith(_UNTITLED):
                 cancelled = self._cancelled(queries, notification, profile, payload)
                 facts = replace(facts, paragraphs=(*cancelled, *facts.paragraphs))
-            return _labelled(facts)
+            return facts
         except (DocumentError, GEOSException) as error:
             unread = Document(notification.document_id, payload, notification.stream)
             advice = "messages and feed entries show no title, and at most its raw text"
@@ -159,7 +185,8 @@ class FactsReader:
             return profile.facts(payload)
         if known := queries.subscription(notification.subscription_id):
             name = queries.scope.stored(notification.subscription_id)
-            area = None if known.area is None else read_area(known.area)
+            has_areas = self._population.profile(notification.stream) is not None
+            area = read_area(known.area) if has_areas and known.area is not None else None
             document = Document("", text, notification.stream, arrival=notification.notified_at)
             budget, broker = self._tenants.budget, self._population.broker
             selector = PartSelector(lambda _: known.subscription, budget, broker)
@@ -173,6 +200,7 @@ class FactsReader:
         return replace(
             found[0],
             paragraphs=tuple(lines),
+            fields=tuple(field for field in found[0].fields if all(field in each.fields for each in found)),
             # With their titles, or what to do in a flood could stand under the title of a fire.
             instructions=tuple(
                 line for each in found if each.instructions for line in (each.title or "", *each.instructions)
@@ -180,6 +208,26 @@ class FactsReader:
             link=next((each.link for each in found if each.link), None),
             end=None if None in ends else max(filter(None, ends)),
         )
+
+
+def _is_chosen(notification: StoredNotification) -> bool:
+    """Whether its result is all that its recipient is to see, as opposed to the default result of a timed join."""
+    result = notification.result
+    return result is not None and not (notification.details is not None and result.startswith("<result>"))
+
+
+def _recognised(payload: bytes) -> Profile | None:
+    """The format of a document. A whole feed has none, since any of its entries may be the one that matched."""
+    with suppress(DocumentError):
+        profile = Profile.of_document(payload)
+        is_feed = profile is not None and profile.name in ROOTS
+        if profile is not None and not (is_feed and _entry_count(profile, payload) != 1):
+            return profile
+    return None
+
+
+def _entry_count(profile: Profile, payload: bytes) -> int:
+    return int(evaluate(ParsedFeed(payload).document, f"count({ENTRIES[profile.name]})"))
 
 
 def _by_language(parts: Sequence[Facts]) -> list[str]:
@@ -209,11 +257,6 @@ def _labelled(facts: Facts) -> Facts:
 
 
 def summary(facts: Facts) -> str:
-    """The text of a document, and until when it is valid."""
+    """The text of a document or else its fields, and until when it is valid."""
     end = [] if facts.end is None else [f"Until {written(facts.end)}"]
-    return "\n".join((*facts.paragraphs, *end))
-
-
-def written(moment: datetime) -> str:
-    """A time in UTC, for people."""
-    return f"{moment:%-d %B %Y, %H:%M} UTC"
+    return "\n".join((*(facts.paragraphs or map(": ".join, facts.fields)), *end))

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import re
+from urllib.parse import quote
 from xml.etree.ElementTree import fromstring
 
 from sardonyx._core import is_json
+from sardonyx.inputs.envelopes import root_name
+from sardonyx.profiles.display import written
 from sardonyx.service.connectors.apprise.messages import TEXT_CHARACTERS, TITLE_CHARACTERS, Item
 from sardonyx.service.contracts.transports import TransportContext
 from sardonyx.service.delivery import timed
-from sardonyx.service.delivery.facts import written
 from sardonyx.service.delivery.log import as_fields
 from sardonyx.service.delivery.passages import passage, spans
 from sardonyx.service.delivery.text import excerpt, one_line, plain, readable, readable_json
@@ -19,6 +21,9 @@ from sardonyx.store.scope import NOTICES
 __all__ = ["item_of"]
 
 _LINK = re.compile(r"https?://[^\s<>\"]{1,2000}", re.IGNORECASE)
+_HASH = re.compile(r"\A[0-9a-f]{32}\Z|[#~][0-9a-f]{16,32}\Z")
+"""What the service makes of a document's content, if it has no id of its own or that id is taken."""
+_IDENTIFIER = re.compile(r"^(?:id|identifier|key|number): (.{1,60})$", re.IGNORECASE | re.MULTILINE)
 
 
 def item_of(
@@ -37,21 +42,28 @@ def item_of(
     facts = context.facts_of(tenant, shown)
     own = "\n".join(facts.paragraphs)
     as_lines = readable_json if is_json(payload) else readable
-    text = readable(shown.result) if shown.result else own or ("" if facts.title else as_lines(payload))
+    text = readable(shown.result) if shown.result else own or ("" if facts.title or facts.fields else as_lines(payload))
     link = (facts.link or "").strip()
     if not (has_link := bool(_LINK.fullmatch(link)) and link.isprintable()):
         link = "" if shown.document is None else f"{context.base_url}/documents/{shown.document}"
-    title = facts.title or f"{shown.subscription_id}: {shown.document_id}"
+    title = facts.title or ": ".join(filter(None, (shown.subscription_id, _name(shown, payload, text))))
+    fields = tuple((one_line(label), one_line(value)) for label, value in facts.fields)
     if (pair := context.pair_of(tenant, shown)) is not None:
         sides = (f"{label}:\n{readable(xml)}" for label, xml in pair.sides)
         title, text = pair.title, "\n\n".join([*([f"Document: {facts.title}"] if facts.title else []), *sides])
+        fields = ()
     essential = set() if shown.result else set(filter(None, plain("\n".join(facts.instructions)).split("\n")))
     if (details := shown.details) is not None:
         said = timed.lines(details)
         essential.update(map(plain, said))
-        said += [f"Document: {facts.title}"] if details.summary and facts.title else []
+        # The fields of an unanswered document say more than its XML. A total is about more than its last document.
+        fields = fields if details.kind == "absence" else ()
+        said += (
+            [f"Document: {facts.title}"] if details.summary and facts.title and not (fields and facts.headline) else []
+        )
         title = timed.heading(details, title)
-        text = "\n\n".join(filter(None, ("\n".join(said), "" if details.total else text)))
+        title = title.replace(f" {shown.document_id}", "") if _HASH.match(shown.document_id) else title
+        text = "\n\n".join(filter(None, ("\n".join(said), "" if details.total else own if fields else text)))
     elif facts.end is not None and not facts.is_cancellation:
         has_expired = facts.end <= context.clock.now()
         title = f"Expired: {title}" if has_expired else title
@@ -69,5 +81,15 @@ def item_of(
     # More than is shown, so that the message says that it is shortened.
     text = excerpt(plain(text), 2 * TEXT_CHARACTERS, essential) if essential else text[: TEXT_CHARACTERS + 1]
     return Item(
-        title, text, link, shown.subscription_id, shown.document_id, frozenset(essential), searches, matched, is_hit
-    )
+        title, text, link, shown.subscription_id, shown.document_id, frozenset(essential), searches, matched, is_hit,
+        fields, f"{context.base_url}/subscriptions/{quote(shown.subscription_id, safe='')}",
+    )  # fmt: skip
+
+
+def _name(shown: StoredNotification, payload: str, text: str) -> str:
+    """The id of a document without a title. In the place of a hash, the root and the first id in the message's text."""
+    if name := _HASH.sub("", shown.document_id):
+        return name
+    found = _IDENTIFIER.search(text[:TEXT_CHARACTERS])
+    root = root_name(payload) if shown.result is None else None
+    return " ".join(filter(None, (root, found and found[1])))

@@ -22,11 +22,14 @@ p{margin:6px 0}
 a{color:#96330f}
 h1 a,h2 a{text-decoration:none}
 blockquote{margin:8px 0;padding:2px 12px;border-left:3px solid #96330f}
+table{border-collapse:collapse;margin:8px 0}
+th,td{padding:3px 0;text-align:start;vertical-align:top}
+th{padding-inline-end:16px;color:#6a574c;font-weight:400;white-space:nowrap}
 .hit{background:#fbeed0}
 .soft{color:#6a574c;font-size:14px}
 .more{margin:20px 0;font-size:17px;font-weight:600}
 .end{margin-top:24px;padding-top:8px;border-top:1px solid #e5d9cd}
-@media (prefers-color-scheme:dark){body{background:#17110e;color:#f1e8e0}a{color:#f4a27c}.soft{color:#bda99b}\
+@media (prefers-color-scheme:dark){body{background:#17110e;color:#f1e8e0}a{color:#f4a27c}.soft,th{color:#bda99b}\
 h2,.end{border-color:#3d3029}blockquote{border-color:#f4a27c}.hit{background:#423315}}"""
 
 
@@ -47,19 +50,29 @@ class Item:
     """The line around the first match, unless the text begins with it."""
     is_search_hit: bool = False
     """Whether it is an article that a search has found, and that its link shows whole."""
+    fields: tuple[tuple[str, str], ...] = ()
+    """Labels and values, such as an invoice's amount or an article's feed; each is one line."""
+    alert_link: str = ""
+    """The page of the subscription."""
+
+    def field_lines(self, separator: str) -> str:
+        """The fields as plain text."""
+        return separator.join(map(": ".join, self.fields))
 
 
-def page(heading: str, blocks: Sequence[tuple[Item, str]], more: str = "", note: str = "", footer: str = "") -> str:
+def page(
+    heading: str, blocks: Sequence[tuple[Item, str]], more: str = "", note: str = "", footers: Sequence[str] = ()
+) -> str:
     """A whole HTML document. Without a `heading`, the title of the only block takes its place.
 
-    A block is an item as it is shown, and the line that names its subscriptions. `more` and `footer` are
+    A block is an item as it is shown, and the line that names its subscriptions. `more` and `footers` are
     the service's own lines, of the form `label: URL`.
     """
     body = [f"<h1>{escape(heading)}</h1>"] if heading else []
     body += (_block(*each, "h2" if heading else "h1") for each in blocks)
     if more:
         body.append(f'<p class="more">{_labelled(more)}</p>')
-    if end := " · ".join(filter(None, (escape(note), footer and _labelled(footer)))):
+    if end := " · ".join(filter(None, (escape(note), *map(_labelled, filter(None, footers))))):
         body.append(f'<p class="end soft">{end}</p>')
     head = (
         '<meta charset="utf-8"><meta name="viewport" content="width=device-width, initial-scale=1">'
@@ -83,13 +96,19 @@ def _link(url: str, text: str, searches: Sequence[str] = ()) -> str:
 
 
 def _labelled(line: str) -> str:
-    label, _, url = line.partition(": ")
+    label, _, url = line.rpartition(": ")
     return _link(url, label)
 
 
 def _block(block: Item, source: str, tag: str) -> str:
     """The title is the link. The host stands below it, since a title could pose as any address."""
     parts = [f'<{tag} dir="auto">{_link(block.link, block.title, block.searches)}</{tag}>']
+    if block.fields and tag == "h1" and not block.is_search_hit:
+        rows = (f'<tr><th scope="row">{escape(k)}</th><td dir="auto">{escape(v)}</td></tr>' for k, v in block.fields)
+        parts.append("\n".join(("<table>", *rows, "</table>")))
+    elif block.fields:
+        shown = " · ".join(f"{escape(label)}: <bdi>{escape(value)}</bdi>" for label, value in block.fields)
+        parts.append(f'<p class="soft">{shown}</p>')
     if block.passage:
         parts.append(f'<blockquote dir="auto">{_highlighted(block.passage, block.searches)}</blockquote>')
     for line in filter(None, block.text.split("\n")):

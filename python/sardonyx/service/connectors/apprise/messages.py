@@ -23,6 +23,8 @@ _EXCERPTS = (TEXT_CHARACTERS, 1000, 200, 0)
 """Characters of each text in a digest, tried in turn."""
 _HIT_CHARACTERS = 300
 """The most that a digest shows of a search hit's text, beside its passage."""
+_ALERT_LINKS = 10
+"""Subscriptions whose pages one mail links to."""
 _REPEAT_CHARACTERS = 10
 """What a further notification of a document counts when a digest is gathered, so that their number is bounded."""
 
@@ -73,8 +75,8 @@ def compose(items: Sequence[Item], layout: Layout, footer: str = "") -> tuple[Me
     if message := draft.whole(items):
         return message, len(items)
     count = _most(1, len(items), lambda n: len(_merged(items[:n])) == 1 or draft.fits(draft.digest(items[:n], 0)))
-    merged = _merged(items[:count])
-    return draft.digest(items[:count], 0) if len(merged) > 1 else draft.single(*merged[0]), count
+    items = items[:count]
+    return draft.digest(items, 0) if len(_merged(items)) > 1 else draft.single(items), count
 
 
 def compose_digest(
@@ -162,7 +164,8 @@ def _matched(passage: str) -> str:
 
 
 def _is_cut(item: Item, characters: int) -> bool:
-    return len(one_line(item.title)) > TITLE_CHARACTERS or len(plain(item.text)) > characters
+    lacks_fields = bool(item.fields) and not characters
+    return lacks_fields or len(one_line(item.title)) > TITLE_CHARACTERS or len(plain(item.text)) > characters
 
 
 class _Draft:
@@ -174,10 +177,17 @@ class _Draft:
     def fits(self, message: Message) -> bool:
         return self._layout.fits(*message)
 
+    def _alert_links(self, items: Sequence[Item]) -> list[str]:
+        """The lines that lead to the subscriptions. Only mail has room for them."""
+        names = {each.alert_link: each.subscription_id for each in items if each.alert_link and self._layout.is_plain}
+        if len(names) == 1:
+            return [f"Open the alert: {link}" for link in names]
+        return [f"Open the alert {cut(one_line(name), 60)}: {link}" for link, name in names.items()][:_ALERT_LINKS]
+
     def whole(self, items: Sequence[Item]) -> Message | None:
         """All items in one message, with the longest texts that fit; None if not even their titles do."""
-        if len(merged := _merged(items)) == 1:
-            return self.single(*merged[0])
+        if len(_merged(items)) == 1:
+            return self.single(items)
         return next(filter(self.fits, (self.digest(items, characters) for characters in _EXCERPTS)), None)
 
     def digest(self, items: Sequence[Item], characters: int, left_out: int = 0, link: str = "") -> Message:
@@ -189,6 +199,7 @@ class _Draft:
                     title=cut(one_line(item.title), TITLE_CHARACTERS),
                     text=excerpt(plain(item.text), _room(item, characters), item.essential) if characters else "",
                     passage=item.passage if characters else "",
+                    fields=item.fields if characters else (),
                 ),
                 _source(names) if characters else "",
             )
@@ -200,13 +211,16 @@ class _Draft:
         more = f"{f'And {left_out:,} more' if merged else heading}: {link}" if left_out else ""
         note = _SHORTENED if any(_is_cut(item, _room(item, characters)) for item, _ in merged) else ""
         text = "\n\n".join(
-            _join("\n", each.title, _matched(each.passage), each.text, each.link, source) for each, source in blocks
+            _join("\n", each.title, each.field_lines(" · "), _matched(each.passage), each.text, each.link, source)
+            for each, source in blocks
         )
-        html = page(heading, blocks, more, note, self._footer) if self._layout.has_html else ""
-        return Message(title, _join("\n\n", self._safe(text), more, note, self._footer), html)
+        links = self._alert_links(items) if self._layout.has_html or characters else []
+        html = page(heading, blocks, more, note, [*links, self._footer]) if self._layout.has_html else ""
+        return Message(title, _join("\n\n", self._safe(text), more, note, "\n".join(links), self._footer), html)
 
-    def single(self, item: Item, subscription_ids: Sequence[str]) -> Message:
-        """One document. Its HTML part is left out before any of its text is."""
+    def single(self, items: Sequence[Item]) -> Message:
+        """The notifications of one document. Its HTML part is left out before any of its text is."""
+        ((item, subscription_ids),) = _merged(items)
         heading = whole_heading = cut(one_line(item.title), TITLE_CHARACTERS)
         title = self._title(heading) if self._layout.title_size else ""
         if title == self._safe(heading):
@@ -217,20 +231,22 @@ class _Draft:
 
         text = excerpt(plain(item.text), TEXT_CHARACTERS, item.essential)
         note = _SHORTENED if _is_cut(item, TEXT_CHARACTERS) else ""
-        for source in (_source(subscription_ids), ""):
-            if self.fits(whole := message(heading, _matched(item.passage), text, item.link, source, note)):
+        fields, names = item.field_lines("\n"), _source(subscription_ids)
+        for source, links in ((names, self._alert_links(items)), (names, []), ("", [])):
+            end = _join("\n", source, *links)
+            if self.fits(whole := message(heading, fields, _matched(item.passage), text, item.link, end, note)):
                 if not self._layout.has_html:
                     return whole
                 block = replace(item, title=whole_heading, text=text), source
-                both = whole._replace(html=page("", [block], "", note, self._footer))
+                both = whole._replace(html=page("", [block], "", note, [*links, self._footer]))
                 return both if self.fits(both) else whole
-        # By importance: the start of the title, the link, the rest of the title, essential lines, the other text.
+        # By importance: the start of the title, the link, the rest of the title, essential lines, text, fields.
         least = "" if title else cut(heading, _LEAST_TITLE_CHARACTERS)
         link = item.link if self.fits(message(least, item.link, _SHORTENED)) else ""
         heading = shortened(heading, lambda start: self.fits(message(start, link, _SHORTENED)))
         if not (title or heading):
             return whole
-        text = excerpt(_join("\n\n", _matched(item.passage), text), self._layout.size, item.essential)
+        text = excerpt(_join("\n\n", _matched(item.passage), text, fields), self._layout.size, item.essential)
         text = shortened(text, lambda start: self.fits(message(heading, start, link, _SHORTENED)), item.essential)
         return message(heading, text, link, _SHORTENED)
 

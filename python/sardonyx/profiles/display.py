@@ -1,0 +1,89 @@
+"""The fields of a document that messages show, and the headline that is made of them."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from datetime import date, datetime
+from typing import Annotated, Literal
+
+from pydantic import BeforeValidator, Field
+
+from sardonyx.model import parse_time
+from sardonyx.profiles.prose import laid_out
+from sardonyx.settings import Settings
+
+__all__ = ["MOST_FIELDS", "DisplayField", "XPaths", "displayed", "places_of", "written"]
+
+MOST_FIELDS = 20
+_VALUE_CHARACTERS = 200
+_HEADLINE_CHARACTERS = 50
+"""Of one value, so that a long name leaves room for the values after it."""
+_DECIMAL = re.compile(r"([+-]?)(0|[1-9][0-9]{0,29})(\.[0-9]+)?")
+_DAY = re.compile(r"([0-9]{4}-[0-9]{2}-[0-9]{2}|[0-9]{8})(?:Z|[+-][0-9]{2}:[0-9]{2}|T.*)?")
+
+
+def _several(value: object) -> object:
+    return (value,) if isinstance(value, str) else value
+
+
+XPaths = Annotated[tuple[str, ...], BeforeValidator(_several)]
+"""One XPath or several."""
+
+
+class DisplayField(Settings, frozen=True):
+    """A value that messages show of a document, if the document has it."""
+
+    label: str = Field(max_length=40, description="What readers call it.")
+    path: XPaths = Field(description="Its node; the first one present is used.")
+    type: Literal["text", "number", "date", "time"] = Field(
+        "text", description="How it is written. A value that is not of this type is shown as it is."
+    )
+    unit: XPaths = Field((), description="Its currency or unit; the first one present is used.")
+    headline: str = Field("", description="Its part of the subject, with `{}` for the value, such as `, due {}`.")
+
+
+def places_of(fields: Sequence[DisplayField]) -> Iterator[tuple[str, tuple[str, ...]]]:
+    """A name for each group of XPaths in some fields."""
+    for number, each in enumerate(fields):
+        yield f"display.{number}.path", each.path
+        yield f"display.{number}.unit", each.unit
+
+
+def displayed(fields: Sequence[DisplayField], texts: Mapping[str, str]) -> tuple[str | None, list[tuple[str, str]]]:
+    """The headline, and each label with its value. `texts` has the values by the names of `places_of`.
+
+    >>> due = DisplayField(label="Due", path="//due", type="date", headline=", due {}")
+    >>> total = DisplayField(label="Total", path="//total", type="number", headline="Order of {}")
+    >>> displayed([total, due], {"display.0.path": "1200.50", "display.0.unit": "EUR", "display.1.path": "20260603"})
+    ('Order of 1,200.50 EUR, due 3 June 2026', [('Total', '1,200.50 EUR'), ('Due', '3 June 2026')])
+    """
+    headline, shown = "", []
+    for number, each in enumerate(fields):
+        if value := _typed(texts.get(f"display.{number}.path", "")[: 10 * _VALUE_CHARACTERS], each.type):
+            value = f"{value} {texts.get(f'display.{number}.unit', '')}".rstrip()
+            shown.append((each.label, _cut(value, _VALUE_CHARACTERS)))
+            headline += each.headline.replace("{}", _cut(value, _HEADLINE_CHARACTERS))
+    return headline.lstrip(" ,:;") or None, shown
+
+
+def _typed(text: str, kind: str) -> str:
+    """A number keeps its digits, and a date its day, whatever its zone."""
+    with suppress(ValueError):
+        if kind == "number" and (number := _DECIMAL.fullmatch(text)):
+            return f"{number[1]}{int(number[2]):,}{number[3] or ''}"
+        if (day := _DAY.fullmatch(text)) and (kind == "date" or (kind == "time" and "T" not in text)):
+            return f"{date.fromisoformat(day[1]):%-d %B %Y}"
+        if kind == "time":
+            return written(parse_time(text, small_numbers=False))
+    return " ".join(laid_out(text).split())
+
+
+def _cut(text: str, characters: int) -> str:
+    return text if len(text) <= characters else f"{text[: characters - 1].rstrip()}…"
+
+
+def written(moment: datetime) -> str:
+    """A time in UTC, for people."""
+    return f"{moment:%-d %B %Y, %H:%M} UTC"
