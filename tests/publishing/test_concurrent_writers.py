@@ -10,7 +10,9 @@ import pytest
 from sardonyx.inputs.messages import Message
 from sardonyx.publishing.batch import Batch
 from sardonyx.publishing.demand import Demand
+from sardonyx.publishing.tenants.suspending import Suspender
 from sardonyx.publishing.transactions import Transactions
+from sardonyx.store import SavedIndex
 from sardonyx.store.db.failures import ConflictError
 from tests.publishing.conftest import Rig
 from tests.service.tenants.conftest import COSTLY, order
@@ -99,6 +101,25 @@ def test_a_suspension_in_a_lost_attempt_takes_no_earlier_notification(rig):
     assert rig.column("SELECT suspended_at IS NOT NULL FROM subscription") == [True]
 
 
+@pytest.mark.parametrize("language", ["xpath", "xscl"])
+def test_nor_does_it_in_the_service(rig, language, monkeypatch):
+    def lose(suspender, connection):
+        write(suspender, connection)
+        if suspender.is_pending:
+            monkeypatch.undo()
+            raise ConflictError("once")
+
+    query = "/a" if language == "xpath" else "shop/first[k->x] FOLLOWED BY{x = y, 1 h} shop/a[k->y]"
+    rig.subscribe("s", query, "shop", language, owner=rig.tenant("acme", notification_bytes_per_day=600))
+    rig.send("<first><k>1</k></first>", stream="shop")
+    write = Suspender.write
+    monkeypatch.setattr(Suspender, "write", lose)
+    rig.send(*(Message(b"<a><k>1</k></a>", name) for name in "abcdef"), stream="shop")
+    assert Suspender.write is write
+    assert rig.received("@acme:s")[:1] == ["a"]
+    assert rig.column("SELECT suspended_at IS NOT NULL FROM subscription") == [True]
+
+
 def test_a_subscription_that_loses_its_delay_during_a_refresh_gets_the_batch(rig, monkeypatch):
     executor, refresh = rig.executor(), Demand.refresh
     rig.subscribe("s", "/a", "shop", delay=timedelta(microseconds=1))
@@ -148,7 +169,7 @@ def test_what_is_withdrawn_notifies_nobody(rig):
     for name in ("before", "during", "stays"):
         rig.subscribe(name, "/a", "shop")
     rig.subscribe("s", "/a", "shop", owner=acme)
-    rig.executor().writer.save()
+    SavedIndex(rig.service.store, rig.folder / "index", skips_lookups=True).save()
     rig.service.unregister("before")
     executor = rig.executor()
     for name, change in (("1", lambda: rig.service.unregister("during")), ("2", lambda: rig.tenant("acme", ("cap",)))):

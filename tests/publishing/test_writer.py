@@ -6,6 +6,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
+from sardonyx import Document
 from sardonyx.errors import InvalidFieldError, SettingsError
 from sardonyx.inputs.messages import Message
 from sardonyx.profiles import Profile
@@ -14,6 +15,7 @@ from sardonyx.publishing.settings import PublishingSettings
 from sardonyx.publishing.writer import open_store
 from sardonyx.service import ServiceSettings
 from sardonyx.settings import Limits
+from sardonyx.store.once import key_paths
 from sardonyx.store.service.maintenance import retention
 from tests.publishing.conftest import Rig
 from tests.support.formats import FAR, HERE, NEAR, SEVERE, THERE, alert, cancel, edxl, invoice, refer
@@ -118,6 +120,33 @@ def test_the_key_of_an_unwanted_alert_ends_as_in_the_service(rig, make_rig, kind
     assert rig.received("0") == ["a", "end", "news"]
     assert rig.log() == alone.log()
     assert rig.column("SELECT document_id FROM sardonyx_alert_outline") == (["minor"] if expressions == 1 else [])
+
+
+@pytest.mark.parametrize("kind", ["Cancel", "Update"])
+@pytest.mark.parametrize("is_registered_first", [True, False])
+def test_an_outline_ends_its_key_or_gives_a_dead_letter(make_rig, kind, is_registered_first):
+    rig = make_rig(None)
+    rig.subscribe("s", SEVERE, once_per="//cap:circle" if is_registered_first else None)
+    with rig.service.store.reading() as connection:
+        paths = key_paths(connection).get("cap", ())
+    body = outline_body(Profile.load("cap"), alert("minor", NEAR, severity="Minor"), Limits(), paths)
+    rig.send(Message(body, "record", content_type=OUTLINE_TYPE))
+    rig.subscribe("s", SEVERE, once_per="//cap:circle")
+    for each in (alert("a", NEAR), alert("end", FAR, kind=kind, references=refer("minor")), alert("news", NEAR)):
+        rig.send(each)
+    letters = [(it.kind, it.subscription_id, it.can_retry) for it in rig.service.dead_letters()]
+    expected = (["a", "end", "news"], []) if is_registered_first else (["a", "end"], [("once_per", "s", False)])
+    assert (rig.received("s"), letters) == expected
+
+
+def test_an_unwanted_document_holds_its_id_against_uploads(rig, make_rig):
+    """Otherwise the source's second document, which is stored under a longer id, would notify twice."""
+    for each, writer in ((rig, rig.executor()), (alone := make_rig(None), alone)):
+        each.subscribe("s", "/yes", "shop")
+        writer.send(Message(b"<no/>", "t-0-1", "key"), Message(b"<yes/>", "t-0-2", "key"), stream="shop")
+        (published,) = each.run(each.service.intake.accept([Document("key", "<yes/>", "shop")]))
+        assert published.refused.kind == "document_differs"
+    assert rig.log() == alone.log() != {}
 
 
 def test_the_cancellation_of_an_unwanted_alert_spares_its_namesake(rig, make_rig):

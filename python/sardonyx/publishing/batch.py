@@ -5,10 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
-from functools import partial
 
 from sardonyx.model import Document
-from sardonyx.publishing.identity import Incoming, ProfileOf, causal_order, disambiguate, incoming, stored_holders
+from sardonyx.publishing.identity import Incoming, ProfileOf, causal_order, disambiguate, incoming
 from sardonyx.publishing.recipients import Recipients
 from sardonyx.publishing.references import References
 from sardonyx.settings import Limits
@@ -40,9 +39,7 @@ class Batch:
     ) -> list[Published]:
         """Publish them, each after those that it refers to; the results are in the original order."""
         lookup, order = references.lookup, causal_order(self.documents)
-        documents = disambiguate(
-            [self.documents[position] for position in order], self._profile_of, partial(stored_holders, lookup)
-        )
+        documents = disambiguate([self.documents[position] for position in order], self._profile_of, references.holders)
         published: list[Published] = []
         if lookup.has_rivals:
             documents = _with_ids_of_repeated(documents, lookup)

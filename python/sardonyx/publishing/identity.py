@@ -16,7 +16,6 @@ from sardonyx.model import Document
 from sardonyx.profiles import Facts, Profile
 from sardonyx.settings import Limits
 from sardonyx.store.documents import LONGEST_NAME, as_bytes
-from sardonyx.store.lookup import Lookup
 from sardonyx.store.withholding import SourceKey
 
 __all__ = [
@@ -34,7 +33,6 @@ __all__ = [
     "has_stated_id",
     "incoming",
     "shortened",
-    "stored_holders",
     "was_wrapped",
 ]
 
@@ -137,11 +135,6 @@ def shortened(name: str) -> str:
 
 Holders = Callable[[str | None, Collection[str]], dict[str, Document]]
 """Gives the documents that hold some ids in a stream."""
-
-
-def stored_holders(lookup: Lookup, stream: str | None, ids: Collection[str]) -> dict[str, Document]:
-    """The `Holders` of a store."""
-    return {name: each.document for name, each in lookup.by_ids(stream, ids).items()}
 
 
 def disambiguate(documents: Sequence[Document], profile_of: ProfileOf, holders: Holders) -> list[Document]:

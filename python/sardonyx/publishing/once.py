@@ -3,18 +3,18 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from operator import attrgetter
 from typing import Any
 
 from sardonyx import _core
 from sardonyx.errors import LimitError, SardonyxError
-from sardonyx.model import Document
+from sardonyx.model import DeadLetter, Document
 from sardonyx.profiles import Facts
-from sardonyx.publishing.identity import Incoming, facts_of, fingerprint
-from sardonyx.publishing.outlines import Outline
+from sardonyx.publishing.identity import facts_of
+from sardonyx.publishing.outlines import Outline, status_of
 from sardonyx.publishing.references import References
-from sardonyx.settings import BrokerSettings, Limits
+from sardonyx.settings import BrokerSettings
 from sardonyx.store import once
 from sardonyx.store.db.database import version_of
 from sardonyx.store.lookup import StatedId
@@ -28,8 +28,6 @@ __all__ = ["KeyReader", "Rules"]
 _BYTES_PER_COST = 32
 """Each evaluation checks the document's encoding, which its cost limit does not count."""
 _NO_KEYS = Keys()
-_OUTLINED_PATHS = 16
-"""With more different expressions for a stream, storing an unwanted alert costs less than reading its keys."""
 
 
 class Rules:
@@ -38,7 +36,7 @@ class Rules:
     def __init__(self) -> None:
         self.by_id: dict[str, Rule] = {}
         self._version: int | None = None
-        self._paths: dict[str | None, dict[str, KeyPath]] = {}
+        self._paths: dict[str | None, set[KeyPath]] = {}
 
     def refresh(self, connection: Any) -> None:
         """Apply what has changed in the store, as a connection sees it."""
@@ -50,33 +48,11 @@ class Rules:
             self.by_id.update(changed)
             self._version, self._paths = version, {}
 
-    def keys(self, alert: Incoming, limits: Limits, cost_limit: int) -> dict[str, int | None] | None:
-        """For its outline, the digest of an alert's key by each expression of its stream; None if that costs too much.
-
-        For the thread that refreshes.
-        """
-        assert alert.facts is not None
-        if (paths := self._paths.get(alert.stream)) is None:
-            distinct = {each.path for each in self.by_id.values() if each.stream in (None, alert.stream)}
-            paths = self._paths[alert.stream] = {_name_of(each): each for each in distinct}
-        if not 0 < len(paths) <= _OUTLINED_PATHS:
-            return None if paths else {}
-        try:
-            tree = _core.Document.parse(alert.payload or b"", limits.for_core())
-            keys = {name: path.read(tree, max(1, cost_limit // len(paths))) for name, path in paths.items()}
-        except SardonyxError:
-            return None
-        status = _status([alert.facts])
-        return {name: None if key is None else digest_of(status + key) for name, key in keys.items()}
-
-
-def _name_of(path: KeyPath) -> str:
-    return fingerprint(repr(tuple(path)))
-
-
-def _status(messages: Sequence[Facts]) -> str:
-    """Begins a key: an exercise may have the very words of a real alert. References count only within one status."""
-    return " ".join(sorted({each.status or "" for each in messages})) + "\0"
+    def paths(self, stream: str | None) -> Collection[KeyPath]:
+        """The different expressions of a stream. For the thread that refreshes."""
+        if stream not in self._paths:
+            self._paths[stream] = {each.path for each in self.by_id.values() if each.stream in (None, stream)}
+        return self._paths[stream]
 
 
 class KeyReader:
@@ -106,20 +82,21 @@ class KeyReader:
         references, messages = self._references, self._messages(document)
         if not messages:
             return Keys(self._digests(document, rules))
-        status = _status(messages)
+        status = status_of(messages)
         if not any(each.is_cancellation for each in messages):
             own = self._digests(document, rules, status)
             # A warning that is lowered and raised again is news, although it has had that key before.
-            updated = self._updated(document) if any(each.references for each in messages) else ()
+            updated = list(self._updated(document)) if any(each.references for each in messages) else []
             before = {key for each in updated for key in self._digests(each, rules, status)}
-            return Keys(own, list(before.difference(own)) if before else ())
+            return Keys(own, list(before.difference(own)) if before else (), _letters(updated, rules))
         # What is issued after a cancellation is news again.
         parents = list(
             {each.number: each for each in (*references.of(document), *references.late(document, 0))}.values()
         )
         stored = [(None, document), *parents, *references.ancestors(parents)]
-        cancelled = (each for number, own in stored for each in (own, *references.outlined(own, number)))
-        return Keys(ended=[key for each in cancelled for key in self._digests(each, rules, status)])
+        cancelled = [each for number, own in stored for each in (own, *references.outlined(own, number))]
+        ended = [key for each in cancelled for key in self._digests(each, rules, status)]
+        return Keys(ended=ended, letters=_letters(cancelled, rules))
 
     def is_cancellation(self, document: Document) -> bool:
         """Whether a document cancels others, or is an envelope with one that does."""
@@ -157,7 +134,8 @@ class KeyReader:
         self, document: Document, rules: Sequence[tuple[str, Rule]], status: str = ""
     ) -> list[tuple[str, Rule, int]]:
         if isinstance(document, Outline):
-            return self._outlined_digests(document, rules)
+            outlined = ((name, rule, document.keys.get(rule.path.name)) for name, rule in rules)
+            return [(name, rule, digest) for name, rule, digest in outlined if digest is not None]
         payload = document.payload or b""
         try:
             tree = _core.Document.parse(payload, self._limits)
@@ -178,14 +156,6 @@ class KeyReader:
         digests = {path: self._digest(document, tree, name, path, cost, status) for path, (cost, name) in costs.items()}
         return [(name, rule, digest) for name, rule in rules if (digest := digests[rule.path]) is not None]
 
-    def _outlined_digests(self, alert: Outline, rules: Sequence[tuple[str, Rule]]) -> list[tuple[str, Rule, int]]:
-        names = {path: _name_of(path) for path in {rule.path for _, rule in rules}}
-        if unknown := [name for name, rule in rules if names[rule.path] not in alert.keys]:
-            remark = f"it was unwanted and is not stored, so its update or cancellation ends no key of {unknown[0]!r}"
-            self._references.streams.warn(alert, "outline", remark, "once_per may suppress a later alert")
-        digests = ((name, rule, alert.keys.get(names[rule.path])) for name, rule in rules)
-        return [(name, rule, digest) for name, rule, digest in digests if digest is not None]
-
     def _cost_limit(self, name: str, size: int) -> int:
         if (key := (prefix_in(name), size >> 20)) not in self._cost_limits:
             self._cost_limits[key] = self._budget(name, size).limits.cost_limit
@@ -203,3 +173,15 @@ class KeyReader:
             self._references.streams.warn(document, "once_per", remark)
             return None
         return None if key is None else digest_of(status + key)
+
+
+def _letters(ended: Sequence[Document], rules: Sequence[tuple[str, Rule]]) -> list[DeadLetter]:
+    """A dead letter for each subscription whose expression is newer than the outline of an ended alert."""
+    letters = {}
+    for alert in (each for each in ended if isinstance(each, Outline)):
+        message = (
+            f"this document ends the alert {alert.document_id!r}, which came before this once_per and was not stored. "
+            "If that alert had the key of a notified one, later alerts with the key stay suppressed until it expires"
+        )
+        letters |= {name: message for name, rule in rules if rule.path.name not in alert.keys}
+    return [DeadLetter("once_per", message, subscription_id=name) for name, message in letters.items()]

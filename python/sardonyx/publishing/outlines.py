@@ -6,13 +6,14 @@ alert's keys of `once_per`.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 
 from pydantic import TypeAdapter, ValidationError
 
-from sardonyx.errors import DocumentError, NotWellFormedError
+from sardonyx import _core
+from sardonyx.errors import DocumentError, NotWellFormedError, SardonyxError
 from sardonyx.inputs.parsed import parsed
 from sardonyx.model import Document
 from sardonyx.profiles import Facts, Profile
@@ -21,11 +22,16 @@ from sardonyx.profiles.regions import AreaBlock, Region
 from sardonyx.publishing.identity import Incoming, content_of, fingerprint
 from sardonyx.settings import Limits
 from sardonyx.store.lookup import OutlineRow
+from sardonyx.store.once import digest_of
+from sardonyx.subscriptions.key_paths import KeyPath
 
-__all__ = ["OUTLINE_TYPE", "Outline", "can_outline", "outline_body", "outlines_in"]
+__all__ = ["OUTLINE_TYPE", "Outline", "can_outline", "outline_body", "outline_keys", "outlines_in", "status_of"]
 
 OUTLINE_TYPE = "application/vnd.sardonyx.outlines+json"
 """The content type of a message whose body is from `outline_body`."""
+
+_MOST_PATHS = 16
+"""With more different expressions of `once_per`, storing an unwanted alert costs less than reading its keys."""
 
 _Blocks = tuple[tuple[AreaBlock, ...], ...]
 
@@ -56,7 +62,7 @@ class Outline(Incoming):
     regions: tuple[Region, ...] = ()
     """Empty unless it is an alert that others may refer to."""
     keys: Mapping[str, int | None] = field(default_factory=dict)
-    """Of an alert, what `Rules.keys` gave when it came."""
+    """Of an alert, what `outline_keys` gave when it came."""
 
     @classmethod
     def of(
@@ -103,8 +109,31 @@ def can_outline(facts: Facts | None) -> bool:
     return facts is not None and facts.is_recognised and bool(facts.document_id) and not facts.references
 
 
-def outline_body(profile: Profile, payload: bytes | str, limits: Limits) -> bytes | None:
-    """What a prefilter sends in place of an unwanted alert, or of an envelope of these; None if there are none.
+def status_of(messages: Sequence[Facts]) -> str:
+    """Begins a key: an exercise may have the very words of a real alert. References count only within one status."""
+    return " ".join(sorted({each.status or "" for each in messages})) + "\0"
+
+
+def outline_keys(
+    alert: bytes | str, facts: Facts, paths: Collection[KeyPath], limits: Limits, cost_limit: int
+) -> dict[str, int | None] | None:
+    """By `KeyPath.name`, the digests of an alert's keys of `once_per`; None if reading them costs too much."""
+    if not 0 < len(paths) <= _MOST_PATHS:
+        return None if paths else {}
+    try:
+        tree = _core.Document.parse(alert, limits.for_core())
+        keys = {path.name: path.read(tree, max(1, cost_limit // len(paths))) for path in paths}
+    except SardonyxError:
+        return None
+    return {name: None if key is None else digest_of(status_of([facts]) + key) for name, key in keys.items()}
+
+
+def outline_body(
+    profile: Profile, payload: bytes | str, limits: Limits, paths: Collection[KeyPath] = ()
+) -> bytes | None:
+    """What a prefilter sends in place of an unwanted alert, or of an envelope of these.
+
+    `paths` are those of `once_per` in its stream. None if there are no alerts, or their keys cannot be read.
 
     >>> cap = Profile.load("cap")
     >>> body = outline_body(cap, cap.sample("storm.xml"), Limits())
@@ -118,8 +147,11 @@ def outline_body(profile: Profile, payload: bytes | str, limits: Limits) -> byte
         contents = contents_of(profile, payload, handling_of(profile, payload, unwrap=True), limits)
     except DocumentError:
         return None
-    alerts = (each for each in contents if can_outline(each.facts))
-    outlines = [_stored(fingerprint(each.payload), each.facts, _blocks(each.payload, profile)) for each in alerts]
+    outlines = []
+    for alert, facts in ((each.payload, each.facts) for each in contents if can_outline(each.facts)):
+        if (keys := outline_keys(alert, facts, paths, limits, limits.cost_limit)) is None:
+            return None
+        outlines.append(_stored(fingerprint(alert), facts, _blocks(alert, profile), keys or None))
     return _MANY.dump_json(outlines) if outlines else None
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections import Counter, deque
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
@@ -21,7 +21,7 @@ from sardonyx.publishing.areas.envelopes import envelope_area
 from sardonyx.publishing.areas.geocodes import Geocodes
 from sardonyx.publishing.areas.selection import DocumentArea, Part, area_of, document_area, union
 from sardonyx.publishing.envelope_facts import EnvelopeFacts
-from sardonyx.publishing.identity import Incoming, ProfileOf, content_id
+from sardonyx.publishing.identity import Incoming, ProfileOf, content_id, has_content_of
 from sardonyx.publishing.outlines import Outline
 from sardonyx.publishing.settings import PublishingSettings, StreamRules
 from sardonyx.store.documents import as_bytes
@@ -114,6 +114,28 @@ class References:
     def _read_contents(self) -> Callable[[str | None, bytes | str], list[Content]]:
         """Many references may lead to one large envelope."""
         return lru_cache(2)(partial(_read_contents, self.streams))
+
+    def outlines(self, stream: str | None, ids: Collection[str]) -> dict[str, Outline]:
+        """By id, the unwanted documents that hold some ids."""
+        if not (self.lookup.is_shared or self.are_followed(stream)):  # a prefilter outlines only alerts
+            return {}
+        found = self.lookup.outlines_by_ids(stream, ids)
+        return {name: Outline.read(text, name, stream) for name, text in found.items()}
+
+    def holders(self, stream: str | None, ids: Collection[str]) -> dict[str, Document]:
+        """The `Holders` of the store: stored documents, and the outlines of unwanted ones."""
+        stored = {name: each.document for name, each in self.lookup.by_ids(stream, ids).items()}
+        return {**stored, **self.outlines(stream, set(ids).difference(stored))}
+
+    def displaced(self, documents: Sequence[Document]) -> list[Document]:
+        """Those of some documents whose id an unwanted document with another content holds."""
+        found = []
+        for stream in {each.stream for each in documents}:
+            own = {each.document_id: each for each in documents if each.stream == stream}
+            others = [name for name, each in self.outlines(stream, own).items() if not has_content_of(each, own[name])]
+            stored = self.lookup.by_ids(stream, others)
+            found += [own[name] for name in others if name not in stored]
+        return found
 
     def of(self, document: Document, number: int | None = None) -> list[Found]:
         """The documents that it updates or cancels, and that were stored before it."""

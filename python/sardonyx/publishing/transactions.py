@@ -7,6 +7,7 @@ the quarantine, references, quotas. A transaction with several runs may still me
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from functools import partial
@@ -37,10 +38,11 @@ __all__ = ["UNWRITTEN_SIZE", "Transactions"]
 
 UNWRITTEN_SIZE = 2 * 1024 * 1024
 """With tenants, matches of this `Matches.size` are charged and written before further documents are matched."""
+_log = logging.getLogger("sardonyx")
 
 
 class Transactions:
-    """For one thread: `prepare` documents, `publish` them once within `begin`, and then call `committed`."""
+    """For one thread: `repair`, `prepare` documents, `publish` them once within `begin`, and then call `committed`."""
 
     def __init__(
         self, population: LiveSubscriptions, tenants: Owners[Owner], delayed: DelayedMatching,
@@ -138,10 +140,19 @@ class Transactions:
         return transaction._replace(policy=transaction.policy._replace(select=select)).joined(documents, by_id, matches)
 
     def committed(self) -> None:
-        """Let memory follow the suspensions that a transaction has written, and forget any others."""
-        if self.suspender.committed():
+        """Let memory follow the suspensions that a transaction has written. Raises nothing."""
+        try:
+            self.repair()
+        except Exception:  # noqa: BLE001  the documents are stored
+            _log.exception("subscriptions could not be reloaded after a suspension; the next document tries again")
+
+    def repair(self) -> None:
+        """Match again what a failed transaction has suspended, so that the documents before the cause reach it."""
+        if self.suspender.is_pending:
             self._population.has_suspensions = True
             self._population.with_lookups.release()
+            self._population.refresh()
+            self.suspender.release()
 
     def _select(
         self, select: Select | None, documents: Sequence[Document], also: Mapping[str, Sequence[str]] | None

@@ -22,7 +22,7 @@ from sardonyx.publishing.demand import Demand
 from sardonyx.publishing.identity import Incoming
 from sardonyx.publishing.intake.policy import MESSAGES
 from sardonyx.publishing.intake.reader import Brought, Reader, letter_times
-from sardonyx.publishing.outlines import Outline, can_outline
+from sardonyx.publishing.outlines import Outline, can_outline, outline_keys
 from sardonyx.publishing.remarks import Remarks
 from sardonyx.publishing.settings import PublishingSettings
 from sardonyx.publishing.subscriptions import LiveSubscriptions
@@ -111,7 +111,7 @@ class Writer:
     """
 
     def __init__(self, settings: PublishingSettings, store: Store, folder: str | os.PathLike[str]) -> None:
-        """`store` is from `open_store`. The index is read from `folder` if `save` has put one there."""
+        """`store` is from `open_store`. The index is read from `folder` if a `SavedIndex` has put one there."""
         self._settings, self._store, self._folder = settings, store, Path(folder)
         self._arrivals = ArrivalClock(settings.broker.joins.ahead)
         self._load()
@@ -127,11 +127,6 @@ class Writer:
         self.intake = Reader(population, self._tenants, self._demand)
         self._struck_version = population.index.version
         """That of the subscriptions whose strikes are in memory."""
-
-    def save(self) -> Path:
-        """Write the current index to the folder, which other writers can then start from; returns the file."""
-        self._refresh()
-        return self._population.index.save()
 
     def publish(
         self, messages: Sequence[Message], stream: str | None, *, source: str, record: str | None = None,
@@ -174,9 +169,8 @@ class Writer:
     def _write(self, call: _Call, portion: _Portion) -> None:
         """What an earlier attempt has committed is a duplicate now."""
         portion.attempts += 1
+        self._transactions.repair()
         if portion.attempts > 1:
-            # What the lost attempt has suspended must get the earlier documents again.
-            self._transactions.committed()
             self._refresh()
         kept, by_content = list[Brought](), dict[int, int]()
         shares = self._transactions.match_filters.shares if self._tenants else 1
@@ -188,7 +182,7 @@ class Writer:
                     by_content[id(document)] = position
         portion.unwanted = len(portion.brought) - sum(not isinstance(each.document, Outline) for each in kept)
         new, outlines = self.intake.new(kept, MESSAGES, by_content)
-        must_write = outlines or self._transactions.suspender.is_pending or self._tenants.strikes.has_unshared
+        must_write = outlines or self._tenants.strikes.has_unshared
         for run in list(independent_runs(new, self.intake.references)) or ([[]] if must_write else []):
             self._commit(call, portion, run, outlines)
             outlines = []
@@ -203,9 +197,10 @@ class Writer:
             if document.envelope_matches or isinstance(document, Outline):
                 return document
             if references.are_followed(document.stream) and (profile := self.intake.profile(document.stream)):
-                if can_outline(document.facts):
+                if document.facts is not None and can_outline(document.facts):
                     limits, cost_limit = self._settings.broker.limits, self._tenants.lowest_cost_limit
-                    keys = self._population.once.keys(document, limits, cost_limit)
+                    paths = self._population.once.paths(document.stream)
+                    keys = outline_keys(document.payload or b"", document.facts, paths, limits, cost_limit)
                     return document if keys is None else Outline.of_alert(document, profile, keys)
                 if references.stated_ids(document)[1] or references.wrapped(document):
                     return document

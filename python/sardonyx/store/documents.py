@@ -152,9 +152,14 @@ def write_documents(
             if number := next(filter(None, same), None):
                 repeated[name] = number
             else:
-                message = f"the store has another document {name!r} in this stream; this one was not stored"
-                differing.append(DeadLetter("document_differs", message, document_id=name))
+                differing.append(id_conflict(name))
     return numbers, repeated, differing
+
+
+def id_conflict(name: str) -> DeadLetter:
+    """The dead letter of a document whose id is taken."""
+    message = f"the store has another document {name!r} in this stream; this one was not stored"
+    return DeadLetter("document_differs", message, document_id=name)
 
 
 @lru_cache(16)

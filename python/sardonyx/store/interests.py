@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager
 from typing import NamedTuple
 
@@ -12,8 +12,9 @@ import sqlalchemy as sa
 from sardonyx.store import tables
 from sardonyx.store.changes import as_tables
 from sardonyx.store.db.catalog import Catalog
-from sardonyx.store.db.database import Database, has_tenants, version_of
-from sardonyx.store.once import changed_ids
+from sardonyx.store.db.database import Database, has_once_per, has_tenants, version_of
+from sardonyx.store.once import changed_ids, key_paths
+from sardonyx.subscriptions.key_paths import KeyPath
 from sardonyx.subscriptions.lookups import FUNCTION
 from sardonyx.subscriptions.tabular import FIELDS, SCHEMA
 
@@ -31,6 +32,13 @@ class ActiveChanges(NamedTuple):
     """Those that are new, replaced or resumed, with the columns `tabular.SCHEMA`."""
     area_streams: Sequence[str | None]
     """The streams of all subscriptions with an area, changed or not; None stands for every stream."""
+    key_paths: Mapping[str | None, Collection[KeyPath]]
+    """Likewise by stream, all expressions of `once_per`."""
+
+    @property
+    def alert_streams(self) -> set[str | None]:
+        """Where unwanted alerts count too: an update or cancellation may inherit their area, or end their keys."""
+        return {*self.area_streams, *self.key_paths}
 
 
 def keeps_outlines(database: Database, connection: sa.Connection) -> bool:
@@ -50,8 +58,9 @@ def read_active(connection: sa.Connection, since: int) -> Iterator[ActiveChanges
     removed = connection.scalars(absent).all() if since else []
     streams = connection.scalars(sa.select(known.stream).where(known.area.is_not(None), is_active).distinct()).all()
     current = sa.select(*(known[name] for name in FIELDS)).where(known.version > since, is_active)
+    paths = key_paths(connection) if has_once_per(connection) else {}
     with closing(as_tables(connection, current, SCHEMA)) as registered:
-        yield ActiveChanges(version_of(connection), removed, registered, streams)
+        yield ActiveChanges(version_of(connection), removed, registered, streams, paths)
 
 
 @contextmanager

@@ -7,16 +7,18 @@ import json
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from datetime import UTC, datetime
+from itertools import chain
 from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 from sqlalchemy.dialects import postgresql, sqlite
 
-from sardonyx.model import Document
+from sardonyx.model import DeadLetter, Document
 from sardonyx.store import tables
 from sardonyx.store.contents import Allowance
 from sardonyx.store.db import engines
 from sardonyx.store.db.database import Database
+from sardonyx.store.documents import write_letters
 from sardonyx.store.notifications import Row
 from sardonyx.subscriptions.key_paths import KeyPath
 
@@ -30,6 +32,7 @@ __all__ = [
     "delete_expired",
     "digest_of",
     "former_rules",
+    "key_paths",
     "read_rules",
     "suppressed_of",
     "without_repeats",
@@ -129,6 +132,13 @@ class Keys(NamedTuple):
     """A subscription's id and rule, and the `digest_of` a key."""
     ended: Sequence[tuple[str, Rule, int]] = ()
     """The keys that are forgotten, because the document cancels or changes what had them."""
+    letters: Sequence[DeadLetter] = ()
+    """For the subscriptions whose key would be among the `ended`, if it were known."""
+
+    @property
+    def used(self) -> Iterable[tuple[str, Rule, int]]:
+        """The keys that are read or changed."""
+        return chain(self.digests, self.ended)
 
 
 KeysOf = Callable[[Document, Sequence[str]], Keys]
@@ -149,6 +159,15 @@ def read_rules(connection: sa.Connection, since: int | None = None, name: str | 
         sa.true() if name is None else _known.subscription_id == name,
     )
     return {row.subscription_id: Rule.of(row.number, row) for row in connection.execute(asked)}
+
+
+def key_paths(connection: sa.Connection) -> dict[str | None, set[KeyPath]]:
+    """By the stream of their subscriptions, the different expressions; None stands for every stream."""
+    asked = sa.select(*_known["stream", "once_per", "namespaces", "ignore_namespaces"]).distinct()
+    found: dict[str | None, set[KeyPath]] = {}
+    for stream, *path in connection.execute(asked.where(_known.once_per.is_not(None), _known.language != "xscl")):
+        found.setdefault(stream, set()).add(KeyPath.of(*path))
+    return found
 
 
 def changed_ids(connection: sa.Connection, since: int) -> Iterator[str]:
@@ -189,7 +208,7 @@ class Ledger:
         """`selected` has each document with its number, if it is stored, and its recipients."""
         self._connection, self._allowance, now = connection, allowance, datetime.now(UTC)
         self._documents = [(keys_of(each, ids), number, each.arrival or now) for each, number, ids in selected]
-        wanted = [(digest, rule.tag) for keys, _, _ in self._documents for own in keys for _, rule, digest in own]
+        wanted = [(digest, rule.tag) for keys, _, _ in self._documents for _, rule, digest in keys.used]
         if len(wanted) > _MANY_KEYS and connection.dialect.name == "sqlite":
             engines.execute(connection, f"PRAGMA cache_size = -{_CACHE_KIB}")
         claimed = self._claim() if wanted and connection.dialect.name == "postgresql" and not only_reads else {}
@@ -206,13 +225,13 @@ class Ledger:
         first: dict[tuple[int, int], tuple[int, int | None]] = {}
         for keys, number, arrival in reversed(self._documents):
             value = (_ms(arrival), number)
-            first.update(((digest, rule.tag), value) for own in keys for _, rule, digest in own)
+            first.update(((digest, rule.tag), value) for _, rule, digest in keys.used)
         inserted = self._run(_CLAIM_KEYS, [key + first[key] for key in sorted(first)]).fetchall()
         return {key: first[key] for key in inserted}
 
     def repeats(self, position: int) -> dict[str, int | None]:
         """The recipients of a document that are not to be notified, each with the number of the earlier document."""
-        (digests, ended), number, arrival = self._documents[position]
+        (digests, ended, _), number, arrival = self._documents[position]
         for _, rule, digest in ended:
             self._live.pop((digest, rule.tag), None)
         found: dict[str, int | None] = {}
@@ -230,7 +249,7 @@ class Ledger:
 
     def note(self, position: int, notified: Collection[str]) -> None:
         """Remember the keys of a document for the subscriptions that are notified."""
-        (digests, _), number, arrival = self._documents[position]
+        (digests, _, _), number, arrival = self._documents[position]
         if digests:
             names, value = notified if len(digests) == 1 else set(notified), (_ms(arrival), number)
             for name, rule, digest in digests:
@@ -246,6 +265,8 @@ class Ledger:
             self._run(_DELETE_KEYS, ended)
         if changed := [key + value for key, value in live.items() if stored.get(key) != value]:
             self._run(_PUT_KEYS, sorted(changed))
+        if letters := [(number, each) for keys, number, _ in self._documents for each in keys.letters]:
+            write_letters(self._connection, [each for each in letters if self._has_room(each[1])])
         if self._suppressed:
             self._run(_ADD_SUPPRESSED, self._suppressed)
         if self._totals:
@@ -258,6 +279,10 @@ class Ledger:
                 {"subscription": key, "total": total, "last_at": now} for key, total in sorted(self._totals.items())
             ]
             self._connection.execute(insert.on_conflict_do_update(index_elements=["subscription"], set_=added), rows)
+
+    def _has_room(self, letter: DeadLetter) -> bool:
+        name, size = str(letter.subscription_id), _KEY_BYTES + len(letter.message)
+        return self._allowance is None or self._allowance.charge(self._connection, name, size)
 
     def _run(self, statements: dict[str, str], rows: Sequence[object]) -> Any:
         return engines.execute(self._connection, statements[self._connection.dialect.name], json.dumps(rows))

@@ -14,7 +14,7 @@ from sardonyx.store import join_advances, notifications, tables, withholding
 from sardonyx.store.contents import Allowance, share_results, write_derived
 from sardonyx.store.db.database import has_details
 from sardonyx.store.details import Details, plain_details
-from sardonyx.store.documents import quarantine, refusal, write_documents, write_letters
+from sardonyx.store.documents import id_conflict, quarantine, refusal, write_documents, write_letters
 from sardonyx.store.matching import Matcher, Matches, Select
 from sardonyx.store.notifications import Backlog, FanOut, Row, with_details
 from sardonyx.store.once import KeysOf, Ledger, without_repeats
@@ -65,6 +65,8 @@ class PublishPolicy(NamedTuple):
     """Without it, `once_per` suppresses nothing."""
     backlog_of: Callable[[Document], withholding.SourceKey | None] | None = None
     """The source of a document that is stored without notifying. Joins get such a document all the same."""
+    displaced: Callable[[Sequence[Document]], Iterable[Document]] | None = None
+    """Finds the documents whose id belongs to another that is not stored. They are refused as if it were."""
 
 
 class Transaction(NamedTuple):
@@ -90,6 +92,9 @@ class Transaction(NamedTuple):
                 storable.append(document)
             else:
                 refused[document.document_id] = letter
+        if self.policy.displaced is not None and (displaced := list(self.policy.displaced(storable))):
+            refused |= {each.document_id: id_conflict(each.document_id) for each in displaced}
+            storable = [each for each in storable if each.document_id not in refused]
         numbers, duplicates, conflicts = write_documents(self.connection, storable)
         for letter in conflicts:
             refused[str(letter.document_id)] = letter

@@ -306,7 +306,8 @@ class StoredLetter:
     @property
     def can_retry(self) -> bool:
         """Whether it is about a subscription that was undecided on a stored document."""
-        return self.document is not None and self.subscription_id is not None and self.endpoint is None
+        is_pair = self.document is not None and self.subscription_id is not None and self.endpoint is None
+        return is_pair and self.kind != "once_per"
 
 
 @dataclass(frozen=True, slots=True)

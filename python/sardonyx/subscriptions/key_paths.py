@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import json
 from functools import lru_cache
 from typing import Any, NamedTuple
@@ -34,6 +35,11 @@ class KeyPath(NamedTuple):
             used = {}
         used.pop("", None)
         return KeyPath(expression, json.dumps(used, sort_keys=True) if used else None, bool(ignore_namespaces))
+
+    @property
+    def name(self) -> str:
+        """A hash that is the same in every process."""
+        return hashlib.blake2b(repr(tuple(self)).encode(), digest_size=8).hexdigest()
 
     def check(self) -> None:
         """Raise `InvalidFieldError` unless the expression can give a key."""

@@ -17,6 +17,7 @@ from sardonyx.errors import SettingsError, SubscriptionFileError
 from sardonyx.profiles import Profile
 from sardonyx.publishing.outlines import outlines_in
 from sardonyx.service import Service, ServiceSettings
+from sardonyx.service.site.wanted import EVERYTHING, Wanted
 from sardonyx.settings import BrokerSettings, Limits
 from sardonyx.store import Delivery, Store
 from sardonyx.store.suspension import suspend
@@ -112,6 +113,25 @@ def test_an_area_needs_only_the_outlines_of_unwanted_alerts(selection: Selection
     assert Selection(selection.store).wanted(minor) == [minor]
     selection.store.unregister("near")
     assert selection.rows(minor)[0]["payload"] is None
+
+
+def test_once_per_needs_the_keys_of_unwanted_alerts(selection: Selection, tmp_path: Path) -> None:
+    def register(number: int) -> None:
+        service.register(Subscription(str(number), "/never", stream="s"), Delivery(once_per=f"concat(/*, {number})"))
+
+    minor = alert("2", SHORE, severity="Minor")
+    service = Service(ServiceSettings(data=tmp_path, streams={"s": {"profile": "cap"}}))
+    with service.store:
+        register(0)
+        (outline,) = outlines_in(selection.rows(minor)[0]["payload"], "s")
+        assert [type(each) for each in outline.keys.values()] == [int]
+        assert selection.rows(minor, stream="other")[0]["payload"] is None
+        site = Wanted(service.stages, "service ")
+        site.follow()
+        assert EVERYTHING in {site.candidates(name)[0].query for name in site}
+        for number in range(1, 17):
+            register(number)
+        assert selection.wanted(minor) == [minor]
 
 
 def test_an_envelope_that_passes_for_an_alert_keeps_its_wanted_contents(selection: Selection) -> None:

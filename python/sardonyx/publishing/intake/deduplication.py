@@ -20,7 +20,6 @@ from sardonyx.publishing.identity import (
     has_content_of,
 )
 from sardonyx.publishing.intake.policy import Policy
-from sardonyx.publishing.outlines import Outline
 from sardonyx.publishing.references import UNSTORED, References
 from sardonyx.store.documents import LONGEST_NAME
 from sardonyx.store.lookup import Found
@@ -40,10 +39,7 @@ def new_documents(brought: Sequence[tuple[Document, int]], policy: Policy, refer
     found: dict[tuple[str | None, str], Document] = {}
     known = partial(_known, references)
 
-    def holders(stream: str | None, ids: Collection[str]) -> dict[str, Document]:
-        return {name: each.document for name, each in known(stream, ids).items()}
-
-    documents = disambiguate([each for each, _ in brought], references.streams.profile, holders)
+    documents = disambiguate([each for each, _ in brought], references.streams.profile, references.holders)
     namesakes = {
         stream: known(stream, [each.document_id for each in documents if each.stream == stream])
         for stream in {each.stream for each in documents}
@@ -65,9 +61,8 @@ def new_documents(brought: Sequence[tuple[Document, int]], policy: Policy, refer
 def _known(references: References, stream: str | None, ids: Collection[str]) -> dict[str, Found]:
     """Those of some ids that a stored document has, or the outline of an unwanted one."""
     known = references.lookup.by_ids(stream, ids)
-    if references.lookup.is_shared or references.are_followed(stream):  # a prefilter outlines only alerts
-        for name, text in references.lookup.outlines_by_ids(stream, set(ids).difference(known)).items():
-            known[name] = Found(UNSTORED, Outline.read(text, name, stream))
+    for name, outline in references.outlines(stream, set(ids).difference(known)).items():
+        known[name] = Found(UNSTORED, outline)
     return known
 
 

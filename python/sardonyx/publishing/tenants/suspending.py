@@ -1,12 +1,11 @@
 """`Suspender`: takes subscriptions out of matching in the middle of a publish transaction.
 
 The rest of a large request must not wait for them, and what they matched until then must stay. So they leave memory at
-once, and their suspension is written by the first transaction that commits.
+once, and that transaction writes their suspension. If it is rolled back, they are matched again.
 """
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable, Collection
 from datetime import datetime
 from typing import Any, Protocol
@@ -15,8 +14,6 @@ from sardonyx.store import SavedIndex, suspension
 from sardonyx.store.scope import prefix_in
 
 __all__ = ["Isolated", "Suspender"]
-
-_log = logging.getLogger("sardonyx")
 
 
 class Isolated(Protocol):
@@ -39,7 +36,7 @@ class Suspender:
 
     @property
     def is_pending(self) -> bool:
-        """Whether a suspension waits for a transaction."""
+        """Whether any subscription is withheld."""
         return bool(self._pending)
 
     def withhold(self, due: dict[str, str]) -> None:
@@ -55,16 +52,9 @@ class Suspender:
         for version, reasons in self._pending.items():
             suspension.suspend(connection, reasons, self._now(), version)
 
-    def committed(self) -> bool:
-        """Let memory follow the store again, where a subscription may have been replaced; False if none was due."""
-        if not self._pending:
-            return False
-        try:
-            self._index.release()
-            if self._isolated is not None:
-                self._isolated.reload({prefix_in(name) for reasons in self._pending.values() for name in reasons})
-        except Exception:  # noqa: BLE001  the documents are stored
-            _log.exception("subscriptions could not be reloaded after a suspension; the next document tries again")
-        else:
-            self._pending = {}
-        return True
+    def release(self) -> None:
+        """After a transaction, let memory follow the store again. If that fails, the next call tries again."""
+        self._index.release()
+        if self._isolated is not None:
+            self._isolated.reload({prefix_in(name) for reasons in self._pending.values() for name in reasons})
+        self._pending = {}

@@ -245,9 +245,10 @@ class Publisher:
             self.pause(now, streams)
 
     def repair(self) -> None:
-        """Restore the state of joins if a transaction has failed. Call it within `between`."""
+        """If a transaction has failed, restore the state of joins and what it suspended. Call it within `between`."""
         self._joins.repair()
         self._tenant_joins.repair()
+        self._transactions.repair()
 
     async def close(self) -> None:
         """Wait until everything is written that was given."""
@@ -309,7 +310,8 @@ class Publisher:
         """The publish transaction. `_committed` must follow."""
         with self._transactions.begin() as transaction:
             describer = self._describer(transaction.connection)
-            yield transaction._replace(policy=transaction.policy._replace(describe=describer))
+            displaced = References(self._population.streams, Lookup(transaction)).displaced
+            yield transaction._replace(policy=transaction.policy._replace(describe=describer, displaced=displaced))
             self._last_advance = join_advances.last_in(transaction.connection) if self.deadlines.has_fired else 0
         if describer.count:
             self.on_timed(describer.count)

@@ -201,6 +201,13 @@ class TenantJoins(JoinMemory):
             if (engine := self._engines.get(prefix_in(name))) is not None:
                 engine.withhold(name)
 
+    def repair(self) -> None:
+        """As `JoinMemory.repair`. A join that the failed transaction has withheld gets its state back too."""
+        for prefix in self._uncommitted:
+            if (engine := self._engines.get(prefix)) is not None and None in engine.subscriptions.values():
+                self._update(prefix, Holdings(self._store).isolated(prefix))
+        super().repair()
+
     def _strike(self, engine: TenantEngine, letter: DeadLetter, due: dict[str, str]) -> DeadLetter:
         """The letter as the tenant's. One that is about no single join has the bare prefix as its subscription."""
         quota = {"cost_limit": "cost_limit", "state_limit": "join_state_bytes"}.get(letter.kind)

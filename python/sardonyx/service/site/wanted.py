@@ -6,7 +6,7 @@ import hashlib
 import json
 import logging
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator
 
 import pyarrow as pa
 
@@ -56,7 +56,7 @@ class Wanted:
                     self._replace(self._by_subscription, weakened(table))
             while self._by_profile:
                 self._release(self._by_profile.popitem()[1])
-            self._replace(self._by_profile, tabular.table_of(list(_for_profiles(self._stages, changes.area_streams))))
+            self._replace(self._by_profile, tabular.table_of(list(_for_profiles(self._stages, changes.alert_streams))))
             self._version = changes.version
         changed, self._changed = self._changed, set()
         return changed
@@ -94,7 +94,7 @@ class Wanted:
                 self._changed.add(name)
 
 
-def _for_profiles(stages: Stages, area_streams: Sequence[str | None]) -> Iterator[Subscription]:
+def _for_profiles(stages: Stages, alert_streams: Collection[str | None]) -> Iterator[Subscription]:
     """Filters for what may concern subscribers without matching: updates, cancellations and envelopes."""
     population = stages.publishing.population
     references = References(population.streams, Lookup(stages.store))
@@ -103,8 +103,8 @@ def _for_profiles(stages: Stages, area_streams: Sequence[str | None]) -> Iterato
             continue
         is_followed = references.are_followed(stream)
         queries = [*profile.document.references] if is_followed else []
-        if is_followed and {stream, None}.intersection(area_streams):
-            queries = [EVERYTHING]  # an update without an area has that of its alert, which must be here
+        if is_followed and {stream, None}.intersection(alert_streams):
+            queries = [EVERYTHING]  # an update may have the area of its alert, and ends that alert's keys
         elif is_followed or settings.unwrap:
             queries += [f"/*[local-name() = '{each.root}']" for each in profile.envelopes]
         for query in queries:

@@ -13,8 +13,9 @@ from typing import TYPE_CHECKING
 
 from sardonyx.errors import SardonyxError, SettingsError
 from sardonyx.publishing.settings import PublishingSettings
-from sardonyx.publishing.writer import Writer, open_store
+from sardonyx.publishing.writer import open_store
 from sardonyx.spark.publishing.target import Target
+from sardonyx.store import SavedIndex
 from sardonyx.store.db.failures import DATABASE_ERRORS
 
 if TYPE_CHECKING:
@@ -90,7 +91,7 @@ class Driver:
         from sardonyx.spark.broadcast import FileBroadcast, largest_broadcast
 
         version, index = self.store.version, None
-        file = Writer(self._target.settings, self.store, self._folder.name).save()
+        file = SavedIndex(self.store, self._folder.name, self._target.settings.broker, skips_lookups=True).save()
         if (size := file.stat().st_size) <= largest_broadcast(context):
             self._broadcasts.append(broadcast := FileBroadcast(context, file))
             index = file.name, broadcast

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from sardonyx.broker import Broker
 from sardonyx.model import Subscription
@@ -13,6 +13,7 @@ from sardonyx.spark.pipeline.prefilter.task import ENVELOPE, OUTLINE, WANTED
 from sardonyx.spark.subscriptions.source import Built, Source
 from sardonyx.store.following import StoreReader
 from sardonyx.store.interests import keeps_outlines, read_active
+from sardonyx.subscriptions.key_paths import KeyPath
 from sardonyx.subscriptions.tabular import Defaults
 
 __all__ = ["NecessaryFilters"]
@@ -33,6 +34,8 @@ class NecessaryFilters(Source):
         self._version = 0
         self._broker: Broker | None = None
         self._of_profiles: set[str] = set()
+        self.key_paths: Mapping[str | None, Collection[KeyPath]] = {}
+        """As in `ActiveChanges`, at the last `build`."""
 
     def poll(self) -> object:
         """The store's identity and version."""
@@ -55,29 +58,30 @@ class NecessaryFilters(Source):
                     register_necessary(broker, table, _OF_SUBSCRIPTION)
             # The service of an earlier release needs whole alerts.
             target = OUTLINE if keeps_outlines(store, connection) else WANTED
-            of_profiles = _of_profiles(self._profiles, changes.area_streams, target)
+            of_profiles = _of_profiles(self._profiles, changes.alert_streams, target)
             others = {each.subscription_id: each for each in of_profiles}
         broker.unregister(self._of_profiles - others.keys())
         widen(broker, (letter.subscription_id for letter in broker.register_many(others.values()).refused))
         self._version, self._of_profiles = changes.version, set(others)
+        self.key_paths = changes.key_paths
         return Built((self._identity, self._version), broker)
 
 
 def _of_profiles(
-    profiles: Sequence[Profile], area_streams: Sequence[str | None], target: str
+    profiles: Sequence[Profile], alert_streams: Collection[str | None], target: str
 ) -> Iterator[Subscription]:
     """Filters for envelopes, and for the documents that the service needs although no subscription matches them.
 
-    Those for alerts whose area a cancellation may inherit lead to `target`.
+    Those for alerts whose area or keys a cancellation may need lead to `target`.
     """
+    streams = sorted(alert_streams, key=str)
     for profile in profiles:
         places, prefixes = profile.document, profile.prefixes()
         for envelope in profile.envelopes:
             yield Subscription(ENVELOPE + envelope.root, f"/*[local-name() = '{envelope.root}']")
         # An update or cancellation goes to the recipients of its alert.
         needed: list[tuple[str, str, str | None]] = [(WANTED, query, None) for query in places.references]
-        if places.references and (places.area or places.geocode):
-            # One without an area has that of its alert, and counts as everywhere if the service lacks the alert.
-            needed += [(target, query, stream) for query in places.root or places.id for stream in area_streams]
+        if places.references:
+            needed += [(target, query, stream) for query in places.root or places.id for stream in streams]
         for number, (own, query, stream) in enumerate(needed):
             yield Subscription(f"{own}{profile.folder} {number}", query, namespaces=prefixes, stream=stream)

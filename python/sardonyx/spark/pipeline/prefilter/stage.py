@@ -74,7 +74,8 @@ class Prefilter:
         envelopes = tuple(dict.fromkeys(each for profile in self._profiles for each in profile.envelopes))
         room, _ = kafka_record_bytes(self._settings.sink.options)
         of_alerts = tuple(each for each in self._profiles if each.document.references)
-        task = WantedTask(matcher.index.reference(), envelopes, self._settings.limits, room - _HEADERS_BYTES, of_alerts)
+        index, limits = matcher.index.reference(), self._settings.limits
+        task = WantedTask(index, envelopes, limits, room - _HEADERS_BYTES, of_alerts, self.filters.key_paths)
         function = column_function(task)
         column: Column = function(sf.col("payload"), sf.col("document_id"), sf.col("stream"))
         return column.alias("matches")

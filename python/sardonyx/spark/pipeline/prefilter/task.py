@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import gzip
 import logging
-from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
 from functools import cache
 from typing import Any
 
@@ -23,6 +23,7 @@ from sardonyx.settings import Limits
 from sardonyx.spark.column.answers import answers
 from sardonyx.spark.schemas import arrow_type
 from sardonyx.spark.worker import IndexReference
+from sardonyx.subscriptions.key_paths import KeyPath
 
 __all__ = ["ENVELOPE", "OUTLINE", "WANTED", "WantedTask"]
 
@@ -35,7 +36,7 @@ class WantedTask:
     """`payload`, `document_id` and `stream` in; a wanted document's `payload` out, or the `failure` to get it.
 
     What cannot be parsed or decided here is wanted: the service has its own limits, and keeps the dead letters. Of an
-    unwanted alert whose area the service needs, the payload is an outline, and has that `content_type`.
+    unwanted alert whose area or keys the service needs, the payload is an outline, and has that `content_type`.
     """
 
     index: IndexReference
@@ -45,6 +46,8 @@ class WantedTask:
     """A larger payload might not fit into a record."""
     profiles: Sequence[Profile] = ()
     """Those whose alerts have outlines."""
+    key_paths: Mapping[str | None, Collection[KeyPath]] = field(default_factory=dict)
+    """The expressions of `once_per` by stream; those under None are for every stream."""
     kind = StructType().add("payload", BinaryType()).add("failure_kind", StringType()).add("failure", StringType())
     kind = kind.add("content_type", StringType())
 
@@ -75,12 +78,12 @@ class WantedTask:
             types, outlined = list[str | None]([None] * part.num_rows), _rows(hits, OUTLINE)
             envelopes = _rows(hits, ENVELOPE)
             for row in wanted | outlined | envelopes:
-                payload = _value(payloads[row])
+                payload, stream = _value(payloads[row]), part.column("stream")[row].as_py()
                 payload = with_tree(payload, trees.get(payload))
                 target = WANTED if row in wanted else OUTLINE if row in outlined else None
                 if row in envelopes and target != WANTED:
-                    target = self._target_of_contents(index, payload, part.column("stream")[row].as_py()) or target
-                if target == OUTLINE and (outline := self._outline(payload)) is not None:
+                    target = self._target_of_contents(index, payload, stream) or target
+                if target == OUTLINE and (outline := self._outline(payload, stream)) is not None:
                     sent[row], types[row] = outline
                 elif target is not None:
                     value = as_bytes(payload)
@@ -97,11 +100,12 @@ class WantedTask:
         hits, errors = map(pa.record_batch, index.route_batch(payloads, streams, trees=trees_of(contents)))
         return WANTED if errors.num_rows or _rows(hits, WANTED) else OUTLINE if _rows(hits, OUTLINE) else None
 
-    def _outline(self, payload: bytes | str) -> tuple[bytes, str] | None:
-        """The body and its content type; None if the profiles disagree, so that the service must read the alert."""
+    def _outline(self, payload: bytes | str, stream: str | None) -> tuple[bytes, str] | None:
+        """The body and its content type; None if the service must read the alert, as when the profiles disagree."""
         if (outlines := _outlines()) is None:
             return None
-        bodies = {outlines.outline_body(each, payload, self.limits) for each in self.profiles} - {None}
+        paths = {*self.key_paths.get(stream, ()), *self.key_paths.get(None, ())}
+        bodies = {outlines.outline_body(each, payload, self.limits, paths) for each in self.profiles} - {None}
         if len(bodies) != 1 or len(body := bodies.pop()) > self.compress_above_bytes:
             return None
         return body, outlines.OUTLINE_TYPE
@@ -114,8 +118,8 @@ def _outlines() -> Any:
         from sardonyx.publishing import outlines
     except (ImportError, MissingExtraError):
         logging.getLogger("sardonyx").warning(
-            "a subscription has an area, so all alerts are forwarded whole; install the extra `service` on the "
-            "executors to forward only the ids and areas of unwanted ones"
+            "a subscription has an area or once_per, so all alerts are forwarded whole; install the extra `service` on "
+            "the executors to forward only the ids, areas and keys of unwanted ones"
         )
         return None
     return outlines
