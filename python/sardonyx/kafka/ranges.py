@@ -9,6 +9,7 @@ from typing import NamedTuple
 from sardonyx.kafka import clients
 from sardonyx.kafka.clients import KafkaError, KafkaException, TopicPartition
 from sardonyx.kafka.cluster import Cluster
+from sardonyx.kafka.completion import Completion, group_of
 from sardonyx.kafka.connection import CHECK_SECONDS, Connection
 from sardonyx.kafka.records import Received
 
@@ -61,6 +62,16 @@ class Probe:
                 text = f"the leader of partition {each.partition} does not say its offsets"
                 raise KafkaException(each.error or KafkaError(KafkaError.LEADER_NOT_AVAILABLE, text))
         return {each.partition: each.offset for each in found}
+
+    def has_prefilter(self) -> bool:
+        """After `extent`: whether a prefilter reports its progress on the topic. False without the ACL to see that."""
+        try:
+            place = self._connection.committed(group_of(self._topic), self._topic, 0)
+        except KafkaException as failure:
+            if failure.args[0].code() in clients.DENIED:
+                return False
+            raise
+        return place is not None and Completion.of(place.offset, place.metadata) is not None
 
     def resume(self, extent: Extent, offsets: Mapping[int, int]) -> dict[int, int]:
         """Where each partition goes on: at its offset, or at its oldest record if it lacks that offset."""

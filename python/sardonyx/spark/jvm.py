@@ -8,16 +8,30 @@ from importlib import resources
 from typing import Any
 
 from pyspark.sql import SparkSession
+from pyspark.sql.streaming.query import StreamingQuery
 
 from sardonyx.spark.portability import Py4JError
 
-__all__ = ["compiled", "items", "query_with_id", "running_query", "runs_until_stopped"]
+__all__ = [
+    "compiled",
+    "execution_of",
+    "items",
+    "query_with_id",
+    "running_query",
+    "runs_until_stopped",
+    "source_options",
+]
 
 
 def query_with_id(spark: SparkSession, query_id: str) -> Any:
     """The `StreamExecution` of a running query. Raises `KeyError` if there is none."""
     key = getattr(spark._jvm, "java.util.UUID").fromString(query_id)
     return spark._jsparkSession.sharedState().activeStreamingQueries()[key]
+
+
+def execution_of(query: StreamingQuery) -> Any:
+    """The `StreamExecution` of a query, also after its end."""
+    return query._jsq.streamingQuery()
 
 
 def running_query(spark: SparkSession) -> Any:
@@ -33,6 +47,15 @@ def runs_until_stopped(spark: SparkSession) -> bool:
         return query is not None and query.trigger().getClass().getSimpleName() == "ProcessingTimeTrigger"
     except (Py4JError, KeyError):
         return False
+
+
+def source_options(query: Any) -> Iterator[tuple[str, str]]:
+    """The names and values of the options of all sources of a `StreamExecution`."""
+    for leaf in items(query.analyzedPlan().collectLeaves()):
+        if leaf.nodeName() == "StreamingRelationV2":
+            yield from leaf.extraOptions().asCaseSensitiveMap().items()
+        elif leaf.nodeName() == "StreamingRelation":
+            yield from ((pair._1(), pair._2()) for pair in items(leaf.dataSource().options()))
 
 
 @cache

@@ -88,8 +88,9 @@ class Pipeline:
     completed_until: datetime | None
     """All that the source had at this time is in these batches. None from a loss until the end of its batch."""
     lost_at: datetime | None
-    """When a run last found that Kafka had deleted unread records."""
+    """When a run last found that Kafka had deleted unread records, or that a job has another checkpoint."""
     topic_id: str | None
+    """For a job, the id of its query, which lasts as long as the checkpoint."""
     offsets: Mapping[int, int]
     """By partition, the offset before which all records are published."""
     lag_records: int | None

@@ -10,16 +10,17 @@ from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 import yaml
 from click.testing import CliRunner
-from confluent_kafka import Producer
+from confluent_kafka import Consumer, Producer, TopicPartition
 
 from sardonyx import Subscription
 from sardonyx.cli import main
 from sardonyx.errors import SettingsError
-from sardonyx.kafka import ranges
+from sardonyx.kafka import completion, ranges
 from sardonyx.service import Service, ServiceSettings
 from sardonyx.store.pipelines import RevokedError, Run
 from sardonyx.store.service import kafka_offsets
@@ -271,6 +272,23 @@ async def test_a_renamed_source_goes_on_from_the_offsets_of_spark(setup: Setup) 
     async with setup.serving("service") as service:
         await soon(lambda: setup.told(service))
         assert setup.told(service) == ["a:0-1"]
+
+
+@on_event_loop
+async def test_the_topic_of_a_prefilter_is_refused(setup: Setup) -> None:
+    async with setup.serving() as service:
+        setup.admin.send(setup.topic, [(None, "<a/>")], headers={completion.HEADER: ""})
+        with pytest.raises(PublishingError, match="a prefilter writes the topic"):
+            await setup.run()
+        await soon(lambda: "a prefilter writes" in (service.sources()[0].error or ""))
+        # A stopped prefilter has only its report.
+        reporter = Consumer({**setup.admin.cluster, "group.id": completion.group_of(setup.topic)})
+        metadata = completion.Completion(1, None, 10, "p").metadata()
+        reporter.commit(offsets=[TopicPartition(setup.topic, 0, 1, metadata)], asynchronous=False)
+        reporter.close()
+        with pytest.raises(PublishingError, match="a prefilter writes the topic"):
+            await setup.run(Mock(run=lambda *_: [], context=None))
+        assert service.sources()[0].pipeline.lag_seconds is None
 
 
 @pytest.mark.parametrize(

@@ -26,7 +26,7 @@ from benchmarks.measure import process_tree
 from sardonyx.cli import codes
 from sardonyx.profiles import Profile
 from tests.routing.kafka_sites import FAST_JAVA, STARTED
-from tests.service.process import Process
+from tests.service.process import Process, serving
 from tests.support import manual
 from tests.support.databases import empty_database, sql
 from tests.support.formats import FAR, HERE, NEAR, alert, cancel, edxl
@@ -293,6 +293,76 @@ def test_kills(cluster: tuple[str, kafka.Line], tmp_path: Path, victim: str) -> 
                 servers.crash("server")
         pair.check(spark)
         assert Counter(each["kind"] for each in pair.get("/v1/dead-letters").json()).keys() == {"not_well_formed"}
+
+
+JOB = """
+import os, sys
+from sardonyx.spark import local_session, publish_each_batch
+
+servers, topic, checkpoint, mode = sys.argv[1:]
+spark = local_session(1)
+spark.conf.set("spark.sql.streaming.noDataProgressEventInterval", "1s")
+options = {"startingOffsets": "latest" if mode == "skips" else "earliest", "failOnDataLoss": mode != "lossy"}
+reader = spark.readStream.format("kafka").option("kafka.bootstrap.servers", servers).option("subscribe", topic)
+each = publish_each_batch("service.yaml", "job", payload="value", document_id="key", timestamp="timestamp")
+if mode == "dies":
+    publish = each._publish
+    each._publish = lambda batch: (publish(batch), os.killpg(0, 9))
+writer = reader.options(**options).load().writeStream.foreachBatch(each).trigger(processingTime="2 seconds")
+each.follow(writer.option("checkpointLocation", checkpoint).start())
+"""
+
+
+@pytest.mark.soak
+def test_a_job_on_kafka_dies_and_gets_a_new_checkpoint(
+    cluster: tuple[str, kafka.Line], database: str, tmp_path: Path
+) -> None:
+    def start(mode: str) -> subprocess.Popen[bytes]:
+        arguments = " ".join([*(f"--conf {name}={it}" for name, it in CONNECTOR.items()), "pyspark-shell"])
+        with open(tmp_path / "job", "ab") as errors:
+            process = subprocess.Popen(
+                [sys.executable, "-c", JOB, cluster[0], topic, mode, mode], stdout=errors, stderr=errors, cwd=tmp_path,
+                start_new_session=True, env={**FAST_JAVA, **os.environ, "PYSPARK_SUBMIT_ARGS": arguments},
+            )  # fmt: skip
+        STARTED.append(process)
+        return process
+
+    def get(path: str) -> Any:
+        return client.get(path).raise_for_status().json()
+
+    def send(*names: str) -> None:
+        admin.send(topic, [(name, f"<{name[0]}><id>{name[1:]}</id></{name[0]}>") for name in names])
+        time.sleep(0.002)
+
+    from sardonyx.spark.sites.runner import CONNECTOR
+
+    admin, topic = Administrator(cluster[0]), uuid.uuid4().hex
+    admin.create(topic)
+    settings = {"streams": {"s": {"sources": [{"pipeline": "job"}]}}, "broker": {"joins": {"grace": "0 s"}}}
+    with (
+        serving(tmp_path, store=database, **settings) as service,
+        httpx2.Client(base_url=f"{service.url}/v1", headers=service.headers, timeout=60) as client,
+    ):
+        absence = {"query": "/o[id->a] NOT FOLLOWED BY{a = b, 5 s} /s[id->b]", "language": "xscl", "stream": "s"}
+        client.put("/subscriptions/unshipped", json=absence).raise_for_status()
+        until(lambda: bool(get("/sources")[0]["pipeline"]), "the grant")
+        assert start("lossy").wait(600) == 1
+        assert "with failOnDataLoss=false" in (tmp_path / "job").read_text()
+        send("o1", "o2")
+        send("s1")
+        assert start("dies").wait(600) == -signal.SIGKILL
+        send("s2")
+        assert get("/notifications") == []
+        job = start("skips")
+        until(lambda: job.poll() is not None or bool(get("/notifications")), "the absence", 600)
+        (told,) = get("/notifications")
+        assert (told["document_id"], "lost" in {each["cause"] for each in told["outages"]}) == ("o2", True)
+        assert sql(database, "SELECT interval_seconds FROM sardonyx_pipeline") == [(2,)]
+        send("o3", "o4")
+        send("s3")
+        until(lambda: len(get("/notifications")) == 2, "the next absence")
+        assert get("/notifications")[1]["document_id"] == "o4"
+        os.killpg(job.pid, signal.SIGKILL)
 
 
 @pytest.mark.soak

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from contextlib import nullcontext
 from datetime import UTC, datetime, timedelta
 from typing import Any
 from unittest.mock import Mock
@@ -29,8 +30,8 @@ def files(start: int, end: int) -> dict[str, Any]:
     return {"description": "FileStreamSource[file:/inbox]", **offsets}
 
 
-def reported(*triggers: list[Any], replays: bool = False, trigger: str = "ProcessingTimeTrigger(0)") -> list[datetime]:
-    """The progress that is reported for some triggers, which begin at `START` and are a second apart."""
+def query_of(*triggers: list[Any], replays: bool = False, trigger: str = "ProcessingTimeTrigger(0)") -> Any:
+    """A query with some triggers, which begin at `START` and are a second apart."""
 
     def wait(_: int) -> bool:
         query.lastProgress = next(later, None) or query.lastProgress
@@ -41,10 +42,27 @@ def reported(*triggers: list[Any], replays: bool = False, trigger: str = "Proces
         durations = {"addBatch": 1, "triggerExecution": 2} | ({} if replays and not at else {"latestOffset": 1})
         moment = f"{START + timedelta(seconds=at):%Y-%m-%dT%H:%M:%S}.000Z"
         shown.append(Mock(json=json.dumps({"timestamp": moment, "durationMs": durations, "sources": sources})))
-    later, query, run = iter(shown), Mock(lastProgress=None, awaitTermination=wait), Mock()
-    query._jsq.streamingQuery().trigger().toString.return_value = trigger
-    PublishEachBatch(Mock(), run, (), 1).follow(query)
+    later, query = iter(shown), Mock(lastProgress=None, awaitTermination=wait)
+    running = query._jsq.streamingQuery()
+    running.trigger().toString.return_value, running.trigger().intervalMs.return_value = trigger, 0
+    running.sparkSession().sessionState().conf().streamingNoDataProgressEventInterval.return_value = 10_000
+    running.analyzedPlan().collectLeaves().iterator().hasNext.return_value = False
+    return query
+
+
+def reported(*triggers: list[Any], **options: Any) -> list[datetime]:
+    PublishEachBatch(Mock(), run := Mock(), (), 1).follow(query_of(*triggers, **options))
     return [each.kwargs["completed_until"] for each in run.report.mock_calls if "completed_until" in each.kwargs]
+
+
+@pytest.mark.parametrize("is_publishing", [False, True])
+def test_progress_passes_no_partial_batch_of_an_earlier_run(is_publishing: bool) -> None:
+    """An idle job ends that batch itself. A running batch may be its replay, and ends it later."""
+    each = PublishEachBatch(Mock(), run := Mock(), (), 1)
+    with each._publishing if is_publishing else nullcontext():
+        each.follow(query_of([kafka(5, 5, 5)], [kafka(5, 5, 5)]))
+    ends = [call.kwargs.get("ends_batch") for call in run.report.mock_calls if "completed_until" in call.kwargs]
+    assert ends == ([] if is_publishing else [True, False])
 
 
 def test_a_topic_is_read_up_to_the_moment_whose_ends_a_batch_has_reached() -> None:

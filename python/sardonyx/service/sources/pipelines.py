@@ -108,7 +108,7 @@ class PipelineSource(Source):
         if is_followed and (state.silent_seconds or 0) > _SILENT_SECONDS:
             raise SourceError(f"Spark's driver has not reported for more than {_SILENT_SECONDS:g} s")
         # A loss lasts until its batch is joined, also across a restart.
-        loss = {} if state.completed_until is None else new_loss(state, self._marks)
+        loss = {} if is_followed and state.completed_until is None else new_loss(state, self._marks)
         is_unaware = not is_followed and state.batches and self._shared.intake.orders_polls
         return Batch(
             marks=loss, warnings=[_UNFOLLOWED] if is_unaware else (),

@@ -19,18 +19,24 @@ from pyspark.sql.streaming.query import StreamingQuery
 
 from sardonyx.errors import SettingsError
 from sardonyx.publishing.settings import PublishingSettings, read_file
+from sardonyx.spark.jvm import execution_of, running_query, source_options
 from sardonyx.spark.portability import require_classic
 from sardonyx.spark.publishing.driver import CONNECTIONS, HEARTBEAT_S, Driver, reason
 from sardonyx.spark.publishing.row_task import COUNTS, RowTask
-from sardonyx.spark.streams.caught_up import KafkaEnds, is_available_now, is_replay, last_progress, shows_no_backlog
+from sardonyx.spark.streams.caught_up import (
+    KafkaEnds,
+    is_available_now,
+    is_replay,
+    last_progress,
+    progress_interval_s,
+    shows_no_backlog,
+)
 from sardonyx.store import pipelines
 from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.pipelines import Counts, Run
 
 __all__ = ["PublishEachBatch", "publish_each_batch"]
 
-_IDLE_S = 10.0
-"""So often Spark publishes the progress of a stream without new data, by default."""
 _PATIENCE_S = 60.0
 """So long the progress may be unknown before the user is told."""
 _LOG = logging.getLogger("sardonyx")
@@ -54,7 +60,8 @@ def publish_each_batch(
     `document_id` must be the same when Spark repeats a row, which then adds nothing. `timestamp` is the event time
     for joins. The function also takes a table, as `each(df, 0)`. It needs classic Spark and the extra `service`.
 
-    Raises `SettingsError` unless the store is in PostgreSQL, and the service has run with this source.
+    Raises `SettingsError` unless the store is in PostgreSQL, and the service has run with this source. A batch
+    raises it if a source of the stream has `failOnDataLoss` off.
 
         each = publish_each_batch("service.yaml", "orders", payload="xml", document_id="id")
         each.follow(df.writeStream.foreachBatch(each).option("checkpointLocation", "state").start())
@@ -84,12 +91,50 @@ class PublishEachBatch:
         self._driver, self._store, self._run = driver, driver.store, run
         self._columns, self._connections = columns, connections
         self._has_failed = threading.Event()
+        self._publishing = threading.Lock()
+        self._may_have_partial = True
+        """Whether documents may wait for the end of a batch that has failed, in this run or in an earlier one."""
+        self._adopted: str | None = None
+        """The last run of a query that `_adopt` has accepted."""
         self._before_query = datetime.now(UTC)
         """No later than the start of the query that `follow` gets next."""
         weakref.finalize(self, driver.close)
 
     def __call__(self, batch: DataFrame, batch_id: int) -> None:  # noqa: ARG002  the ids of documents tell a replay
         """Publish a batch. Raises Spark's errors, and `SettingsError` once the right to publish has ended."""
+        with self._publishing:
+            try:
+                if (query := running_query(batch.sparkSession)) is not None:
+                    self._adopt(query)
+                counts = self._publish(batch)
+                self._run.report(self._store, counts, ends_batch=True, error=None)
+            except Exception as error:
+                self._may_have_partial = True
+                self._has_failed.set()
+                with suppress(SettingsError, *DATABASE_ERRORS):
+                    self._run.report(self._store, error=reason(error))
+                raise
+            self._may_have_partial = False
+
+    def _adopt(self, query: Any) -> None:
+        """Refuse a `StreamExecution` that may skip data unnoticed, and tell the service if its checkpoint is new."""
+        if (run_id := query.runId().toString()) == self._adopted:
+            return
+        if any((name.lower(), value.lower()) == ("failondataloss", "false") for name, value in source_options(query)):
+            raise SettingsError(
+                "with failOnDataLoss=false, Spark skips deleted records, and the service's joins would take them for "
+                "silence. Remove that option, and after a loss start with a new checkpoint"
+            )
+        if (former := self._run.state(self._store).topic_id) != (query_id := query.id().toString()):
+            if former is not None:
+                _LOG.warning(
+                    "%s has a new checkpoint, and may skip what the former one has not read. Until it has caught up, "
+                    "absences are marked as uncertain", self._run.key,
+                )  # fmt: skip
+            self._run.reposition(self._store, query_id, {}, has_lost=former is not None)
+        self._adopted = run_id
+
+    def _publish(self, batch: DataFrame) -> Counts:
         options, context = self._run.state(self._store).options, batch.sparkSession.sparkContext
         payload, name, moment = (sf.col(each) if isinstance(each, str) else each for each in self._columns)
         assert name is not None
@@ -98,25 +143,19 @@ class PublishEachBatch:
         rows = batch.select(payload.alias("payload"), name.cast("string").alias("name"), time_us.alias("time_us"))
         if (kind := rows.schema[0].dataType.simpleString()) not in ("binary", "string"):
             raise SettingsError(f"payload must be binary or a string, but it is {kind}")
-        try:
-            task = RowTask(self._driver.target(context), self._run, options)
-            parts = rows.coalesce(self._connections).mapInArrow(task, COUNTS).collect()
-        except Exception as error:
-            self._has_failed.set()
-            with suppress(*DATABASE_ERRORS):
-                self._run.report(self._store, error=reason(error))
-            raise
-        self._run.report(self._store, Counts.total(Counts(*row) for row in parts), ends_batch=True, error=None)
+        task = RowTask(self._driver.target(context), self._run, options)
+        return Counts.total(Counts(*row) for row in rows.coalesce(self._connections).mapInArrow(task, COUNTS).collect())
 
     def follow(self, query: StreamingQuery) -> None:
         """Wait for the end of a query, as `awaitTermination` does, and tell the service how far it has read.
 
         Once this has been called for a source, the service's joins wait whenever its job is behind or stopped. The
         progress is exact for Kafka. Files and Delta tables count as read only when a trigger finds nothing new.
+        Raises the query's error, and `SettingsError` as a batch does.
         """
         progress = _Progress(self._before_query if is_available_now(query) else None)
         reported_at, known_at, has_ended = -HEARTBEAT_S, time.monotonic(), False
-        unsent: dict[str, Any] = {"interval_seconds": _IDLE_S}
+        unsent: dict[str, Any] = {"interval_seconds": progress_interval_s(query)}
         try:
             while True:
                 if (until := progress.completed_until(last_progress(query))) is not None:
@@ -129,8 +168,7 @@ class PublishEachBatch:
                     )
                 if unsent or time.monotonic() - reported_at >= HEARTBEAT_S:
                     with suppress(*DATABASE_ERRORS):  # a batch reports these
-                        self._run.report(self._store, **unsent)
-                        unsent, reported_at = {}, time.monotonic()
+                        unsent, reported_at = self._report(query, unsent), time.monotonic()
                 if has_ended:
                     self._before_query = datetime.now(UTC)
                     return
@@ -140,6 +178,26 @@ class PublishEachBatch:
                 with suppress(SettingsError, *DATABASE_ERRORS):
                     self._run.report(self._store, error=reason(error))
             raise
+
+    def _report(self, query: StreamingQuery, state: dict[str, Any]) -> dict[str, Any]:
+        """Report columns of the source; returns those that must wait for the running batch.
+
+        The service joins only complete batches, so progress must not pass the documents of a partial one.
+        """
+        running = execution_of(query)
+        if self._publishing.acquire(blocking=False):
+            try:
+                self._adopt(running)
+                ends_batch = self._may_have_partial and "completed_until" in state
+                self._run.report(self._store, ends_batch=ends_batch, **state)
+                self._may_have_partial &= not ends_batch
+            finally:
+                self._publishing.release()
+            return {}
+        must_wait = self._may_have_partial or self._adopted != running.runId().toString()
+        waiting = {name: value for name, value in state.items() if must_wait and name == "completed_until"}
+        self._run.report(self._store, **{name: value for name, value in state.items() if name not in waiting})
+        return waiting
 
 
 class _Progress:

@@ -10,14 +10,24 @@ from typing import NamedTuple
 
 from sardonyx.kafka.clients import Consumer, KafkaException
 from sardonyx.kafka.cluster import Cluster
+from sardonyx.kafka.completion import HEADER, group_of
 from sardonyx.kafka.ranges import Range, range_reader, read_range
 from sardonyx.kafka.records import read_record
-from sardonyx.spark.publishing.driver import reason
+from sardonyx.spark.publishing.driver import PublishingError, reason
 from sardonyx.spark.publishing.target import SourceWriter, Target
 from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.pipelines import Counts, Options, RevokedError, Run
 
-__all__ = ["Outcome", "TopicTask"]
+__all__ = ["Outcome", "TopicTask", "prefiltered"]
+
+
+def prefiltered(topic: str) -> PublishingError:
+    """Refuses the topic of a prefilter, whose end says nothing of what the prefilter has yet to write."""
+    return PublishingError(
+        f"a prefilter writes the topic {topic}, and on Spark joins would not wait for it. Name the topic that the "
+        "prefilter reads, or remove `runs_on`. If the prefilter is retired, first let the service read its last "
+        f"records, and delete the consumer group {group_of(topic)}"
+    )
 
 
 class Outcome(NamedTuple):
@@ -54,7 +64,7 @@ class TopicTask:
                         counts = Counts.total((counts, more))
         except KafkaException as error:
             return Outcome(counts, self.cluster.explain(error))
-        except (RevokedError, *DATABASE_ERRORS) as error:
+        except (RevokedError, PublishingError, *DATABASE_ERRORS) as error:
             return Outcome(counts, reason(error))
         return Outcome(counts)
 
@@ -63,6 +73,8 @@ class TopicTask:
         reader, position = source.reader, advance(wanted.start)
         while position < wanted.end:
             for records, offset in read_range(consumer, self.topic, wanted._replace(start=position)):
+                if any(name == HEADER for each in records for name, _ in each.headers or ()):
+                    raise prefiltered(self.topic)
                 yield source.publish([read_record(reader, each, self.topic).message for each in records])
                 if (position := advance(offset)) > offset:
                     break

@@ -21,7 +21,7 @@ from sardonyx.kafka.clients import KafkaException
 from sardonyx.kafka.cluster import Cluster
 from sardonyx.kafka.ranges import Extent, Probe, Range
 from sardonyx.spark.publishing.driver import CONNECTIONS, HEARTBEAT_S, Driver, PublishingError, reason
-from sardonyx.spark.publishing.topic_task import Outcome, TopicTask
+from sardonyx.spark.publishing.topic_task import Outcome, TopicTask, prefiltered
 from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.pipelines import Counts, Key, Pipeline, RevokedError, Run
 
@@ -32,6 +32,8 @@ __all__ = ["Executors", "SparkExecutors", "Topic", "TopicBatch", "publish_topics
 
 _POLL_S = 0.2
 _LONGEST_PAUSE_S = 10.0
+_SEARCH_S = 60.0
+"""So often it looks for the report of a prefilter. Tasks recognise a prefilter's records at once."""
 _LOG = logging.getLogger("sardonyx")
 
 
@@ -148,6 +150,7 @@ class _Loop:
         self._counts = Counts()
         """Of the attempts at the current batch."""
         self._batches = 0
+        self._search_at = 0.0
 
     def run(self) -> None:
         with self._jobs, closing(self):
@@ -196,6 +199,10 @@ class _Loop:
         began, state = time.monotonic(), run.state(self._store)
         probe = self._probe = self._probe or Probe(self._topic.cluster, self._topic.name, str(state.options.group))
         until, extent = datetime.now(UTC), probe.extent()
+        if began >= self._search_at:
+            if probe.has_prefilter():
+                raise prefiltered(self._topic.name)
+            self._search_at = began + _SEARCH_S
         starts = self._starts(run, probe, state, extent)
         ranges = [Range(number, starts[number], end) for number, _, end in extent.ranges if starts[number] < end]
         if ranges:
