@@ -89,7 +89,7 @@ class MatchingTables:
         rows = self._connection.run(f"SELECT s.subscription_id, s.language FROM subscription AS s WHERE {missing}")
         # The store takes what the core takes; only a later core might not.
         reasons = {"xscl": "a Broker matches joins, with the earlier documents that it keeps; SQL does not"}
-        other = "it is suspended, reads a tenant's derived stream, or this version does not take the query"
+        other = "it is paused or suspended, reads a tenant's derived stream, or this version does not take the query"
         letters = [DeadLetter("unsupported", reasons.get(kind, other), subscription_id=name) for name, kind in rows]
         select = (
             f"SELECT subscription_id, query, language FROM subscription WHERE replace(query, '{FUNCTION}', '') <> query"

@@ -14,6 +14,7 @@ import sqlalchemy as sa
 
 from sardonyx.model import DeadLetter, Document
 from sardonyx.store import notifications, once, tables, withholding
+from sardonyx.store.contents import select_among
 from sardonyx.store.db import engines
 from sardonyx.store.db.database import Database
 from sardonyx.store.db.failures import ConflictError
@@ -238,6 +239,15 @@ class Lookup:
         """What dead letters since a time say of documents that joins did not get, or lost in a rebuild."""
         with self._connection() as connection:
             return [Missed(*row) for row in connection.execute(_MISSED, {"since": since})]
+
+    def resumed(self, subscription_ids: set[str]) -> dict[str, datetime]:
+        """When the last pause ended, for those of some subscriptions that have had one."""
+        known = tables.subscription.c
+        asked = sa.select(known.subscription_id, known.resumed_at).where(
+            known.subscription_id.in_(sa.bindparam("keys", expanding=True)), known.resumed_at.is_not(None)
+        )
+        with self._connection() as connection:
+            return {name: at for name, at in select_among(connection, asked, subscription_ids)}  # noqa: C416
 
     def payloads(self, numbers: Sequence[int], most_bytes: int) -> Iterator[tuple[int, bytes]]:
         """Number and payload of those of some documents that are stored and no larger than a size, a few at a time."""

@@ -106,6 +106,30 @@ class StoredSubscription:
     """How many repeats were suppressed, also before its last change."""
     last_suppressed_at: datetime | None = None
     """When the last one was."""
+    display_name: str | None = None
+    """What pages and messages call it in place of its id."""
+    paused_at: datetime | None = None
+    """Since when a user has paused it. A paused subscription is not matched, even if it is registered again."""
+
+    @property
+    def shown_name(self) -> str:
+        """Its display name, or else its id."""
+        return self.display_name or self.subscription.subscription_id
+
+    @property
+    def paused(self) -> bool:
+        """Whether a user has paused it."""
+        return self.paused_at is not None
+
+    @property
+    def is_active(self) -> bool:
+        """Whether it is neither paused nor suspended."""
+        return self.paused_at is None and self.suspended_at is None
+
+    @property
+    def delay(self) -> timedelta | None:
+        """How long its notifications may wait."""
+        return None if self.delay_seconds is None else timedelta(seconds=self.delay_seconds)
 
     @property
     def wishes(self) -> Delivery:

@@ -25,7 +25,7 @@ from sardonyx.errors import InvalidFieldError, SardonyxError, SettingsError, Sub
 from sardonyx.joins.restarts import meanings
 from sardonyx.model import FILTER_LANGUAGES, DeadLetter, Namespaces
 from sardonyx.reports import RegisterReport
-from sardonyx.store import notifications, tables
+from sardonyx.store import notifications, status, tables
 from sardonyx.store.changes import ROWS, as_tables
 from sardonyx.store.db import bulk
 from sardonyx.store.db.database import Database, has_former_areas, has_once_per, has_tenants, is_in_force
@@ -34,6 +34,7 @@ from sardonyx.store.prefixes import prefix_of
 from sardonyx.store.reference_data import admission
 from sardonyx.store.reference_data.lookups import Lookups
 from sardonyx.store.scope import EVERYTHING, NOTICES, Scope, prefix_in, tenant_of
+from sardonyx.store.status import IS_PAUSED, STATUS, Status
 from sardonyx.store.tenants import Holdings
 from sardonyx.subscriptions import tabular
 from sardonyx.subscriptions.cautions import Cautions, caution
@@ -53,7 +54,7 @@ OPTIONS = pa.schema(
 OMITTED = pa.field("omitted", pa.uint8())
 """A column of imports: bit n is set if the row lacks option n, whose stored value stays unless the call has one."""
 _COLUMNS = (*FIELDS, *OPTIONS.names)
-_STAGED = pa.schema([*tabular.SCHEMA, *OPTIONS, OMITTED, ("batch", pa.int64()), ("row", pa.int64())])
+_STAGED = pa.schema([*tabular.SCHEMA, *OPTIONS, *STATUS, OMITTED, ("batch", pa.int64()), ("row", pa.int64())])
 """A valid row that waits to be written, with its place in the input."""
 _AREA_WARNINGS = {
     "xquery": "the result of the transformation {!r} is made of the whole document, also of parts about other areas",
@@ -61,6 +62,7 @@ _AREA_WARNINGS = {
     "patterns do not match",
 }
 _RESTARTED = "it replaces a different join, so the documents published before no longer join"
+_STAYS_PAUSED = "it is paused, and matches nothing until it is resumed"
 _CHECKED_STREAMS = 100
 """Streams of one registration that may get a warning; each check can cost a query."""
 
@@ -92,7 +94,7 @@ class RegistrationPolicy:
     checks_references: bool = False
     """Whether endpoints must exist, and joins must form no cycle with stored ones."""
     row_options: bool = False
-    """Whether the columns of `OPTIONS` in a batch count."""
+    """Whether the columns of `OPTIONS` and `STATUS` in a batch count."""
     check_area: Callable[[str], object] = lambda _area: None
     """Raises `InvalidFieldError` for GeoJSON that is no valid area."""
     namespaces: Mapping[str, Callable[[str], Namespaces]] = field(default_factory=dict)
@@ -123,7 +125,12 @@ class Registration:
     """One registration of any number of subscriptions; see `Store.register_many`. For one thread, and one `run`."""
 
     def __init__(
-        self, database: Database, policy: RegistrationPolicy, delivery: Delivery | None, delay: timedelta | None
+        self,
+        database: Database,
+        policy: RegistrationPolicy,
+        delivery: Delivery | None,
+        delay: timedelta | None,
+        status: Status | None = None,
     ) -> None:
         if delay is not None and not timedelta() < delay <= _LONGEST_DELAY:
             longest = f"at most {_LONGEST_DELAY.days} days"
@@ -135,11 +142,13 @@ class Registration:
         self._database, self._policy = database, policy
         self._options = {"delay_seconds": delay and delay.total_seconds(), **asdict(delivery or Delivery())}
         self._options["endpoint"] = policy.scope.stored(self._options["endpoint"])
+        self._status = status or Status()
         self._batches: list[Registered] = []
         self._refused: list[DeadLetter] = []
         self._warnings: list[str] = []
         self._cautions = Cautions()
         self._restarted: list[str] = []
+        self._paused: list[str] = []
         self._cleared: Counter[str] = Counter()
         self._first_cleared: dict[str, str] = {}
         self._streams: dict[tuple[str | None, bool], str] = {}
@@ -176,8 +185,9 @@ class Registration:
                 versions = [self._write([part]) for part in reader] if part_rows else []
                 version = versions[-1] if versions else self._write(reader)
         self._warnings += self._cautions.warnings()
-        if names := self._restarted:
-            self._warnings.append(_RESTARTED if total == 1 else caution(min(names), _RESTARTED, others=len(names) - 1))
+        for names, said in ((self._restarted, _RESTARTED), (self._paused, _STAYS_PAUSED)):
+            if names:
+                self._warnings.append(said if total == 1 else caution(min(names), said, others=len(names) - 1))
         for name, count in self._cleared.items():
             first = self._first_cleared[name]
             self._warnings.append(f"rows that clear the {name} of a subscription: {count:,}, the first: {first!r}")
@@ -245,9 +255,11 @@ class Registration:
                 applies = pc.and_(pc.equal(columns["stream"], stream), pc.equal(columns["language"], language))
                 default = pc.if_else(applies, json.dumps(dict(prefixes(language))), None)
                 columns["namespaces"] = pc.coalesce(columns["namespaces"], default)
-        for name, type_ in ((each.name, each.type) for each in (*OPTIONS, OMITTED)):
+        for name, type_ in ((each.name, each.type) for each in (*OPTIONS, *STATUS, OMITTED)):
             is_given = self._policy.row_options and name in given.column_names
             columns[name] = given[name].cast(type_) if is_given else pa.nulls(given.num_rows, type_)
+            if (value := getattr(self._status, name, None)) is not None:
+                columns[name] = pc.fill_null(columns[name], value)
         return pa.table(columns)
 
     def _invalid_fields(self, table: pa.Table) -> Iterator[tuple[int, SardonyxError]]:
@@ -258,6 +270,7 @@ class Registration:
                 wrong = pc.or_(wrong, pc.greater(pc.binary_length(table[name]), longest))
             reason = f"has a NUL character or more than {longest} bytes, which the store cannot hold"
             yield from _invalid(wrong, f"{name} {reason}")
+        yield from status.invalid_names(table)
         is_delayed = pc.or_(pc.is_valid(table["delay_seconds"]), self._options["delay_seconds"] is not None)
         yield from _invalid(pc.and_(is_delayed, pc.equal(table["language"], "xscl")), "a join cannot have a delay")
         for name, most in _MAX_SECONDS.items():
@@ -364,12 +377,16 @@ class Registration:
                 restarted = _upsert(connection, incoming, table, version, self._options, self._policy.judge)
                 self._restarted += map(shown, restarted)
                 self._write_sizes(connection, table)
+                status.write(connection, table, self._status.at)
                 if self._policy.stream_warning:
                     self._note_streams(table)
                 for subscription_id in table["subscription_id"].to_pylist() if cleared else ():
                     for name in cleared.get(subscription_id, ()):
                         self._cleared[name] += 1
                         self._first_cleared.setdefault(name, shown(subscription_id))
+            if has_tenants(connection):
+                paused = sa.select(_subscription.subscription_id).where(IS_PAUSED, _subscription.version == version)
+                self._paused += map(shown, connection.scalars(paused))
         return version
 
     def _note_streams(self, table: pa.Table) -> None:
@@ -446,7 +463,7 @@ def unregister(database: Database, names: Sequence[str]) -> list[str]:
         )
         connection.execute(sa.insert(gone).from_select(["version", "subscription", "subscription_id"], found))
         removed = sa.select(gone.c.subscription).where(gone.c.version == version)
-        _keep_delayed(connection, version, known.number.in_(removed))
+        keep_delayed(connection, version, known.number.in_(removed))
         connection.execute(sa.delete(tables.subscription).where(known.number.in_(removed)))
         ids = sa.select(gone.c.subscription_id).where(gone.c.version == version)
         absent = sa.select(incoming.c.subscription_id).where(incoming.c.subscription_id.not_in(ids))
@@ -535,7 +552,7 @@ def _upsert(
     bulk.append(connection.connection.driver_connection, incoming.name, table, incoming.schema)
     restarted = _reword_joins(connection, incoming, table, judge)
     insert = sqlite.insert if connection.dialect.name == "sqlite" else postgresql.insert
-    _keep_delayed(connection, version, tables.subscription.c.subscription_id.in_(sa.select(incoming.c.subscription_id)))
+    keep_delayed(connection, version, tables.subscription.c.subscription_id.in_(sa.select(incoming.c.subscription_id)))
     # What was known of the former subscription of an id does not hold for the new one.
     known = tables.subscription.c
     if not has_once_per(connection):
@@ -561,7 +578,8 @@ def _upsert(
         *(known[name].is_not_distinct_from(statement.excluded[name]) for name in FIELDS),
     )
     if can_isolate := has_tenants(connection):
-        replacing |= dict.fromkeys(("is_isolated", "suspended_at", "suspended_reason"))
+        replacing["is_isolated"] = None
+        replacing |= {name: sa.case((IS_PAUSED, known[name])) for name in ("suspended_at", "suspended_reason")}
         continues &= known.suspended_at.is_(None)
     for name in ("changed_at", "match_count", *forgotten):
         replacing[name] = sa.case((continues, known[name]), else_=statement.excluded[name])
@@ -612,7 +630,7 @@ def _isolate(connection: sa.Connection, version: int) -> None:
     connection.execute(isolated.where(is_tenants).values(is_isolated=True))
 
 
-def _keep_delayed(connection: sa.Connection, version: int, changing: sa.ColumnElement[bool]) -> None:
+def keep_delayed(connection: sa.Connection, version: int, changing: sa.ColumnElement[bool]) -> None:
     """Keep subscriptions that are about to change for the documents that wait for them."""
     known = tables.subscription.c
     columns = [*FIELDS, "delay_seconds", "version", "endpoint"]

@@ -1,4 +1,4 @@
-"""Suspended subscriptions: they keep their row, and whatever follows the store stops matching them."""
+"""Suspended and paused subscriptions: they keep their row, and whatever follows the store stops matching them."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ from sardonyx.store import tables
 from sardonyx.store.db import engines
 from sardonyx.store.db.database import Database
 from sardonyx.store.db.namespace import Lock
-from sardonyx.store.subscriptions import next_version
+from sardonyx.store.status import IS_PAUSED, IS_SUSPENDED, PAUSED
+from sardonyx.store.subscriptions import keep_delayed, next_version
 
-__all__ = ["Suspension", "add_strikes", "mark_told", "suspend", "suspended", "untold"]
+__all__ = ["Suspension", "add_strikes", "mark_told", "pause", "suspend", "suspended", "untold"]
 
 _subscription = tables.subscription.c
-_IS_SUSPENDED = _subscription.suspended_at.is_not(None)
 
 
 class Suspension(NamedTuple):
@@ -39,11 +39,21 @@ def suspend(connection: sa.Connection, reasons: Mapping[str, str], now: datetime
     statement = sa.update(tables.subscription).where(
         _subscription.subscription_id == sa.bindparam("name"),
         _subscription.version <= (version if up_to_version is None else up_to_version),
-        ~_IS_SUSPENDED,
+        _subscription.suspended_at.is_(None),
     )
     values = {"version": version, "suspended_at": now, "suspended_reason": sa.bindparam("reason")}
     rows = [{"name": name, "reason": reason} for name, reason in reasons.items()]
     connection.execute(statement.values(silence_told_at=None, **values), rows)
+
+
+def pause(database: Database, subscription_id: str, now: datetime) -> None:
+    """Stop matching a subscription, if it exists. Documents that wait for its delay are still matched with it."""
+    is_it = (_subscription.subscription_id == subscription_id) & ~IS_PAUSED
+    with database.writing() as connection:
+        version = next_version(connection)
+        keep_delayed(connection, version, is_it)
+        paused = sa.update(tables.subscription).where(is_it)
+        connection.execute(paused.values(version=version, suspended_at=now, suspended_reason=PAUSED))
 
 
 def add_strikes(
@@ -78,14 +88,14 @@ def add_strikes(
 def suspended(database: Database) -> int:
     """How many subscriptions are suspended."""
     with database.reading() as connection:
-        return connection.execute(sa.select(sa.func.count()).where(_IS_SUSPENDED)).scalar_one()
+        return connection.execute(sa.select(sa.func.count()).where(IS_SUSPENDED)).scalar_one()
 
 
 def untold(database: Database) -> list[Suspension]:
     """The suspensions that no notice has reported yet."""
     columns = ("subscription_id", "suspended_at", "suspended_reason", "endpoint", "delay_seconds")
     asked = sa.select(*(_subscription[name] for name in columns)).where(
-        _IS_SUSPENDED, _subscription.silence_told_at.is_(None)
+        IS_SUSPENDED, _subscription.silence_told_at.is_(None)
     )
     with database.reading() as connection:
         return [Suspension(*row) for row in connection.execute(asked.order_by(_subscription.number))]
@@ -93,6 +103,6 @@ def untold(database: Database) -> list[Suspension]:
 
 def mark_told(database: Database, subscription_ids: list[str], now: datetime) -> None:
     """Record that a notice has reported these suspensions."""
-    told = sa.update(tables.subscription).where(_subscription.subscription_id == sa.bindparam("name"), _IS_SUSPENDED)
+    told = sa.update(tables.subscription).where(_subscription.subscription_id == sa.bindparam("name"), IS_SUSPENDED)
     with database.writing() as connection:
         connection.execute(told.values(silence_told_at=now), [{"name": name} for name in subscription_ids])

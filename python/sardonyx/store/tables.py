@@ -157,6 +157,8 @@ subscription = Table(
     Column("size_bytes", NUMBER),
     Column("once_per", Text),
     Column("once_per_seconds", Double),
+    Column("display_name", Text),
+    Column("resumed_at", MOMENT),
     sqlite_autoincrement=True,
 )
 """The subscriptions as they are now. `version` is the change that brought each one, `namespaces` a JSON object.
@@ -164,7 +166,9 @@ subscription = Table(
 `delay_seconds` is how long notifications may wait; null: they are made at once. The service delivers them to
 `endpoint`, notifies only of documents about `area` (GeoJSON), and tells the owner if no document matches for
 `expect_every_seconds`. It counts the matches since the last change, some time after they happen.
-A suspended subscription is not matched. One that `is_isolated` is a tenant's join, which only the service matches.
+A suspended subscription is not matched, and a paused one is suspended for the reason `status.PAUSED`;
+its last pause ended at `resumed_at`.
+One that `is_isolated` is a tenant's join, which only the service matches. People see `display_name` in place of the id.
 `size_bytes` is what a tenant's subscription counts against its quota; null if the service has not measured it.
 The service notifies once in `once_per_seconds` for each value of the XPath `once_per`.
 """
@@ -185,7 +189,8 @@ _has_area = subscription.c.area.is_not(None)
 Index("subscription_area", subscription.c.number, sqlite_where=_has_area, postgresql_where=_has_area)
 _is_expected = subscription.c.expect_every_seconds.is_not(None)
 Index("subscription_expected", subscription.c.number, sqlite_where=_is_expected, postgresql_where=_is_expected)
-for _name, _column in (("isolated", "is_isolated"), ("suspended", "suspended_at"), ("once_per", "once_per")):
+_RARELY_SET = {"isolated": "is_isolated", "suspended": "suspended_at", "once_per": "once_per", "named": "display_name"}
+for _name, _column in _RARELY_SET.items():
     _is_set = subscription.c[_column].is_not(None)
     Index(f"sardonyx_subscription_{_name}", subscription.c.number, sqlite_where=_is_set, postgresql_where=_is_set)
 

@@ -17,6 +17,7 @@ from sardonyx.store.db.database import Database
 from sardonyx.store.prefixes import has_prefix, is_prefixed, prefix_of
 from sardonyx.store.scope import NOTICES, Scope, Tenant, tenant_of
 from sardonyx.store.sizes import bytes_of
+from sardonyx.store.status import IS_SUSPENDED
 
 __all__ = ["ENDPOINT_COLUMNS", "WEIGHTS", "Holdings", "Registration", "delete", "delete_history", "save"]
 
@@ -111,8 +112,8 @@ class Holdings:
         return {name for part in parts for (name,) in self._rows(sa.select(key).where(key.in_(part)))}
 
     def suspended(self) -> set[str]:
-        """The suspended subscriptions."""
-        asked = sa.select(_subscription.subscription_id).where(_subscription.suspended_at.is_not(None))
+        """The suspended subscriptions, without the paused ones."""
+        asked = sa.select(_subscription.subscription_id).where(IS_SUSPENDED)
         return {name for (name,) in self._rows(asked)}
 
     def readers(self, prefix: str, streams: Collection[str]) -> list[str]:

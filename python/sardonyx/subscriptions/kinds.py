@@ -10,7 +10,10 @@ from sardonyx.subscriptions.tabular import FIELDS
 __all__ = ["MAX_COLUMNS", "SERVICE_FIELDS", "SUBSCRIPTIONS", "RowKind"]
 
 MAX_COLUMNS = 16_384
-SERVICE_FIELDS = ("endpoint", "area", "delay_seconds", "expect_every_seconds", "once_per", "once_per_seconds")
+SERVICE_FIELDS = (
+    *("endpoint", "area", "delay_seconds", "expect_every_seconds", "once_per", "once_per_seconds"),
+    *("display_name", "paused"),
+)
 """What only the service acts on. Readers give them as text: null if a row lacks the field, empty for "none"."""
 _SPACING = re.compile(r"[\s_.*:\-\ufeff\u200b]+")
 
@@ -64,6 +67,7 @@ SUBSCRIPTIONS = RowKind(
         "match_count",
         "last_matched_at",
         "silence_told_at",
+        "paused_at",
         "suspended_at",
         "suspended_reason",
         "suppressed_count",

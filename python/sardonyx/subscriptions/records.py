@@ -53,10 +53,14 @@ def from_objects(records: Iterable[Record], path: Path, options: ReadOptions) ->
             for name in SERVICE_FIELDS:
                 cells = [extra.get(name) if extra else None for extra in extras]
                 table = table.append_column(name, pa.array(cells, pa.string()))
-        elif not has_warned and (used := {name for extra in extras if extra for name in extra if extra[name]}):
+        elif not has_warned and (used := {name for extra in extras if extra for name in _set_in(extra)}):
             has_warned = True
             yield from tabular.notices(f"{path}: only the service uses {', '.join(sorted(used))}; ignored here")
         yield SubscriptionBatch(table, tuple(letters), columns.places(str(path), lines))
+
+
+def _set_in(extra: dict[str, str]) -> Iterator[str]:
+    return (name for name, cell in extra.items() if cell and (name, cell) != ("paused", "false"))
 
 
 def _split(value: dict[str, Any]) -> tuple[dict[str, Any], dict[str, str]]:

@@ -59,6 +59,9 @@ def test_registrations_follow_the_store_through_restarts_and_outages(tmp_path: P
         wait_for("/a", join, "/slow", modern, "/costly", "/*")
         acme.unregister("huge")
 
+        client.post("/v1/subscriptions/slow/pause").raise_for_status()
+        wait_for("/a", join, modern, "/costly")
+        client.post("/v1/subscriptions/slow/resume").raise_for_status()
         service.suspend({"costly": "too costly"}, None)
         service.unregister("same")  # the tenant still needs it
         wait_for("/a", join, "/slow", modern)

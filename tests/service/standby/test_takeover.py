@@ -169,6 +169,8 @@ async def _fail_over(start, failures, database, inbox):
         sql(database, "DELETE FROM document")  # only the source's cursor keeps the first file from coming again
         await subscribe("files", "/file")
         await subscribe("orders", "/order")
+        await subscribe("paused", "/order")
+        await run.ok(active, "POST", "subscriptions/paused/pause")
         await subscribe("later", "/order", delay_seconds=2)
         await subscribe("shipped", SHIPPED, language="xscl")
         assert (await run.send(active, "order", "early"))[0] == 200

@@ -53,6 +53,8 @@ def furnish(site):
     victim.subscribe(f"{SECRET}-absent", JOIN.replace("FOLLOWED", "NOT FOLLOWED"), stream=private, language="xscl")
     victim.subscribe(f"{SECRET}-pairs", "/*", stream="pairs")
     victim.subscribe(f"{SECRET}-suspended", "/*", stream="shop")
+    victim.subscribe(f"{SECRET}-paused", "/*", stream="shop", paused=True)
+    victim.ok("PATCH", "/v1/subscriptions/mine", {"display_name": f"{SECRET} name"})
     victim.ok("POST", "/v1/feeds", {"subscription_id": "mine"})
     operator.subscribe(f"{SECRET}-operator", "/*")
     channel = {"kind": "push", "server": HOOK, "token": SECRET, "tenants": [VICTIM]}
@@ -109,6 +111,7 @@ def variants():
         yield {"draft": {"query": JOIN, "language": "xscl"}, "payload": "<a/>", "others": [{"document": at + 1}]}
     yield {"search": SECRET[:-1], "q": SECRET[:-1], "after": 0, "matched": True}
     yield {"name": "other", "scopes": ["admin"], "tenant": VICTIM, "follow": True, "suspended": True, "after": 0}
+    yield {"paused": True, "display_name": "other"}
 
 
 def requests_of(route, schemas):

@@ -20,7 +20,9 @@ from sardonyx.service import Service, ServiceSettings
 from sardonyx.service.site.wanted import EVERYTHING, Wanted
 from sardonyx.settings import BrokerSettings, Limits
 from sardonyx.store import Delivery, Store
-from sardonyx.store.suspension import suspend
+from sardonyx.store.status import Status
+from sardonyx.store.subscriptions import Registration, RegistrationPolicy
+from sardonyx.store.suspension import pause, suspend
 from sardonyx.system.storage import LocalFolder
 from tests.support.databases import sql
 from tests.support.formats import alert, atom, cancel, edxl, invoice, sbdh
@@ -32,6 +34,7 @@ from sardonyx.spark.pipeline.prefilter.progress import CaughtUp, ProgressReporte
 from sardonyx.spark.pipeline.settings import PipelineSettings
 from sardonyx.spark.portability import Py4JError
 from sardonyx.spark.streams.logs import SparkLogs
+from sardonyx.spark.subscriptions.stores import StoreSource
 from tests.support.prefilter import SINK, Selection
 from tests.support.prefilter import selection as selection
 
@@ -332,3 +335,21 @@ def test_a_replayed_batch_does_not_prove_that_available_now_has_read_kafka(tmp_p
     assert not reporter.committed
     reporter.finish(query_after(1, 5, 5))
     assert len(reporter.committed) == 1
+
+
+def test_the_prefilter_and_streams_follow_a_pause(selection: Selection) -> None:
+    store = selection.store
+    store.register_many([("a", "/a")])
+    stream = StoreSource(str(store.engine.url))
+
+    def matched() -> tuple[list[str], list[str]]:
+        stream.poll()
+        return selection.wanted("<a/>"), stream.build(BrokerSettings(), None).broker.match("<a/>")
+
+    assert matched() == (["<a/>"], ["a"])
+    pause(store, "a", datetime.now(UTC))
+    assert matched() == ([], [])
+    assert "it is paused" in store.register_many([("a", "//a")]).warnings[0]
+    assert matched() == ([], [])
+    Registration(store, RegistrationPolicy(), None, None, Status(paused=False)).run([("a", "/a")])
+    assert matched() == (["<a/>"], ["a"])

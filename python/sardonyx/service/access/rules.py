@@ -110,7 +110,10 @@ _ROUTES = {
     """,
     "subscribe": """
         PUT /v1/subscriptions/{subscription_id:text}
+        PATCH /v1/subscriptions/{subscription_id:text}
         DELETE /v1/subscriptions/{subscription_id:text}
+        POST /v1/subscriptions/{subscription_id:text}/pause
+        POST /v1/subscriptions/{subscription_id:text}/resume
         POST /v1/subscriptions
         POST /v1/feeds
         POST /v1/dead-letters/{number}
@@ -124,6 +127,8 @@ _ROUTES = {
         POST /alerts/new
         POST /subscriptions/{subscription_id:text}
         POST /feed-address/{subscription_id:text}
+        POST /pause-subscription/{subscription_id:text}
+        POST /rename-subscription/{subscription_id:text}
         POST /remove-subscription/{subscription_id:text}
         POST /endpoints
         POST /endpoints/{endpoint_id}/change

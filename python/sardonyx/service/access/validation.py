@@ -22,7 +22,12 @@ _UNSTORABLE = re.compile("[\0\ud800-\udfff]")
 _SURROGATE = re.compile("[\ud800-\udfff]")
 _MAY_HAVE_NUL = ("area", "payload")
 """GeoJSON is stored escaped, and shapefiles pad their properties with NUL. In XML the parser reports its place."""
-_WITH_SUBSCRIPTION = ("/v1/subscriptions/", "/subscriptions/", "/feed-address/", "/remove-subscription/")
+_WITH_SUBSCRIPTION = (
+    "/v1/subscriptions/",
+    "/subscriptions/",
+    "/feed-address/",
+    *(f"/{verb}-subscription/" for verb in ("pause", "rename", "remove")),
+)
 
 
 def media_type(request: Request) -> str:

@@ -39,10 +39,12 @@ from sardonyx.publishing.tenants.meter import Meter
 from sardonyx.reports import RegisterReport
 from sardonyx.service.accounts import backtesting, join_backtests, retries
 from sardonyx.service.accounts.imports import with_options
+from sardonyx.service.accounts.names import name_after_edit
 from sardonyx.service.accounts.plain_words import misunderstanding
 from sardonyx.service.accounts.registration_warnings import (
     absence_warnings,
     area_warning,
+    interruption_warnings,
     stream_warning,
 )
 from sardonyx.service.accounts.suppression import suppression
@@ -61,6 +63,7 @@ from sardonyx.store.reference_data.admission import NO_AREA
 from sardonyx.store.scope import NOTICES
 from sardonyx.store.service.keys import Key
 from sardonyx.store.service.maintenance import retention
+from sardonyx.store.status import Status, rename
 from sardonyx.store.subscriptions import Registration, RegistrationPolicy
 from sardonyx.store.tenants import Holdings
 from sardonyx.subscriptions import read
@@ -172,7 +175,7 @@ class Account(Queries):
         """Publish the document of a dead letter again, or match its undecided subscription again.
 
         None if the letter is about neither. If it succeeds, the letter is gone. Raises `InvalidFieldError` if the
-        subscription is a join, suspended or removed.
+        subscription is a join, paused, suspended or removed.
         """
         known = await asyncio.to_thread(retries.refused_message, self, dead_letter, self.settings.broker.limits)
         if known is None:
@@ -241,38 +244,48 @@ class Account(Queries):
         delay: timedelta | None = None,
         *,
         may_publish: bool = True,
+        display_name: str | None = None,
+        paused: bool | None = None,
     ) -> Registered:
         """Register a subscription, or replace the one of its id; documents published from now on are matched with it.
 
         That ends a suspension. Raises `SubscriptionError` with line and column, and `QuotaError`. Warns of a filter
         or a join's block that no stored document matches. A join with `PUBLISH` is refused unless `may_publish`, and
-        always if it names the stream `notices`.
+        always if it names the stream `notices`. None keeps the `display_name` and whether it is `paused`, except
+        that a search which is named after its words gets the name of its new words. An empty name is none.
         """
+        status = Status(display_name, paused, self.clock.now())
         with self.metered():
-            return self._register(self.complete(subscription), wishes, delay, may_publish)
+            return self._register(self.complete(subscription), wishes, delay, may_publish, status)
 
     def _register(
-        self, subscription: Subscription, wishes: Wishes | None, delay: timedelta | None, may_publish: bool
+        self,
+        subscription: Subscription,
+        wishes: Wishes | None,
+        delay: timedelta | None,
+        may_publish: bool,
+        status: Status,
     ) -> Registered:
         name = subscription.subscription_id
         known = self.subscription(name)
-        if known is not None and known.is_the_same(subscription, wishes or Wishes(), delay):
+        if known is not None and status.display_name is None:
+            status = replace(status, display_name=name_after_edit(known, subscription))
+        keeps_state = known is not None and status.paused in (None, known.paused)
+        if known is not None and keeps_state and known.is_the_same(subscription, wishes or Wishes(), delay):
+            if status.display_name not in (None, known.display_name or ""):
+                rename(self.store, self.scope.stored(name), status.display_name or "")
             return Registered(name, self._publishing.population.index.version, is_new=False)
         if self.quotas is not None and (documents := backtesting.over_budget(self, subscription)):
             raise exceeded("cost_limit", self.quotas.cost_limit, f"it costs too much on {documents} recent documents")
         if known is not None and known.delay_seconds is not None and delay is None:
             self._publishing.delayed.catch_up()  # or the next publisher would wait for that
-        report = self._registration(wishes, delay, may_publish).run([subscription])
+        report = self._registration(wishes, delay, may_publish, status).run([subscription])
         for letter in report.refused:
             raise _error(self._hinted(letter, subscription))
         self.stages.tenants.strikes.forgive(self.scope.stored(name))
         self._publishing.refresh()
         warnings = [*report.warnings]
-        if known is not None and known.suspended_at is not None:
-            since = f"{known.suspended_at:%Y-%m-%d %H:%M} UTC"
-            state = ", and the join starts empty" if subscription.language == "xscl" else ""
-            state += "" if known.delay_seconds is None else ", nor perhaps those that still waited for its delay"
-            warnings.append(f"it was suspended: the documents since {since} were not matched with it{state}")
+        warnings += [] if known is None else interruption_warnings(known, subscription, status.paused)
         warnings += (caution(name, reason) for reason in self.unindexed_reasons(name))
         warnings += self._publishing.population.update_database()
         warnings += self._publishing.population.undecidable(self.scope.stored(name), self.scope)
@@ -334,7 +347,7 @@ class Account(Queries):
         with self.metered():
             if isinstance(subscriptions, str | os.PathLike):
                 subscriptions = with_options(read(subscriptions, defaults, for_service=True))
-            registration = self._registration(wishes, delay, may_publish)
+            registration = self._registration(wishes, delay, may_publish, Status(at=self.clock.now()))
             report = registration.run(subscriptions, defaults, _PART_ROWS, max_refused=max_refused)
         self.stages.tenants.strikes.forgive_all(self.scope.prefix)
         self._publishing.refresh()
@@ -350,7 +363,9 @@ class Account(Queries):
         ids = pa.chunked_array([[subscription_id]], pa.string())
         return [reason for _, reason in self._publishing.population.unindexed(ids, self.scope)]
 
-    def _registration(self, wishes: Wishes | None, delay: timedelta | None, may_publish: bool) -> Registration:
+    def _registration(
+        self, wishes: Wishes | None, delay: timedelta | None, may_publish: bool, status: Status
+    ) -> Registration:
         def publish_refusal(stream: str) -> str | None:
             is_tenants = self.tenant_id is None and self.stages.tenants.owner_of(stream).tenant_id is not None
             if stream == NOTICES or is_tenants:
@@ -374,7 +389,7 @@ class Account(Queries):
             measure=admission.measure,
             lookups=self.store.lookups,
         )
-        return Registration(self.store, policy, wishes, delay)
+        return Registration(self.store, policy, wishes, delay, status)
 
     def _stream_warning(self, stream: str | None, has_area: bool) -> str | None:
         owner = self.stages.tenants.owner_of(stream)

@@ -11,15 +11,17 @@ from collections.abc import Iterator
 from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass, replace
 from datetime import timedelta
+from functools import partial
 from itertools import count, product
 from typing import Any
 
 from sardonyx._core import query_summary
-from sardonyx.errors import InvalidFieldError
+from sardonyx.errors import InvalidFieldError, SettingsError
 from sardonyx.model import FILTER_LANGUAGES, Subscription
-from sardonyx.service.accounts import endpoints
+from sardonyx.service.accounts import editing, endpoints
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.consent import TooManyConfirmationsError
+from sardonyx.service.accounts.names import name_of_words
 from sardonyx.service.accounts.searches import LONGEST_WORDS, Formats
 from sardonyx.service.delivery.passages import searches_in
 from sardonyx.service.schedules import Schedule
@@ -27,6 +29,7 @@ from sardonyx.store import Delivery
 from sardonyx.store.once import DEFAULT_SECONDS
 from sardonyx.store.records import EndpointState, StoredSubscription
 from sardonyx.store.scope import prefix_in
+from sardonyx.store.service.delivery.endpoints import PAUSED_BY_USER
 
 __all__ = ["Alert", "Target", "alert_of", "save"]
 
@@ -84,9 +87,19 @@ def alert_of(account: Account, known: StoredSubscription) -> Alert | None:
     return None
 
 
-async def save(account: Account, alert: Alert, target: Target, name: str = "", *, replaces: bool = False) -> str:
-    """Register an alert, with a new endpoint if none fits, and return its name: by default, its words.
+async def save(
+    account: Account,
+    alert: Alert,
+    target: Target,
+    name: str = "",
+    *,
+    replaces: bool = False,
+    display_name: str | None = None,
+) -> str:
+    """Register an alert, with a new endpoint if none fits, and return its id: by default, its words.
 
+    An alert that it `replaces` stays paused, and its undelivered matches follow it to a new endpoint. `display_name`
+    is that of `Account.register`.
     Saving the same again changes nothing. No other subscription's schedule changes, and a refusal leaves nothing
     behind. Calls for one account must take turns. Raises `SubscriptionError`, `SettingsError` and `QuotaError`.
     """
@@ -95,7 +108,8 @@ async def save(account: Account, alert: Alert, target: Target, name: str = "", *
     wishes = _wishes(account, alert, endpoint, known)
     if not replaces:
         name = await asyncio.to_thread(_name_for, account, alert, wishes, target.delay, name)
-    async with AsyncExitStack() as undo:
+    register = partial(account.register, display_name=display_name, paused=None if replaces else False)
+    async with editing.redirecting(account, name), AsyncExitStack() as undo:
         state = None
         if endpoint is not None and settings is not None:
             former = await asyncio.to_thread(account.endpoint, endpoint)
@@ -104,12 +118,24 @@ async def save(account: Account, alert: Alert, target: Target, name: str = "", *
                 undo.push_async_callback(endpoints.remove, account, endpoint)
             else:
                 undo.push_async_callback(endpoints.put, account, endpoint, **_settings_of(former), ask=False)
-        await asyncio.to_thread(account.register, alert.subscription(account, name), wishes, target.delay)
+        await asyncio.to_thread(register, alert.subscription(account, name), wishes, target.delay)
         undo.pop_all()
+    if known is not None and known.endpoint not in (None, endpoint):
+        await _remove_if_useless(account, known.endpoint or "")
     if state is not None and state.confirmation == "unsent":  # last, because a mail cannot be taken back
         with suppress(TooManyConfirmationsError):  # the alert's page says that the link was not sent
             await endpoints.ask_to_confirm(account, state.endpoint_id)
     return name
+
+
+async def _remove_if_useless(account: Account, endpoint_id: str) -> None:
+    """A mistyped address would otherwise stay among the failing endpoints, and be tried again."""
+    left = await asyncio.to_thread(account.endpoint, endpoint_id)
+    if left is None or left.recipient is None or left.waiting or left.confirmation == "unsubscribed":
+        return
+    if left.attempts or left.paused_reason not in (None, PAUSED_BY_USER):
+        with suppress(SettingsError):  # another subscription is delivered there
+            await endpoints.remove(account, endpoint_id)
 
 
 def _wishes(account: Account, alert: Alert, endpoint: str | None, known: StoredSubscription | None) -> Delivery:
@@ -128,7 +154,7 @@ def _name_for(account: Account, alert: Alert, wishes: Delivery, delay: timedelta
     """A free name, or that of the same alert."""
     if given.startswith("@") or given in (".", ".."):
         raise InvalidFieldError(f"an alert cannot be called {given!r}; begin its name with a letter")
-    for name in [given] if given else _numbered(alert.words.lstrip("@ ")[:_LONGEST_NAME].strip(), " "):
+    for name in [given] if given else _numbered(name_of_words(alert.words), " "):
         known = account.subscription(name)
         if known is None or replace(known, suspended_at=None).is_the_same(
             alert.subscription(account, name), wishes, delay

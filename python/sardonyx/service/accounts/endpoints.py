@@ -25,7 +25,18 @@ from sardonyx.store.scope import NOTICES, prefix_in
 from sardonyx.store.service.delivery import endpoints, log
 from sardonyx.store.tenants import Holdings
 
-__all__ = ["Planner", "ask_to_confirm", "notices_about", "pause", "put", "remove", "resume", "tell_owner", "test"]
+__all__ = [
+    "Planner",
+    "ask_to_confirm",
+    "notices_about",
+    "pause",
+    "put",
+    "remove",
+    "resume",
+    "resume_if_corrected",
+    "tell_owner",
+    "test",
+]
 
 _Given = ParamSpec("_Given")
 _Made = TypeVar("_Made")
@@ -190,6 +201,14 @@ async def resume(
         values |= {"cursor": after, "held_until": None, "digest_up_to": None}
     await account.stages.delivery.change(account.scope.stored(endpoint_id), endpoints.resume, **values)
     return await _known(account, endpoint_id)
+
+
+async def resume_if_corrected(account: Account, before: EndpointState) -> None:
+    """Resume an endpoint that failures have paused, if it has got another destination since it was as `before`."""
+    if before.paused_reason not in (None, endpoints.PAUSED_BY_USER):
+        now = await _known(account, before.endpoint_id)
+        if (now.url, now.channel, now.recipient) != (before.url, before.channel, before.recipient):
+            await resume(account, before.endpoint_id)
 
 
 async def test(account: Account, endpoint_id: str) -> Attempt:

@@ -9,12 +9,15 @@ from functools import partial
 import pyarrow as pa
 
 from sardonyx.errors import InvalidFieldError
+from sardonyx.store.status import STATUS
 from sardonyx.store.subscriptions import OMITTED, OPTIONS
 from sardonyx.subscriptions.columns import as_cell
 from sardonyx.subscriptions.sources import LazyBatches
 from sardonyx.subscriptions.tabular import FIELDS, SubscriptionBatch, rejection
 
 __all__ = ["with_options"]
+
+_FLAGS = dict.fromkeys(("true", "yes", "1"), True) | dict.fromkeys(("false", "no", "0", ""), False)
 
 
 def with_options(batches: Iterable[SubscriptionBatch]) -> LazyBatches:
@@ -30,13 +33,15 @@ def _typed(batch: SubscriptionBatch) -> SubscriptionBatch:
     given, table, locate = batch.table, batch.table.select(FIELDS), batch.locate
     omitted = [(1 << len(OPTIONS)) - 1] * given.num_rows
     errors = {}
-    for bit, field in enumerate(OPTIONS):
+    for bit, field in enumerate((*OPTIONS, *STATUS)):
         values: list[str | float | None] = [None] * given.num_rows
         for row, cell in enumerate(given[field.name].to_pylist() if field.name in given.column_names else ()):
-            if cell is not None:
+            if cell is None:
+                continue
+            if bit < len(OPTIONS):
                 omitted[row] -= 1 << bit
             try:
-                values[row] = _parsed(field.name, cell) if cell else None
+                values[row] = _parsed(field.name, cell)
             except ValueError as error:
                 name = given["subscription_id"][row].as_py()
                 errors[row] = rejection(batch, row, InvalidFieldError(str(error), subscription_id=name))
@@ -51,7 +56,13 @@ def _typed(batch: SubscriptionBatch) -> SubscriptionBatch:
 
 def _parsed(name: str, cell: str) -> str | float | None:
     """The value of a cell as a PUT would store it; raises `ValueError`."""
-    if name in ("endpoint", "once_per") or cell.isspace():
+    if name == "display_name":
+        return cell.strip()
+    if name == "paused":
+        if (paused := _FLAGS.get(cell.strip().lower())) is None:
+            raise ValueError(f"paused is {cell[:60]!r}; it must be true or false")
+        return paused
+    if name in ("endpoint", "once_per") or not cell.strip():
         return cell.strip() or None
     try:
         return as_cell(json.loads(cell)) or None if name == "area" else float(cell)

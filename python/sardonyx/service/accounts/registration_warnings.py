@@ -6,12 +6,28 @@ from collections.abc import Collection
 from difflib import get_close_matches
 
 from sardonyx.joins.outline import JoinOutline
+from sardonyx.model import Subscription
 from sardonyx.publishing.references import Streams
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.store.reading.queries import Queries
+from sardonyx.store.records import StoredSubscription
 from sardonyx.store.scope import NOTICES
 
-__all__ = ["absence_warnings", "area_warning", "stream_warning"]
+__all__ = ["absence_warnings", "area_warning", "interruption_warnings", "stream_warning"]
+
+
+def interruption_warnings(known: StoredSubscription, subscription: Subscription, paused: bool | None) -> list[str]:
+    """What was missed, if registering ends a suspension or a pause; or what a join loses, if it begins a pause."""
+    is_join = subscription.language == "xscl"
+    if paused:
+        return ["the join has lost its state and its open deadlines"] if is_join and known.is_active else []
+    if (since := known.suspended_at or (None if paused is None else known.paused_at)) is None:
+        return []
+    state = ", and the join starts empty" if is_join else ""
+    if known.delay_seconds is not None and not known.paused:
+        state += ", nor perhaps those that still waited for its delay"
+    was = "paused" if known.paused else "suspended"
+    return [f"it was {was}: the documents since {since:%Y-%m-%d %H:%M} UTC were not matched with it{state}"]
 
 
 def stream_warning(streams: Streams, queries: Queries, stream: str | None, has_area: bool) -> str | None:

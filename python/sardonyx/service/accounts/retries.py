@@ -57,6 +57,8 @@ def retry(
     known = queries.subscription(name)
     if known is None:
         raise InvalidFieldError("it has been removed; discard the dead letter", subscription_id=name)
+    if known.paused:
+        raise InvalidFieldError("it is paused; resume it first", subscription_id=name)
     if known.suspended_at is not None:
         raise InvalidFieldError("it is suspended; register it again first", subscription_id=name)
     if known.subscription.language == "xscl":

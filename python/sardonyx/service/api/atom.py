@@ -37,13 +37,13 @@ def head(
     has_link: bool = True,
 ) -> bytes:
     """A feed up to its first entry. Its link to itself holds no key, so a feed whose URL needs a key has none."""
-    name = quote(subscription_id, safe="")
+    name, known = quote(subscription_id, safe=""), account.subscription(subscription_id)
     updated = notifications[0].notified_at if notifications else datetime(2000, 1, 1, tzinfo=UTC)
     feed = Element("feed", xmlns="http://www.w3.org/2005/Atom")
     _add(
         feed,
         id=f"urn:sardonyx:{account.store.identity}:{account.scope.prefix}{name}",
-        title=subscription_id,
+        title=subscription_id if known is None else known.shown_name,
         updated=updated.isoformat(),
     )
     if len(notifications) >= ENTRIES:

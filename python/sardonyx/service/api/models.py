@@ -98,6 +98,27 @@ class Wishes(Model):
 class SubscriptionFields(Draft, Wishes):
     """What is registered under an id."""
 
+    display_name: str | None = Field(
+        default=None, description="What pages and messages call it in place of its id. If it is left out, it stays."
+    )
+    paused: bool | None = Field(default=None, description="Whether it is paused. If it is left out, it stays.")
+
+    def status(self) -> dict[str, Any]:
+        """The arguments `display_name` and `paused` of `Account.register`."""
+        is_named = "display_name" in self.model_fields_set
+        return {"display_name": (self.display_name or "").strip() if is_named else None, "paused": self.paused}
+
+
+class SubscriptionChanges(SubscriptionFields):
+    """The fields of a subscription that change; the others stay."""
+
+    query: str = Field(default="", description="The text of the query.")
+
+    def applied_to(self, stored: StoredSubscription) -> SubscriptionFields:
+        """All fields after the change."""
+        kept = SubscriptionState.of(stored).model_dump(include={*Draft.model_fields, *Wishes.model_fields})
+        return SubscriptionFields(**kept | self.model_dump(exclude_unset=True))
+
 
 class SubscriptionState(SubscriptionFields):
     """A subscription as it is registered."""
@@ -108,6 +129,7 @@ class SubscriptionState(SubscriptionFields):
     match_count: Number = Field(description="Matches since then; the count may lag by some minutes.")
     last_matched_at: datetime | None = Field(description="When it last matched.")
     silence_told_at: datetime | None = Field(description="When the notice for `expect_every_seconds` was sent.")
+    paused_at: datetime | None = Field(default=None, description="Since when it is paused, and not matched.")
     suspended_at: datetime | None = Field(default=None, description="Since when it is suspended, and not matched.")
     suspended_reason: str | None = Field(default=None, description="Why.")
     suppressed_count: Number = Field(default=0, description="How many repeats `once_per` has suppressed in all.")
@@ -124,6 +146,7 @@ class SubscriptionState(SubscriptionFields):
                 for name in SubscriptionState.model_fields.keys() & set(stored.__slots__) - {"area"}
             },
             area=None if stored.area is None else json.loads(stored.area),
+            paused=stored.paused,
         )
 
 

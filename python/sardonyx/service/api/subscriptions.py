@@ -2,25 +2,35 @@
 
 from __future__ import annotations
 
+import asyncio
 from typing import Annotated, Any
 
 from fastapi import APIRouter, Path, Query, Request, Response
 
 from sardonyx.service.access.responses import json_list
 from sardonyx.service.access.rules import Caller
+from sardonyx.service.accounts import editing
+from sardonyx.service.accounts.account import Account
 from sardonyx.service.api.models import (
     DeadlinesState,
     Number,
     RegisteredState,
+    SubscriptionChanges,
     SubscriptionFields,
     SubscriptionState,
     TimedSubscriptionState,
 )
 from sardonyx.service.problems import Problem, documented
+from sardonyx.store.records import Registered
 
 __all__ = ["router"]
 
 Name = Annotated[str, Path(min_length=1, max_length=1000, description="The id of the subscription.")]
+
+
+def _register(account: Account, subscription_id: str, fields: SubscriptionFields, request: Request) -> Registered:
+    subscription, may_publish = fields.subscription(subscription_id), request.state.key.allows("publish")
+    return account.register(subscription, fields.wishes(), fields.delay, may_publish=may_publish, **fields.status())
 
 
 def router() -> APIRouter:
@@ -38,12 +48,38 @@ def router() -> APIRouter:
         """Register a subscription, or replace the one of this id.
 
         Documents that are published after the response are matched with it. An invalid query gets an error with line
-        and column. `warnings` says if no stored document would have matched. It ends a suspension.
+        and column. `warnings` says if no stored document would have matched. It ends a suspension, but no pause.
         """
-        subscription, may_publish = fields.subscription(subscription_id), request.state.key.allows("publish")
-        made = account.register(subscription, fields.wishes(), fields.delay, may_publish=may_publish)
+        made = _register(account, subscription_id, fields, request)
         response.status_code = 201 if made.is_new else 200
-        return {"subscription_id": made.subscription_id, "version": made.version, "warnings": made.warnings}
+        return made
+
+    @routes.patch("/subscriptions/{subscription_id:text}", response_model=RegisteredState, responses=documented(404))
+    async def change(account: Caller, subscription_id: Name, changes: SubscriptionChanges, request: Request) -> Any:
+        """Change the given fields of a subscription, such as `display_name`, `query` or `endpoint`.
+
+        Unlike after a PUT, a new `endpoint` also gets the notifications that have not reached the former one.
+        """
+        async with editing.redirecting(account, subscription_id):
+            known = await asyncio.to_thread(editing.require, account, subscription_id)
+            return await asyncio.to_thread(_register, account, subscription_id, changes.applied_to(known), request)
+
+    @routes.post(
+        "/subscriptions/{subscription_id:text}/pause", response_model=RegisteredState, responses=documented(404)
+    )
+    def pause(account: Caller, subscription_id: Name) -> Any:
+        """Match no further documents with a subscription. Earlier matches are still delivered.
+
+        A join loses its state and its open deadlines, which `warnings` counts.
+        """
+        return editing.pause(account, subscription_id)
+
+    @routes.post(
+        "/subscriptions/{subscription_id:text}/resume", response_model=RegisteredState, responses=documented(404)
+    )
+    def resume(account: Caller, subscription_id: Name, request: Request) -> Any:
+        """End a pause or a suspension. The documents that came meanwhile stay unmatched."""
+        return editing.resume(account, subscription_id, may_publish=request.state.key.allows("publish"))
 
     @routes.get(
         "/subscriptions/{subscription_id:text}",
@@ -73,14 +109,17 @@ def router() -> APIRouter:
     @routes.get("/subscriptions", response_model=list[SubscriptionState], responses=documented())
     async def search(
         account: Caller,
-        search: Annotated[str, Query(description="A text that the id or the query contains.", max_length=500)] = "",
+        search: Annotated[str, Query(description="A text that the id, name or query contains.", max_length=500)] = "",
         stream: str | None = None,
         suspended: Annotated[bool, Query(description="Only those that are suspended.")] = False,
+        paused: Annotated[bool, Query(description="Only those that are paused, or with `suspended`, either.")] = False,
         after: Annotated[Number, Query(description="The cursor: the last number of the previous page.")] = 0,
         limit: Annotated[int, Query(ge=1, le=1000)] = 50,
     ) -> Any:
         """Subscriptions, the oldest first."""
-        parts = account.subscription_parts(search, stream=stream, after=after, limit=limit, only_suspended=suspended)
+        parts = account.subscription_parts(
+            search, stream=stream, after=after, limit=limit, only_suspended=suspended, only_paused=paused
+        )
         return await json_list(parts, SubscriptionState.of)
 
     return routes

@@ -20,6 +20,7 @@ from sardonyx.service.accounts import alerts
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.alerts import Alert, Target, alert_of
 from sardonyx.service.accounts.backtesting import alone, cautions
+from sardonyx.service.accounts.names import is_named_after, name_of_words
 from sardonyx.service.accounts.plain_words import is_always_true, words_of
 from sardonyx.service.accounts.searches import Formats, read_words, surprises
 from sardonyx.service.console.hints import ignored_area, why_none
@@ -111,9 +112,11 @@ def router(pages: Pages) -> APIRouter:
         try:
             async with saving[account.scope.prefix]:  # a double click sends the form twice
                 alert, target = await asyncio.to_thread(form.read, fields)
-                name = await alerts.save(
-                    account, alert, target, fields.changes or fields.name, replaces=bool(fields.changes)
-                )
+                if fields.changes:
+                    shown = await asyncio.to_thread(form.display_name, fields, alert)
+                    name = await alerts.save(account, alert, target, fields.changes, replaces=True, display_name=shown)
+                else:
+                    name = await alerts.save(account, alert, target, fields.name)
         except SardonyxError as error:
             return await asyncio.to_thread(form.page, request, fields, error)
         return RedirectResponse(place("subscriptions", name), 303)
@@ -148,6 +151,7 @@ class Form:
             "" if alert.area is None else as_written(alert.area),
             when={None: "now", _HOUR.total_seconds(): "hourly"}.get(known.delay_seconds, _KEPT),
             once="on" if alert.is_once else "",
+            name="" if is_named_after(known.shown_name, alert.words) else known.shown_name,
             changes=name,
         )
         endpoint = None if known.endpoint is None else self._account.endpoint(known.endpoint)
@@ -185,6 +189,14 @@ class Form:
             return alert, replace(target, channel=name, recipient=fields.address if takes_recipient else None)
         return alert, replace(target, endpoint=name or None)
 
+    def display_name(self, fields: Fields, alert: Alert) -> str | None:
+        """The `display_name` to register a changed alert with. An empty field names the alert after its words."""
+        known, former = self._known(fields.changes)
+        if not fields.name and is_named_after(known.shown_name, former.words):
+            return None
+        name = fields.name or name_of_words(alert.words)
+        return None if name == known.shown_name else "" if name == fields.changes else name
+
     def page(self, request: Request, fields: Fields, error: SardonyxError | None = None) -> Response:
         """The form with its preview; `error` is why it could not be saved."""
         account, endpoints = self._account, self._endpoints()
@@ -196,6 +208,7 @@ class Form:
             "alert.html",
             status=200 if error is None else 429 if isinstance(error, ThrottledError) else 422,
             fields=fields,
+            changed=account.subscription(fields.changes) if fields.changes else None,
             streams=self._streams(fields.stream),
             channels=self._channels(),
             endpoints=endpoints,

@@ -163,10 +163,11 @@ def router(pages: Pages) -> APIRouter:
 
     @routes.post("/endpoints/{endpoint_id}/change")
     async def change(account: Caller, request: Request, endpoint_id: str, fields: Fields) -> Response:
-        if await asyncio.to_thread(account.endpoint, endpoint_id) is None:
+        if (before := await asyncio.to_thread(account.endpoint, endpoint_id)) is None:
             raise HTTPException(404, f"there is no endpoint {endpoint_id!r}")
         if refusal := await fields.save(account, endpoint_id):
             return await asyncio.to_thread(one, account, request, endpoint_id, refusal=refusal, given=fields)
+        await endpoints.resume_if_corrected(account, before)
         return RedirectResponse(place("endpoints", endpoint_id), 303)
 
     @routes.post("/endpoints/{endpoint_id}/test")

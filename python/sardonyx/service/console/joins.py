@@ -30,7 +30,7 @@ class JoinQuestion:
 def loss_by(account: Account, draft: Subscription) -> str | None:
     """What the join of a draft's id loses if the draft replaces it; None if nothing. Raises `SubscriptionError`."""
     known = account.subscription(name := draft.subscription_id)
-    if known is None or known.subscription.language != "xscl" or known.suspended_at is not None:
+    if known is None or known.subscription.language != "xscl" or not known.is_active:
         return None
     if known.matches_like(draft := account.complete(draft)):
         return None

@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
-from datetime import timedelta
 from functools import partial
+from typing import Annotated
 
-from fastapi import APIRouter, HTTPException, Request
+from fastapi import APIRouter, Form, HTTPException, Request
 from fastapi.responses import RedirectResponse, Response
 
 from sardonyx.errors import SardonyxError, SubscriptionError, UnknownSubscriptionError
 from sardonyx.publishing.areas.geometry import read_area
 from sardonyx.service.access.rules import Caller
+from sardonyx.service.accounts import editing
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.alerts import alert_of
 from sardonyx.service.accounts.backtesting import alone, cautions
@@ -50,9 +51,7 @@ def _is_silent(known: StoredSubscription, matches: Matches) -> bool:
     """Whether a reported silence lasts. The notice of a suspension sets `silence_told_at` too."""
     told = known.silence_told_at
     return (
-        told is not None
-        and known.suspended_at is None
-        and max(matches.last_at or told, known.last_suppressed_at or told) <= told
+        told is not None and known.is_active and max(matches.last_at or told, known.last_suppressed_at or told) <= told
     )
 
 
@@ -76,7 +75,12 @@ def router(service: Service, pages: Pages) -> APIRouter:
         account: Caller, request: Request, q: str = "", stream: str = "", after: int = 0, suspended: bool = False
     ) -> Response:
         parts = account.subscription_parts(
-            q.strip(), stream=stream or None, after=after, limit=_ROWS + 1, only_suspended=suspended
+            q.strip(),
+            stream=stream or None,
+            after=after,
+            limit=_ROWS + 1,
+            only_suspended=suspended,
+            only_paused=suspended,
         )
         found, is_last = next(parts)
         return pages(
@@ -102,7 +106,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
         request: Request,
         subscription_id: str,
         feed: str | None = None,
-        error: SardonyxError | None = None,
+        error: str | None = None,
     ) -> Response:
         ((known, matches),) = _with_matches(account, [_known(account, subscription_id)])
         told = account.newest_matches(subscription_id, 20)
@@ -140,6 +144,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
             told=list(zip(told, (documents.get(each or 0) for each in numbers), details, strict=True)),
             timed=timed,
             deadlines=account.pending(subscription_id),
+            losses=editing.losses_by_pause(account, known),
             question=question,
             backtest=backtest,
             hint=hint,
@@ -151,13 +156,26 @@ def router(service: Service, pages: Pages) -> APIRouter:
 
     @routes.post("/subscriptions/{subscription_id:text}")
     def resume(account: Caller, request: Request, subscription_id: str) -> Response:
-        """Register the subscription again as it is, which ends a suspension."""
-        known = _known(account, subscription_id)
-        delay = None if known.delay_seconds is None else timedelta(seconds=known.delay_seconds)
+        _known(account, subscription_id)
         try:
-            account.register(known.subscription, known.wishes, delay, may_publish=request.state.key.allows("publish"))
+            editing.resume(account, subscription_id, may_publish=request.state.key.allows("publish"))
         except SardonyxError as error:
-            return one(account, request, subscription_id, error=error)
+            return one(account, request, subscription_id, error=f"Not resumed: {error}")
+        return RedirectResponse(place("subscriptions", subscription_id), 303)
+
+    @routes.post("/pause-subscription/{subscription_id:text}")
+    def pause(account: Caller, subscription_id: str) -> Response:
+        _known(account, subscription_id)
+        editing.pause(account, subscription_id)
+        return RedirectResponse(place("subscriptions", subscription_id), 303)
+
+    @routes.post("/rename-subscription/{subscription_id:text}")
+    def rename(account: Caller, request: Request, subscription_id: str, name: Annotated[str, Form()] = "") -> Response:
+        _known(account, subscription_id)
+        try:
+            editing.rename(account, subscription_id, name)
+        except SardonyxError as error:
+            return one(account, request, subscription_id, error=f"Not renamed: {error}")
         return RedirectResponse(place("subscriptions", subscription_id), 303)
 
     @routes.post("/feed-address/{subscription_id:text}")

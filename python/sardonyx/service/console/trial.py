@@ -34,6 +34,7 @@ from sardonyx.service.access.rules import Caller
 from sardonyx.service.access.stored import turn
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.backtesting import alone, cautions
+from sardonyx.service.accounts.editing import redirecting
 from sardonyx.service.console.clauses import essential
 from sardonyx.service.console.conditions import Condition, conditions_of, marks, with_condition
 from sardonyx.service.console.drawing import Drawing, drawn
@@ -155,7 +156,8 @@ def router(pages: Pages) -> APIRouter:
         if button == "save":
             if not request.state.key.allows("subscribe"):
                 raise HTTPException(403, "saving a subscription needs the scope 'subscribe'")
-            return await asyncio.to_thread(trial.save, request, fields)
+            async with redirecting(account, fields.changes):
+                return await asyncio.to_thread(trial.save, request, fields)
         if button == "search":
             fields = await asyncio.to_thread(trial.as_search, fields)
         if isinstance(value, str):

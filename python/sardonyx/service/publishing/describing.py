@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from functools import cache, cached_property
@@ -197,8 +197,13 @@ class Describer:
         retried = self._retried(
             [(each, join, arrival) for each, join, arrival, _ in opened if each.kind == "absence"], said
         )
+        resumed = self._lookup.resumed({each.subscription_id for each, *_ in opened}) if opened else {}
         for each, join, arrival, since in opened:
+            lost: Iterable[Outage | None]
             lost = (_doubt(it, each.subscription_id, join) for it in missed if it.refused_at >= since)
+            if (at := resumed.get(each.subscription_id)) and each.due and join.paused.opened(each.due) < at:
+                # A late request, whose reply may have come while the subscription was paused.
+                lost = chain(lost, [Outage("rebuilt", at, at)])
             during = islice(self._during(each, join, arrival), _OUTAGES)
             doubts = chain(islice(filter(None, lost), 1), retried.get(each.notification_id, ()), during)
             if outages := tuple(dict.fromkeys((*doubts, *said[each.notification_id].outages)))[:_OUTAGES]:

@@ -34,7 +34,13 @@ SCOPES = {
 _SESSION = timedelta(days=30)
 _SESSIONS = 100
 """Sessions of one tenant, or of the operator; a further one ends the oldest."""
-_SUBSCRIBERS_PAGES = ("alerts", "subscriptions", "feed-address", "remove-subscription", "endpoints")
+_SUBSCRIBERS_PAGES = (
+    "alerts",
+    "subscriptions",
+    "feed-address",
+    "endpoints",
+    *(f"{verb}-subscription" for verb in ("pause", "rename", "remove")),
+)
 
 
 def needed(method: str, path: str) -> str | None:

@@ -29,6 +29,7 @@ from sardonyx.store.records import (
 )
 from sardonyx.store.scope import EVERYTHING, Scope
 from sardonyx.store.sizes import PART_BYTES, bytes_of
+from sardonyx.store.status import IS_PAUSED, IS_SUSPENDED, PAUSED
 from sardonyx.store.tenants import as_subscription
 
 __all__ = ["MANY", "Queries", "as_endpoint", "next_stream"]
@@ -67,7 +68,9 @@ _BACKLOG = (
     .limit(MANY)
 )
 _WAITING = sa.select(sa.func.count()).select_from(_BACKLOG.subquery()).label("waiting")
-_SUBSCRIPTION_BYTES = bytes_of(*_subscription["subscription_id", "query", "namespaces", "area", "once_per"])
+_SUBSCRIPTION_BYTES = bytes_of(
+    *_subscription["subscription_id", "query", "namespaces", "area", "once_per", "display_name"]
+)
 _SUPPRESSED = sa.select(tables.suppressed_total).where(tables.suppressed_total.c.subscription == _subscription.number)
 _STORED_SUBSCRIPTION = (
     tables.subscription,
@@ -76,6 +79,7 @@ _STORED_SUBSCRIPTION = (
     ),
     _SUPPRESSED.with_only_columns(tables.suppressed_total.c.last_at).scalar_subquery().label("last_suppressed_at"),
 )
+_SUBSCRIPTION_FIELDS = tuple(StoredSubscription.__dataclass_fields__.keys() - {"subscription", "paused_at"})
 # Making these takes longer than running them. A stored id has its tenant's prefix.
 _ONE_SUBSCRIPTION = sa.select(*_STORED_SUBSCRIPTION).where(_subscription.subscription_id == sa.bindparam("name"))
 _ONE_ENDPOINT = sa.select(tables.endpoint, _WAITING).where(_endpoint.endpoint_id == sa.bindparam("name"))
@@ -115,8 +119,10 @@ class Queries:
         return (*_DOCUMENT, notified.scalar_subquery().label("notifications"))
 
     def _as_subscription(self, row: Any) -> StoredSubscription:
-        fields = (getattr(row, name) for name in tuple(StoredSubscription.__dataclass_fields__)[2:])
-        return self.scope.record(StoredSubscription(row.number, self.scope.record(as_subscription(row)), *fields))
+        fields = {name: getattr(row, name) for name in _SUBSCRIPTION_FIELDS}
+        if row.suspended_reason == PAUSED:
+            fields.update(paused_at=row.suspended_at, suspended_at=None, suspended_reason=None)
+        return self.scope.record(StoredSubscription(subscription=self.scope.record(as_subscription(row)), **fields))
 
     def subscriptions(
         self,
@@ -127,7 +133,7 @@ class Queries:
         limit: int = 50,
         only_suspended: bool = False,
     ) -> list[StoredSubscription]:
-        """Subscriptions whose id or query contains a text, in the order of their numbers, behind the number `after`."""
+        """Subscriptions whose id, display name or query contains a text, by number, behind the number `after`."""
         parts = self.subscription_parts(
             search_for, stream=stream, after=after, limit=limit, only_suspended=only_suspended
         )
@@ -141,11 +147,16 @@ class Queries:
         after: int = 0,
         limit: int | None = 50,
         only_suspended: bool = False,
+        only_paused: bool = False,
     ) -> Iterator[tuple[list[StoredSubscription], bool]]:
-        """As `subscriptions`, in parts of about 1 MiB, each with whether it is the last. There is at least one."""
+        """As `subscriptions`, in parts of about 1 MiB, each with whether it is the last. There is at least one.
+
+        With both `only_suspended` and `only_paused`, it finds those that are either.
+        """
+        states = [state for state, is_asked in ((IS_SUSPENDED, only_suspended), (IS_PAUSED, only_paused)) if is_asked]
         asked = self._subscriptions(*_STORED_SUBSCRIPTION).order_by(_subscription.number)
         stream = None if stream is None else self.scope.stored_stream(stream)
-        if search_for and not only_suspended:
+        if search_for and not states:
             with self.store.reading() as connection:
                 numbers = search.find(
                     connection, search_for, stream, after, sys.maxsize if limit is None else limit, self.scope
@@ -154,8 +165,9 @@ class Queries:
         else:
             asked = asked.where(_subscription.number > after)
             asked = asked if stream is None else asked.where(_subscription.stream == stream)
-        if only_suspended:
-            asked = asked.where(_subscription.suspended_at.is_not(None), search.contains(search_for, self.scope))
+        if states:
+            has_text = search.contains(search_for, self.scope) | search.is_named(search_for)
+            asked = asked.where(_subscription.suspended_at.is_not(None), sa.or_(*states), has_text)
         yield from self._parts(asked, limit, _subscription.number, _SUBSCRIPTION_BYTES, self._as_subscription)
 
     def _parts(

@@ -11,7 +11,7 @@ from sardonyx.store import Store, tables
 from sardonyx.store.db.catalog import Catalog, Component
 from sardonyx.store.scope import EVERYTHING, Scope
 
-__all__ = ["contains", "find", "has_index", "prepare"]
+__all__ = ["contains", "find", "has_index", "is_named", "prepare"]
 
 _log = logging.getLogger("sardonyx")
 _known = tables.subscription.c
@@ -117,13 +117,24 @@ def contains(text: str, scope: Scope) -> sa.ColumnElement[bool]:
     return (name + sa.literal_column("' '") + _known.query).icontains(text, autoescape=True)
 
 
+def is_named(text: str) -> sa.ColumnElement[bool]:
+    """Whether the display name of a subscription contains a text, whatever its case."""
+    return _known.display_name.is_not(None) & _known.display_name.icontains(text, autoescape=True)
+
+
 def find(
     connection: sa.Connection, text: str, stream: str | None, after: int, limit: int, scope: Scope = EVERYTHING
 ) -> list[int]:
-    """The numbers of subscriptions whose id or query contains a text, whatever its case, in their order.
+    """The numbers of subscriptions whose id, display name or query contains a text, whatever its case, ascending.
 
     A tenant's are scanned: through the index, the cost would depend on what other tenants have.
     """
+
+    def scan(has_text: sa.ColumnElement[bool]) -> list[int]:
+        asked = sa.select(_known.number).where(has_text, _known.number > after, scope.owns(_known.subscription_id))
+        asked = asked if stream is None else asked.where(_known.stream == stream)
+        return list(connection.scalars(asked.order_by(_known.number).limit(limit)))
+
     if scope.tenant is None and connection.dialect.name == "sqlite" and len(text) >= _SHORTEST:
         # The index gives the numbers in their order, so a text that is everywhere is found as fast as a rare one.
         phrase_and_place = "subscription_search MATCH :phrase AND rowid > :after"
@@ -133,8 +144,7 @@ def find(
             own = sa.select(_known.stream).where(_known.number == sa.column("rowid"))
             found = found.where(own.scalar_subquery() == stream)
         phrase = '"' + text.replace("\0", " ").replace('"', '""') + '"'
-        return list(connection.scalars(found, {"phrase": phrase, "after": after}))
-    asked = sa.select(_known.number).where(contains(text, scope), _known.number > after)
-    asked = asked.where(scope.owns(_known.subscription_id))
-    asked = asked if stream is None else asked.where(_known.stream == stream)
-    return list(connection.scalars(asked.order_by(_known.number).limit(limit)))
+        numbers = list(connection.scalars(found, {"phrase": phrase, "after": after}))
+    else:
+        numbers = scan(contains(text, scope))
+    return sorted({*numbers, *scan(is_named(text))})[:limit]

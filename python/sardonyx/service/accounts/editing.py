@@ -1,0 +1,84 @@
+"""Looking after a subscription: pause, resume and rename it, and let its matches follow it to a new endpoint."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+
+from sardonyx.errors import SubscriptionError, UnknownSubscriptionError
+from sardonyx.service.accounts.account import Account
+from sardonyx.service.accounts.backtesting import alone
+from sardonyx.store import status, suspension
+from sardonyx.store.records import Registered, StoredSubscription
+from sardonyx.store.service.delivery.redirecting import redirect
+
+__all__ = ["losses_by_pause", "pause", "redirecting", "rename", "require", "resume"]
+
+
+def require(account: Account, subscription_id: str) -> StoredSubscription:
+    """The subscription of an id. Raises `UnknownSubscriptionError`."""
+    if (known := account.subscription(subscription_id)) is None:
+        raise UnknownSubscriptionError("no such subscription is registered", subscription_id=subscription_id)
+    return known
+
+
+def losses_by_pause(account: Account, known: StoredSubscription) -> list[str]:
+    """What pausing a join costs besides the matches of the pause. It blocks."""
+    join = known.subscription
+    if join.language != "xscl" or not known.is_active:
+        return []
+    losses = ["the join forgets the documents that it has seen, and starts empty when it is resumed"]
+    if (deadlines := account.pending(join.subscription_id, 1)) is not None and deadlines.open:
+        count = "1 open deadline is" if deadlines.open == 1 else f"{deadlines.open:,} open deadlines are"
+        losses.append(f"{count} dropped, and never reported")
+    with suppress(SubscriptionError):  # the limits may have been lowered since
+        if stream := alone(account, join).index.published_stream(join.subscription_id):
+            losses.append(f"the stream {stream} gets nothing from it; pause the joins that await documents there too")
+    return losses
+
+
+def pause(account: Account, subscription_id: str) -> Registered:
+    """Match no further documents with a subscription; what it has matched is still delivered.
+
+    The warnings are those of `losses_by_pause`. It blocks. Raises `UnknownSubscriptionError`.
+    """
+    known, publishing = require(account, subscription_id), account.stages.publishing
+    warnings = losses_by_pause(account, known)
+    if not known.paused:
+        suspension.pause(account.store, account.scope.stored(subscription_id), account.clock.now())
+        publishing.refresh()
+        warnings += publishing.population.update_database()
+    return Registered(subscription_id, publishing.population.index.version, is_new=False, warnings=tuple(warnings))
+
+
+def resume(account: Account, subscription_id: str, *, may_publish: bool = True) -> Registered:
+    """End a pause or a suspension; the documents since it began stay unmatched.
+
+    It blocks. Raises `UnknownSubscriptionError`, and what `Account.register` does.
+    """
+    known = require(account, subscription_id)
+    return account.register(known.subscription, known.wishes, known.delay, may_publish=may_publish, paused=False)
+
+
+def rename(account: Account, subscription_id: str, name: str) -> None:
+    """Give a subscription a display name; an empty one shows its id again. It blocks. Raises `InvalidFieldError`."""
+    name = name.strip()
+    status.rename(account.store, account.scope.stored(subscription_id), "" if name == subscription_id else name)
+
+
+@asynccontextmanager
+async def redirecting(account: Account, subscription_id: str) -> AsyncIterator[None]:
+    """If the block gives a subscription another endpoint, that one gets what has not reached the former endpoint."""
+    before = await asyncio.to_thread(account.subscription, subscription_id)
+    yield
+    if before is None or before.endpoint is None:
+        return
+    after = await asyncio.to_thread(account.subscription, subscription_id)
+    if after is not None and after.endpoint not in (None, before.endpoint):
+        stored = account.scope.stored
+        # Only with its worker stopped is the cursor of the former endpoint final.
+        await account.stages.delivery.change(
+            stored(before.endpoint), redirect, subscription_id=stored(subscription_id), to=stored(after.endpoint)
+        )
+        account.stages.log.look()

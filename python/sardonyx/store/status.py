@@ -1,0 +1,90 @@
+"""The status of a subscription: its display name, and whether it is paused. Replacing the subscription keeps both.
+
+A pause is a suspension with the reason `PAUSED`, so whatever follows the store honours it, also in an earlier release.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from functools import partial
+
+import pyarrow as pa
+import pyarrow.compute as pc
+import sqlalchemy as sa
+
+from sardonyx.errors import InvalidFieldError, SardonyxError
+from sardonyx.store import tables
+from sardonyx.store.db.database import Database
+
+__all__ = ["IS_PAUSED", "IS_SUSPENDED", "PAUSED", "STATUS", "Status", "invalid_names", "rename", "write"]
+
+_subscription = tables.subscription.c
+_LONGEST = 200
+_CONTROL = re.compile("[\0-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069\ud800-\udfff]")
+_INVALID = f"display_name must be one line of at most {_LONGEST} characters"
+
+PAUSED = "a user paused it"
+"""The `suspended_reason` that is no failure."""
+IS_PAUSED = _subscription.suspended_at.is_not(None) & (_subscription.suspended_reason == PAUSED)
+IS_SUSPENDED = _subscription.suspended_at.is_not(None) & _subscription.suspended_reason.is_distinct_from(PAUSED)
+"""Whether the service has suspended a subscription."""
+STATUS = pa.schema({"display_name": pa.string(), "paused": pa.bool_()})
+"""The columns of an import that a `Status` gives for all rows."""
+
+
+@dataclass(frozen=True, slots=True)
+class Status:
+    """A change of status; None keeps what is stored."""
+
+    display_name: str | None = None
+    """Empty for none."""
+    paused: bool | None = None
+    at: datetime = field(default_factory=partial(datetime.now, UTC))
+    """When a pause begins or ends."""
+
+
+def invalid_names(table: pa.Table) -> Iterator[tuple[int, SardonyxError]]:
+    """The rows whose display name cannot be shown on one line."""
+    names = table["display_name"]
+    for row, name in enumerate(names.to_pylist() if names.null_count < len(names) else ()):
+        if name and not _is_valid(name):
+            yield row, InvalidFieldError(_INVALID)
+
+
+def _is_valid(display_name: str) -> bool:
+    return len(display_name) <= _LONGEST and _CONTROL.search(display_name) is None
+
+
+def rename(database: Database, subscription_id: str, display_name: str) -> None:
+    """Set a display name, or clear it with an empty one; nothing else changes. Raises `InvalidFieldError`."""
+    if not _is_valid(display_name):
+        raise InvalidFieldError(_INVALID)
+    renamed = sa.update(tables.subscription).where(_subscription.subscription_id == subscription_id)
+    with database.writing() as connection:
+        connection.execute(renamed.values(display_name=display_name or None))
+
+
+def write(connection: sa.Connection, table: pa.Table, now: datetime) -> None:
+    """Apply the `STATUS` of rows that have just been registered in this transaction."""
+    update = sa.update(tables.subscription).where(_subscription.subscription_id == sa.bindparam("name"))
+    ids = table["subscription_id"]
+    is_named = pc.is_valid(table["display_name"])
+    if names := table["display_name"].filter(is_named).to_pylist():
+        rows = [
+            {"name": name, "shown": shown or None}
+            for name, shown in zip(ids.filter(is_named).to_pylist(), names, strict=True)
+        ]
+        differs = _subscription.display_name.is_distinct_from(sa.bindparam("shown"))
+        connection.execute(update.where(differs).values(display_name=sa.bindparam("shown")), rows)
+    if paused := ids.filter(table["paused"]).to_pylist():
+        pause = update.where(_subscription.suspended_at.is_(None))
+        pause = pause.values(suspended_at=now, suspended_reason=PAUSED)
+        connection.execute(pause, [{"name": name} for name in paused])
+    if resumed := ids.filter(pc.invert(table["paused"])).to_pylist():
+        resumed = set(connection.scalars(sa.select(_subscription.subscription_id).where(IS_PAUSED))) & set(resumed)
+    if resumed:
+        resume = update.values(suspended_at=None, suspended_reason=None, resumed_at=now)
+        connection.execute(resume, [{"name": name} for name in resumed])

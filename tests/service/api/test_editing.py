@@ -1,0 +1,148 @@
+"""Pausing, renaming and editing a subscription, through the API and the console."""
+
+import json
+import time
+
+import pytest
+
+from tests.service.channels.conftest import mailbox as mailbox
+from tests.service.tenants.conftest import on_both
+from tests.service.tenants.conftest import only_settle as only_settle
+from tests.service.tenants.conftest import site as site
+from tests.service.tenants.visitor import Visitor, text_of
+
+ONE = "/v1/subscriptions/a%2Fb"
+
+
+def until(is_true):
+    end = time.monotonic() + 60
+    while not is_true():
+        assert time.monotonic() < end
+        time.sleep(0.02)
+
+
+def article(title):
+    item = f"<item><title>{title}</title><guid>{title}</guid></item>"
+    return f"<rss version='2.0'><channel><title>Blog</title>{item}</channel></rss>"
+
+
+@on_both
+@pytest.mark.usefixtures("only_settle")
+def test_a_pause_lasts_until_it_is_resumed(site):
+    operator = site.start()
+    user = site.tenant("acme")
+    user.subscribe("a%2Fb", "/a", once_per="/a/@k", display_name="Orders")
+    user.subscribe("slow", "/a", delay_seconds=0.001)
+    operator.publish("shop", "before", "<a k='1'/>")
+    for path in (ONE, ONE, "/v1/subscriptions/slow"):
+        user.ok("POST", f"{path}/pause")
+    assert "it is paused" in str(user.subscribe("a%2Fb", "//a", once_per="/a/@k")["warnings"])
+    assert "it is paused" in str(user.load([{"id": "a/b", "query": "/a[@k]"}])["warnings"])
+    operator = site.start()
+    operator.publish("shop", "during", "<a k='2'/>")
+    site.settle()
+    state = user.get(ONE)
+    assert (state["paused"], state["suspended_at"], state["display_name"]) == (True, None, "Orders")
+    assert [each["subscription_id"] for each in user.get("/v1/subscriptions?paused=true&search=order")] == ["a/b"]
+    assert (user.suspended(), user.get("/v1/documents?stream=notices")) == ({}, [])
+    assert "sardonyx_subscriptions_suspended 0" in operator.get("/metrics")
+    assert "it was paused" in str(user.ok("POST", f"{ONE}/resume")["warnings"])
+    user.ok("PATCH", "/v1/subscriptions/slow", {"paused": False})
+    user.ok("PUT", "/v1/endpoints/hook", {"url": "http://127.0.0.1:9/"})
+    user.ok("PATCH", ONE, {"display_name": "New orders", "endpoint": "hook"})
+    for name, key in (("repeat", 1), ("after", 2)):
+        operator.publish("shop", name, f"<a k='{key}'/>")
+    time.sleep(0.002)
+    site.settle()
+    assert (user.told("a%2Fb"), user.told("slow")) == (["before", "after"], ["before", "repeat", "after"])
+    assert user.get(ONE).items() >= {"number": state["number"], "query": "/a[@k]", "paused": False}.items()
+    for path in ("/v1/subscriptions/none/pause", "/v1/subscriptions/none/resume"):
+        user.refused(404, "POST", path)
+    user.refused(404, "PATCH", "/v1/subscriptions/none", {"paused": True})
+
+
+def test_an_export_keeps_pauses_and_names(site):
+    user = site.start()
+    user.subscribe("one", "/a", display_name="Bestellungen, groß", paused=True)
+    user.subscribe("two", "/a")
+    rows = [json.loads(line) for line in user.ask("GET", "/v1/subscriptions.jsonl").text.splitlines()]
+
+    def states():
+        return [(each["display_name"], each["paused"]) for each in user.get("/v1/subscriptions")]
+
+    user.ok("DELETE", "/v1/subscriptions/one")
+    user.ok("PATCH", "/v1/subscriptions/two", {"paused": True, "display_name": "Second"})
+    user.load(rows)
+    assert states() == [(None, False), ("Bestellungen, groß", True)]
+    assert user.publish("shop", "d", "<a/>")["subscriptions"] == ["two"]
+    assert [each["subscription_id"] for each in user.get("/v1/subscriptions?search=bestell")] == ["one"]
+    text = f"id,query,paused,display_name\none,/a,,\ntwo,/a,maybe,\nthree,/a,,{'x' * 201}\n"
+    report = user.ok("POST", "/v1/subscriptions", text, headers={"Content-Type": "text/csv"})
+    assert [each["message"].split()[0] for each in report["refused"]] == ["paused", "display_name"]
+    assert states() == [(None, False), (None, False)]
+    assert "one line" in user.refused(422, "PATCH", "/v1/subscriptions/one", {"display_name": "a\r\nBcc: b"})
+
+
+@on_both
+def test_a_corrected_address_gets_the_missed_matches_under_the_new_name(site, mailbox):
+    mailbox.refuse_recipient = lambda address: "550 5.1.1 no such user" if "anna" in address else None
+    channels = {"mail": {"url": mailbox.url()}}
+    user = site.start(channels=channels, streams={"news": {"profile": "rss"}})
+    visitor = Visitor(site, user.key)
+    form = {"stream": "news", "to": "channel:mail", "once": "on", "do": "save"}
+    visitor.post("/alerts/new", words="rust", address="anna@example.org", **form)
+    visitor.post("/alerts/new", words="zig", address="ana@example.org", **form)
+    for title in ("Rust 1", "Rust 2", "Zig 1"):
+        user.publish("news", title, article(title))
+    until(lambda: mailbox.mails and user.get("/v1/endpoints/anna-example.org")["paused_at"])
+    page = visitor.post("/alerts/new", changes="rust", words="rust OR go", address="ana@example.org", **form)
+    assert '<h1 dir="auto">rust OR go</h1>' in page.text
+    until(lambda: len(mailbox.mails) == 2)
+    assert mailbox.subjects() == ["Zig 1", "Rust 1 (and 1 more)"]
+    assert user.told("rust") == ["Rust 1", "Rust 2"]
+    assert [each["endpoint_id"] for each in user.get("/v1/endpoints")] == ["ana-example.org"]
+    user.publish("news", "again", article("Rust 1"))
+    assert user.get("/v1/subscriptions/rust")["suppressed_count"] == 1
+
+    assert "Languages" in text_of(visitor.post("/rename-subscription/rust", name=" Languages "))
+    assert "Earlier matches are still delivered" in text_of(visitor.post("/pause-subscription/rust"))
+    assert 'value="Languages"' in visitor.get("/alerts/new?alert=rust").text
+    visitor.post("/alerts/new", changes="rust", words="go", name="Languages", address="ana@example.org", **form)
+    assert "Languages go in titles and texts○paused" in visitor.read("/subscriptions?suspended=true")
+    assert "<title>Languages</title>" in user.get("/v1/feed.atom?subscription_id=rust")
+    visitor.post("/subscriptions/rust")
+    assert user.publish("news", "go", article("Go 1"))["subscriptions"] == ["rust"]
+
+
+@pytest.mark.usefixtures("only_settle")
+def test_waiting_matches_follow_a_new_endpoint_unless_it_is_put(site):
+    operator = site.start()
+    user = site.tenant("acme")
+    for name in ("old", "new"):
+        user.ok("PUT", f"/v1/endpoints/{name}", {"url": "http://127.0.0.1:9/"})
+        user.ok("POST", f"/v1/endpoints/{name}/pause")
+    user.subscribe("made", "<b>{/a}</b>", language="xquery", endpoint="old")
+    user.subscribe("slow", "/a", endpoint="old", delay_seconds=0.001)
+    user.subscribe("put", "/a", endpoint="old")
+    operator.publish("shop", "d", "<a/>")
+    (before,) = user.get("/v1/notifications?subscription_id=made")
+    for name in ("made", "slow"):
+        user.ok("PATCH", f"/v1/subscriptions/{name}", {"endpoint": "new"})
+    user.subscribe("put", "/a", endpoint="new")
+    site.settle()
+    log = site.service.account("acme").notifications()
+    assert {each.subscription_id: each.endpoint for each in log} == {"made": "new", "slow": "new", "put": "old"}
+    (after,) = user.get("/v1/notifications?subscription_id=made")
+    assert after == before | {"number": after["number"]}
+
+
+def test_correcting_an_endpoint_on_its_page_ends_the_pause_that_failures_caused(site, mailbox):
+    mailbox.refuse_recipient = lambda address: "550 5.1.1 no such user" if "anna" in address else None
+    user = site.start(channels={"mail": {"url": mailbox.url()}})
+    user.ok("PUT", "/v1/endpoints/me", {"channel": "mail", "recipient": "anna@example.org"})
+    user.subscribe("all", "/a", endpoint="me")
+    user.publish("shop", "d", "<a/>")
+    until(lambda: user.get("/v1/endpoints/me")["paused_at"])
+    Visitor(site, user.key).post("/endpoints/me/change", channel="mail", recipient="ana@example.org")
+    until(lambda: mailbox.mails)
+    assert mailbox.mails[0].recipients == ["ana@example.org"]
