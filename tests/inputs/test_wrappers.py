@@ -84,6 +84,15 @@ def test_the_attachments_of_a_mail():
     )
 
 
+def test_an_invoice_both_as_xml_and_in_a_pdf_file_gets_a_warning():
+    found, (warning,) = read(mail(a_xml=b"<a/>", a_pdf=pdf(factur_xml=b"<a/>")).as_bytes())
+    assert len(found) == 2
+    assert warning.startswith("'in!/a.pdf!/factur.xml' may be the same invoice as 'a.xml'")
+    apart = (mail(a_xml=b"<a/>", b_xml=b"<b/>"), mail(a_pdf=pdf(a_xml=b"<a/>", b_xml=b"<b/>")))
+    found, warnings = read(b"".join(b"From a Mon Jan  1 00:00:00 2024\n%b\n" % each.as_bytes() for each in apart))
+    assert (len(found), warnings) == (4, [])
+
+
 def test_a_mail_whose_body_is_the_document_in_the_charset_of_its_header():
     message = EmailMessage()
     message["Received"] = "from " + "relay.example.org " * 60

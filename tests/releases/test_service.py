@@ -76,7 +76,7 @@ def test_tenants_and_channels_continue(release, data, tmp_path):
 @pytest.mark.parametrize("copy", outages.COPIES)
 def test_deadlines_that_wait_for_sources_fire_as_in_the_release(copy, tmp_path, caplog, monkeypatch):
     """The operator's and a tenant's, with their ids, postponed times and outages; also totals and a held digest."""
-    stop_jobs(monkeypatch, "firing deadlines")
+    stop_jobs(monkeypatch, "firing deadlines", "reporting conditions")
     extract(OUTAGES / "service.tar.xz", tmp_path)
     found = asyncio.run(outages.resume(tmp_path, copy))
     expected = json.loads((OUTAGES / "expected.json").read_text())

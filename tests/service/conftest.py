@@ -41,6 +41,12 @@ def stop_jobs(monkeypatch: pytest.MonkeyPatch, *names: str) -> None:
     monkeypatch.setattr(maintenance, "_every", every)
 
 
+@pytest.fixture(autouse=True)
+def _notices_on_request(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Notices about conditions are documents, so they come only when a test calls `Service.report_conditions`."""
+    stop_jobs(monkeypatch, "reporting conditions")
+
+
 @pytest.fixture
 def store_file(tmp_path: Path) -> Iterator[Path]:
     """The SQLite file of the test's service, with an application's tables in it."""

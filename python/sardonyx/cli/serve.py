@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from pathlib import Path
 from typing import Any
 
@@ -9,6 +10,7 @@ import click
 
 from sardonyx.cli import common
 from sardonyx.cli.relational import SCHEMA
+from sardonyx.system.logs import start_log
 
 DATA = click.option(
     "--data", type=click.Path(file_okay=False, path_type=Path), metavar="DIR",
@@ -31,6 +33,7 @@ CONFIG = click.option(
     "--port", type=click.IntRange(0, 65535), help="The port to listen on; 0 picks a free one.  [default: 8484]"
 )
 @SCHEMA
+@click.option("--log-format", type=click.Choice(["text", "json"]), help="The format of the log.  [default: text]")
 @click.option("--standby", is_flag=True, help="Wait while another process serves the PostgreSQL store, then take over.")
 def serve(
     data: Path | None,
@@ -39,6 +42,7 @@ def serve(
     feeds: tuple[str, ...],
     port: int | None,
     schema: str | None,
+    log_format: str | None,
     standby: bool,
 ) -> None:
     """Publish and subscribe over HTTP and in the browser, with one process and one folder.
@@ -55,12 +59,15 @@ def serve(
         from sardonyx.service import ServiceSettings
         from sardonyx.service.operations.server import run
 
-        given: dict[str, Any] = {"data": data, "port": port, "schema": schema}
+        given: dict[str, Any] = {"data": data, "port": port, "schema": schema, "log_format": log_format}
         settings = ServiceSettings.read(config, **given)
         if profile or feeds:
             stream = {"profile": profile, "sources": [{"feed": feed} for feed in feeds]}
             streams = {**settings.streams, Path(profile or "feeds").resolve().name: stream}
             settings = ServiceSettings.read(config, **given, streams=streams)
+
+        start_log(settings.log_format)
+        logging.getLogger("sardonyx.notices").setLevel(logging.INFO)
 
         def started(address: str, link: str) -> None:
             click.echo(f"Sardonyx listens at {address}\nSign in, once:  {link}\nStop it with Ctrl-C.")

@@ -41,6 +41,8 @@ class Member:
     """What its id adds to the name of the file: nothing, or `!/path` for each archive around it."""
     content: Stream
     """Valid until the next member. Reading raises `DocumentError` where it cannot be unpacked."""
+    twin: str | None = None
+    """The suffix of an earlier member of the same mail, if exactly one of the two is inside a PDF file."""
 
 
 def unpack(file: IO[bytes] | bytes, limits: Limits, on_skip: Callable[[str, str], None]) -> Iterator[Member]:
@@ -62,6 +64,8 @@ class _Unpacker:
         self._budget = Budget(limits)
         self._on_skip = on_skip
         self._skipped = self._skipped_json = False
+        self._mail, self._attached = "", dict[bool, str]()
+        """The suffix of the current mail, and its first member inside a PDF file and outside of one."""
 
     def members(self) -> Iterator[Member]:
         member = None
@@ -87,7 +91,7 @@ class _Unpacker:
             if name is None:
                 is_json = suffix.lower().endswith(_JSON_NAMES) or begins_like_json(head)
                 if not suffix or _is_xml(suffix.lower(), head) or (is_json and budget.limits.json_documents):
-                    yield Member(suffix, content)
+                    yield Member(suffix, content, self._twin(suffix, around) if MIME in around else None)
                 else:
                     content.read()  # an unreadable member is an error, whatever it holds
                     self._skipped_json |= is_json
@@ -114,6 +118,10 @@ class _Unpacker:
         except DocumentError as error:
             yield _failed(suffix, error)
 
+    def _twin(self, suffix: str, around: tuple[str, ...]) -> str | None:
+        self._attached.setdefault(is_in_pdf := PDF in around, suffix)
+        return self._attached.get(not is_in_pdf)
+
     def _zip(self, content: Stream, around: tuple[str, ...]) -> Iterator[Entry]:
         if not around and self._file.seekable():
             self._budget.packed = self._file.seek(0, os.SEEK_END)
@@ -133,6 +141,8 @@ class _Unpacker:
                 seen[_digest(first)] += 1
                 member = f"{first}~{seen[_digest(first)]}"
             seen[_digest(member)] += 1
+            if around[-1] == MIME and (mail := first.rpartition("/")[0]) != self._mail:
+                self._mail, self._attached = mail, {}
             if content is None:
                 self._skip(member, "it is a link or a device")
             elif any(step == "__MACOSX" or (step.startswith(".") and step != "..") for step in steps):

@@ -36,6 +36,10 @@ WITH_ANCESTORS = " with ancestors"
 
 _logger = logging.getLogger("sardonyx")
 _RUN_BYTES = 256 * 1024
+_TWICE = (
+    "may be the same invoice as {!r}: a mail has one as XML, and the other in a PDF file. Both are read; in the "
+    "service, once_per on the invoice's number and supplier suppresses the repeat"
+)
 _OPEN_SECTION = (
     "may have been cut off inside a CDATA section or a comment, since another begins there; if so, it has swallowed "
     "the records up to the end of that one"
@@ -189,6 +193,8 @@ class FileReader:
                     yield from self._inside(each, name, warn)
                 return
             for member in unpack(file, self.limits, skip):
+                if member.twin is not None:
+                    warn(f"{name + member.suffix!r} {_TWICE.format(member.twin.removeprefix('!/'))}")
                 if self.record is None:
                     yield Item(member.suffix, None, self._whole(member, content_type))
                 else:
@@ -198,7 +204,7 @@ class FileReader:
 
     def lacks_declarations(self, payload: bytes) -> bool:
         """Whether a document uses entities of the DTD, so that `items` would change it."""
-        return self._declared(payload) != payload
+        return self.declared(payload) != payload
 
     def failure(self, error: DocumentError) -> Item:
         """The only item of a file that cannot be opened."""
@@ -222,7 +228,7 @@ class FileReader:
             return error.with_traceback(None)  # its frames hold what was read
         if len(payload) > limit:
             return LimitError(too_large(limit))
-        return self._declared(apply_charset(payload, content_type, trust_document=True))
+        return self.declared(apply_charset(payload, content_type, trust_document=True))
 
     def _records(
         self, member: Member, record: str, name: str, warn: Callable[[str], None], run_bytes: int
@@ -268,7 +274,7 @@ class FileReader:
     ) -> Iterator[Item | Records]:
         """The errors of records, and the runs of records between them."""
         entities = None if self.limits.doctype == "forbid" else self.entities
-        for batch, origins in with_origins(splitter, self._declared):
+        for batch, origins in with_origins(splitter, self.declared):
             payloads = batch["payload"] if entities is None else entities.declare_each(batch["payload"])
             records = Records(member, batch["record"][0].as_py(), payloads, origins)
             for row in _rows(batch["has_open_section"]):
@@ -287,7 +293,8 @@ class FileReader:
             return [records]
         return (item._replace(payload=untrimmed(cast("bytes", item.payload))) for item in records.items())
 
-    def _declared(self, payload: bytes) -> bytes:
+    def declared(self, payload: bytes) -> bytes:
+        """A document with the declarations of the entities that it takes from the DTD."""
         if self.entities is None or self.limits.doctype == "forbid" or _core.is_json(payload):
             return payload
         return self.entities.declare(payload)

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import cache
 from typing import Any
 
 from sardonyx.broker import Broker
 from sardonyx.model import Document
 from sardonyx.publishing.areas.parts import PartSelector
+from sardonyx.publishing.conditions import without_bystanders
 from sardonyx.publishing.once import KeyReader
 from sardonyx.publishing.recipients import Recipients
 from sardonyx.publishing.references import References
@@ -48,6 +49,9 @@ class DelayedMatching:
         recipients = Recipients(references, self._population.areas, selector, keys_of)
         version = self._population.index.version
 
+        def select(document: Document, matched: Sequence[str]) -> Sequence[str]:
+            return recipients.select(document, without_bystanders(selector.find, document, matched))
+
         def matcher_of(
             broker: Broker, stored_id: Callable[[str], str], counts: Callable[[str, Document], bool]
         ) -> Matcher:
@@ -70,7 +74,7 @@ class DelayedMatching:
 
         match(
             store,
-            self._tenants.confined(recipients.select),
+            self._tenants.confined(select),
             self._tenants.settings.broker,
             result_copies_bytes=self._tenants.settings.copies_bytes(),
             before_commit=before_commit,

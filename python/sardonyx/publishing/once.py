@@ -170,7 +170,7 @@ class KeyReader:
             key = path.read(tree, cost)
         except SardonyxError as error:
             remark = f"once_per of {name!r} cannot be evaluated, so the document is not suppressed: {error}"
-            self._references.streams.warn(document, "once_per", remark)
+            self._references.streams.warn(document, "once_per", remark, subscription_id=name)
             return None
         return None if key is None else digest_of(status + key)
 

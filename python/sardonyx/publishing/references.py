@@ -55,6 +55,8 @@ class Streams(NamedTuple):
     envelope_facts: EnvelopeFacts
     added: dict[str, StreamRules]
     """The streams to which feeds were added at run time. It only grows."""
+    listeners: list[Callable[[Document, str, str, str | None], None]]
+    """They get each call of `warn`: the document, the topic, the message and the subscription."""
 
     @property
     def known(self) -> dict[str, StreamRules]:
@@ -77,13 +79,18 @@ class Streams(NamedTuple):
             Counter(),
             EnvelopeFacts(),
             {},
+            [],
         )
 
-    def warn(self, document: Document, topic: str, remark: str, advice: str = "") -> None:
+    def warn(
+        self, document: Document, topic: str, remark: str, advice: str = "", subscription_id: str | None = None
+    ) -> None:
         """Log the 1st, 2nd, 4th, 8th and so on of a stream's remarks on a topic."""
         self.warnings[document.stream, topic] += 1
+        message = "; ".join(filter(None, (" ".join(remark[:300].split()), advice)))
+        for listener in self.listeners:
+            listener(document, topic, message, subscription_id)
         if (total := self.warnings[document.stream, topic]).bit_count() == 1:
-            message = "; ".join(filter(None, (" ".join(remark[:300].split()), advice)))
             _logger.warning("%r in %r: %s (%d so far)", document.document_id, document.stream, message, total)
 
 

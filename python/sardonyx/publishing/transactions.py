@@ -16,6 +16,7 @@ from sardonyx.inputs.parsed import parsed
 from sardonyx.model import Document
 from sardonyx.publishing.areas.parts import PartSelector
 from sardonyx.publishing.batch import Batch
+from sardonyx.publishing.conditions import without_bystanders
 from sardonyx.publishing.delayed import DelayedMatching
 from sardonyx.publishing.identity import Incoming, backlog_of
 from sardonyx.publishing.once import KeyReader
@@ -159,7 +160,14 @@ class Transactions:
     ) -> Select | None:
         if self._tenants and any(map(tenant_of, {each.stream for each in documents})):
             select = self._tenants.confined(select or _select_all)
-        return partial(_select_also, select or _select_all, also) if also else select
+        return partial(self._select_for_notices, select or _select_all, also) if also else select
+
+    def _select_for_notices(
+        self, select: Select, also: Mapping[str, Sequence[str]], document: Document, matched: Sequence[str]
+    ) -> Sequence[str]:
+        ids = select(document, without_bystanders(self._population.find, document, matched))
+        extra = [name for name in also.get(document.document_id, ()) if name not in ids]
+        return [*ids, *extra] if extra else ids
 
     def _with_trees(self, documents: Sequence[Document]) -> list[Document]:
         """Documents whose one parse serves matching and `once_per`."""
@@ -178,11 +186,3 @@ class Transactions:
 
 def _select_all(_document: Document, matched: Sequence[str]) -> Sequence[str]:
     return matched
-
-
-def _select_also(
-    select: Select, also: Mapping[str, Sequence[str]], document: Document, matched: Sequence[str]
-) -> Sequence[str]:
-    ids = select(document, matched)
-    extra = [name for name in also.get(document.document_id, ()) if name not in ids]
-    return [*ids, *extra] if extra else ids

@@ -10,6 +10,7 @@ from datetime import datetime
 from functools import partial
 
 from sardonyx.service.contracts.backoff import Backoff
+from sardonyx.service.watching import Watch
 from sardonyx.service.wiring import Stages
 from sardonyx.store import notifications
 from sardonyx.store.db.failures import DATABASE_ERRORS
@@ -33,7 +34,7 @@ class Maintenance:
 
     def __init__(self, stages: Stages) -> None:
         self._stages, self._store, self._log, self._publishing = stages, stages.store, stages.log, stages.publishing
-        self._counting = asyncio.Lock()
+        self._watch, self._counting = Watch(stages), asyncio.Lock()
         self._was_stuck = False
         self._deleting = asyncio.Lock()
         self._not_before = 0.0
@@ -51,6 +52,7 @@ class Maintenance:
             _every(1, "following subscriptions", lambda: asyncio.to_thread(self._publishing.follow)),
             _every(1, "reporting suspensions", self._publishing.notices.report_suspensions),
             _every(1, "reporting the warnings of joins", self.report_join_warnings),
+            _every(2, "reporting conditions", self.report_conditions, longest_pause=10),
             _every(5, "matching delayed subscriptions", self.match_waiting),
             _every(1, "firing deadlines", self.fire_deadlines, longest_pause=5),
             _every(1, "checking the lock", keep_claim),
@@ -88,6 +90,18 @@ class Maintenance:
         """Tell the owners of joins of the warnings about these joins."""
         if not self._stages.is_displaced:
             await self._publishing.report_warnings()
+
+    async def report_conditions(self) -> None:
+        """Look for faults, and publish the notices that are due."""
+        if not self._stages.is_displaced:
+            try:
+                await self._watch.look()
+            finally:
+                await self._publishing.report_conditions()
+
+    async def close(self) -> None:
+        """Record that the service has stopped in order."""
+        await asyncio.to_thread(self._watch.close)
 
     async def watch(self, *, learnt: bool = False) -> None:
         """Count matches, and tell the owners of subscriptions that nothing matches any more."""

@@ -6,10 +6,12 @@ import asyncio
 import logging
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 
 from sardonyx.broker import Broker
 from sardonyx.compat.service import OldService
 from sardonyx.model import Document
+from sardonyx.service.accounts import notices
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.clock import Clock
 from sardonyx.service.connectors.apprise.stored import open_stored
@@ -92,7 +94,7 @@ class Service(Account, OldService):
                 await self.delivery.stop()
 
     async def start(self) -> None:
-        """Begin to deliver. Raises `SettingsError` as `claim` does."""
+        """Begin to deliver. Raises `SettingsError` as `claim` does, and for a wrong setting `notices`."""
         stages = self.stages
         await asyncio.to_thread(self.claim)
         await stages.feeds.load()  # before any deadline can fire
@@ -103,6 +105,7 @@ class Service(Account, OldService):
             stages.exported_up_to = (await asyncio.to_thread(Outbox, self.store)).cursor
         await self.log.start()
         await self.delivery.start()
+        await notices.follow_settings(self)
         assert stages.claim is not None
         stages.claim.yield_while(self.log.stalls.reason)
         maintaining = self._maintenance.run(stages.clock.now(), self.keep_claim)
@@ -115,7 +118,8 @@ class Service(Account, OldService):
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
         publishing = self.stages.publishing
-        for end in (publishing.close, self.delivery.stop, lambda: asyncio.to_thread(publishing.population.save)):
+        save_index = partial(asyncio.to_thread, publishing.population.save)
+        for end in (publishing.close, self.delivery.stop, self._maintenance.close, save_index):
             try:
                 with suppress(DisplacedError):
                     await end()
@@ -166,6 +170,10 @@ class Service(Account, OldService):
     async def fire_deadlines(self) -> None:
         """Report the absences and totals that are due; after `start`, that also happens once a second."""
         await self._maintenance.fire_deadlines()
+
+    async def report_conditions(self) -> None:
+        """Publish the notices that are due about failures; after `start`, that also happens every two seconds."""
+        await self._maintenance.report_conditions()
 
     async def watch(self, *, learnt: bool = False) -> None:
         """Count matches, and tell the owners of subscriptions that nothing matches any more."""

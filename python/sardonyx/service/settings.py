@@ -31,6 +31,7 @@ from sardonyx.service import contracts
 from sardonyx.service.schedules import zone_named
 from sardonyx.settings import Settings
 from sardonyx.system.locations import local_path
+from sardonyx.system.logs import LogFormat
 
 __all__ = ["ChannelSettings", "RequestLimits", "ServiceSettings", "SourceSettings", "StreamSettings", "WebhookSettings"]
 
@@ -142,6 +143,13 @@ class WebhookSettings(Settings, frozen=True):
     )
 
 
+class NoticeSettings(Settings, frozen=True):
+    """Who gets the operator's notices of failures and possible losses."""
+
+    channel: str = Field(description="The name of a channel.")
+    recipient: str | None = Field(default=None, description="The address, if the channel takes one.")
+
+
 class _ProcessSettings(Settings, frozen=True):
     """The settings that only the serving process needs. As the last base class, it puts them first in the manual."""
 
@@ -182,6 +190,14 @@ class _ProcessSettings(Settings, frozen=True):
     webhooks: WebhookSettings = Field(default_factory=WebhookSettings, description="How webhooks are sent.")
     channels: Annotated[Mapping[str, _Channel], BeforeValidator(_check_channels)] = Field(
         default_factory=dict, description="Mail, chat and push services, topics and queues, by name."
+    )
+    notices: NoticeSettings | None = Field(
+        default=None, description="Who is told of failures. Without it, the console or the API sets the address."
+    )
+    log_format: LogFormat = Field(
+        default="text",
+        description="The log of `sardonyx serve`. With `json`, each line is an object with `time`, `level`, `logger`, "
+        "`message`, and perhaps `exception`.",
     )
     kafka: _Clusters = Field(
         default_factory=dict,

@@ -114,7 +114,7 @@ class Stages:
         gauge(
             "sardonyx_sources_with_warnings",
             "Sources with a warning, such as a destination that is not durable.",
-            lambda: sum(bool(each.health.warnings) for each in self.supervisor.runners),
+            lambda: sum(bool(self.supervisor.warnings_of(each)) for each in self.supervisor.runners),
         )
         gauge("sardonyx_tenants", "Tenants.", lambda: len(self.tenants))
         join_bytes = publishing.tenant_joins.state_bytes

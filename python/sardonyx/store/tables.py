@@ -30,8 +30,10 @@ __all__ = [
     "alert_outline",
     "api_key",
     "attempt",
+    "condition",
     "dated_stream",
     "dead_letter",
+    "deleted",
     "derived_document",
     "document",
     "document_alias",
@@ -65,6 +67,7 @@ __all__ = [
     "uptime",
     "usage",
     "waiting_document",
+    "watch",
     "withheld",
 ]
 
@@ -715,6 +718,34 @@ outage = Table(
     Column("until", MOMENT),
 )
 """When a source was not read, in the order of `place`. The empty `source` is the service itself."""
+
+condition = Table(
+    "sardonyx_condition",
+    metadata,
+    *(Column(name, Text, primary_key=True) for name in ("subject", "stream", "kind", "cause")),
+    Column("text", Text, nullable=False),
+    Column("since", MOMENT, nullable=False),
+    Column("due_at", MOMENT, nullable=False),
+    Column("until", MOMENT),
+    Column("events", BigInteger, nullable=False),
+    Column("told_events", BigInteger, nullable=False),
+    Column("state", Text, nullable=False),
+    Column("has_returned", Boolean, nullable=False),
+)
+"""What is or was lately wrong, and what notices have said of that; see `store.service.conditions`."""
+
+watch = Table(
+    "sardonyx_watch",
+    metadata,
+    Column("last_letter", BigInteger, primary_key=True, autoincrement=False),
+    Column("is_running", Boolean, nullable=False),
+)
+"""At most one row: the last dead letter that notices have counted, and whether a service has yet to stop in order."""
+
+deleted = Table(
+    "sardonyx_deleted", metadata, Column("reader", Text, primary_key=True), Column("up_to", BigInteger, nullable=False)
+)
+"""As `store.deleted_up_to`, for one subscription or a tenant's prefix. The row of the empty `reader` counts for all."""
 
 pipeline = Table(
     "sardonyx_pipeline",

@@ -290,3 +290,10 @@ def test_a_formula_without_a_saved_value_is_named(client: TestClient) -> None:
     for field, letter in zip(("query", "stream", "id"), refused, strict=True):
         assert f"{field} is a formula without a saved value" in str(letter)
     assert list(exported(client)) == ["7"]
+
+
+def test_filters_that_are_only_words_get_one_warning(client: TestClient) -> None:
+    report = send(client, CSV, "id,query\na,/order\nb,python\nc,fox or owl\nd,order[total]\n")
+    (warning,) = report["warnings"]
+    assert warning.startswith("subscription 'b' (and 1 more) is registered, but note: `python` does not search the")
+    assert warning.endswith("write `sx:search(/, 'python')`")

@@ -123,3 +123,21 @@ def test_an_oversized_line_is_a_dead_letter_and_the_others_are_published(tmp_pat
         results = client.post(PLAIN, content=body, headers=LINES).json()
         assert [each.get("status") for each in results] == [None, 422, None]
         assert client.get(f"/dead-letters/{results[1]['dead_letter']}/payload").text == large
+
+
+def test_every_kind_of_upload_takes_its_entities_from_the_dtd(tmp_path: Path) -> None:
+    (dtd := tmp_path / "a.dtd").write_text('<!ENTITY uuml "&#252;">')
+    with client_of(make(tmp_path, broker={"dtd": str(dtd)})) as client:
+        client.put("/v1/subscriptions/coast", json={"query": "/a[starts-with(., 'Küste')]"})
+        one = "<a>K&uuml;ste {}</a>".format
+        responses = [
+            client.put(f"{PLAIN}/1", content=one(1)),
+            client.post(PLAIN, content=one(2)),
+            client.post(PLAIN, content=gzip.compress(one(3).encode())),
+            client.post(PLAIN, content=json.dumps({"payload": one(4)}), headers=LINES),
+            client.post(f"{PLAIN}?record=a", content=f"<all>{one(5)}{one(6)}</all>"),
+        ]
+        assert [each.status_code for each in responses] == [200] * 5
+        assert len(client.get("/v1/notifications").json()) == 6
+        assert client.put(f"{PLAIN}/1", content=one(1)).json()["duplicate"]
+        assert client.put(f"{PLAIN}/7", content="<a>&auml;</a>").status_code == 422

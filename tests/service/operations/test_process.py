@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
+import json
 import os
 import signal
 import socket
 import threading
+from datetime import UTC, datetime
+from operator import itemgetter
 from pathlib import Path
 from typing import Any
 
@@ -14,6 +18,7 @@ import requests
 from click.testing import CliRunner
 
 from sardonyx.cli import main
+from tests.service.conftest import soon
 from tests.service.process import serving
 
 
@@ -87,3 +92,22 @@ def test_what_keeps_it_from_starting(tmp_path: Path) -> None:
     config = tmp_path / "service.yaml"
     config.write_text("store: postgresql://nobody@127.0.0.1:1/nothing\n")
     assert "the store cannot be opened" in errors("--port", "0", "--config", str(config))
+
+
+@pytest.mark.parametrize("log_format", ["text", "json"])
+def test_the_log_has_times_and_levels_and_names_each_notice(tmp_path: Path, log_format: str) -> None:
+    full = {"sardonyx.service.watching.ROOM_BYTES": 2**62}
+    with serving(tmp_path, "--log-format", log_format, constants=full) as process:
+        with socket.create_connection(("127.0.0.1", int(process.url.rpartition(":")[2]))) as connection:
+            connection.sendall(b"no request\r\n\r\n")
+            connection.recv(1)
+        asyncio.run(soon(lambda: "notice" in (tmp_path / "errors").read_text()))
+        assert process.end() == 0
+    lines = (tmp_path / "errors").read_text().splitlines()
+    fields = itemgetter("time", "level", "message")
+    found = [fields(json.loads(each)) if log_format == "json" else tuple(each.split(" ", 2)) for each in lines]
+    assert {each[1:] for each in found} == {
+        ("WARNING", "Invalid HTTP request received."),
+        ("INFO", "notice: The disk is full"),
+    }
+    assert {datetime.fromisoformat(each[0]).tzinfo for each in found} == {UTC}

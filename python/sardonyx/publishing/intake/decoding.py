@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Protocol, TypeVar
 
@@ -50,6 +50,8 @@ class Decoder:
     """With None if the source's own stream is among them."""
     mask: Mask = _unmasked
     """For what `portions` unpacks, with its names and faults, and for warnings."""
+    on_warning: Callable[[str], None] | None = None
+    """Gets the warnings that are logged."""
     _warned_at: float = float("-inf")
 
     def is_needed(self, messages: Sequence[Message | Document]) -> bool:
@@ -111,6 +113,8 @@ class Decoder:
         if time.monotonic() >= self._warned_at + _WARNING_SECONDS:
             self._warned_at = time.monotonic()
             _logger.warning("%s: %s (logged at most once a minute)", self.source, self.mask(warning))
+            if self.on_warning is not None:
+                self.on_warning(self.mask(warning))
 
 
 def size_of(payload: object) -> int:

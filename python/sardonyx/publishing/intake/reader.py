@@ -140,10 +140,11 @@ class Reader:
     ) -> Decoder:
         """The decoder of the source with a name."""
         events = {*self.events.streams, None} if stream in self.events.streams else self.events.streams
-        return Decoder(name, replace(self._reader, record=record), skips_repeated_records, events)
+        return Decoder(name, replace(self.file_reader, record=record), skips_repeated_records, events)
 
     @cached_property
-    def _reader(self) -> FileReader:
+    def file_reader(self) -> FileReader:
+        """It knows the entities of `broker.dtd`, which the first call reads."""
         return FileReader.of(None, self._settings.broker.dtd, self._limits)
 
     def log_refusals(self, published: Iterable[Published]) -> None:

@@ -82,6 +82,9 @@ _ROUTES = {
         GET /v1/sources.opml
         GET /v1/sources/{source_id}
         GET /sources
+        GET /v1/notices/conditions
+        GET /v1/notices/address
+        GET /notices
         GET /v1/channels
         GET /v1/endpoints
         GET /v1/endpoints.jsonl
@@ -116,6 +119,9 @@ _ROUTES = {
         POST /v1/subscriptions/{subscription_id:text}/resume
         POST /v1/subscriptions
         POST /v1/feeds
+        PUT /v1/notices/address
+        DELETE /v1/notices/address
+        POST /notices
         POST /v1/dead-letters/{number}
         POST /v1/endpoints
         PUT /v1/endpoints/{endpoint_id}

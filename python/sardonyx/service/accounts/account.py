@@ -114,7 +114,7 @@ class Account(Queries):
     @property
     def references(self) -> References:
         """Resolves updates and cancellations, in the streams that it may read."""
-        streams = self._publishing.population.streams
+        streams = self._publishing.population.streams._replace(listeners=[])  # a trial causes no notice
         return References(
             streams if self.scope.tenant is None else streams._replace(profile=self.profile), Lookup(self.store)
         )

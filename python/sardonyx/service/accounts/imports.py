@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from functools import partial
 
 import pyarrow as pa
+import pyarrow.compute as pc
 
 from sardonyx.errors import InvalidFieldError
+from sardonyx.model import FILTER_LANGUAGES, Subscription
+from sardonyx.service.accounts.plain_words import misunderstanding
 from sardonyx.store.status import STATUS
 from sardonyx.store.subscriptions import OMITTED, OPTIONS
+from sardonyx.subscriptions.cautions import caution
 from sardonyx.subscriptions.columns import as_cell
 from sardonyx.subscriptions.sources import LazyBatches
 from sardonyx.subscriptions.tabular import FIELDS, SubscriptionBatch, rejection
@@ -18,6 +22,8 @@ from sardonyx.subscriptions.tabular import FIELDS, SubscriptionBatch, rejection
 __all__ = ["with_options"]
 
 _FLAGS = dict.fromkeys(("true", "yes", "1"), True) | dict.fromkeys(("false", "no", "0", ""), False)
+_WORDS = r"^\s*\pL[\pL\pN_-]*(\s+(or|and)\s+\pL[\pL\pN_-]*)*\s*$"
+"""Words that are valid XPath."""
 
 
 def with_options(batches: Iterable[SubscriptionBatch]) -> LazyBatches:
@@ -26,7 +32,26 @@ def with_options(batches: Iterable[SubscriptionBatch]) -> LazyBatches:
     A row's value comes first, then that of the whole call. Without either, a row that lacks the field keeps the stored
     value, and an empty field clears it.
     """
-    return LazyBatches(map(_typed, batches))
+    return LazyBatches(_with_first_word(map(_typed, batches)))
+
+
+def _with_first_word(batches: Iterator[SubscriptionBatch]) -> Iterator[SubscriptionBatch]:
+    """Add a warning for the first filter that is only words. A whole file of them needs only one."""
+    for batch in batches:
+        if (warning := _about_words(batch.table)) is not None:
+            yield SubscriptionBatch(batch.table, batch.refused, batch.locate, (*batch.warnings, warning))
+            break
+        yield batch
+    yield from batches
+
+
+def _about_words(table: pa.Table) -> str | None:
+    is_filter = pc.is_in(table["language"], pa.array([None, *FILTER_LANGUAGES], table["language"].type))
+    found = table.filter(pc.and_(is_filter, pc.match_substring_regex(table["query"], _WORDS)))
+    for row in found.select(["subscription_id", "query"]).slice(0, 1).to_pylist():
+        if (warning := misunderstanding(Subscription("row", row["query"]), has_matches=False)) is not None:
+            return caution(row["subscription_id"], warning, others=found.num_rows - 1)
+    return None
 
 
 def _typed(batch: SubscriptionBatch) -> SubscriptionBatch:

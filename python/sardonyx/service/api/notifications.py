@@ -25,6 +25,7 @@ from sardonyx.service.problems import Problem, documented
 from sardonyx.service.service import Service
 from sardonyx.service.tenants.buffers import in_parts
 from sardonyx.store.reading.pages import Page
+from sardonyx.store.service.delivery.log import Filter, deleted_up_to
 from sardonyx.store.sizes import PART_BYTES
 
 __all__ = ["router"]
@@ -59,16 +60,16 @@ def router(service: Service) -> APIRouter:
     ) -> Response:
         """Notifications in log order; with `follow`, as a stream of JSON lines, in which empty lines are keep-alives.
 
-        If some after `after` were deleted meanwhile, the header `Sardonyx-Gap` has the number of the last one; with
+        If some of these after `after` were deleted, the header `Sardonyx-Gap` has the number of the last one; with
         `follow` it is the first line, `{"gap": {"up_to": NUMBER}}`.
 
         A page with fewer than `limit` notifications is the end of the log, however large they are. With `max_bytes` a
         page may end earlier, though not before its first notification; the header `Link` then names the `next` one.
         """
-        after, gap, deleted = await _start(service, after)
+        key, prefix = filter_of(account.scope, subscription_id), account.scope.prefix
+        after, gap, deleted = await _start(service, key, after)
         if follow:
             return _streaming(account, request, subscription_id, after, gap, deleted, _LINES)
-        key, prefix = filter_of(account.scope, subscription_id), account.scope.prefix
         headers = {} if gap is None else {"Sardonyx-Gap": str(gap)}
 
         async def read_part(last: int | None, limit: int, most_bytes: int) -> Page:
@@ -120,7 +121,7 @@ def router(service: Service) -> APIRouter:
             if not (last_event_id.isdecimal() and len(last_event_id) < 19):
                 raise Problem(422, "invalid_field", "Last-Event-ID must be the id of an event, which is a number")
             after = int(last_event_id)
-        after, gap, deleted = await _start(service, after)
+        after, gap, deleted = await _start(service, filter_of(account.scope, subscription_id), after)
         if last_event_id == "0" and deleted:  # it connected while the log was empty
             gap = deleted
         return _streaming(account, request, subscription_id, after, gap, deleted, _EVENTS)
@@ -171,17 +172,17 @@ def router(service: Service) -> APIRouter:
     return routes
 
 
-async def _start(service: Service, after: int | None) -> tuple[int, int | None, int]:
+async def _start(service: Service, key: Filter, after: int | None) -> tuple[int, int | None, int]:
     """Where to read, and what is missing there.
 
     The number to read behind, by default the end of the log; up to which number notifications are missing, if any;
-    and up to which number some were deleted.
+    and up to which number some that pass the filter were deleted.
     """
     await service.log.catch_up()
     end = service.log.end
-    deleted, last = await asyncio.to_thread(service.ends)
+    deleted, (of_all, last) = await asyncio.to_thread(lambda: (deleted_up_to(service.store, key), service.ends()))
     if after is None:
-        return max(end, service.log.last_at_start, deleted), None, deleted
+        return max(end, service.log.last_at_start, of_all), None, deleted
     if after > max(last, service.log.end):
         # The store was restored from a backup. Nobody knows what the reader has.
         return 0, deleted, deleted

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
+from dataclasses import replace
 from datetime import datetime
 from functools import cached_property
 from tempfile import SpooledTemporaryFile
@@ -13,7 +14,7 @@ from starlette.requests import ClientDisconnect, Request
 
 from sardonyx.errors import DocumentError, LimitError
 from sardonyx.inputs.bodies import contents, decoded, is_packed
-from sardonyx.inputs.documents import FileReader, check_record
+from sardonyx.inputs.documents import check_record
 from sardonyx.inputs.encoding import as_bytes
 from sardonyx.inputs.messages import Message
 from sardonyx.model import Document
@@ -56,6 +57,7 @@ class Upload:
         self._record = None if record is None else check_record(record)
         self.is_lines = document_id is None and record is None and media_type(request) in lines.MEDIA_TYPES
         self._start, self._has_more = b"", True
+        self._has_dtd = service.settings.broker.dtd is not None
         self._unpacked_bytes = 0
         self.items: list[list[Document]] = []
         """The documents of the body, or of each line, record or archive member. Only an envelope has several."""
@@ -67,7 +69,8 @@ class Upload:
     async def start(self) -> Document | None:
         """Begin to receive. Returns the document of a small PUT with nothing to unpack; otherwise `read` follows."""
         self._start = start = await self._receive()
-        if _may_be_large(start) or not self._is_final(self._document_id, start):
+        may_lack_entities = self._has_dtd and b"&" in start
+        if _may_be_large(start) or may_lack_entities or not self._is_final(self._document_id, start):
             return None
         return self._document(self._decoded(start))
 
@@ -121,7 +124,7 @@ class Upload:
         is_watched = self._service.intake.events.is_watched(self.stream)
         for payload in self._unpacked(body) if self._record or is_packed(body) else [self._decoded(body)]:
             for document in self._lines(payload) if self.is_lines else [self._document(payload)]:
-                found = self._contents(document)
+                found = self._contents(self._declared(document) if self._has_dtd else document)
                 count += len(found)
                 self._check_count(count)
                 if count > 1:
@@ -160,7 +163,8 @@ class Upload:
 
     def _unpacked(self, body: bytes) -> Iterator[bytes]:
         count = 0
-        for count, item in enumerate(contents(self._message(body), FileReader(self._record, limits=self._limits)), 1):
+        reader = replace(self._service.intake.file_reader, record=self._record, limits=self._limits)
+        for count, item in enumerate(contents(self._message(body), reader, self._warn), 1):
             member = item.suffix.removeprefix("!/").encode("utf-8", "replace").decode()
             if isinstance(item.payload, DocumentError):
                 raise self._unreadable(item.payload, member or "the body")
@@ -191,6 +195,17 @@ class Upload:
 
     def _document(self, payload: bytes) -> Document:
         return Document(self._document_id or "", payload, self.stream, self._timestamp)
+
+    def _declared(self, document: Document) -> Document:
+        """A document with the declarations of the entities that it takes from `broker.dtd`."""
+        payload = as_bytes(document.payload)
+        if (declared := self._service.intake.file_reader.declared(payload)) == payload:
+            return document
+        self._keep(len(declared) - len(payload))
+        return replace(document, payload=declared)
+
+    def _warn(self, warning: str) -> None:
+        self._service.intake.references.streams.warn(self._document(b""), "skipped", warning)
 
     def _contents(self, document: Document) -> list[Document]:
         """The documents in an envelope, or the document itself."""

@@ -12,7 +12,7 @@ from fastapi.responses import RedirectResponse, Response
 
 from sardonyx.errors import SettingsError
 from sardonyx.service.access.rules import Caller
-from sardonyx.service.accounts import channels
+from sardonyx.service.accounts import channels, notices
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.api.channels import known
 from sardonyx.service.connectors.apprise.fields import ChannelFields, fields_of
@@ -67,13 +67,35 @@ def _form_of(fields: ChannelFields) -> Form:
     return {name: str(value or "") for name, value in fields.model_dump().items()} | {"tenants": tenants}
 
 
+def _address_on(account: Account, name: str | None) -> str | None:
+    """The operator's address for the form of a channel; None if the form is not to ask, because another has it."""
+    if notices.is_in_settings(account):
+        return None
+    current = notices.address(account)
+    return "" if current is None else current.recipient if current.channel == name else None
+
+
+async def _save_address(account: Account, name: str, form: Form) -> _Result | None:
+    """After a mail server was saved; None unless the address is refused."""
+    if "notices" not in form or (current := await asyncio.to_thread(_address_on, account, name)) is None:
+        return None
+    try:
+        if form["notices"]:
+            await notices.set_address(account, name, form["notices"])
+        elif current:
+            await notices.unset(account)
+    except SettingsError as error:
+        return _Result(f"The channel is saved, but not your address; give it on the page Notices: {error}", status=422)
+    return None
+
+
 async def _submit(account: Account, name: str, form: Form, *, is_new: bool, has_fields: bool = True) -> _Result | None:
     """Send a test, or save; None if the channel was saved."""
     try:
         fields = _fields(form) if has_fields else None
         if fields is not None and form.get("do") != "test":
             await channels.put(account.stages, name, fields, only_new=is_new)
-            return None
+            return await _save_address(account, name, form)
         # A new channel must not be tried with the secret of another that has its name.
         attempt = await channels.test(
             account.stages, "(new)" if is_new else name, form.get("recipient") or None, fields
@@ -97,6 +119,9 @@ def router(pages: Pages) -> APIRouter:
             return pages.public("channel-result.html", result=result)
         kind = _kind(form)
         shown = {name: form.get(name, "") for name in (*_SHOWN[kind], "name", "tenants", "recipient", "clear_token")}
+        changed = values["channel"].name if "channel" in values else None
+        if kind == "mail" and (address := _address_on(request.state.account, changed)) is not None:
+            shown["notices"] = form.get("notices", address)
         shown |= {name: "" for name in ("host", "server") if _MAY_HOLD_SECRET.search(shown.get(name, ""))}
         return pages(
             request,

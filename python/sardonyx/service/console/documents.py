@@ -20,6 +20,7 @@ from sardonyx.publishing.areas import selection as areas
 from sardonyx.service.access.event_streams import EventStream
 from sardonyx.service.access.rules import Caller
 from sardonyx.service.access.stored import download, turn_by_number
+from sardonyx.service.accounts import notices
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.sources import may_add
 from sardonyx.service.api.models import Number
@@ -81,6 +82,8 @@ def router(service: Service, pages: Pages) -> APIRouter:
             endpoints=account.endpoints(only_unhealthy=True, limit=5),
             suspended=account.subscriptions(only_suspended=True, limit=6),
             deadlines=account.deadlines(),
+            faults=[each for each in notices.faults(account) if each.is_recent(account.clock.now())],
+            is_told=notices.address(account) is not None,
             delivery=account.delivery_totals(),
             unrecognised={} if account.tenant_id else account.stages.remarks.unrecognised,
             in_force=None if account.tenant_id else account.stages.in_force,

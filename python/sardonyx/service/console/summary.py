@@ -61,7 +61,7 @@ class Titles:
             return None
         try:
             if document.stream == prefix_in(document.stream) + NOTICES:
-                return str(_core.Document.parse(payload).evaluate("string(/)")) or None
+                return str(_core.Document.parse(payload).evaluate("string((/*/@title | /*/text())[1])")) or None
             profile = profile_of(self._service, document.stream, payload)
             return None if profile is None else profile.facts(payload).title
         except DocumentError:

@@ -271,7 +271,7 @@ class Log:
         """Up to this number all notifications are there for good, and were offered to all followers."""
         self.last_at_start = 0
         """The highest committed number at start-up; an open transaction may keep `end` far below it."""
-        self.rewinds = 0
+        self.rewound_to = self.rewinds = 0
         """How often the database was found to have lost commits."""
         self.on_rewind: Callable[[int], Awaitable[None]] | None = None
         """Moves stored cursors back to the last surviving number; called again if it raises."""
@@ -421,7 +421,7 @@ class Log:
             number,
         )
         self.end, self.last_at_start = min(self.end, number), min(self.last_at_start, number)
-        self.rewinds += 1
+        self.rewinds, self.rewound_to = self.rewinds + 1, number
         for followers in self._followers.values():
             for follower in followers:
                 follower.position = min(follower.position, number)

@@ -62,6 +62,8 @@ class Worker:
         """Numbers after the cursor that the endpoint has already."""
         self._given_up: tuple[int | None, str] | None = None
         """The document of the notification that was just given up: its others are refused for the same reason."""
+        self._unanswered: Attempt | None = None
+        """An attempt whose message may have reached a person."""
         self._size = _MOST
         self._refused_up_to = 0
         """The last number of the message in which the cause of a refusal is being sought."""
@@ -182,6 +184,11 @@ class Worker:
         self._journal.record(self.progress.endpoint_id, attempt)
         if attempt.is_taken:
             self._health.succeeded(self.progress.endpoint_id)
+            if (unanswered := self._unanswered) is not None:
+                self._unanswered = None
+                await self._tell("endpoint-repeat", self.progress.endpoint_id, unanswered.started, str(unanswered))
+        elif attempt.status is None and not attempt.outcome.is_unsent and self.sender.makes_digests:
+            self._unanswered = attempt  # a program can recognise a repeat by its id, but a person cannot
         return attempt
 
     def _arrived(self, count: int) -> None:

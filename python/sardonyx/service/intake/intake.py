@@ -50,7 +50,7 @@ class Intake(Reader):
 
     def __init__(self, publishing: Publishing) -> None:
         super().__init__(publishing.population, publishing.tenants, publishing.deadlines)
-        self._publishing = publishing
+        self._publishing, self.conditions = publishing, publishing.conditions
 
     @property
     def orders_polls(self) -> bool:

@@ -34,6 +34,7 @@ class Listener(uvicorn.Server):
         super().__init__(
             uvicorn.Config(
                 app,
+                log_config=None,  # its lines go to the log of the process
                 log_level="warning",
                 access_log=False,
                 server_header=False,

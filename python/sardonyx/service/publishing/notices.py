@@ -11,20 +11,24 @@ from xml.sax.saxutils import escape, quoteattr
 
 from sardonyx.joins.output import DATE_AS_NUMBER, UNREADABLE_VALUE, JoinWarning
 from sardonyx.model import Document, notification_id
+from sardonyx.publishing.conditions import CONDITION_ID
 from sardonyx.publishing.subscriptions import LiveSubscriptions
 from sardonyx.service.clock import Clock
+from sardonyx.service.publishing.condition_texts import name_of, text_of, title_of
+from sardonyx.service.publishing.conditions import KINDS, Conditions, Due
 from sardonyx.service.tenants.registry import Owner, Tenants
 from sardonyx.store import suspension
 from sardonyx.store.details import Outage
 from sardonyx.store.reading.queries import Queries
 from sardonyx.store.records import StoredSubscription
-from sardonyx.store.scope import NOTICES, Scope
+from sardonyx.store.scope import NOTICES, Scope, tenant_of
+from sardonyx.store.service.delivery import endpoints
 from sardonyx.store.service.maintenance.counting import Silence
 from sardonyx.store.suspension import Suspension
 
 __all__ = ["TIE", "Notices", "has_tie"]
 
-_log = logging.getLogger("sardonyx")
+_log, _sent = logging.getLogger("sardonyx"), logging.getLogger("sardonyx.notices")
 
 Publish = Callable[[Sequence[Document], Mapping[str, Sequence[str]]], Awaitable[object]]
 
@@ -32,6 +36,13 @@ TIE = (
     "Equal timestamps have prevented a pair, or decided a step of NEXT: a plain window needs a later partner. "
     "FOLLOWED BY admits an equal timestamp with a window such as 0 s TO 1 h."
 )
+
+_ABOUT_ENDPOINTS = {
+    "endpoint-failing": "Its notifications wait, and are tried again",
+    "endpoint-paused": "Its notifications wait. Correct its address on the page Endpoints, and resume it",
+}
+_OF_STREAMS = ("area", "references", "results", "skipped", "unrecognised", "unwrapped", "whole")
+"""The topics of `Streams.warn` that have no dead letter, and concern no single subscription."""
 
 _ABOUT_JOINS = {
     "belated_reply": (
@@ -50,12 +61,51 @@ class Notices:
     def __init__(self, population: LiveSubscriptions, tenants: Tenants, clock: Clock, publish: Publish) -> None:
         self._population, self._store = population, population.store
         self._tenants, self._clock, self._publish = tenants, clock, publish
-        self._reporting = asyncio.Lock()
+        self.conditions = Conditions(self._store, clock)
+        self._reporting, self._telling = asyncio.Lock(), asyncio.Lock()
         self._stalled: set[tuple[str | None, datetime]] = set()
+        population.streams.listeners.append(self._about_document)
+
+    def _about_document(self, document: Document, topic: str, remark: str, subscription_id: str | None) -> None:
+        """Any thread may call it."""
+        text = f"{document.document_id[:200]!r}: {remark}" if document.document_id else remark
+        if subscription_id is not None:
+            text = text.replace(subscription_id, self._tenants.owner_of(subscription_id).scope.shown(subscription_id))
+            self.conditions.about(subscription_id).event("subscription-repeat", text, cause=topic, logs=False)
+        elif topic in _OF_STREAMS:
+            self.conditions.about("", document.stream or "").event("stream-warning", text, cause=topic, logs=False)
+
+    async def report_conditions(self, timestamp: Callable[[], datetime | None]) -> None:
+        """Tell the beginnings and ends of conditions that are due. `timestamp` may block."""
+        async with self._telling:
+            for due in self.conditions.due():
+                if (owner := self._tenants.get(tenant_of(due.prefix))) is None:
+                    self.conditions.forget(due.prefix)
+                    continue
+                # The stored times name the notice, so that it is not published again after a crash.
+                await asyncio.to_thread(self.conditions.save)
+                await self._tell(owner, due, await asyncio.to_thread(timestamp))
+                self.conditions.mark_told(due)
+            if not self.conditions.is_saved:
+                await asyncio.to_thread(self.conditions.save)
+
+    async def _tell(self, owner: Owner, due: Due, timestamp: datetime | None) -> None:
+        (key, first), noun = next(iter(due.conditions.items())), KINDS[due.kind].noun
+        about = {"kind": f"{due.kind}-ended" if due.is_end else due.kind, "title": title_of(due)}
+        about |= {noun: name_of(key)} if noun else {}
+        named = "\n".join(f"{each} {it.since.isoformat()}" for each, it in due.conditions.items())
+        name = CONDITION_ID + notification_id(owner.scope.stored(about["kind"]), named)
+        await self._say(owner, about, first.since, text_of(due), [], timestamp, name)
+        _sent.info("notice%s: %s", f" for tenant {owner.tenant_id}" if owner.tenant_id else "", about["title"])
 
     async def about_endpoint(self, kind: str, endpoint_id: str, since: datetime, answer: str) -> None:
-        """Report that an endpoint fails or is paused."""
-        owner = self._tenants.owner_of(endpoint_id)
+        """Report that an endpoint fails, is paused, or may have got a message twice."""
+        owner, reporter = self._tenants.owner_of(endpoint_id), self.conditions.about(endpoint_id)
+        if kind == "endpoint-repeat":
+            reporter.event(kind, f"A message was sent again after an attempt without an answer: {answer}", logs=False)
+            return
+        if any(row.owner is None for row in await asyncio.to_thread(endpoints.named, self._store, [endpoint_id])):
+            reporter.begin("endpoint-unreachable", f"{answer}. {_ABOUT_ENDPOINTS[kind]}", cause=kind, since=since)
         name = owner.scope.shown(endpoint_id)
         text = f"The endpoint {name} has not accepted notifications since {since:%Y-%m-%d %H:%M} UTC: {answer}"
         await self._say(owner, {"kind": kind, "endpoint": name}, since, text, [])
@@ -137,13 +187,14 @@ class Notices:
 
     async def _say(
         self, owner: Owner, about: dict[str, str], since: datetime, text: str, subscription_ids: Sequence[str],
-        timestamp: datetime | None = None,
+        timestamp: datetime | None = None, name: str | None = None,
     ) -> None:  # fmt: skip
-        """`subscription_ids` get the notice whatever they ask for."""
+        """`subscription_ids` get the notice whatever they ask for. By default `about` and `since` make its `name`."""
         attributes = {**about, "since": since.isoformat()}
         given = " ".join(f"{name}={quoteattr(_printable(value))}" for name, value in attributes.items())
-        payload = f"<notice {given}>{escape(_printable(text))}</notice>".encode("utf-8", "replace")
-        name = _document_id(owner.scope, about, since)
+        lines = "\n".join(map(_printable, text.split("\n")))
+        payload = f"<notice {given}>{escape(lines)}</notice>".encode("utf-8", "replace")
+        name = name or _document_id(owner.scope, about, since)
         if await asyncio.to_thread(Queries(self._store, scope=owner.scope).document_number, NOTICES, name) is None:
             notice = Document(name, payload, owner.scope.stored_stream(NOTICES), timestamp)
             await self._publish([notice], {name: subscription_ids})

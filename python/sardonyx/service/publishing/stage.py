@@ -33,9 +33,9 @@ from sardonyx.store.service.maintenance.opening import start_id_rule
 from sardonyx.store.service.operator_joins import OperatorJoins
 from sardonyx.store.service.pipelines import Unjoined
 
-__all__ = ["Publishing"]
+__all__ = ["ROOM_BYTES", "Publishing"]
 
-_ROOM_BYTES = 100 * 1024 * 1024
+ROOM_BYTES = 100 * 1024 * 1024
 """With less room on the disk nothing is published."""
 _FILLING_BYTES = 10**10
 """No disk fills by more than this in a second."""
@@ -57,6 +57,7 @@ class Publishing:
         self._has_new_rule = start_id_rule(store, records=is_claimed)
         self.population = population = LiveSubscriptions(store, settings, settings.data / "index")
         self.notices = Notices(population, tenants, clock, self._enqueue)
+        self.conditions = self.notices.conditions
         self.delayed = DelayedMatching(population, tenants)
         self.tenant_joins = TenantJoins(store, tenants, clock, population.keep_days)
         self.joins = OperatorJoins(store, population.index, settings.data / "joins", population.keep_days, clock.now)
@@ -66,6 +67,8 @@ class Publishing:
         self._passing_time, self._has_due = asyncio.Lock(), False
         self._warnings: set[JoinWarning] = set()
         self._stalled: Sequence[Outage] = ()
+        self.overdue: Mapping[str, Sequence[Outage]] | None = None
+        """As `Timekeeper.overdue`, when time last passed; None until then."""
         self._following, self._followed = threading.Lock(), population.index.version
         self._arrivals = ArrivalClock(settings.broker.joins.ahead)
         self._free, self._free_until = 0, 0.0
@@ -76,6 +79,7 @@ class Publishing:
         if self.settings.is_postgresql:
             self.population.refresh()
             self.population.load_streams()
+            self.conditions.load()
             self._publisher.between(self.joins.restore)
             self._follow_tenants(self.tenants.load(self.store))
             self._publisher.between(lambda: self.tenant_joins.reload(()))
@@ -93,6 +97,7 @@ class Publishing:
         async with self._passing_time:
             if not (self.deadlines.is_used or (self.has_joins and self.timekeeper.outages.progress())):
                 self.timekeeper.rest()
+                self.overdue = {}
                 return
             self._has_due = True
             try:
@@ -117,16 +122,31 @@ class Publishing:
         has_fired, self._has_due = self._publisher.fire(self.timekeeper.due(now, progress))
         if has_fired:
             on_fired()
+        self.overdue = self.timekeeper.overdue()
         self.timekeeper.heartbeat()
 
     async def report_warnings(self) -> None:
         """Tell the owners of joins of the warnings about these joins."""
         self._warnings.update(self.deadlines.take_warnings())
         for warning in sorted(self._warnings):
-            # With the time of the operator's joins, the notice makes no document late for those of all streams.
-            clock_us = self.population.broker.joins.clock_us
-            await self.notices.about_join(warning, None if clock_us is None else from_microseconds(clock_us))
+            await self.notices.about_join(warning, self._time_of_joins())
             self._warnings.discard(warning)
+
+    async def report_conditions(self) -> None:
+        """Publish the notices that are due for `conditions`, even while the disk is nearly full."""
+        await self.notices.report_conditions(self._harmless_time)
+
+    def _harmless_time(self) -> datetime | None:
+        """A timestamp that moves the watermark of no join of all streams; None if there is no such join."""
+        engine = self.deadlines.engine("")
+        if engine is None or not any(None in each.streams for each in engine.stream_sets()):
+            return None
+        return self._time_of_joins() or from_microseconds(0)
+
+    def _time_of_joins(self) -> datetime | None:
+        """With the time of the operator's joins, a notice makes no document late for those of all streams."""
+        clock_us = self.population.broker.joins.clock_us
+        return None if clock_us is None else from_microseconds(clock_us)
 
     def save_joins(self) -> None:
         """Write the state of all joins."""
@@ -141,13 +161,14 @@ class Publishing:
     async def close(self) -> None:
         """Wait until the accepted documents are written, and save the state of joins."""
         await self._publisher.close()
+        await asyncio.to_thread(self.conditions.save)
 
     async def accept(self, documents: Sequence[Document], read: Read | None = None) -> list[Published]:
         """Publish documents, whatever their streams. Raises `OSError` for a full disk, and `BusyError`.
 
         `read` is for the documents of a source.
         """
-        if self.free_bytes() < _ROOM_BYTES:
+        if self.free_bytes() < ROOM_BYTES:
             await asyncio.to_thread(self.check_room)
         if self._has_new_rule:
             self._has_new_rule = start_id_rule(self.store, records=True)
@@ -198,7 +219,7 @@ class Publishing:
         # What is left is for those who wait for their notifications. The file of SQLite never becomes smaller: where
         # old documents were deleted, new ones have room.
         free = self.free_bytes()
-        if free < _ROOM_BYTES and free + self.store.reusable_bytes() < _ROOM_BYTES:
+        if free < ROOM_BYTES and free + self.store.reusable_bytes() < ROOM_BYTES:
             raise OSError(errno.ENOSPC, f"the disk of {self.settings.data} is nearly full")
 
     def free_bytes(self) -> int:

@@ -263,6 +263,14 @@ class Timekeeper:
                     found.setdefault(each.source, each.outage)
         return list(found.values())
 
+    def overdue(self) -> dict[str, list[Outage]]:
+        """After a `tick`: by owner, the outages for which deadlines wait whose time has come."""
+        found: dict[str, list[Outage]] = {}
+        for owner, _, stream_set, next_us, time_us in self._waiting():
+            if next_us < time_us and (held := self._held(owner, self._streams_of(owner, stream_set))):
+                found[owner] = list(dict.fromkeys((*found.get(owner, ()), *held)))
+        return found
+
     def _streams_of(self, owner: str, stream_set: StreamSet) -> Collection[str] | None:
         """The streams of a stream set that an owner may read; None for all."""
         return self._deadlines.readable(owner) if None in stream_set.streams else {*filter(None, stream_set.streams)}

@@ -12,6 +12,7 @@ from typing import Any, ParamSpec, TypeVar
 
 from sardonyx.service.clock import Clock
 from sardonyx.service.intake.intake import Intake
+from sardonyx.service.publishing.conditions import Reporter
 from sardonyx.service.publishing.outages import Input
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.service.sources.masking import Masker
@@ -102,6 +103,11 @@ class Context:
     def stream(self) -> str:
         """The stream that the source belongs to."""
         return self.memory.stream
+
+    @property
+    def reporter(self) -> Reporter:
+        """Takes what the source's owner is to be told. That is stored before the source's next batch."""
+        return self.shared.intake.conditions.about(self.memory.source_id, self.stream)
 
     @property
     def service_id(self) -> str:

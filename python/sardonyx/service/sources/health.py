@@ -11,12 +11,18 @@ from datetime import datetime, timedelta
 from sardonyx.inputs.feeds.links import mask_tokens
 from sardonyx.inputs.feeds.repair import FORBIDDEN_CHARACTERS
 from sardonyx.service.clock import Clock
+from sardonyx.service.publishing.conditions import Reporter
 
 __all__ = ["Health", "printable"]
 
 _logger = logging.getLogger("sardonyx")
 _PASSWORD = re.compile(r"(?<=://)[^/\s@:]*:[^/\s]*@")
 _ERRORS_INTERVAL = timedelta(hours=1)
+_TOLD_AFTER = {True: timedelta(minutes=5), False: timedelta(hours=1)}
+"""For so long a pushed source, and a polled source, may fail before its owner is told."""
+_OF_BATCH = "batch: "
+"""Begins the cause of a warning that a batch has brought."""
+_NUMBER = re.compile(r"\d[\d,.]*")
 _DUPLICATES_SECONDS = 60.0
 _REDELIVERY_SECONDS = 60.0
 """For so long after a start or a failure, duplicates are taken for messages that were not acknowledged."""
@@ -34,7 +40,7 @@ class Health:
     so each logs at most hourly that it fails, and that some of its entries do.
     """
 
-    def __init__(self, name: str, stream: str, clock: Clock, *, is_pushed: bool) -> None:
+    def __init__(self, name: str, stream: str, clock: Clock, reporter: Reporter, *, is_pushed: bool) -> None:
         self.name = f"{name} (stream {stream})" if stream else name
         self.failures = 0
         """Failures in a row."""
@@ -55,7 +61,8 @@ class Health:
         self._read_at: datetime | None = None
         """As `caught_up_at`, but it outlasts a failure."""
         self._loss: tuple[datetime, datetime | None] | None = None
-        self._clock, self._is_pushed = clock, is_pushed
+        self._clock, self._reporter, self._is_pushed = clock, reporter, is_pushed
+        self._reported_warnings: tuple[str, ...] | None = None
         self._logged_at: dict[bool, datetime] = {}
         self._is_reported = False
         self._resumed_at: float | None = None
@@ -72,6 +79,7 @@ class Health:
         self.caught_up_at = None if has_failed else self.caught_up_at
         self._resumed_at = None if has_failed else self._resumed_at
         self.log_duplicates()
+        self._report(error, is_partial=is_partial)
         if error is None:
             if self._is_reported:
                 _logger.warning("%s %s again", self.name, "works" if self._is_pushed else "is read without errors")
@@ -88,27 +96,49 @@ class Health:
                 line = " ".join(error.split())
                 _logger.warning("%s %s: %s; retrying, and logged at most hourly", self.name, what, line)
 
+    def _report(self, error: str | None, *, is_partial: bool) -> None:
+        reporter, after = self._reporter, _TOLD_AFTER[self._is_pushed]
+        if error is not None and not is_partial:
+            reporter.begin("source-failing", error, after=after)
+            return
+        reporter.end("source-failing")
+        if error is None:
+            reporter.end("source-warning", cause="entries")
+        else:
+            reporter.begin("source-warning", f"some entries are not published: {error}", cause="entries", after=after)
+
     def note_warnings(self, warnings: Iterable[str]) -> None:
-        """Replace the warnings, and log the new ones."""
-        earlier, self.warnings = self.warnings, (*map(printable, warnings), *self._lasting)
+        """Replace the warnings, and log and report the new ones."""
+        if (given := tuple(map(printable, warnings))) != self._reported_warnings:
+            self._reported_warnings, by_cause = given, {_OF_BATCH + _NUMBER.sub("", each)[:100]: each for each in given}
+            self._reporter.end_each(lambda key: key.cause.startswith(_OF_BATCH) and key.cause not in by_cause)
+            for cause, text in by_cause.items():
+                self._reporter.begin("source-warning", text, cause=cause)
+        earlier, self.warnings = self.warnings, (*given, *self._lasting)
         for each in self.warnings:
             if each not in earlier:
                 _logger.warning("%s: %s", self.name, each)
 
     def warn(self, warning: str) -> None:
-        """Show a warning until the service stops."""
+        """Report an event, and show it as a warning until the service stops."""
+        self._reporter.event("source-warning", printable(warning), cause=warning, logs=False)
         if warning not in self._lasting:
-            earlier = [each for each in self.warnings if each not in self._lasting]
             self._lasting += (warning,)
-            self.note_warnings(earlier)
+            self.note_warnings(self._reported_warnings or ())
 
     def note_caught_up(self, moment: datetime, *, has_problem: bool) -> None:
         """Note that all that the source had at a moment is published, or all but some entries."""
         self._read_at, self._loss = moment, self.loss(self._clock.now())
         self.caught_up_at, self.failing_since = moment, self.failing_since if has_problem else None
 
-    def note_loss(self, read_before_start: datetime | None) -> None:
-        """Note that documents were lost since the source last caught up, in this run or else in an earlier one."""
+    def note_loss(self, read_before_start: datetime | None, text: str) -> None:
+        """Note that documents were lost since the source last caught up, in this run or else in an earlier one.
+
+        The `text` is reported unless the source has just described a loss itself.
+        """
+        is_new = self._loss is None or self._loss[1] is not None
+        if is_new and not self._reporter.has_described("source-loss"):
+            self._reporter.event("source-loss", text, logs=False)
         self._loss = (self._read_at or read_before_start or self.started_at, None)
 
     def loss(self, now: datetime) -> tuple[datetime, datetime] | None:
@@ -118,14 +148,17 @@ class Health:
         """
         return None if (loss := self._loss) is None else (loss[0], loss[1] or now)
 
-    def note_duplicates(self, count: int, advice: str | None) -> None:
-        """Count the duplicates of a batch. Without `advice` they are expected, and not logged."""
+    def note_duplicates(self, count: int, advice: str | None, *, may_be_events: bool) -> None:
+        """Count the duplicates of a batch. Without `advice` they are expected, and neither logged nor reported."""
         now = time.monotonic()
         self.duplicates += count
         self._resumed_at = now if self._resumed_at is None else self._resumed_at
         if count and advice is not None:
             if now - self._resumed_at >= _REDELIVERY_SECONDS:
                 self._remark = f"If they are new events, {advice}"
+                if may_be_events:
+                    text = f"messages with the id and content of stored documents were dropped. {self._remark}"
+                    self._reporter.event("source-warning", text, cause="duplicates", count=count, logs=False)
             self._remark = self._remark or "A source repeats documents after a restart or a failure, which is normal"
         self.log_duplicates()
 

@@ -50,6 +50,14 @@ _OVERDUE_SECONDS = 30.0
 """A source has a backlog if it has not caught up for so long, beyond two polling intervals."""
 _CLOSE_SECONDS = 5.0
 _RECORDS_ADVICE = "set `events: true` for the stream; otherwise set the source's `skip_repeated_records: true`"
+_STUCK_SECONDS = 3600.0
+"""A source is stuck if it has not moved for so long, beyond two intervals. A clock that is set does not count."""
+_STUCK = "it reports no error, but has neither brought a document nor caught up for more than an hour"
+_NOT_KEPT = (
+    "{} has not kept some messages until they were read. Keep their retention above the longest downtime, in a durable "
+    "topic or queue that is not created again"
+)
+_NO_RECORD = "is skipped: it has no element"
 _END = Batch()
 _T = TypeVar("_T")
 
@@ -96,7 +104,11 @@ class Runner:
         `is_added` at run time has a backlog each time it is added, even if it was followed before.
         """
         self.name, self.stream, self.peer, self.is_inbound = name, stream, peer, is_inbound
-        self.health = Health(name, stream, shared.clock, is_pushed=poll_seconds is None)
+        self.reporter = shared.intake.conditions.about(name, stream)
+        self.health = Health(name, stream, shared.clock, self.reporter, is_pushed=poll_seconds is None)
+        self._moved_at: float | None = None
+        """When the source last brought documents or caught up, or began to be read after a failure or a start."""
+        self._positions = 0
         self.memory: Memory | None = None
         self._shared, self._make, self.poll_seconds = shared, make, poll_seconds
         self._workers, self._decoder = workers or nullcontext(), decoder
@@ -105,11 +117,18 @@ class Runner:
         self.notifies_backlog, self._is_added, self._tenancy = notifies_backlog, is_added, tenancy
         self._first_poll: FirstPoll | None = None
         self._threads = OwnThreads(f"source {name}")
+        if decoder is not None:
+            decoder.on_warning = self._report_skipped
         self._report_at, self._reporting = 0.0, asyncio.Lock()
         self._is_stopping = False
         self._inputs: dict[int | None, Input] = {None: self._input(None)}
         """By partition. It is replaced whole, since other threads read it."""
         self._stream_count: int | None = None
+
+    @property
+    def key(self) -> tuple[str, str]:
+        """Its name and stream."""
+        return self.name, self.stream
 
     @property
     def pipeline(self) -> Pipeline | None:
@@ -176,9 +195,12 @@ class Runner:
                     if not isinstance(batch, Batch):
                         raise SourceError(f"batches must yield Batch, but the connector gave {type(batch).__name__}")
                     self.health.is_answering |= bool(batch.messages)
+                    if batch.messages:
+                        self._note_moved()
                     self.health.note_warnings(batch.warnings)
                     if batch.follows_loss:
-                        self.health.note_loss(memory.succeeded_at)
+                        self.health.note_loss(memory.succeeded_at, _NOT_KEPT.format(self.peer))
+                    await self.reporter.stored()  # after this batch, the source could not find a loss again
                     self._follow_inputs(source)
                     await self._publish(source, batch)
                     memory.note(batch.marks)
@@ -224,6 +246,25 @@ class Runner:
         for each in self._inputs.values():
             each.caught_up_at = moment
         self.health.note_caught_up(moment, has_problem=has_problem)
+        self._note_moved()
+
+    def _note_moved(self) -> None:
+        self._moved_at = time.monotonic()
+        self.reporter.end("source-stuck", cause="idle")
+
+    def check_progress(self) -> None:
+        """Report a source that is stuck. Call it every few seconds."""
+        if (source := self._source) is None or not self.is_inbound:
+            return
+        now, positions = time.monotonic(), sum(each.position for each in self._inputs.values())
+        interval = max(self.poll_seconds or 0, source.producer_seconds, source.delay_seconds)
+        if positions != self._positions:
+            self._positions = positions
+            self._note_moved()
+        elif self._moved_at is None or self.health.failures:
+            self._moved_at = now
+        elif now - self._moved_at > _STUCK_SECONDS + 2 * interval:
+            self.reporter.begin("source-stuck", _STUCK, cause="idle")
 
     async def _first_batches(self, source: Source, first_poll: FirstPoll) -> AsyncGenerator[Batch, None]:
         """The batches of a poll that does not notify. If the service fails or stops, the next poll goes on with that.
@@ -329,10 +370,12 @@ class Runner:
         are_expected = self.poll_seconds is not None if skips is None else skips
         advice = _RECORDS_ADVICE if skips is None and source.duplicates_advice else source.duplicates_advice
         are_expected |= extractor is not None and extractor.expects_duplicates
-        is_undecided = skips is None and self._shared.settings.stream(self.stream).events is None
+        events = self._shared.settings.stream(self.stream).events
+        is_undecided = skips is None and events is None
         if duplicates and is_undecided and advice and not are_expected:
             self.health.warn(f"records that equal earlier ones were dropped. If they are new events, {advice}")
-        self.health.note_duplicates(duplicates, None if are_expected else advice)
+        may_be_events = self.poll_seconds is None and events is not False and not is_undecided
+        self.health.note_duplicates(duplicates, None if are_expected else advice, may_be_events=may_be_events)
 
     async def _commit(self, messages: Sequence[Message | Document], batch: Batch) -> int:
         """Publish messages of a batch; returns the number of duplicates."""
@@ -355,6 +398,10 @@ class Runner:
             else:
                 return 0 if attempts else duplicates  # an earlier attempt may have stored some
         return 0
+
+    def _report_skipped(self, warning: str) -> None:
+        if _NO_RECORD not in warning:  # an empty snapshot is ordinary, unless it lasts
+            self.reporter.event("source-warning", printable(warning), cause="skipped", logs=False)
 
     async def _note_retry(self, reason: str) -> None:
         async with self._reporting:

@@ -47,7 +47,7 @@ class Supervisor:
         """The paused feeds, which have no runner, by name and stream. It is replaced too."""
         self._tasks: dict[Runner, asyncio.Task[None]] = {}
         self._group: asyncio.TaskGroup | None = None
-        self._is_running = False
+        self.is_running = False
         self._workers: dict[str, asyncio.Semaphore] = defaultdict(lambda: asyncio.Semaphore(_WORKERS))
         for stream, each in settings.streams.items():
             counts: Counter[str] = Counter()
@@ -92,7 +92,7 @@ class Supervisor:
 
     async def run(self) -> None:
         """Follow all sources until this is cancelled."""
-        self._is_running = True
+        self.is_running = True
         try:
             async with aclosing(self.shared), asyncio.TaskGroup() as tasks:
                 self._group, self._tasks = tasks, {each: tasks.create_task(each.run()) for each in self.runners}
@@ -107,7 +107,7 @@ class Supervisor:
     @property
     def disconnected(self) -> list[Runner]:
         """The pushed sources that fail or are still connecting."""
-        return [each for each in self.runners if self._is_running and each.health.is_disconnected]
+        return [each for each in self.runners if self.is_running and each.health.is_disconnected]
 
     def extracting(self, stream: str | None, fault: str) -> Runner | None:
         """The source with `extract` that wrote a dead letter with this stream and text, if it is still followed."""
@@ -135,7 +135,7 @@ class Supervisor:
     def with_quiet_polls(self, stored: Sequence[SourceState]) -> list[SourceState]:
         """The stored states with what is not in them: warnings, lags, and the times of polls that found nothing new."""
         quiet = {(each.name, each.stream): each.memory.quiet_poll for each in self.runners if each.memory is not None}
-        warned = {(each.name, each.stream): each.health.warnings for each in self.runners}
+        warned = {each.key: self.warnings_of(each) for each in self.runners}
         states = [replace(each, warnings=warned.get((each.source_id, each.stream), ())) for each in stored]
         on_spark = {(each.name, each.stream): state for each in self.runners if (state := each.pipeline) is not None}
         for at, each in enumerate(states):
@@ -145,6 +145,20 @@ class Supervisor:
             if times := quiet.get((each.source_id, each.stream)):
                 states[at] = replace(each, checked_at=times[0], succeeded_at=times[0], due_at=times[1])
         return states
+
+    def warnings_of(self, runner: Runner) -> tuple[str, ...]:
+        """What the API and the console show as the warnings of a source."""
+        return (*runner.health.warnings, *self._reported(runner))
+
+    def _reported(self, runner: Runner) -> Iterator[str]:
+        """What a source has reported: its events of the last week, and its lasting states other than errors."""
+        for key, each in self.shared.intake.conditions.of(*runner.key).items():
+            if each.text in runner.health.warnings or key.kind == "source-failing" or key.cause == "entries":
+                continue
+            if each.events:
+                yield f"at {each.until:%Y-%m-%d %H:%M:%S} UTC: {each.text}"
+            elif each.until is None:
+                yield each.text
 
     def record_followed(self) -> list[tuple[str, str]]:
         """Keep only the sources that have a runner on the overview and in the metrics; returns those taken off."""

@@ -76,7 +76,7 @@ class Page:
     next_bytes: int = 0
     """If the page ends at its budget: the size of the notification that did not fit. Otherwise 0."""
     deleted_up_to: int = 0
-    """Set by readers of the log: the highest number that retention had deleted when the page was read."""
+    """Set by readers of the log: the highest number with the page's filter that retention had deleted by then."""
     timestamps: dict[int, datetime] = field(default_factory=dict)
     """By notification number, the time of each document whose payload is included."""
 

@@ -37,7 +37,7 @@ def item_of(
     payload: str = as_fields(shown).get("payload", "")
     if shown.stream == NOTICES and shown.result is None and payload.startswith("<notice "):
         notice = fromstring(payload)  # noqa: S314  it has no prolog, so no DTD
-        title = f"Sardonyx: {notice.get('kind', 'notice').replace('-', ' ')}"
+        title = f"Sardonyx: {notice.get('title') or notice.get('kind', 'notice').replace('-', ' ')}"
         return Item(title, notice.text or "", document_id=shown.document_id)
     facts = context.facts_of(tenant, shown)
     own = "\n".join(facts.paragraphs)

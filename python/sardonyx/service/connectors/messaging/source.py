@@ -20,12 +20,12 @@ from sardonyx.service.connectors.messaging.expiry import Expiry
 from sardonyx.service.connectors.messaging.gaps import Gaps
 from sardonyx.service.connectors.messaging.inbox import Inbox
 from sardonyx.service.connectors.messaging.link import Delivery, Link, LinkError, ReconnectError, Reply
-from sardonyx.service.connectors.messaging.losses import Losses
 from sardonyx.service.connectors.messaging.offsets import StreamOffset
 from sardonyx.service.connectors.messaging.redeliveries import Redeliveries, new_name
 from sardonyx.service.connectors.messaging.sessions import Sessions
 from sardonyx.service.contracts.sources import Batch, Source
 from sardonyx.service.sources.context import Context
+from sardonyx.service.sources.health import printable
 from sardonyx.service.sources.named_streams import NamedStreams
 from sardonyx.store import sources
 from sardonyx.store.db.failures import DATABASE_ERRORS
@@ -54,6 +54,7 @@ _REPLACED = (
     "the broker's stream no longer has the last message that was read, so messages may be lost; reading goes on from "
     "the time of that message"
 )
+_REPEATS = ("overlap", "switch", "uncertain")
 _SKIPPED = "the broker has skipped messages, which the source will ask for again after its backlog"
 
 
@@ -73,7 +74,7 @@ class BrokerSource(Source):
         read_at = memory.succeeded_at if memory.failures else memory.checked_at
         self._offset = StreamOffset(saved.get(marks.OFFSET, ""), read_at if self._was_subscribed else None)
         self._redeliveries = Redeliveries(saved.get(marks.UNCONFIRMED, ""))
-        self._gaps, self._losses = Gaps(saved.get(marks.MISSING, "")), Losses(saved.get(marks.LOSSES, ""))
+        self._gaps, self._reporter = Gaps(saved.get(marks.MISSING, "")), context.reporter
         self._notes: dict[str, Any] = json.loads(saved.get(marks.LINK) or "{}")
         self._expiry = Expiry(self._notes, read_at if self._was_subscribed else None)
         self._unstored: list[Message] = []
@@ -132,14 +133,14 @@ class BrokerSource(Source):
         self._has_lost |= self._was_subscribed and not link.is_durable
         if link.is_stream and self._was_subscribed and not self._is_stream:
             text = "no offset was saved, so the last messages that were read from the stream may be published twice"
-            self._losses.report("overlap", text, asked_at)
+            self._report("overlap", text)
         self._was_subscribed, self._is_stream, self._link_warnings = True, link.is_stream, link.warnings
         if not link.has_fixed_start:
             self._offset.begin(asked_at)
         self._sessions.opened(link)
         if link.is_retiring and not link.is_new_session:
             text = "messages of the seconds in which an earlier session was emptied may be published twice"
-            self._losses.report("overlap", text, asked_at)
+            self._report("overlap", text)
 
     async def _read(self, link: Link, inbox: Inbox) -> AsyncGenerator[Batch, None]:
         """The batches of one connection. They end when the source needs a new connection."""
@@ -247,7 +248,7 @@ class BrokerSource(Source):
         named = {}
         if self._settings.obey_stream_header:
             named, self.other_streams = self._named.note(self._unstored), self._named.names
-        warnings = [*self._link_warnings.values(), *self._losses.shown(self._now()), *self._ignored_headers.values()]
+        warnings = [*self._link_warnings.values(), *self._ignored_headers.values()]
         has_lost, self._has_lost = self._has_lost, False
         return Batch(
             self._unstored, position=position, marks=named, is_caught_up=is_caught_up, follows_loss=has_lost,
@@ -256,13 +257,13 @@ class BrokerSource(Source):
 
     async def _save(self, names: str) -> None:
         """The runner saves a batch's marks after the acknowledgement, but these are needed before the commit."""
+        await self._reporter.stored()  # with the new marks, a loss would not be found again
         current = {
             marks.UNCONFIRMED: names,
             marks.SUBSCRIBED: "yes" if self._was_subscribed else "",
             marks.MOVED: "yes" if self._has_moved else "",
             marks.OFFSET: self._offset.to_save() if self._is_stream else "",
             marks.MISSING: self._gaps.to_save(),
-            marks.LOSSES: self._losses.to_save(),
             marks.SESSIONS: self._sessions.to_save(),
             marks.LINK: json.dumps(self._notes) if self._notes else "",
         }
@@ -275,12 +276,13 @@ class BrokerSource(Source):
             await self._context.work(sources.save, store, memory.source_id, memory.stream, row, kept, removed)
             self._saved |= changed
 
-    def _lose(self, kind: str, text: str) -> None:
+    def _lose(self, cause: str, text: str) -> None:
         self._has_lost = True
-        self._report(kind, text)
+        self._reporter.event("source-loss", printable(text), cause=printable(cause))
 
-    def _report(self, kind: str, text: str) -> None:
-        self._losses.report(kind, text, self._now())
+    def _report(self, cause: str, text: str) -> None:
+        kind = "source-repeat" if cause in _REPEATS else "source-warning"
+        self._reporter.event(kind, printable(text), cause=printable(cause))
 
     def _report_expiry(self, link: Link, text: str | None) -> None:
         if text and not link.is_stream:
@@ -300,7 +302,7 @@ class BrokerSource(Source):
                 "They are published, so subscribers may be notified twice; give messages ids, or set drop_equal"
             )
             if self._has_redeliveries:
-                self._losses.report("uncertain", text, self._now())
+                self._report("uncertain", text)
             else:  # any backlog of heartbeats looks like this
                 _logger.warning("%s (stream %s): %s", self._context.memory.source_id, self._context.stream, text)
             self._redeliveries.uncertain, self._warn_at = 0, time.monotonic() + _WARNING_SECONDS

@@ -13,7 +13,6 @@ from typing import NamedTuple
 from urllib.parse import unquote, urlsplit
 
 from sardonyx.service.connectors.messaging import marks
-from sardonyx.service.connectors.messaging.losses import Losses
 from sardonyx.service.connectors.messaging.offsets import StreamOffset
 from sardonyx.service.connectors.messaging.rabbitmq import queue_in
 from sardonyx.service.connectors.messaging.settings import PROTOCOLS, BrokerSourceSettings, default_client_id
@@ -86,7 +85,7 @@ def _changed_marks(shared: Shared, configured: dict[_Key, BrokerSourceSettings])
             for key in new:
                 if key.stream == old.stream:
                     text = f"what the broker has kept for {old.name} is not read; for that, add that source again"
-                    _report(shared, new[key], text)
+                    _report(shared, key, "source-loss", text)
             continue
         sessions = json.loads(left.get(marks.SESSIONS) or "{}")
         heir = max(heirs, key=lambda key: (configured[key].client_id in sessions, *_likeness(old, key)))
@@ -100,14 +99,15 @@ def _changed_marks(shared: Shared, configured: dict[_Key, BrokerSourceSettings])
             own |= left if old.host == heir.host else _for_another_host(left, read_at)
         if old.host != heir.host:
             text = f"if the new host is another broker, what the broker has kept for {old.name} is not read"
-            _report(shared, own, f"{text}; for that, undo the edit")
+            _report(shared, heir, "source-loss", f"{text}; for that, undo the edit")
         if old.protocol == "mqtt":
             # Release 0.3.0 saved no sessions.
             explicit = None if earlier else configured[heir].client_id
             assumed = {explicit or left[marks.CLIENT]: {"topics": [old.origin], "configured": bool(explicit)}}
             own[marks.SESSIONS] = json.dumps(earlier | (sessions or assumed))
             if len(heirs) > len(gone):
-                _report(shared, own, f"messages of the seconds in which {old.name} was split up may be published twice")
+                text = f"messages of the seconds in which {old.name} was split up may be published twice"
+                _report(shared, heir, "source-repeat", text)
         # If the old source is added again, it must not share the session.
         changed[old] = {marks.CLIENT: default_client_id(secrets.token_hex())}
     return changed | {key: own for key, own in new.items() if own}
@@ -115,7 +115,7 @@ def _changed_marks(shared: Shared, configured: dict[_Key, BrokerSourceSettings])
 
 def _for_another_host(left: dict[str, str], read_at: datetime | None) -> dict[str, str]:
     """The marks that do no harm if the host is another broker, rather than another name or node of the same."""
-    kept = {key: mark for key, mark in left.items() if key not in (marks.LINK, marks.LOSSES, marks.MISSING)}
+    kept = {key: mark for key, mark in left.items() if key not in (marks.LINK, marks.MISSING)}
     if marks.OFFSET in kept and read_at is not None:
         offset = StreamOffset(kept[marks.OFFSET])
         offset.move(read_at)
@@ -144,7 +144,6 @@ def _likeness(old: _Key, new: _Key) -> tuple[int, ...]:
     return *places, len(set(old.origin.split("/")) & set(new.origin.split("/")))
 
 
-def _report(shared: Shared, own: dict[str, str], text: str) -> None:
-    losses = Losses(own.get(marks.LOSSES, ""))
-    losses.report(text, text, shared.clock.now())
-    own[marks.LOSSES] = losses.to_save()
+def _report(shared: Shared, key: _Key, kind: str, text: str) -> None:
+    shared.intake.conditions.about(*key).event(kind, text, cause=text)
+    shared.intake.conditions.save()

@@ -13,6 +13,7 @@ from sardonyx.store import Store, tables
 from sardonyx.store.db import engines
 from sardonyx.store.prefixes import has_prefix, is_prefixed, prefix_of
 from sardonyx.store.reading.pages import NOTIFICATIONS, Page, read_page
+from sardonyx.store.service.delivery import deleted
 
 _MANY_FOLLOWED = 300
 _LOOKED_AHEAD = 10_000
@@ -31,8 +32,14 @@ def read(
     longest = sys.maxsize if all_payloads else LONGEST_PAYLOAD
     with store.reading() as connection:
         page = read_page(connection, store.notification_ids, asked, most_bytes, payload_bytes=longest)
-        page.deleted_up_to = int(connection.scalar(sa.select(tables.store.c.deleted_up_to)) or 0)
+        page.deleted_up_to = deleted.up_to(connection, key)
     return page
+
+
+def deleted_up_to(store: Store, key: Filter) -> int:
+    """As `Page.deleted_up_to`."""
+    with store.reading() as connection:
+        return deleted.up_to(connection, key)
 
 
 def firsts_of_documents(store: Store, after: int, up_to: int, limit: int, key: Filter) -> list[tuple[int, Any]]:

@@ -18,6 +18,7 @@ from sardonyx.store.db.failures import failure_of
 from sardonyx.store.reading.history import last_document
 from sardonyx.store.reading.queries import next_stream
 from sardonyx.store.scope import NOTICES, prefix_in
+from sardonyx.store.service.delivery.deleted import forget_unregistered, note
 from sardonyx.store.sizes import bytes_of
 
 __all__ = ["delete_dead_letter", "delete_old"]
@@ -92,6 +93,7 @@ def delete_old(
         batches.delete_all(_told.number, _told.document.is_(None) & (_told.notified_at < month_ago), _drop_notified)
         batches.delete_all(derived.document_id, derived.document.is_(None) & (derived.made_at < month_ago))
         once.delete_expired(store, now)
+        forget_unregistered(store)
     join_advances.delete_old(store, month_ago)
 
 
@@ -280,6 +282,7 @@ def _note_deleted(connection: sa.Connection, *chosen: sa.ColumnElement[bool]) ->
     kept = tables.store.c.deleted_up_to
     if last is not None:
         connection.execute(sa.update(tables.store).where(kept < last).values(deleted_up_to=last))
+        note(connection, *chosen)
     return gaps
 
 

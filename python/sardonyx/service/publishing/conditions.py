@@ -1,0 +1,295 @@
+"""`Conditions`: what is wrong at present, as sources and stages report it, and when a person is to be told."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import threading
+from collections import defaultdict, deque
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, replace
+from datetime import datetime, timedelta
+from typing import Literal, NamedTuple
+
+from sardonyx.service.clock import Clock
+from sardonyx.store.scope import prefix_in
+from sardonyx.store.service import conditions as stored
+from sardonyx.store.service.conditions import Condition, Key
+from sardonyx.store.store import Store
+
+__all__ = ["KINDS", "Conditions", "Due", "Kind", "Reporter"]
+
+_log = logging.getLogger("sardonyx")
+
+_GATHERING = timedelta(minutes=1)
+"""A notice waits for so long, so that it covers all that has one reason."""
+_CALM = timedelta(minutes=10)
+"""A state has ended when it has not held for so long."""
+_CALM_AFTER_RETURN = timedelta(days=1)
+"""As `_CALM` for a state that has ended before, so that a source that comes and goes causes few notices."""
+_WEEK = timedelta(days=7)
+"""So long a condition is remembered after its end."""
+_HOUR = timedelta(hours=1)
+_PER_HOUR = 3
+"""Notices of one kind for one owner. What is due beyond these waits, and then shares one notice."""
+_CAUSES = 50
+"""The conditions of one subject; further causes count as one."""
+_CHARACTERS = 1000
+
+
+class Kind(NamedTuple):
+    """How the notices of one kind of condition are worded. `{0}` is the subject with its noun, `{1}` the cause."""
+
+    noun: Literal["source", "endpoint", "subscription", "stream", ""]
+    """The attribute that names the subject."""
+    begun: str
+    ended: str
+    quiet: timedelta = timedelta(days=1)
+    """A series of events has ended when there has been none for so long."""
+
+
+KINDS: Mapping[str, Kind] = {
+    "source-failing": Kind("source", "{} fails", "{} no longer fails"),
+    "source-stuck": Kind("source", "{} is stuck", "{} is no longer stuck"),
+    "source-warning": Kind("source", "{} has a warning", "{} no longer has a warning", _WEEK),
+    "source-loss": Kind("source", "{} may have lost documents", "{} has had no further losses"),
+    "source-repeat": Kind("source", "{} may have repeated documents", "{} has had no further repeats"),
+    "stream-warning": Kind("stream", "{} has a warning", "{} no longer has a warning", _WEEK),
+    "subscription-repeat": Kind("subscription", "{} cannot apply once_per", "{} applies once_per again", _WEEK),
+    "endpoint-unreachable": Kind("endpoint", "{} gets no notifications", "{} no longer fails"),
+    "endpoint-repeat": Kind("endpoint", "{} may have got a message twice", "{} has had no further repeats"),
+    "deadlines-held": Kind("", "Deadlines wait for a source", "Deadlines no longer wait for a source"),
+    "dead-letters": Kind("", "New dead letters: {1}", "No further dead letters: {1}", _WEEK),
+    "disk-filling": Kind("", "The disk is filling up", "The disk is no longer filling up"),
+    "disk-full": Kind("", "The disk is full", "The disk is no longer full"),
+    "store-rewound": Kind("", "The database has lost commits", "The database has lost no further commits"),
+    "service-interrupted": Kind("", "The service was interrupted", "The service has had no further interruptions"),
+}
+
+
+class Due(NamedTuple):
+    """The conditions of one owner and kind that share a notice."""
+
+    prefix: str
+    kind: str
+    is_end: bool
+    conditions: Mapping[Key, Condition]
+
+
+class Conditions:
+    """Thread-safe. Only `load` and `save` block."""
+
+    def __init__(self, store: Store, clock: Clock) -> None:
+        self._store, self._clock = store, clock
+        self._changing, self._saving = threading.Lock(), threading.Lock()
+        self._known: dict[Key, Condition] = {}
+        self._keys: dict[tuple[str, str], set[Key]] = defaultdict(set)
+        """By subject and stream."""
+        self._unsaved: set[Key] = set()
+        self._unconfirmed: set[Key] = set()
+        """What the last run has left, and this run has not reported. Its cause may be gone."""
+        self._logged_at: dict[Key, datetime] = {}
+        self._told_at: dict[tuple[str, str, bool], deque[datetime]] = defaultdict(lambda: deque(maxlen=_PER_HOUR))
+        self.load()
+
+    def load(self) -> None:
+        """Go on where the last service of the store ended."""
+        found = stored.load(self._store)
+        with self._changing:
+            for key in {*self._known, *found} - self._unsaved:
+                self._set(key, found.get(key))
+                self._unsaved.discard(key)
+            self._unconfirmed = found.keys() - self._unsaved
+
+    def save(self) -> None:
+        """Write what has changed. After an error, the next call writes that too."""
+        with self._saving:
+            with self._changing:
+                changes, self._unsaved = {key: self._known.get(key) for key in self._unsaved}, set()
+            try:
+                if changes:
+                    stored.save(self._store, changes)
+            except BaseException:
+                with self._changing:
+                    self._unsaved.update(changes)
+                raise
+
+    @property
+    def is_saved(self) -> bool:
+        """Whether `save` would do nothing."""
+        return not self._unsaved
+
+    def has_unsaved_events(self, subject: str, stream: str) -> bool:
+        """Whether the store may lack an event of a subject."""
+        if (subject, stream) not in self._keys:
+            return False
+        own = (key for key, each in self.of(subject, stream).items() if each.events)
+        return any(key in self._unsaved or self._saving.locked() for key in own)
+
+    def about(self, subject: str = "", stream: str = "") -> Reporter:
+        """The reporter for a stored name. A tenant's prefix alone is that tenant, and the empty name the service."""
+        return Reporter(self, subject, stream)
+
+    def begin(self, key: Key, text: str, after: timedelta, since: datetime | None) -> None:
+        """See `Reporter.begin`."""
+        now, text = self._clock.now(), _storable(text)
+        with self._changing:
+            known = self._known.get(key := self._bounded(key))
+            if known is None or known.state == "over":
+                self._set(key, Condition(text, since or now, now + after, has_returned=known is not None))
+            elif known.until is not None or known.text != text:
+                self._set(key, replace(known, text=text, until=None))
+            self._unconfirmed.discard(key)
+
+    def end(self, subject: str, stream: str, has_ended: Callable[[Key], bool], remark: str = "") -> None:
+        """End some of the lasting states of a subject. The `remark` is added to their texts."""
+        if (subject, stream) not in self._keys:
+            return
+        with self._changing:
+            for key in [each for each in self._keys.get((subject, stream), ()) if has_ended(each)]:
+                if (known := self._known[key]).until is None:
+                    text = f"{known.text.rstrip('.')}. {remark}" if remark else known.text
+                    ended = replace(known, text=text, until=self._clock.now())
+                    self._set(key, None if known.state == "untold" else ended)
+
+    def event(self, key: Key, text: str, count: int, *, logs: bool) -> None:
+        """See `Reporter.event`."""
+        now, text = self._clock.now(), _storable(text)
+        with self._changing:
+            known = self._known.get(key := self._bounded(key))
+            if known is None or known.state == "over":
+                known = Condition(text, now, now + _GATHERING)
+            self._set(key, replace(known, text=text, until=now, events=known.events + count))
+            if logs := logs and abs(now - self._logged_at.get(key, now - _HOUR)) >= _HOUR:
+                self._logged_at[key] = now
+        if logs:
+            name = f"{key.subject} (stream {key.stream})" if key.stream else key.subject
+            _log.warning("%s: %s (logged at most hourly)", name or key.kind, " ".join(text.split()))
+
+    def of(self, subject: str, stream: str) -> dict[Key, Condition]:
+        """The conditions of a subject, with those that have ended in the last week."""
+        with self._changing:
+            return {key: self._known[key] for key in sorted(self._keys.get((subject, stream), ()))}
+
+    def has_described(self, subject: str, stream: str, kind: str) -> bool:
+        """See `Reporter.has_described`."""
+        since, known = self._clock.now() - _CALM, self.of(subject, stream).items()
+        return any(key.kind == kind and key.cause and each.until and each.until >= since for key, each in known)
+
+    def all(self) -> dict[Key, Condition]:
+        """As `of`, for all subjects."""
+        with self._changing:
+            return dict(self._known)
+
+    def forget(self, prefix: str) -> None:
+        """Drop the conditions of a tenant that is gone."""
+        with self._changing:
+            for key in [each for each in self._known if prefix_in(each.subject) == prefix]:
+                self._set(key, None)
+
+    def due(self) -> list[Due]:
+        """The notices to publish now, after a `save`. Call `mark_told` after each."""
+        now = self._clock.now()
+        groups: dict[tuple[str, str, bool], dict[Key, Condition]] = defaultdict(dict)
+        with self._changing:
+            for key, each in list(self._known.items()):
+                if key.kind not in KINDS:  # from a later release
+                    continue
+                if each.state == "untold":
+                    if each.due_at <= now and (each.events or key not in self._unconfirmed):
+                        groups[prefix_in(key.subject), key.kind, False][key] = each
+                elif each.until is None or now - each.until < _calm(key, each):
+                    continue
+                elif each.state == "over":
+                    if now - each.until >= _WEEK:
+                        self._set(key, None)
+                elif each.events and each.events == each.told_events:  # the first notice has said it all
+                    self._set(key, replace(each, state="over"))
+                else:
+                    groups[prefix_in(key.subject), key.kind, True][key] = each
+            recent = {group: sum(abs(now - at) < _HOUR for at in self._told_at.get(group, ())) for group in groups}
+        return [Due(*group, dict(sorted(own.items()))) for group, own in groups.items() if recent[group] < _PER_HOUR]
+
+    def mark_told(self, due: Due) -> None:
+        """Note that a notice is published. Its conditions may have changed since `due`."""
+        now = self._clock.now()
+        with self._changing:
+            self._told_at[due.prefix, due.kind, due.is_end].append(now)
+            for key, told in due.conditions.items():
+                known = self._known.get(key) or replace(told, until=now)
+                if not due.is_end:
+                    self._set(key, replace(known, state="told", told_events=told.events))
+                elif known.until == told.until:
+                    self._set(key, replace(known, state="over"))
+                else:
+                    anew = replace(known, since=now, due_at=now + _GATHERING, state="untold", has_returned=True)
+                    self._set(key, replace(anew, events=known.events - told.events, told_events=0))
+
+    def _bounded(self, key: Key) -> Key:
+        is_full = key not in self._known and len(self._keys.get(key[:2], ())) >= _CAUSES
+        return key._replace(cause="") if is_full else key
+
+    def _set(self, key: Key, condition: Condition | None) -> None:
+        self._unsaved.add(key)
+        if condition is not None:
+            self._known[key] = condition
+            self._keys[key[:2]].add(key)
+        elif self._known.pop(key, None) is not None:
+            self._logged_at.pop(key, None)
+            self._keys[key[:2]].discard(key)
+            if not self._keys[key[:2]]:
+                del self._keys[key[:2]]
+
+
+@dataclass(frozen=True, slots=True)
+class Reporter:
+    """How a source or a stage says what is wrong with one subject. Thread-safe, and it does not block.
+
+    Report as often as you find a fault: `Conditions` decides when a person is told. A `kind` is a key of `KINDS`. A
+    `cause` is a constant that tells apart the conditions of one kind. A `text` says what has happened and what to do,
+    and holds no secret and nothing of another tenant.
+    """
+
+    conditions: Conditions
+    subject: str
+    stream: str
+
+    def begin(
+        self, kind: str, text: str, *, cause: str = "", after: timedelta = _GATHERING, since: datetime | None = None
+    ) -> None:
+        """A state holds until `end`, also across a restart. Nobody is told if it ends within the time `after`."""
+        self.conditions.begin(self._key(kind, cause), text, after, since)
+
+    def end(self, kind: str, *, cause: str | None = None, remark: str = "") -> None:
+        """A state does not hold, or without `cause` none of a kind does. Cheap enough for every poll."""
+        self.end_each(lambda key: key.kind == kind and cause in (None, key.cause), remark)
+
+    def end_each(self, has_ended: Callable[[Key], bool], remark: str = "") -> None:
+        """As `end`, for the states that pass a test."""
+        self.conditions.end(self.subject, self.stream, has_ended, remark)
+
+    def event(self, kind: str, text: str, *, cause: str = "", count: int = 1, logs: bool = True) -> None:
+        """Something has happened, such as a possible loss. The first event is told, and later the number of repeats."""
+        self.conditions.event(self._key(kind, cause), text, count, logs=logs)
+
+    async def stored(self) -> None:
+        """Wait until the store has the subject's events. Call it before a write that would hide their cause."""
+        if self.conditions.has_unsaved_events(self.subject, self.stream):
+            await asyncio.to_thread(self.conditions.save)
+
+    def has_described(self, kind: str) -> bool:
+        """Whether an event of a kind has lately been reported with a cause."""
+        return self.conditions.has_described(self.subject, self.stream, kind)
+
+    def _key(self, kind: str, cause: str) -> Key:
+        if kind not in KINDS:
+            raise ValueError(f"{kind!r} is no kind of condition")
+        return Key(self.subject, self.stream, kind, _storable(cause)[:200])
+
+
+def _calm(key: Key, condition: Condition) -> timedelta:
+    return KINDS[key.kind].quiet if condition.events else _CALM_AFTER_RETURN if condition.has_returned else _CALM
+
+
+def _storable(text: str) -> str:
+    return "".join(each if each.isprintable() else " " for each in text[:_CHARACTERS])

@@ -1,0 +1,136 @@
+"""`Watch`: looks for the faults that no stage reports at the moment when they happen."""
+
+from __future__ import annotations
+
+import asyncio
+import shutil
+from collections.abc import Mapping
+from datetime import timedelta
+
+from sardonyx.service.publishing.conditions import KINDS, Reporter
+from sardonyx.service.publishing.stage import ROOM_BYTES
+from sardonyx.service.wiring import Stages
+from sardonyx.store.scope import tenant_of
+from sardonyx.store.service import watched
+from sardonyx.store.service.conditions import Condition, Key
+from sardonyx.store.service.delivery import endpoints
+
+__all__ = ["Watch"]
+
+_HELD_FOR = timedelta(minutes=15)
+"""For so long a deadline may be overdue before its owner is told."""
+_WARNING_BYTES = (3 * ROOM_BYTES, 2 * 2**30)
+"""The disk is filling when a tenth of it is left, but within these bounds."""
+_LISTED = 5
+_CRASHED = (
+    "The service was killed, or lost its store. It has lost no accepted document, but the messages that it was "
+    "sending are sent again, so they may arrive twice"
+)
+_REWOUND = (
+    "PostgreSQL has lost the notifications after number {}, as in a failover or a restore, and perhaps documents and "
+    "subscriptions too. Restart the service, and set the cursors of your clients back to that number"
+)
+
+
+class Watch:
+    """Reports to the service's `Conditions`. For the event loop."""
+
+    def __init__(self, stages: Stages) -> None:
+        self._stages, self._store, self._conditions = stages, stages.store, stages.publishing.conditions
+        self._service, self._looking = self._conditions.about(), asyncio.Lock()
+        self._last_letter: int | None = None
+        """None until the first look."""
+        self._rewinds = 0
+
+    async def look(self) -> None:
+        """Report what is wrong now, and end what is over."""
+        async with self._looking:
+            known = {key: each for key, each in self._conditions.all().items() if each.until is None}
+            self._sources(known)
+            self._deadlines(known)
+            if (log := self._stages.log).rewinds != self._rewinds:
+                self._rewinds = log.rewinds
+                self._service.event("store-rewound", _REWOUND.format(log.rewound_to), logs=False)
+            await asyncio.to_thread(self._look_at_store, known)
+
+    def close(self) -> None:
+        """Record that the service stops in order. It blocks."""
+        if self._last_letter is not None:
+            watched.save(self._store, watched.Watched(self._last_letter, is_running=False))
+
+    def _look_at_store(self, known: Mapping[Key, Condition]) -> None:
+        self._disk()
+        self._endpoints(known)
+        self._letters()
+
+    def _sources(self, known: Mapping[Key, Condition]) -> None:
+        if not (supervisor := self._stages.supervisor).is_running:
+            return
+        for runner in supervisor.runners:
+            runner.check_progress()
+        if of_sources := [key for key in known if key.kind in KINDS and KINDS[key.kind].noun == "source"]:
+            followed = {each.key for each in supervisor.runners}
+            for key in (each for each in of_sources if each[:2] not in followed):
+                self._end(key, remark="The source is now paused or removed")
+
+    def _deadlines(self, known: Mapping[Key, Condition]) -> None:
+        if (overdue := self._stages.publishing.overdue) is None:
+            return
+        for owner, outages in overdue.items():
+            advice = "The notifications come when these sources have caught up, or are removed"
+            text = " ".join([*map(str, outages[:_LISTED]), advice])
+            self._conditions.about(owner).begin("deadlines-held", text, after=_HELD_FOR)
+        for key in (each for each in known if each.kind == "deadlines-held" and each.subject not in overdue):
+            self._end(key)
+
+    def _disk(self) -> None:
+        folder, (least, most) = self._stages.settings.data, _WARNING_BYTES
+        room = self._stages.publishing.free_bytes()
+        room += self._store.reusable_bytes() if room < most else 0
+        is_filling = room < most and room < max(least, shutil.disk_usage(folder).total // 10)
+        advice = "Free some space, or lower keep_days and restart"
+        if room < ROOM_BYTES:
+            text = f"No document is accepted, and sources wait, while delivery from {folder} goes on. {advice}"
+            self._service.begin("disk-full", text, after=timedelta())
+        else:
+            self._service.end("disk-full")
+        if not is_filling:
+            self._service.end("disk-filling")
+        elif room >= ROOM_BYTES:
+            text = f"{room >> 20:,} MiB are left for {folder}, and publishing stops at {ROOM_BYTES >> 20} MiB. {advice}"
+            self._service.begin("disk-filling", text)
+
+    def _endpoints(self, known: Mapping[Key, Condition]) -> None:
+        """`Notices.about_endpoint` begins these conditions a moment before the store shows the failure."""
+        if not (own := {key: each for key, each in known.items() if key.kind == "endpoint-unreachable"}):
+            return
+        rows = {row.endpoint_id: row for row in endpoints.named(self._store, (key.subject for key in own))}
+        for key, condition in own.items():
+            if (row := rows.get(key.subject)) is not None and row.failing_since is not None:
+                self._reporter(key).begin(key.kind, condition.text, cause=key.cause)
+            elif condition.due_at <= self._stages.clock.now():
+                self._end(key, remark="The endpoint is now removed" if row is None else "")
+
+    def _letters(self) -> None:
+        if self._last_letter is None:
+            before = watched.load(self._store)
+            watched.save(self._store, before._replace(is_running=True))
+            self._last_letter = before.last_letter
+            if before.is_running:
+                self._service.event("service-interrupted", _CRASHED, logs=False)
+        while found := watched.letters_after(self._store, self._last_letter):
+            for prefix, kind, count, _, stream, message in found:
+                # The operator's own ids may look like those of a tenant.
+                owner = prefix if self._stages.tenants.get(tenant_of(prefix)) else ""
+                where = f"in the stream {stream.removeprefix(owner)}: " if stream else ""
+                text = f"{where}{message[:500]}. The console's page Dead letters has the details"
+                self._conditions.about(owner).event("dead-letters", text, cause=kind, count=count, logs=False)
+            self._last_letter = max(each.last for each in found)
+            self._conditions.save()
+            watched.save(self._store, watched.Watched(self._last_letter, is_running=True))
+
+    def _reporter(self, key: Key) -> Reporter:
+        return self._conditions.about(key.subject, key.stream)
+
+    def _end(self, key: Key, remark: str = "") -> None:
+        self._reporter(key).end(key.kind, cause=key.cause, remark=remark)

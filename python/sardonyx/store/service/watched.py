@@ -1,0 +1,64 @@
+"""How far the service has looked for new dead letters, and whether it has stopped in order."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+import sqlalchemy as sa
+
+from sardonyx.store import tables
+from sardonyx.store.prefixes import has_prefix, prefix_of
+from sardonyx.store.store import Store
+
+__all__ = ["Letters", "Watched", "letters_after", "load", "save"]
+
+_AT_A_TIME = 10_000
+_letter, _document = tables.dead_letter.c, tables.document.c
+_HAS_NEW = sa.select(_letter.number).where(_letter.number > sa.bindparam("after")).limit(1)
+
+
+class Watched(NamedTuple):
+    """The row of the table `sardonyx_watch`."""
+
+    last_letter: int = 0
+    is_running: bool = False
+
+
+class Letters(NamedTuple):
+    """Some dead letters of one owner and kind. The last fields are those of the newest letter."""
+
+    prefix: str
+    kind: str
+    total: int
+    last: int
+    stream: str | None
+    message: str
+
+
+def load(store: Store) -> Watched:
+    """What the last service has saved."""
+    with store.reading() as connection:
+        return Watched(*connection.execute(sa.select(tables.watch)).first() or ())
+
+
+def save(store: Store, watched: Watched) -> None:
+    """Replace the row."""
+    with store.writing() as connection:
+        if not connection.execute(sa.update(tables.watch).values(watched._asdict())).rowcount:
+            connection.execute(sa.insert(tables.watch).values(watched._asdict()))
+
+
+def letters_after(store: Store, number: int) -> list[Letters]:
+    """The next dead letters after a number, by owner and kind."""
+    with store.reading() as connection:
+        if connection.scalar(_HAS_NEW, {"after": number}) is None:
+            return []
+    prefix = sa.case((has_prefix(_letter.subscription_id), prefix_of(_letter.subscription_id)), else_="")
+    following = sa.select(_letter.number, _letter.kind, prefix.label("prefix")).where(_letter.number > number)
+    new = following.order_by(_letter.number).limit(_AT_A_TIME).subquery().c
+    counts = sa.select(new.prefix, new.kind, sa.func.count().label("total"), sa.func.max(new.number).label("last"))
+    groups = counts.group_by(new.prefix, new.kind).subquery()
+    newest = groups.join(tables.dead_letter, _letter.number == groups.c.last).outerjoin(tables.document)
+    asked = sa.select(groups, sa.func.coalesce(_letter.stream, _document.stream), _letter.message).select_from(newest)
+    with store.reading() as connection:
+        return [Letters(*row) for row in connection.execute(asked.order_by(groups.c.last))]

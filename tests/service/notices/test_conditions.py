@@ -1,0 +1,289 @@
+"""Each fault is told once when it begins, and once when it ends."""
+
+import shutil
+from datetime import timedelta
+
+import pytest
+
+from sardonyx import Document, Subscription
+from sardonyx.inputs.messages import Message
+from sardonyx.service import watching
+from sardonyx.service.contracts.sources import Batch, Source
+from sardonyx.service.publishing.conditions import Conditions
+from sardonyx.service.sources import health, runner
+from sardonyx.store import Delivery
+from tests.service.deadlines.conftest import on_both, order
+from tests.service.deadlines.inputs import Depot, start_with
+from tests.service.scripted_sources import Given
+from tests.support.containers import zipped
+
+
+class Pushing(Source):
+    """Gives some batches, and then ends its connection."""
+
+    def __init__(self):
+        self.waiting = []
+
+    async def batches(self):
+        while self.waiting:
+            yield self.waiting.pop(0)
+
+
+def pushing(rig, **stream):
+    """A function that gives batches to a source that is never seen to fail."""
+    source = Pushing()
+    given = Given(label="topic", make=lambda _: source)
+    (own,) = rig.start(streams={"s": {"sources": [given], **stream}}).stages.supervisor.runners
+    rig.run(own.open())
+
+    async def ignore(_error):
+        return 0
+
+    def push(*batches):
+        source.waiting += batches
+        rig.run(own.read())
+
+    own._fail = ignore
+    return push
+
+
+def reporter(rig, name="feed", stream="s"):
+    return rig.service.stages.publishing.conditions.about(name, stream)
+
+
+@on_both
+def test_a_failing_source_is_told_once_and_so_is_its_end_across_restarts(rig):
+    depot = Depot()
+    poll, depot.is_up = start_with(rig, depot), False
+    poll()
+    assert rig.wait(minutes=59) == []
+    rig.stop()
+    poll = start_with(rig, depot)
+    assert rig.wait(minutes=2) == []  # it may have recovered while the service was away
+    poll()
+    (begun,) = rig.notices_after(seconds=1)
+    assert (begun.get("kind"), begun.get("source")) == ("source-failing", "warehouse")
+    assert begun.get("title") == "The source warehouse fails"
+    assert begun.text.endswith("UTC: it is down")
+    rig.stop()
+    poll = start_with(rig, depot)
+    poll()
+    assert rig.wait(days=40) == []
+    rig.run(rig.service.tidy())  # it deletes the first notice
+    poll()
+    assert rig.wait(days=1) == []
+    depot.is_up = True
+    poll()
+    rig.stop()
+    start_with(rig, depot)()
+    assert rig.wait(minutes=10) == ["source-failing-ended"]
+    assert rig.wait(days=8) == []
+    assert rig.service.stages.publishing.conditions.all() == {}
+
+
+def test_a_source_that_comes_and_goes_causes_few_notices(rig):
+    depot, told = Depot(), []
+    poll = start_with(rig, depot)
+    for minutes in (30, 30, *[120] * 10):
+        for depot.is_up in (False, True):
+            poll()
+            told += rig.wait(minutes=minutes)
+    assert told == ["source-failing", "source-failing-ended", "source-failing"]
+    assert rig.wait(days=1) == ["source-failing-ended"]
+
+
+def test_many_faults_share_few_notices_and_none_is_left_out(rig):
+    rig.start()
+    told = []
+    for minute in range(30):
+        for number in range(10):
+            reporter(rig, f"feed {minute} {number}").begin("source-failing", "no route")
+        told += rig.notices_after(minutes=1)
+    assert len(told) == 3
+    (rest,) = rig.notices_after(hours=1)
+    assert rest.get("title").endswith("fails (and 269 more)")
+    assert rest.text.endswith("lists 250 more.")
+
+
+def test_a_crash_after_a_notice_does_not_repeat_it(rig, monkeypatch):
+    rig.start()
+    reporter(rig).event("source-loss", "a gap")
+    with monkeypatch.context() as patch:
+        patch.setattr(Conditions, "mark_told", lambda *_: None)
+        assert rig.wait(minutes=1) == ["source-loss"]
+        rig.crash()
+    rig.start()
+    assert rig.wait(minutes=1) == []
+
+
+def test_a_loss_is_stored_before_its_batch_and_repeats_are_counted(rig):
+    pushing(rig)(Batch([Message("<a/>", "a")], follows_loss=True))
+    rig.crash()
+    push = pushing(rig)
+    (first,) = rig.notices_after(minutes=1)
+    assert (first.get("kind"), first.get("source")) == ("source-loss", "topic")
+    assert "has not kept some messages" in first.text
+    for _ in range(3):
+        push(Batch(follows_loss=True), Batch(follows_loss=True, is_caught_up=True))
+        assert rig.wait(hours=20) == []
+    (last,) = rig.notices_after(hours=4)
+    assert (last.get("kind"), "4 times from" in last.text) == ("source-loss-ended", True)
+    push(Batch(follows_loss=True, is_caught_up=True))
+    assert [rig.wait(minutes=1), rig.wait(days=2)] == [["source-loss"], []]
+
+
+def test_the_warnings_of_batches_are_told_whatever_their_numbers(rig):
+    push = pushing(rig)
+    push(Batch(warnings=["it is 5 s behind"]))
+    assert rig.wait(minutes=1) == ["source-warning"]
+    push(Batch(warnings=["it is 1,200 s behind", "it is not durable"]))
+    assert [each.text.rpartition("UTC: ")[2] for each in rig.notices_after(minutes=1)] == ["it is not durable"]
+    assert rig.service.sources()[0].warnings == ("it is 1,200 s behind", "it is not durable")
+    push(Batch())
+    assert rig.wait(minutes=10) == ["source-warning-ended"]
+
+
+@pytest.mark.parametrize(("events", "expected"), [(None, ["source-warning"]), (False, [])])
+def test_dropped_duplicates_are_told_unless_they_are_declared_repeats(rig, monkeypatch, events, expected):
+    monkeypatch.setattr(health, "_REDELIVERY_SECONDS", 0)
+    pushing(rig, events=events)(*[Batch([Message("<t>20</t>", document_id="sensor")]) for _ in range(2)])
+    assert rig.wait(minutes=1) == expected
+
+
+def test_a_skipped_member_of_an_archive_is_told(rig):
+    source = Depot()
+    given = Given(label="dump", make=lambda _: source, interval=5)
+    (own,) = rig.start(streams={"s": {"sources": [given]}}).stages.supervisor.runners
+    source.waiting = [Message(zipped({"a.xml": b"<a/>", "b.txt": b"a note"}), "monday")]
+    rig.run(own.open())
+    rig.run(own.read())
+    (notice,) = rig.notices_after(minutes=1)
+    assert "'monday!/b.txt' is skipped: it is not XML" in notice.text
+
+
+def test_a_stuck_source_and_its_removal(rig, monkeypatch):
+    push = pushing(rig)
+    supervisor = rig.service.stages.supervisor
+    supervisor.is_running = True
+    push(Batch(is_caught_up=False))
+    assert rig.wait(days=1) == []  # a clock that jumps is no sign
+    monkeypatch.setattr(runner, "_STUCK_SECONDS", 0)
+    assert rig.wait(minutes=1) == ["source-stuck"]
+    monkeypatch.setattr(runner, "_STUCK_SECONDS", 3600)
+    push(Batch([Message("<a/>", "a")]))
+    assert rig.wait(minutes=10) == ["source-stuck-ended"]
+    supervisor.runners[0].health.note("it is down")
+    assert rig.wait(minutes=5) == ["source-failing"]
+    rig.run(supervisor.remove(supervisor.runners))
+    (ended,) = rig.notices_after(minutes=10)
+    assert ended.text.endswith("it is down. The source is now paused or removed")
+
+
+@pytest.mark.parametrize("tenant", [None, "acme"])
+def test_deadlines_that_are_overdue_are_told_to_their_owner(rig, tenant):
+    depot = Depot()
+    poll, depot.is_up = start_with(rig, depot), False
+    rig.become(tenant)
+    rig.subscribe()
+    rig.publish(order(1))
+    poll()
+    rig.idle(30)
+    assert rig.service.stages.publishing.overdue == {}
+    rig.idle(60)
+    (held,) = rig.notices_after(minutes=15)
+    assert (held.get("kind"), rig.absent()) == ("deadlines-held", [])
+    assert ("warehouse" in held.text) == (tenant is None)
+    depot.is_up = True
+    rig.idle(30, poll)
+    assert (rig.wait(minutes=10), rig.absent()) == (["deadlines-held-ended"], ["o1"])
+
+
+@on_both
+def test_each_new_kind_of_dead_letter_is_told_to_its_owner(rig):
+    rig.start()
+    rig.become("acme")
+    rig.account.register(Subscription("bad", "<a>{xs:integer(/order/id)}</a>", "xquery", stream="shop"))
+    rig.publish(order("x"), order("y"), Document("cut", "<secret", "private"))
+    (own,) = rig.notices_after(minutes=1)
+    assert (own.get("title"), "2 times" in own.text) == ("New dead letters: dynamic_error", True)
+    rig.become(None)
+    rig.seen = 0
+    (own,) = rig.notices_after(minutes=1)
+    assert (own.get("kind"), "in the stream private" in own.text) == ("dead-letters", True)
+    rig.restart()
+    rig.publish(Document("cut again", "<a", "shop"))
+    assert rig.wait(days=6) == []
+    (ended,) = rig.notices_after(days=1)
+    assert (ended.get("kind"), "2 times" in ended.text) == ("dead-letters-ended", True)
+
+
+def test_a_filling_disk_is_told_and_a_full_one_too(rig, monkeypatch):
+    rig.start()
+
+    def leave(mebibytes):
+        monkeypatch.setattr(shutil, "disk_usage", lambda _: shutil._ntuple_diskusage(8 << 30, 0, mebibytes << 20))
+        rig.service.stages.publishing._free_until = 0
+
+    leave(900)
+    assert rig.wait(minutes=1) == []
+    leave(800)
+    assert rig.wait(minutes=1) == ["disk-filling"]
+    leave(50)
+    with pytest.raises(OSError, match="nearly full"):
+        rig.publish(order(1))
+    assert rig.wait(seconds=0) == ["disk-full"]
+    leave(5000)
+    assert sorted(rig.wait(minutes=10)) == ["disk-filling-ended", "disk-full-ended"]
+
+
+def test_only_a_service_that_was_killed_is_told_so(rig, monkeypatch):
+    rig.start()
+    assert rig.wait(minutes=1) == []
+    rig.restart()
+    assert rig.wait(minutes=1) == []
+    with monkeypatch.context() as patch:
+        patch.setattr(watching.Watch, "close", lambda _: None)
+        rig.restart()
+    assert rig.wait(minutes=1) == ["service-interrupted"]
+
+
+def test_lost_commits_are_told(rig):
+    rig.start()
+    rig.run(rig.service.log._rewind(0))
+    (notice,) = rig.notices_after(minutes=1)
+    assert (notice.get("kind"), "after number 0" in notice.text) == ("store-rewound", True)
+
+
+def test_a_tenant_alone_is_told_of_its_once_per_and_its_conditions_go_with_it(rig):
+    rig.start()
+    rig.become("acme", cost_limit=2000)
+    rig.account.register(Subscription("s", "/a", stream="shop"), Delivery(once_per="count(//b[. = ../b])"))
+    rig.publish(Document("big", f"<a>{''.join(f'<b>{n}</b>' for n in range(400))}</a>", "shop"))
+    reporter(rig, "@gone:feed").event("source-loss", "of a former tenant")
+    (notice,) = rig.notices_after(minutes=1)
+    assert (notice.get("kind"), notice.get("subscription")) == ("subscription-repeat", "s")
+    assert "once_per of 's' cannot be evaluated" in notice.text
+    assert rig.service.documents(stream="notices") == []
+    assert [key.subject for key in rig.service.stages.publishing.conditions.all()] == ["@acme:s"]
+
+
+def test_only_subscriptions_that_name_the_stream_get_these_notices(rig):
+    rig.start()
+    for stream in (None, "notices"):
+        rig.service.register(Subscription(f"now {stream}", "/*", stream=stream))
+        rig.service.register(Subscription(f"later {stream}", "/*", stream=stream), delay=timedelta(microseconds=1))
+    reporter(rig).event("source-loss", "a gap")
+    assert rig.wait(minutes=1) == ["source-loss"]
+    rig.run(rig.service.match_waiting())
+    assert [each.subscription_id for each in rig.service.notifications()] == ["now notices", "later notices"]
+
+
+def test_a_notice_makes_no_old_document_late_for_a_join_of_all_streams(rig):
+    rig.start()
+    rig.subscribe("//order[id->a] FOLLOWED BY{a = b, 1 h} //ship[order->b]")
+    shipment = Document("s", "<ship><order>1</order></ship>", "depot", order(1).timestamp + timedelta(seconds=5))
+    for cause, document in enumerate((order(1), shipment)):
+        reporter(rig).event("source-loss", "a gap", cause=str(cause))
+        assert rig.wait(minutes=1) == ["source-loss"]
+        rig.publish(document)
+    assert (rig.absent(), rig.service.dead_letters()) == (["s"], [])
