@@ -15,9 +15,11 @@ from sardonyx.publishing.settings import PublishingSettings
 from sardonyx.publishing.writer import open_store
 from sardonyx.service import ServiceSettings
 from sardonyx.settings import Limits
+from sardonyx.store.lookup import Lookup
 from sardonyx.store.once import key_paths
 from sardonyx.store.service.maintenance import retention
 from tests.publishing.conftest import Rig
+from tests.support.databases import sql
 from tests.support.formats import FAR, HERE, NEAR, SEVERE, THERE, alert, cancel, edxl, invoice, refer
 
 CANCELS = "/cap:alert[cap:msgType = 'Cancel']"
@@ -211,6 +213,21 @@ def test_the_settings_come_from_the_file_of_the_service_without_its_secrets(tmp_
     assert (settings.quotas.joins, settings.stream("cap").profile) == (3, "cap")
     assert b"secret" not in pickled
     assert b"sardonyx.service" not in pickled
+
+
+def test_the_ids_of_a_new_stream_are_found_without_reading_the_stream(rig):
+    """PostgreSQL's statistics know only the other stream."""
+    rig.subscribe("s", "/yes", None)
+    executor = rig.executor()
+    for stream in ("earlier", "shop"):
+        executor.send(*(Message(b"<yes/>" if n % 2 else b"<no/>", "t", f"d{n}") for n in range(400)), stream=stream)
+        if stream == "earlier":
+            sql(rig.url, "ANALYZE")
+    with rig.service.store.reading() as connection:
+        read = "SELECT sum(seq_tup_read + idx_tup_fetch) FROM pg_stat_xact_user_tables"
+        before, lookup, ids = connection.exec_driver_sql(read).scalar(), Lookup(connection), ["d10", "d11x", "d10"]
+        assert (lookup.by_ids("shop", ids), list(lookup.outlines_by_ids("shop", ids))) == ({}, ["d10"])
+        assert connection.exec_driver_sql(read).scalar() - before < 20
 
 
 def test_a_writer_creates_no_store(database, tmp_path):

@@ -55,12 +55,16 @@ _BY_ALIAS = (
     .limit(_NAMESAKES)
 )
 _outline = tables.alert_outline.c
+# If PostgreSQL sees that its statistics lack the stream, it takes any index that begins with the stream, and compares
+# each row with each id. So the stream is hidden in a subquery, and each id is sought by itself.
+_EACH_ID = """
+SELECT found.* FROM (SELECT %s::text OFFSET 0) AS given (own), json_array_elements_text(%s::json) AS name,
+    LATERAL (SELECT {columns} FROM {table} WHERE stream = own AND document_id = name OFFSET 0) AS found
+"""
 _OUTLINES_BY_IDS = {
-    dialect: f"SELECT document_id, outline FROM sardonyx_alert_outline WHERE stream = {stream} AND document_id {among}"
-    for dialect, stream, among in (
-        ("sqlite", "?", "IN (SELECT value FROM json_each(?))"),
-        ("postgresql", "%s", "= ANY (ARRAY(SELECT json_array_elements_text(%s::json)))"),
-    )
+    "sqlite": "SELECT document_id, outline FROM sardonyx_alert_outline "
+    "WHERE stream = ? AND document_id IN (SELECT value FROM json_each(?))",
+    "postgresql": _EACH_ID.format(columns="document_id, outline", table="sardonyx_alert_outline"),
 }
 _OUTLINED_ALIASES = """
 SELECT alias FROM sardonyx_alert_outline WHERE alias = ANY (ARRAY(SELECT json_array_elements_text(%s::json)))
@@ -93,8 +97,7 @@ _KNOWN_ALIASES = {
 }
 _KNOWN_IDS = {
     "sqlite": "SELECT document_id FROM document WHERE stream = ? AND document_id IN (SELECT value FROM json_each(?))",
-    "postgresql": "SELECT document_id FROM document "
-    "WHERE stream = %s AND document_id = ANY(ARRAY(SELECT json_array_elements_text(%s::json)))",
+    "postgresql": _EACH_ID.format(columns="document_id", table="document"),
 }
 _OTHERS_ALIASES = """
 SELECT value FROM json_array_elements_text(%s::json)
@@ -175,7 +178,7 @@ class Lookup:
             with self._connection() as connection:
                 known = _KNOWN_IDS[connection.dialect.name]
                 found = engines.execute(connection, known, stream or "", json.dumps(names, ensure_ascii=False))
-                names = [name for (name,) in found.fetchall()]
+                names = list({name for (name,) in found.fetchall()})
         return {
             each.document.document_id: each
             for start in range(0, len(names), _IDS)
