@@ -27,8 +27,9 @@ from sardonyx.profiles import Profile
 __all__ = ["run"]
 
 _PARTITIONS, _EXECUTOR_CORES, _SERVER_CORES = 4, 100, 16
-_WARM_UP = 2000
-_PATIENCE_S, _IDLE_S = 1800, 10
+_WARM_UP, _SMALL_BATCHES = 2000, 10
+_TARGET = 0.1
+_PATIENCE_S, _IDLE_S = 1800, 20
 
 
 class _Case(NamedTuple):
@@ -47,6 +48,8 @@ class _Cost(NamedTuple):
     """CPU time for each second without documents."""
     wall: float
     """For each document."""
+    batch: float
+    """CPU time, beyond idling, for a batch with one document for each partition."""
 
     @property
     def marginal(self) -> float:
@@ -85,7 +88,8 @@ class _Installation:
         settings = {"store": empty_database(server), "kafka": {"main": admin.cluster}}
         streams = {"s": {"profile": case.profile, "sources": [source]}}
         self._service: Process = stack.enter_context(serving(folder, fresh=True, streams=streams, **settings))
-        self._stack, self._folder, self._driver = stack, folder, 0
+        self._stack, self._folder = stack, folder
+        self._driver: subprocess.Popen[bytes] | None = None
 
     def register(self, filters: int) -> None:
         """Each wanted document satisfies one filter."""
@@ -99,7 +103,7 @@ class _Installation:
         command = [sys.executable, "-m", "sardonyx", "run", "--service", str(self._folder / "service.yaml")]
         process = self._stack.enter_context(subprocess.Popen(command, stderr=subprocess.DEVNULL))
         self._stack.callback(process.send_signal, signal.SIGINT)
-        self._driver = process.pid
+        self._driver = process
 
     def publish(self, count: int, filters: int) -> None:
         """Write documents to the topic, and wait until they are published."""
@@ -107,17 +111,19 @@ class _Installation:
         self._admin.send(self._topic, ((None, self._document(each, filters)) for each in numbers))
         self._sent += count
         until(self._has_read_all, "the end of the topic", _PATIENCE_S)
-        time.sleep(1.5)  # the service reads the log once a second
 
     def measure(self, count: int, filters: int) -> dict[str, _Cost]:
         """What publishing costs each part."""
         busy, busy_s = self._during(lambda: self.publish(count, filters))
+        small, small_s = self._during(lambda: [self.publish(_PARTITIONS, filters) for _ in range(_SMALL_BATCHES)])
         idle, idle_s = self._during(lambda: time.sleep(_IDLE_S))
-        return {name: _Cost(busy[name] / count, idle[name] / idle_s, busy_s / count) for name in busy}
+        batch = {name: max(small[name] - idle[name] / idle_s * small_s, 0) / _SMALL_BATCHES for name in busy}
+        return {name: _Cost(busy[name] / count, idle[name] / idle_s, busy_s / count, batch[name]) for name in busy}
 
-    def _during(self, work: Callable[[], None]) -> tuple[dict[str, float], float]:
+    def _during(self, work: Callable[[], object]) -> tuple[dict[str, float], float]:
         before, began = self._spent(), time.monotonic()
         work()
+        time.sleep(1.5)  # the service reads the log once a second
         return {name: seconds - before[name] for name, seconds in self._spent().items()}, time.monotonic() - began
 
     def _document(self, number: int, filters: int) -> str:
@@ -128,6 +134,7 @@ class _Installation:
         return text.replace('ivorn="', f'{customer} ivorn="{number}-', 1)
 
     def _has_read_all(self) -> bool:
+        assert self._driver is None or self._driver.poll() is None, "the driver has ended"
         return sum(offset for offset, _ in self._admin.offsets(self._topic).values()) == self._sent
 
     def _spent(self) -> Mapping[str, float]:
@@ -137,7 +144,7 @@ class _Installation:
             "PostgreSQL": _seconds(process_tree(self._postmaster)),
         }
         if self._driver:
-            tree = process_tree(self._driver)
+            tree = process_tree(self._driver.pid)
             spent |= {"driver": _seconds(tree[:2]), "executors": _seconds(tree[2:])}
         return spent
 
@@ -152,11 +159,15 @@ def _figures(title: str, alone: Mapping[str, _Cost], grown: Mapping[str, _Cost])
             yield Figure(title, f"{where}, {name}", cost.cpu * 1e6, "µs/document")
             yield Figure(title, f"{where}, {name}, beyond idling", cost.marginal * 1e6, "µs/document")
             yield Figure(title, f"{where}, {name}, idle", cost.idle * 1000, "ms/s")
+            yield Figure(title, f"{where}, {name}, for a batch", cost.batch * 1000, "ms")
     yield Figure(title, "on Spark, rate", 1 / grown["service"].wall, "documents/s")
     share = (grown["driver"].cpu + grown["service"].cpu) / alone["service"].cpu
-    yield Figure(title, "driver and service / service alone", share, "times", 0.1)
-    share = (grown["driver"].marginal + grown["service"].marginal) / alone["service"].marginal
-    yield Figure(title, "the same beyond idling", share, "times", 0.1)
+    yield Figure(title, "driver and service / service alone", share, "times", _TARGET)
+    marginal = grown["driver"].marginal + grown["service"].marginal
+    yield Figure(title, "the same beyond idling", marginal / alone["service"].marginal, "times", _TARGET)
+    fixed = sum(grown[name].idle + grown[name].batch for name in ("driver", "service"))
+    if (room := _TARGET * alone["service"].marginal - marginal) > 0:
+        yield Figure(title, "with a batch each second, a tenth from", fixed / room, "documents/s")
     # The driver's time is for each batch, not for each document, and so sets no ceiling.
     cores = {"executors": _EXECUTOR_CORES, "PostgreSQL": _SERVER_CORES, "service": 1}
     ceilings = {name: count / grown[name].marginal for name, count in cores.items() if grown[name].marginal}

@@ -38,6 +38,8 @@ pyspark = pytest.importorskip("pyspark")
 pytestmark = [pytest.mark.spark, pytest.mark.timeout(1800)]
 
 PARTITIONS = 3
+START_S = 900
+"""A busy machine takes minutes to start the JVMs of a cluster."""
 PASSWORD = "s3cret"
 """That of the tests' Kafka. PostgreSQL trusts its socket, and ignores a password."""
 SEVERE = "/cap:alert[cap:info/cap:severity = 'Severe']"
@@ -193,7 +195,7 @@ class Pair:
             return alone == grown and all(counts[name] == self.rounds for name in ("shipped", "paid", "delayed"))
 
         with suppress(AssertionError):
-            until(is_same, "the same notifications")
+            until(is_same, "the same notifications", START_S)
         assert self._told("/grown") == self._told("/alone"), self.errors()
         assert is_same()
         twice = "SELECT document_id FROM pubsub.notification GROUP BY document_id, subscription_id HAVING count(*) > 1"
@@ -277,7 +279,7 @@ def test_kills(cluster: tuple[str, kafka.Line], tmp_path: Path, victim: str) -> 
         for _ in range(int(os.environ.get("SDX_TEST_KILLS", "10"))):
             before = stored()
             pair.publish(noise=2000)
-            until(lambda before=before: stored() > before, "a part of the round")
+            until(lambda before=before: stored() > before, "a part of the round", START_S)
             time.sleep(chance.random() / 2)
             if victim == "executor":
                 until(lambda spark=spark: bool(executors_of(spark)), "an executor")
@@ -354,7 +356,7 @@ def test_a_job_on_kafka_dies_and_gets_a_new_checkpoint(
         send("s2")
         assert get("/notifications") == []
         job = start("skips")
-        until(lambda: job.poll() is not None or bool(get("/notifications")), "the absence", 600)
+        until(lambda: job.poll() is not None or bool(get("/notifications")), "the absence", START_S)
         (told,) = get("/notifications")
         assert (told["document_id"], "lost" in {each["cause"] for each in told["outages"]}) == ("o2", True)
         assert sql(database, "SELECT interval_seconds FROM sardonyx_pipeline") == [(2,)]
