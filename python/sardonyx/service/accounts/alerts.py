@@ -22,6 +22,8 @@ from sardonyx.service.accounts import editing, endpoints
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.consent import TooManyConfirmationsError
 from sardonyx.service.accounts.names import name_of_words
+from sardonyx.service.accounts.rule_queries import rule_of
+from sardonyx.service.accounts.rules import Rule
 from sardonyx.service.accounts.searches import LONGEST_WORDS, Formats
 from sardonyx.service.delivery.passages import searches_in
 from sardonyx.service.schedules import Schedule
@@ -89,14 +91,14 @@ def alert_of(account: Account, known: StoredSubscription) -> Alert | None:
 
 async def save(
     account: Account,
-    alert: Alert,
+    alert: Alert | Rule,
     target: Target,
     name: str = "",
     *,
     replaces: bool = False,
     display_name: str | None = None,
 ) -> str:
-    """Register an alert, with a new endpoint if none fits, and return its id: by default, its words.
+    """Register an alert or a rule, with a new endpoint if none fits, and return its id: by default, its words.
 
     An alert that it `replaces` stays paused, and its undelivered matches follow it to a new endpoint. `display_name`
     is that of `Account.register`.
@@ -138,7 +140,7 @@ async def _remove_if_useless(account: Account, endpoint_id: str) -> None:
             await endpoints.remove(account, endpoint_id)
 
 
-def _wishes(account: Account, alert: Alert, endpoint: str | None, known: StoredSubscription | None) -> Delivery:
+def _wishes(account: Account, alert: Alert | Rule, endpoint: str | None, known: StoredSubscription | None) -> Delivery:
     """The options of an alert; those that only the API or the page Try can set stay."""
     wishes = replace(Delivery() if known is None else known.wishes, endpoint=endpoint, area=alert.area)
     key = Formats.of(account.profile(alert.stream)).article_key if alert.is_once else None
@@ -146,11 +148,11 @@ def _wishes(account: Account, alert: Alert, endpoint: str | None, known: StoredS
         longest = DEFAULT_SECONDS if account.quotas is None else account.quotas.once_per_seconds
         seconds = wishes.once_per_seconds or (longest if longest < DEFAULT_SECONDS else None)
         return replace(wishes, once_per=key, once_per_seconds=seconds) if longest else wishes
-    former = None if known is None else alert_of(account, known)
+    former = None if known is None else alert_of(account, known) or rule_of(account, known)
     return replace(wishes, once_per=None, once_per_seconds=None) if former is not None and former.is_once else wishes
 
 
-def _name_for(account: Account, alert: Alert, wishes: Delivery, delay: timedelta | None, given: str) -> str:
+def _name_for(account: Account, alert: Alert | Rule, wishes: Delivery, delay: timedelta | None, given: str) -> str:
     """A free name, or that of the same alert."""
     if given.startswith("@") or given in (".", ".."):
         raise InvalidFieldError(f"an alert cannot be called {given!r}; begin its name with a letter")

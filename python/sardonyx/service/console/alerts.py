@@ -1,19 +1,20 @@
-"""The form of an alert: words, where to look, where to send and how often."""
+"""The form of an alert: words or a rule, where to look, where to send and how often."""
 
 from __future__ import annotations
 
 import asyncio
 import re
 from collections import defaultdict
-from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
-from typing import Any
+from typing import Annotated, Any
 
-from fastapi import APIRouter, HTTPException, Request
+from fastapi import APIRouter, HTTPException, Query, Request
 from fastapi.responses import RedirectResponse, Response
+from starlette.datastructures import ImmutableMultiDict
 
 from sardonyx.errors import InvalidFieldError, SardonyxError, SubscriptionError
+from sardonyx.model import Document, Subscription
 from sardonyx.publishing.areas.geometry import as_geojson, as_written
 from sardonyx.service.access.rules import Caller
 from sardonyx.service.accounts import alerts
@@ -22,10 +23,14 @@ from sardonyx.service.accounts.alerts import Alert, Target, alert_of
 from sardonyx.service.accounts.backtesting import alone, cautions
 from sardonyx.service.accounts.names import is_named_after, name_of_words
 from sardonyx.service.accounts.plain_words import is_always_true, words_of
+from sardonyx.service.accounts.rule_queries import rule_of
+from sardonyx.service.accounts.rules import Rule
 from sardonyx.service.accounts.searches import Formats, read_words, surprises
-from sardonyx.service.console.hints import ignored_area, why_none
+from sardonyx.service.console.hints import ignored_area, remarks, why_none
+from sardonyx.service.console.joins import loss_by
 from sardonyx.service.console.previews import Preview, previews
 from sardonyx.service.console.rendering import Pages, place, route_class
+from sardonyx.service.console.rule_form import CHOICES, KINDS, IncompleteError, RuleFields, RuleForm
 from sardonyx.service.console.summary import streams
 from sardonyx.service.schedules import Schedule, time_zones
 from sardonyx.service.tenants.throttle import ThrottledError
@@ -65,29 +70,32 @@ class Fields:
     name: str = ""
     changes: str = ""
     """The subscription that is being changed."""
+    drop_state: str = ""
+    """Not empty once the user has agreed that a changed join starts with an empty state."""
+    rule: RuleFields | None = None
+    """None for an alert that looks for words."""
 
     @classmethod
-    def of(cls, given: Mapping[str, Any]) -> Fields:
+    def of(cls, given: ImmutableMultiDict[str, Any]) -> Fields:
         """The fields of a form; unknown ones are left out."""
-        return cls(
-            **{name: given[name].strip() for name in cls.__dataclass_fields__ if isinstance(given.get(name), str)}
-        )
-
-    def alert(self) -> Alert:
-        """What to look for. Raises `InvalidFieldError`."""
-        area = as_geojson(self.area) if self.area else None
-        return Alert(read_words(self.words), self.stream or None, self.look == "title", area, bool(self.once))
+        texts = {name: given[name].strip() for name in cls.__dataclass_fields__ if isinstance(given.get(name), str)}
+        return cls(**texts | {"rule": RuleFields.of(given)})
 
 
 @dataclass(slots=True)
 class Answer:
-    """What the words find among the stored documents."""
+    """What the words or the rule find among the stored documents."""
 
     query: str = ""
     backtest: Backtest | None = None
     previews: list[Preview] = field(default_factory=list)
     hints: list[str] = field(default_factory=list)
     error: str | None = None
+    todo: str | None = None
+    """What an unfinished rule lacks."""
+    rule: Rule | None = None
+    has_pasted_match: bool | None = None
+    """Whether a pasted document satisfies a filter."""
 
 
 def router(pages: Pages) -> APIRouter:
@@ -97,10 +105,16 @@ def router(pages: Pages) -> APIRouter:
 
     @routes.get("/alerts/new")
     def look(
-        account: Caller, request: Request, words: str = "", stream: str = "", channel: str = "", alert: str = ""
-    ) -> Response:
+        account: Caller, request: Request, words: str = "", stream: str = "", channel: str = "", alert: str = "",
+        kind: str = "", document: Annotated[int | None, Query(ge=0, lt=2**63)] = None,
+    ) -> Response:  # fmt: skip
         form = Form(account, pages)
-        return form.page(request, form.saved(alert) if alert else form.new(words, stream, channel))
+        fields = form.saved(alert) if alert else form.new(words, stream, channel)
+        if kind in KINDS and not alert:
+            fields.rule = RuleFields.new(account, kind, stream, document)
+            for side in fields.rule.sides:
+                fields.stream = side.stream = side.stream or fields.stream
+        return form.page(request, fields)
 
     @routes.post("/alerts/new")
     async def submit(account: Caller, request: Request) -> Response:
@@ -112,6 +126,8 @@ def router(pages: Pages) -> APIRouter:
         try:
             async with saving[account.scope.prefix]:  # a double click sends the form twice
                 alert, target = await asyncio.to_thread(form.read, fields)
+                if loss := await asyncio.to_thread(form.loss, fields, alert):
+                    return await asyncio.to_thread(form.page, request, fields, loss=loss)
                 if fields.changes:
                     shown = await asyncio.to_thread(form.display_name, fields, alert)
                     name = await alerts.save(account, alert, target, fields.changes, replaces=True, display_name=shown)
@@ -130,6 +146,7 @@ class Form:
     def __init__(self, account: Account, pages: Pages) -> None:
         self._account = account
         self._pages = pages
+        self._rule_form: RuleForm | None = None
 
     def new(self, words: str, stream: str, preferred: str) -> Fields:
         """The fields of a new alert. Whoever has only one address need not type it again."""
@@ -142,17 +159,18 @@ class Form:
         return replace(fields, to="" if channel is None else f"channel:{channel}", address=recipient or "")
 
     def saved(self, name: str) -> Fields:
-        """The fields of an alert, or of a filter that was meant as one."""
+        """The fields of an alert or a rule, or of a filter that was meant as an alert."""
         known, alert = self._known(name)
         fields = Fields(
             alert.words,
             alert.stream or "",
-            "title" if alert.only_title else "text",
+            "title" if isinstance(alert, Alert) and alert.only_title else "text",
             "" if alert.area is None else as_written(alert.area),
             when={None: "now", _HOUR.total_seconds(): "hourly"}.get(known.delay_seconds, _KEPT),
             once="on" if alert.is_once else "",
             name="" if is_named_after(known.shown_name, alert.words) else known.shown_name,
             changes=name,
+            rule=RuleFields.saved(alert) if isinstance(alert, Rule) else None,
         )
         endpoint = None if known.endpoint is None else self._account.endpoint(known.endpoint)
         if endpoint is None:
@@ -164,9 +182,9 @@ class Form:
         fields.time_zone = endpoint.time_zone or ""
         return replace(fields, when="daily", at=endpoint.digest_at[0]) if endpoint.digest_at else fields
 
-    def read(self, fields: Fields) -> tuple[Alert, Target]:
+    def read(self, fields: Fields) -> tuple[Alert | Rule, Target]:
         """What is to be saved. Raises `InvalidFieldError` and `SettingsError`."""
-        alert = fields.alert()
+        alert = self._alert(fields)
         known = self._known(fields.changes)[0] if fields.changes else None
         if bool(fields.quiet_from) != bool(fields.quiet_until):
             raise InvalidFieldError("quiet hours need both a start and an end")
@@ -189,40 +207,72 @@ class Form:
             return alert, replace(target, channel=name, recipient=fields.address if takes_recipient else None)
         return alert, replace(target, endpoint=name or None)
 
-    def display_name(self, fields: Fields, alert: Alert) -> str | None:
+    def display_name(self, fields: Fields, alert: Alert | Rule) -> str | None:
         """The `display_name` to register a changed alert with. An empty field names the alert after its words."""
         known, former = self._known(fields.changes)
-        if not fields.name and is_named_after(known.shown_name, former.words):
+        is_renamed = isinstance(alert, Rule) and alert.words != former.words  # registration follows only searches
+        if not (fields.name or is_renamed) and is_named_after(known.shown_name, former.words):
             return None
         name = fields.name or name_of_words(alert.words)
         return None if name == known.shown_name else "" if name == fields.changes else name
 
-    def page(self, request: Request, fields: Fields, error: SardonyxError | None = None) -> Response:
-        """The form with its preview; `error` is why it could not be saved."""
+    def loss(self, fields: Fields, alert: Alert | Rule) -> str | None:
+        """What saving would drop of a join, unless the user has agreed. Raises `SubscriptionError`."""
+        if not fields.changes or fields.drop_state:
+            return None
+        with self._account.metered():
+            return loss_by(self._account, alert.subscription(self._account, fields.changes))
+
+    def page(
+        self, request: Request, fields: Fields, error: SardonyxError | None = None, loss: str | None = None
+    ) -> Response:
+        """The form with its preview; `error` is why it could not be saved, and `loss` what saving would drop."""
         account, endpoints = self._account, self._endpoints()
         kind, _, name = fields.to.partition(":")
         if kind == "endpoint" and name not in (each.endpoint_id for each in endpoints):
             endpoints += filter(None, [account.endpoint(name)])
+        answer, rule = self._answer(fields), self._rule(fields)
+        for sample in () if rule is None else rule.samples.values():
+            self._pages.load_titles(sample.offered)
+        has_articles = Formats.of(account.profile(fields.stream)).article_key is not None
+        sides = () if fields.rule is None else fields.rule.sides
         return self._pages(
             request,
             "alert.html",
-            status=200 if error is None else 429 if isinstance(error, ThrottledError) else 422,
+            status=409 if loss else 200 if error is None else 429 if isinstance(error, ThrottledError) else 422,
             fields=fields,
             changed=account.subscription(fields.changes) if fields.changes else None,
-            streams=self._streams(fields.stream),
+            streams=self._streams(fields.stream, *(each.stream for each in sides)),
+            rule=rule,
+            kinds={"": "Words", **KINDS},
+            choices=CHOICES,
+            loss=loss,
             channels=self._channels(),
             endpoints=endpoints,
-            has_articles=Formats.of(account.profile(fields.stream)).article_key is not None,
+            has_articles=has_articles and (rule is None or rule.is_about_articles),
             zones=(account.settings.time_zone, time_zones()),
-            answer=self._answer(fields),
+            answer=answer,
             error=None if error is None else error.message if isinstance(error, SubscriptionError) else str(error),
         )
 
-    def _known(self, name: str) -> tuple[StoredSubscription, Alert]:
+    def _rule(self, fields: Fields) -> RuleForm | None:
+        if self._rule_form is None and fields.rule is not None:
+            with self._account.metered():
+                self._rule_form = RuleForm(self._account, fields.rule)
+        return self._rule_form
+
+    def _alert(self, fields: Fields) -> Alert | Rule:
+        """What to look for. Raises `InvalidFieldError`."""
+        area = as_geojson(fields.area) if fields.area else None
+        if (rule := self._rule(fields)) is not None:
+            return rule.rule(area, is_once=bool(fields.once))
+        return Alert(read_words(fields.words), fields.stream or None, fields.look == "title", area, bool(fields.once))
+
+    def _known(self, name: str) -> tuple[StoredSubscription, Alert | Rule]:
         known = self._account.subscription(name)
         if known is None:
             raise HTTPException(404, f"there is no subscription {name!r}")
-        if (alert := alert_of(self._account, known)) is not None:
+        if (alert := alert_of(self._account, known) or rule_of(self._account, known)) is not None:
             return known, alert
         words = words_of(known.subscription)
         if prefix_in(name) or not (words or is_always_true(known.subscription)):
@@ -244,26 +294,39 @@ class Form:
 
     def _answer(self, fields: Fields) -> Answer:
         account, answer = self._account, Answer()
-        if not fields.words:
+        if not (fields.words or fields.rule):
             return answer
         try:
-            alert = fields.alert()
+            alert = self._alert(fields)
             draft = alert.subscription(account, "draft")
             answer.query = draft.query
             ignored = ignored_area(account, draft, alert.area)
             area = None if ignored else alert.area
             with account.metered():
                 found = answer.backtest = account.backtest(draft, area=area, payloads=False)
-                answer.previews = list(previews(account, found.documents[:_SHOWN], alert.words))
+                words = alert.words if isinstance(alert, Alert) else ""
+                answer.previews = list(previews(account, found.documents[:_SHOWN], words))
                 misleading = cautions(alone(account, draft), "draft", draft.query)
+                if isinstance(alert, Rule):
+                    answer.rule, answer.hints = alert, [*remarks(account, draft, found), *misleading, *ignored]
+                    answer.has_pasted_match = self._has_pasted_match(fields, draft)
+                    return answer
                 notes = [*misleading, *ignored, why_none(account, draft, area, found)]
             answer.hints = surprises(alert.words) + [
                 _XPATH_ADVICE.sub(lambda said: "." if said[0][0] in ":;" else "the search", each)
                 for each in notes
                 if each and _XPATH_SPELLING not in each
             ]
+        except IncompleteError as error:
+            answer.todo = error.message
         except SubscriptionError as error:
             answer.error = error.message
         except ThrottledError as error:
             answer.error = f"no preview: {error}"
         return answer
+
+    def _has_pasted_match(self, fields: Fields, draft: Subscription) -> bool | None:
+        if fields.rule is None or fields.rule.kind != "filter" or not fields.rule.documents.pasted:
+            return None
+        document = Document("pasted", fields.rule.documents.pasted, draft.stream)
+        return bool(alone(self._account, draft).match([document]).ids.get("pasted"))

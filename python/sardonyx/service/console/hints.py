@@ -5,15 +5,16 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 
 from sardonyx._core import query_summary
+from sardonyx.joins.outline import outline_of
 from sardonyx.model import Subscription
 from sardonyx.service.accounts import backtesting
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.plain_words import is_always_true, misunderstanding, words_of
-from sardonyx.service.accounts.registration_warnings import area_warning
+from sardonyx.service.accounts.registration_warnings import absence_warnings, area_warning
 from sardonyx.service.console.rendering import counted
 from sardonyx.store.records import Backtest
 
-__all__ = ["Offer", "ignored_area", "offer_of", "search_instead", "why_none"]
+__all__ = ["Offer", "ignored_area", "offer_of", "remarks", "search_instead", "why_none"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,6 +36,22 @@ def ignored_area(account: Account, draft: Subscription, area: str | None) -> lis
     """The warning of registration, if a draft has an area and its stream cannot have any."""
     found = None if area is None else area_warning(account.stages.publishing.population.streams, draft.stream)
     return [] if found is None else [f"Note: {found}"]
+
+
+def remarks(account: Account, rule: Subscription, backtest: Backtest) -> list[str]:
+    """What the backtest of a rule has found, and what registration would warn of, in the terms of the form."""
+    nouns = ("request", "reply") if len(backtest.blocks) > 1 else ("document",)
+    unmet = [
+        f"None of the last {counted(each.tried, 'document')} is such a {nouns[each.block - 1]}."
+        for each in backtest.blocks
+        if each.tried and not each.matched
+    ]
+    found = [*unmet, *replace(backtest, blocks=()).faults]
+    if outline := outline_of(backtesting.alone(account, rule).index, rule.subscription_id):
+        publishing = account.stages.publishing
+        readable, dated = publishing.deadlines.readable(account.scope.prefix), publishing.timekeeper.pauses.dated
+        found += absence_warnings(account.settings, outline, readable, dated)
+    return found
 
 
 def search_instead(draft: Subscription) -> str | None:

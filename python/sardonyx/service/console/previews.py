@@ -34,7 +34,7 @@ class Preview:
 
 
 def previews(account: Account, documents: Iterable[StoredDocument], words: str) -> Iterator[Preview]:
-    """The documents that a search has found. It loads one at a time."""
+    """The documents that a search has found; without `words`, a rule. It loads one at a time."""
     for each in documents:
         stored = account.document(each.number) if each.size <= _LARGEST_BYTES else None
         title, shown = None, ""
@@ -45,12 +45,14 @@ def previews(account: Account, documents: Iterable[StoredDocument], words: str) 
 
 
 def _title_and_passage(profile: Profile | None, payload: bytes, words: str) -> tuple[str | None, str]:
-    profile = profile or Profile.load("cap")
+    profile = profile or Profile.of_document(payload) or Profile.load("cap")
     if (entry := entry_content(payload)) is not None:
         profile, title, text = Profile.of_feed(payload) or profile, entry.title, plain(entry.text or "")
     else:
         facts = profile.facts(payload)
-        title, text = facts.title, plain("\n".join(facts.paragraphs) or readable(as_text(payload)))
+        fields = "" if words else " · ".join(map(": ".join, facts.fields))
+        text = plain("\n".join(facts.paragraphs) or fields or readable(as_text(payload)))
+        title = facts.headline or facts.title
     is_in_text = spans(f"{title or ''}\n{text}", [words])
     found = passage(text, [words]) if is_in_text else passage_in_fields(profile, payload, [words])
     return title, found or cut(" ".join(text.split()), _CHARACTERS)

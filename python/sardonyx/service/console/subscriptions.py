@@ -15,6 +15,7 @@ from sardonyx.service.accounts import editing
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.alerts import alert_of
 from sardonyx.service.accounts.backtesting import alone, cautions
+from sardonyx.service.accounts.rule_queries import rule_of
 from sardonyx.service.api.keys import make_feed_url
 from sardonyx.service.console import joins
 from sardonyx.service.console.drawing import drawn
@@ -136,6 +137,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
             status=200 if error is None else 422,
             known=known,
             alert=alert_of(account, known),
+            rule=rule_of(account, known),
             offer=offer_of(known.subscription, has_matches),
             endpoint=None if known.endpoint is None else account.endpoint(known.endpoint),
             matches=matches,

@@ -38,14 +38,26 @@ document.querySelector("#try #stream")?.addEventListener("input", () => {
     at.closest(".field").hidden = when.value !== "daily";
     zone.closest(".field").hidden = when.value !== "daily" && !from.value && !until.value;
   };
+  const showSummand = () => {
+    const { aggregate, summand } = form.elements;
+    if (summand) summand.closest(".field").hidden = aggregate.value === "count";
+  };
   form.addEventListener("input", show);
+  form.addEventListener("input", showSummand);
+  new MutationObserver(showSummand).observe(document.getElementById("what"), { childList: true, subtree: true });
   show();
+  showSummand();
+  // A rule's documents ask for new menus, and the preview must not cancel that request.
+  form.addEventListener("input", (event) => {
+    if (event.target.matches("[data-reloads]")) event.target.addEventListener("input", (same) => same.stopPropagation(), { once: true });
+  }, true);
   // Enter clicks the first button of a form. After the address, people expect it to save.
   document.getElementById("show-matches").addEventListener("click", (event) => {
     if (event.detail || !document.activeElement.closest("#where")) return;
     event.preventDefault();
+    event.stopImmediatePropagation();
     form.elements.do.click();
-  });
+  }, true);
 })();
 
 // The live view can pause, and does not grow for ever.

@@ -1,0 +1,154 @@
+"""Reading a rule back from its query. A query counts as a rule only if the rule gives exactly that query again."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import replace
+
+from sardonyx.service.accounts.account import Account
+from sardonyx.service.accounts.rules import (
+    AGGREGATES,
+    COMPARISONS,
+    NOTATIONS,
+    STEP,
+    TESTS,
+    UNITS,
+    Condition,
+    Rule,
+    Selection,
+)
+from sardonyx.service.accounts.searches import Formats
+from sardonyx.store.records import StoredSubscription
+from sardonyx.store.scope import prefix_in
+
+__all__ = ["MOST_CONDITIONS", "rule_in", "rule_of"]
+
+MOST_CONDITIONS = 10
+"""Of one selection."""
+_LONGEST_QUERY = 20_000
+_MOST_STEPS = 100
+_STRING = r"""(?:'[^']*'|"[^"]*")"""
+_NUMBER = r"-?[0-9]+(?:\.[0-9]+)?"
+_OPERANDS = {
+    "text": rf"(?P<value>{_STRING}|concat\({_STRING}(?:, {_STRING})+\))",
+    "number": rf"(?P<value>{_NUMBER})",
+    "day": r"(?P<value>[0-9]{4}-[0-9]{2}-[0-9]{2})",
+    "node": f"(?P<node>{'|'.join(map(re.escape, NOTATIONS.values()))})",
+}
+_TESTS = {
+    name: re.sub(r"\\\{(\w+)\\\}", lambda found: _OPERANDS[found[1]], re.escape(test.template)) + r"(?=[\])]| or )"
+    for name, test in TESTS.items()
+}
+_WINDOW = rf"(?P<window>{_NUMBER}) (?P<unit>{'|'.join(UNITS)})"
+_ABSENCE = rf"\nNOT FOLLOWED BY\{{[^,]*, 0 s TO {_WINDOW}\}}\n"
+_TOTAL = (
+    rf"\nGROUP\{{(?:[^,]*, )?{_WINDOW}\}} HAVING (?P<aggregate>{'|'.join(AGGREGATES)})\(\w*\) "
+    rf"(?P<sign>[<>]=?) (?P<threshold>{_NUMBER})"
+)
+
+
+def rule_of(account: Account, known: StoredSubscription) -> Rule | None:
+    """The rule that a subscription of the account itself is; None for any other subscription."""
+    stored = known.subscription
+    if prefix_in(stored.subscription_id) or stored.ignore_namespaces or "" in (stored.namespaces or {}):
+        return None
+    if (rule := rule_in(stored.query, stored.stream)) is None or rule.language != stored.language:
+        return None
+    is_once = known.once_per is not None and known.once_per == Formats.of(account.profile(rule.stream)).article_key
+    return replace(rule, namespaces=stored.namespaces or {}, area=known.area, is_once=is_once)
+
+
+def rule_in(query: str, stream: str | None = None) -> Rule | None:
+    """The rule of a query, without namespaces. `stream` is that of the subscription.
+
+    >>> rule_in("/order/total[. > 1000]").sentence, rule_in("//total[. > 1000]")
+    ('Every order whose total is above 1000', None)
+    """
+    try:
+        rule = _Reader(query).rule() if len(query) <= _LONGEST_QUERY else None
+    except _NoRuleError:
+        return None
+    if rule is None or rule.query != query:
+        return None
+    first, second = (each and replace(each, stream=each.stream or stream) for each in (rule.documents, rule.replies))
+    return replace(rule, documents=first or rule.documents, replies=second)
+
+
+class _NoRuleError(Exception):
+    """The query has another form."""
+
+
+class _Reader:
+    def __init__(self, query: str) -> None:
+        self._query, self._at = query, 0
+        self._notation = next(iter(NOTATIONS))
+        self._conditions: list[Condition] = []
+        self._variables: dict[str, str] = {}
+
+    def rule(self) -> Rule:
+        own = self._selection()
+        if found := self._take(_ABSENCE):
+            replies = self._selection()
+            own, replies = replace(own, key=self._path("request")), replace(replies, key=self._path("reply"))
+            rule = Rule("absence", own, replies, found["window"], found["unit"])
+        elif found := self._take(_TOTAL):
+            comparison = next(name for name, sign in COMPARISONS.items() if sign == found["sign"])
+            summand = "" if found["aggregate"] == "count" else self._path("value")
+            rule = Rule(
+                "total", replace(own, key=self._variables.get("key", "")), None, found["window"], found["unit"],
+                found["aggregate"], summand, comparison, found["threshold"],
+            )  # fmt: skip
+        else:
+            rule = Rule("filter", own)
+        return replace(rule, notation=self._notation)
+
+    def _take(self, pattern: str) -> re.Match[str] | None:
+        if found := re.compile(pattern).match(self._query, self._at):
+            self._at = found.end()
+        return found
+
+    def _expect(self, pattern: str) -> re.Match[str]:
+        if (found := self._take(pattern)) is None:
+            raise _NoRuleError
+        return found
+
+    def _path(self, variable: str) -> str:
+        if variable not in self._variables:
+            raise _NoRuleError
+        return self._variables[variable]
+
+    def _selection(self) -> Selection:
+        stream, root = self._expect(rf"({_STRING})?/(?![@.])({STEP})").groups()
+        self._conditions = []
+        self._rest([])
+        if len(self._conditions) > MOST_CONDITIONS:
+            raise _NoRuleError
+        return Selection(root, stream and stream[1:-1], tuple(self._conditions))
+
+    def _rest(self, steps: list[str], *, is_negated: bool = False) -> None:
+        """What follows the last of some steps: further steps, a variable and predicates."""
+        while found := self._take(f"/({STEP})"):
+            steps = [*steps, found[1]]
+        if len(steps) > _MOST_STEPS or any(each.startswith(".") or "::" in each for each in steps):
+            raise _NoRuleError
+        if found := self._take(r"->(\w+)"):
+            self._variables[found[1]] = "/".join(steps) or "."
+        while self._take(r"\["):
+            is_not = not is_negated and self._take(r"not\(") is not None
+            if self._test(steps, is_negated=is_negated or is_not):
+                while self._take(" or ") and self._test(steps, is_negated=False):
+                    pass
+            else:
+                self._rest([*steps, self._expect(STEP)[0]], is_negated=is_not)
+            self._expect(r"\)\]" if is_not else r"\]")
+
+    def _test(self, steps: list[str], *, is_negated: bool) -> bool:
+        for name, pattern in _TESTS.items():
+            if TESTS[name].is_negated == is_negated and (found := self._take(pattern)):
+                value, node = found.groupdict().get("value", ""), found.groupdict().get("node")
+                if TESTS[name].operand == "text":
+                    value = "".join(each[1:-1] for each in re.findall(_STRING, value))
+                self._notation = next((key for key, each in NOTATIONS.items() if each == node), self._notation)
+                self._conditions.append(Condition("/".join(steps) or ".", name, value))
+                return True
+        return False

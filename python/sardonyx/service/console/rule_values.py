@@ -1,0 +1,56 @@
+"""Numbers and days as people type them into a rule, and as documents write them."""
+
+from __future__ import annotations
+
+import re
+from contextlib import suppress
+from datetime import date
+
+from sardonyx.errors import InvalidFieldError
+
+__all__ = ["notations_of", "read_day", "read_number"]
+
+_WRITTEN = {
+    "1234.50": re.compile(r"-?(?:[0-9]+\.?[0-9]*|\.[0-9]+)"),
+    "1,234.50": re.compile(r"-?(?:[1-9][0-9]{0,2}(?:[, ][0-9]{3})+|[0-9]+)(?:\.[0-9]+)?"),
+    "1.234,50": re.compile(r"-?(?:[1-9][0-9]{0,2}(?:[. ][0-9]{3})+|[0-9]+)(?:,[0-9]+)?"),
+}
+"""By the keys of `rules.NOTATIONS`, in the order in which they are tried."""
+_DIGITS = 30
+
+
+def notations_of(text: str) -> list[str]:
+    """The notations in which a text is a number.
+
+    >>> notations_of("12,5"), notations_of("1,250"), notations_of("12 EUR")
+    (['1.234,50'], ['1,234.50', '1.234,50'], [])
+    """
+    return [name for name, pattern in _WRITTEN.items() if pattern.fullmatch(text)]
+
+
+def read_number(typed: str, what: str) -> tuple[str, str | None]:
+    """A plain decimal number, and a note if the text has a second reading. Raises `InvalidFieldError`.
+
+    >>> [read_number(each, "the amount")[0] for each in ("1,000", "1.000,50", "0,5", "1 000", "007", "-.5")]
+    ['1000', '1000.50', '0.5', '1000', '7', '-0.5']
+    """
+    text = re.sub(r"[\s'’]", " ", typed.strip().removeprefix("+").replace("−", "-"))
+    readings = list(dict.fromkeys(_plain(text, each) for each in notations_of(text))) if len(text) <= _DIGITS else []
+    if not readings:
+        given = f"“{typed[:_DIGITS]}” is no number" if typed else "type a number"
+        raise InvalidFieldError(f"{what}: {given}; write it like 1000 or 12.50, without a unit")
+    other = None if len(readings) == 1 else readings[1].rstrip("0").rstrip(".") if "," in text else readings[1]
+    return readings[0], other and f"{typed} is read as {readings[0]}. If you mean {other}, type {other}."
+
+
+def _plain(text: str, notation: str) -> str:
+    whole, _, fraction = text.partition(notation[-3])
+    digits = re.sub("[^0-9]", "", whole).lstrip("0") or "0"
+    return f"{'-' if text.startswith('-') else ''}{digits}{fraction and '.'}{fraction}"
+
+
+def read_day(typed: str, what: str) -> str:
+    """A day in ISO 8601. Raises `InvalidFieldError`."""
+    with suppress(ValueError):
+        return date.fromisoformat(typed).isoformat()
+    raise InvalidFieldError(f"{what}: type a day like 2026-06-30")

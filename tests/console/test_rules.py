@@ -1,0 +1,254 @@
+"""Rules that are made of a document's fields, in the form of an alert."""
+
+import re
+from copy import copy
+from itertools import product
+
+import pytest
+from lxml import html
+from selenium.webdriver.common.keys import Keys
+from selenium.webdriver.support.select import Select
+
+from sardonyx import Broker, Subscription
+from sardonyx.profiles import Profile
+from sardonyx.service.accounts.rule_queries import rule_in
+from sardonyx.service.accounts.rules import NOTATIONS, TESTS, Condition, Rule, Selection
+from tests.console.server import publish
+from tests.service.process import serving
+from tests.service.tenants.conftest import site  # noqa: F401
+from tests.support.feeds import item, rss
+
+UBL = Profile.load("ubl")
+AMOUNT = "cac:LegalMonetaryTotal/cbc:PayableAmount"
+
+
+class Form:
+    """The page, and what a browser without JavaScript would send from it."""
+
+    def __init__(self, user, path):
+        self.user = user
+        self._take(user.ask("GET", path))
+
+    def _take(self, response):
+        self.status, self.page = response.status_code, html.fromstring(response.text)
+        self.values = {}
+        for form in self.page.xpath("//form[@id = 'alert']"):
+            for name, value in form.form_values():
+                self.values.setdefault(name, []).append(value)
+        return self
+
+    def send(self, *rows, **changes):
+        columns = dict(zip(("path", "test", "value"), map(list, zip(*rows, strict=True)), strict=True)) if rows else {}
+        return self._take(self.user.ask("POST", "/alerts/new", data=self.values | columns | changes))
+
+    def save(self, *rows, **changes):
+        self.send(*rows, **changes, do="save")
+        assert self.status == 200, self.text("*[@role = 'alert']")
+
+    def text(self, step="*[@class = 'preview']"):
+        return " ".join(self.page.xpath(f"string(//{step})").split())
+
+    @property
+    def query(self):
+        return self.page.xpath("string(//*[@id = 'made'])")
+
+
+def order(number, *lines, total="10", note="-"):
+    rows = "".join(f"<line><sku>{sku}</sku><price>{price}</price></line>" for sku, price in lines)
+    return f"<order xmlns='urn:shop'><id> {number} </id><note>{note}</note><total>{total}</total>{rows}</order>"
+
+
+def test_every_test_makes_a_query_that_is_read_back():
+    broker, values = Broker(), {"text": "x'\"]y", "number": "-5.5", "day": "2026-01-02", None: ""}
+    for name, test in TESTS.items():
+        for path, notation in zip(("a/b", ".", "@x"), NOTATIONS, strict=True):
+            tested = Condition(path, name, values[test.operand])
+            own = Selection("r", "it's", (tested, Condition("c/d", "is", "1"), Condition("c/d", "is", "2")), "c/e")
+            for rule in (
+                Rule("filter", own, notation=notation),
+                Rule("absence", own, own, notation=notation),
+                Rule("total", own, summand="c/d", notation=notation),
+            ):
+                broker.register(Subscription(rule.query, rule.query, rule.language))
+                again = rule_in(rule.query, "it's")
+                assert (again.query, set(again.documents.conditions)) == (rule.query, set(own.conditions))
+    others = ("//a", "/a/b", "/a[b = 1]", "/a[b[. > 1]", "/a[not(b)]", "/..", "/a" + "[b" * 5000, "/a GROUP{1 d}")
+    assert list(map(rule_in, others)) == [None] * len(others)
+
+
+def test_a_filter_means_what_was_picked(site):  # noqa: F811
+    user = site.start()
+    documents = {
+        "dear": order("7", ("A", "5.00"), ("B", "1500.00"), total="1.505,00"),
+        "joe": order("007", ("A", "2000.00"), ("B", "1.00"), total="999,50", note="Joe's 5\" NAILS"),
+    }
+    user.publish_many("shop", documents)
+    form = Form(user, "/alerts/new?kind=filter")
+    assert "id: 007" in form.text("select[@id = 'path-1']")
+    sku, price = "ns:line/ns:sku", "ns:line/ns:price"
+    for rows, expected in (
+        ([("ns:id", "is", "007")], ["joe"]),
+        ([("ns:id", "is", "7")], ["dear"]),
+        ([("ns:id", "is", "7"), ("ns:id", "is", "007")], ["joe", "dear"]),
+        ([("ns:note", "is", "Joe's 5\" NAILS")], ["joe"]),
+        ([("ns:note", "contains", "'S 5\" nails")], ["joe"]),
+        ([("ns:note", "is", "x'] | /*['")], []),
+        ([("ns:total", "above", "1,000")], ["dear"]),
+        ([("ns:total", "at_most", "999,5")], ["joe"]),
+        ([(price, "is", "1500")], ["dear"]),
+        ([(sku, "is", "B"), (price, "above", "1 000")], ["dear"]),
+        ([(sku, "is_not", "B")], []),
+        ([("ns:total", "missing", "")], []),
+    ):
+        assert form.send(*rows).page.xpath("//ol[@class = 'matches']/li/a/text()") == expected, form.text()
+        assert f"{len(expected)} of the last 2 documents" in form.text()
+    assert "1,000 is read as 1000. If you mean 1, type 1." in form.send((price, "above", "1,000")).text()
+    for rows, message in (
+        ([(price, "above", "12 EUR")], "“12 EUR” is no number"),
+        ([("ns:note", "above", "1")], "in this document, which is no number"),
+        ([(price, "above", "1"), ("ns:total", "above", "1")], "no number that is written like 1234.50"),
+        ([("ns:note", "since", "tomorrow")], "type a day like"),
+        ([("", "is", "5")], "choose a field for the value “5”"),
+        ([("a] | //b[c", "is", "5")], "is no field"),
+        ([("ns:note", "is", "x")] * 11, "at most 10 conditions"),
+    ):
+        assert (form.send(*rows, do="save").status, message in form.text("*[@role = 'alert']")) == (422, True), message
+    assert "two readings" in form.send(("ns:total", "above", "5"), pasted=order("1", total="1,250")).text()
+    assert "The pasted document matches" in form.send(("ns:total", "below", "5"), notation="1.234,50").text()
+    assert "has no total; choose its fields again" in form.send(pasted="<other><a>1</a></other>", do="save").text()
+    assert "cannot be read" in form.send(pasted="<other>").text()
+    assert user.get("/v1/subscriptions") == []
+
+
+def test_a_saved_filter_is_opened_and_changed_in_the_form(site):  # noqa: F811
+    user = site.start()
+    user.publish_many("inbox", {name: UBL.sample(name).decode() for name in ("crane-cii.xml", "machine.xml")})
+    form = Form(user, "/alerts/new?kind=filter&document=2").send((AMOUNT, "above", "1,000"))
+    assert form.query == f"/ubl:Invoice/{AMOUNT}[. > 1000]"
+    assert "Invoice 2026-0815 from Lathe and Sons Ltd: 23,800.00 EUR" in form.text()
+    assert "further rules for the recent <CrossIndustryInvoice> (1)" in form.text()
+    form.save()
+    (saved,) = user.get("/v1/subscriptions")
+    name = "PayableAmount is above 1000"
+    assert (saved["subscription_id"], saved["stream"], saved["once_per"]) == (name, "inbox", None)
+    user.publish("inbox", "article", rss(item("1", "Ferry")))
+    (link,) = form.page.xpath("//a[. = 'Change']/@href")
+    Form(user, link).save()
+    assert user.get("/v1/subscriptions") == [saved]
+    form = Form(user, link)
+    assert [form.values[each][0] for each in ("document", "path", "test", "value")] == ["2", AMOUNT, "above", "1000"]
+    form.save((AMOUNT, "above", "30000"), ("cbc:IssueDate", "since", "2026-05-04"))
+    assert form.text("h1").startswith("PayableAmount is above 30000 and")
+    large = UBL.sample("machine.xml").decode().replace("23800", "30001")
+    user.publish_many("inbox", {"large": large, "old": large.replace("05-04", "05-03")})
+    assert user.told(name) == ["large"]
+
+    Form(user, "/alerts/new?kind=filter&document=3").save(("channel/item/title", "contains", "ferry"), name="ferry")
+    user.publish_many("inbox", {each: rss(item("2", "Ferry"), title=each) for each in ("first", "again")})
+    assert (user.told("ferry"), Form(user, "/alerts/new?alert=ferry").values["once"]) == (["first"], ["on"])
+
+
+@pytest.mark.parametrize("is_tenant", [False, True])
+def test_a_missing_reply_and_a_total(site, is_tenant):  # noqa: F811
+    operator = site.start()
+    user = site.tenant("acme", ["shop", "depot"]) if is_tenant else operator
+
+    def send(stream, name, payload, minute):
+        path = f"/v1/streams/{stream}/documents/{name}?timestamp=2026-05-04T10:{minute:02}:00Z"
+        operator.ok("PUT", path, payload)
+
+    def ship(number):
+        return f"<ship xmlns='urn:depot' order='{number}'/>"
+
+    send("shop", "o1", order("01", ("A", "600"), ("B", "900")), 0)
+    send("depot", "s1", ship("01"), 0)
+    send("shop", "o2", order("02", ("A", "500"), ("C", "1")), 1)
+    send("depot", "s2", ship("2"), 2)
+    send("shop", "o3", order("03", ("B", "1"), ("C", "1")), 30)
+    form = Form(user, "/alerts/new?kind=absence").send(reply_stream="depot")
+    assert "Choose the field of the request" in form.text()
+    form.send(key="ns:id", reply_key="@order", window="10", unit="min")
+    assert form.page.xpath("//ol[@class = 'matches']/li/a/text()") == ["o2"], form.text()
+    assert "would have given 1 notification" in form.text()
+    assert "is such a reply" in copy(form).send(reply_path="@order", reply_test="is", reply_value="9").text()
+    assert 'value="xscl"' in user.get("/try")
+    form.save()
+    name = "order without ship"
+    assert user.get(f"/v1/subscriptions/{name}")["namespaces"] == {"ns": "urn:shop", "ns2": "urn:depot"}
+    send("shop", "o4", order("04"), 31)
+    Form(user, f"/alerts/new?alert={name}").save()
+    form = Form(user, f"/alerts/new?alert={name}").send(window="1,5", unit="h", do="save")
+    assert (form.status, "lose its 1 open deadline" in form.text("main")) == (409, True)
+    form.save(drop_state="yes")
+    assert "0 s TO 1.5 h" in user.get(f"/v1/subscriptions/{name}")["query"]
+
+    total = {"summand": "ns:line/ns:price", "key": "ns:line/ns:sku", "threshold": "1000"}
+    form = Form(user, "/alerts/new?kind=total&document=1").send(**total)
+    assert form.page.xpath("//ol[@class = 'matches']/li/a/text()") == ["o2"], form.text()
+    form.save(name="sum")
+    form = Form(user, "/alerts/new?alert=sum")
+    assert {name: form.values[name][0] for name in total} == total
+    assert "given 1 notification" in form.send(aggregate="count", key="", threshold="3").text()
+    assert "written like 1234.50" in form.send(aggregate="sum", pasted=order("1", ("A", "1,50"))).text()
+
+
+def test_a_tenant_gets_no_field_of_a_document_that_it_may_not_read(site):  # noqa: F811
+    operator = site.start()
+    operator.publish("shop", "open", "<order><id>1</id></order>")
+    operator.publish("payroll", "closed", "<salary><secret>90000</secret></salary>")
+    tenant = site.tenant("acme", ["shop"])
+    assert "secret: 90000" in Form(operator, "/alerts/new?kind=filter&document=2").text("main")
+    for kind in ("filter", "absence", "total"):
+        forms = [Form(tenant, f"/alerts/new?kind={kind}&{asked}") for asked in ("document=2", "stream=payroll", "")]
+        for stream, document in product(("payroll", "", "shop"), ("2", "")):
+            chosen = {"stream": stream, "document": document, "root": "salary", "key": "secret"}
+            replies = {f"reply_{name}": value for name, value in chosen.items()}
+            forms.append(copy(forms[0]).send(**chosen, **replies, aggregate="count", threshold="0"))
+        for form in forms:
+            assert not re.search(r"90000|\bclosed|last 2 documents", form.text("main")), form.text("main")
+            assert form.page.xpath("//a[@href = '/documents/2']") == []
+
+
+@pytest.mark.slow
+def test_rules_are_made_in_a_browser(browser, tmp_path):
+    def choose(name, text):
+        menu = Select(browser.find(f"#{name}"))
+        next(each for each in menu.options if each.text.startswith(text)).click()
+
+    def check():
+        for width in (375, None):
+            browser.set_width(width)
+            assert browser.cut_off() == []
+        assert browser.faults() == []
+
+    with serving(tmp_path) as service:
+        publish(service, "inbox", "machine", UBL.sample("machine.xml"))
+        publish(service, "inbox", "o1", order("1"))
+        browser.open(service.sign_in)
+        browser.open(f"{service.url}/alerts/new")
+        browser.find(".kinds a:nth-child(2)").click()
+        browser.wait_for("total: 10", "#fields")
+        Select(browser.find("#document")).select_by_value("1")
+        browser.wait_for("PayableAmount: 23800.00", "#fields")
+        choose("path-1", "PayableAmount: ")
+        choose("test-1", "is above")
+        browser.find("#value-1").send_keys("1,000")
+        browser.wait_for("[. > 1000]", "#made")
+        browser.find("#show-matches").click()
+        choose("path-2", "PayableAmount currencyID")
+        browser.find("#value-2").send_keys("EUR")
+        browser.wait_for("'EUR'", "#made")
+        browser.wait_for("1 of the last 2 documents")
+        check()
+        browser.find("#name").send_keys("large", Keys.ENTER)
+        browser.wait_for("Every Invoice whose PayableAmount is above 1000 and currencyID is EUR", ".query-text")
+
+        browser.open(f"{service.url}/alerts/new?kind=absence")
+        browser.find("details:has(#reply_pasted) summary").click()
+        browser.find("#reply_pasted").send_keys("<ship n='1'/>")
+        browser.wait_for("n: 1", "#reply_key")
+        choose("key", "id: 1")
+        browser.find("#reply_key").send_keys(Keys.DOWN)  # a driver's click on an option is no input event
+        browser.wait_for("NOT FOLLOWED BY", "#made")
+        check()
+        assert browser.errors() == []
