@@ -367,6 +367,6 @@ def test_only_a_new_alert_heeds_punctuation_in_scripts_without_spaces(operator):
         "news", {name: rss(item(name, text)) for name, text in (("a", "関東、京都"), ("b", "東京都"))}
     )
     assert (operator.told("old"), operator.told("new")) == (["a", "b"], ["b"])
-    assert shown(operator, "old") | {"changes": "new"} == shown(operator, "new")
+    assert shown(operator, "old") | {"changes": "new", "name": "new"} == shown(operator, "new")
     send(operator, **shown(operator, "old") | {"words": "東京 OR 大阪"})
     assert shown(operator, "old")["words"] == "東京 OR 大阪"

@@ -106,6 +106,8 @@ def variants():
         yield {"subscription_id": name, "subscription": name, "changes": name, "document": at + 1}
         yield {"stream": stream, "query": "/*", "draft": {"query": "/*", "stream": stream}, "do": "save"}
         yield {"words": "K", "stream": stream, "to": f"endpoint:{name}", "name": name, "alert": name, "do": "save"}
+        sample = {"stream": stream, "document": at + 1, "reply_stream": STREAMS[1], "reply_document": at + 1}
+        yield {"kind": ("absence", "filter")[at % 2], **sample}
         yield {"query": "/*", "endpoint": name, "url": HOOK, "owner": name, "endpoint_id": name}
         yield {"draft": {"query": "/*"}, "document": at + 1, "do": "discard", "kind": "dynamic_error"}
         yield {"draft": {"query": JOIN, "language": "xscl"}, "payload": "<a/>", "others": [{"document": at + 1}]}
