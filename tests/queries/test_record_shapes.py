@@ -1,6 +1,8 @@
 """Queries that relate the records of one document: their cost is linear, and their answers are those of a scan."""
 
+import math
 import random
+import re
 
 import pytest
 from benchmarks.record_shapes import EVERYDAY, JOINS, RecordShape, shop
@@ -129,6 +131,14 @@ _TESTS = ("count({}) mod 3 = 1", "sum({}) mod 3 < 1", "k > {}", "@n * 4 >= {}", 
 _VARIABLE_RESTS = ("[k = $v]", "[@n = $v][1]", "[k][@n = $v][last()]/k", "/k[. = $v][1]", "[3][@n = $v]", "/*[. = $v]")
 
 
+def _exact_sum(_context, nodes) -> float:
+    """`sum` with correctly rounded summands: libxml2 misreads the last bits of a number with very many digits."""
+    total = 0.0
+    for text in (each if isinstance(each, str) else "".join(each.itertext()) for each in nodes):
+        total += float(text) if re.fullmatch(r"-?\d+\.?\d*", text) else math.nan
+    return total
+
+
 @rounds(40, 3_000)
 def test_paths_among_many_siblings_agree_with_libxml2(count: int) -> None:
     for seed in range(count):
@@ -136,7 +146,8 @@ def test_paths_among_many_siblings_agree_with_libxml2(count: int) -> None:
         payload, step = records(chance), chance.choice(_AXES) + chance.choice("ll*")
         root, broker = etree.fromstring(payload), Broker()
         path = f"//l[{chance.choice(_TESTS).format(step + chance.choice(_RESTS))}]"
-        broker.register("s", f"count({path}) = {len(root.xpath(path))}")
+        selected = root.xpath(path.replace("sum(", "exact-sum("), extensions={(None, "exact-sum"): _exact_sum})
+        broker.register("s", f"count({path}) = {len(selected)}")
         assert broker.match(payload) == ["s"], (path, payload)
         path = step + chance.choice(_VARIABLE_RESTS)
         found = (line.xpath(path, v=line.get("n")) for line in root.iter("l"))
