@@ -532,6 +532,33 @@ class Entities:
     def declare_each(self, records: Any) -> Any:
         """The same for a binary Arrow array. Documents that lack nothing stay, and so do nulls."""
 
+@final
+class JsonRun:
+    """Collects consecutive records of a JSON dump."""
+
+    def __new__(cls) -> JsonRun: ...
+    @property
+    def size(self) -> int:
+        """The bytes of the records."""
+    def append(self, record: bytes) -> None:
+        """Add a record."""
+    def extend(self, text: bytes, at: int, in_array: bool, has_lines: bool, most_bytes: int) -> int:
+        """Add the arrays and objects after the record that ends at `at`, up to anything unusual; returns their end."""
+    def take(self) -> Any | None:
+        """The records as a binary Arrow array, or None without any. The run is then empty."""
+
+def json_lines(body: bytes, keys: Sequence[str], most_lines: int) -> list[Any] | None:
+    """For each of three keys, an Arrow array of its string in each non-blank line; most text is under the first key.
+
+    None unless every line is a JSON object with only these keys, and with strings or nulls.
+    """
+
+def parse_timestamps(texts: Any) -> Any | None:
+    """`parse_timestamp` for an Arrow array, which may have nulls; None if a text is no time."""
+
+def content_ids(payloads: Any) -> Any:
+    """`sardonyx.publishing.identity.content_id` for an Arrow array of `large_binary`."""
+
 def concatenated(parts: Sequence[Any]) -> Any:
     """Row by row, constants and the texts of arrays of `large_string`, or dictionaries of these, without nulls."""
 

@@ -52,7 +52,7 @@ def split(content, record, size):
     found = []
     try:
         for each in json_records(Dribble(content, size), record, ON):
-            found.append(each if isinstance(each, bytes) else each.line)
+            found += [each.line] if isinstance(each, DocumentError) else each.to_pylist()
     except DocumentError as error:
         found.append(error.message)
     return found
@@ -155,3 +155,38 @@ def test_xml_in_a_string_is_only_text():
     assert read(payload, dtd='<!ENTITY uuml "ü">')[0] == [payload]
     assert (root_name(payload), apply_charset(payload, "application/json; charset=ibm850")) == (None, payload)
     assert apply_charset('["Köln"]'.encode("latin-1"), "application/json; charset=iso-8859-1") == '["Köln"]'.encode()
+
+
+class _RecordByRecord:
+    """A run to which the core adds nothing."""
+
+    def __init__(self):
+        self._run = _core.JsonRun()
+
+    def __getattr__(self, name):
+        return getattr(self._run, name)
+
+    def extend(self, _text, at, *_layout):
+        return at
+
+
+def test_the_core_takes_the_records_that_python_finds_in_damaged_dumps(monkeypatch):
+    draw, limits, total = random.Random(5), Limits(json_documents=True, document_bytes=150), 0
+    for _ in range(1500):
+        values = [json.dumps({"a": random_value(draw, 2)}, indent=draw.choice([None, None, 0, 1])) for _ in range(6)]
+        record, text = draw.choice([
+            ("*", draw.choice(["\n", "\r\n", " ", ""]).join(values)),
+            ("item", f"[{draw.choice([',', ' , ', ',' + chr(10)]).join(values)}]"),
+            ("r", "\n".join(f'{{"r": [{", ".join(values[at : at + 3])}]}}' for at in (0, 3, 1))),
+        ])  # fmt: skip
+        for _ in range(draw.randrange(3)):
+            at = draw.randrange(1, len(text))
+            text = (
+                text[:at] + draw.choice(["", *'\n"\\{}[],', "\n{", "\\\n", "\ufeff"]) + text[at + draw.randrange(2) :]
+            )
+        found = read(text.encode(), record, limits)
+        with monkeypatch.context() as patch:
+            patch.setattr("sardonyx.inputs.json_records.JsonRun", _RecordByRecord)
+            assert found == read(text.encode(), record, limits), text
+        total += len(found[0])
+    assert total > 5000

@@ -11,14 +11,15 @@ from functools import lru_cache
 from sardonyx.errors import DocumentError, LimitError
 from sardonyx.inputs.charsets import apply_charset, codec_of, header_codec
 from sardonyx.inputs.containers import HEAD_BYTES, container_format
-from sardonyx.inputs.documents import FileReader, Item
+from sardonyx.inputs.documents import FileReader
 from sardonyx.inputs.encoding import as_bytes
+from sardonyx.inputs.items import Item, Records, each_item
 from sardonyx.inputs.messages import Message
 from sardonyx.inputs.streams import unreadable
 from sardonyx.model import DeadLetter
 from sardonyx.settings import Limits
 
-__all__ = ["contents", "decoded", "is_packed", "is_plain", "served"]
+__all__ = ["content_runs", "contents", "decoded", "is_packed", "is_plain", "served"]
 
 _COMPRESSIONS = ("gzip", "bzip2", "xz", "zstd")
 _DOCUMENT_START = re.compile(rb"(?:\xef\xbb\xbf)?\s*[<{\[]|\xff\xfe|\xfe\xff")
@@ -72,6 +73,13 @@ def decoded(message: Message, limits: Limits) -> Message:
 
 def contents(message: Message, reader: FileReader, on_skip: Callable[[str], None] | None = None) -> Iterator[Item]:
     """The documents of a message without a fault, or why one cannot be read. See `FileReader.items`. Thread-safe."""
+    return each_item(content_runs(message, reader, on_skip))
+
+
+def content_runs(
+    message: Message, reader: FileReader, on_skip: Callable[[str], None] | None = None
+) -> Iterator[Item | Records]:
+    """As `contents`, but records stay together in Arrow."""
     plain = decoded(message, reader.limits)
     body = as_bytes(plain.payload)
     if plain.fault is not None:
@@ -80,7 +88,7 @@ def contents(message: Message, reader: FileReader, on_skip: Callable[[str], None
         yield Item("", None, body)
     else:
         content_type = plain.content_type if is_packed(body) else None
-        yield from reader.items(body, message.place or message.name, on_skip, content_type)
+        yield from reader.runs(body, message.place or message.name, on_skip, content_type)
 
 
 @lru_cache(maxsize=64)

@@ -239,16 +239,15 @@ class FileReader:
         if is_json and self.limits.json_documents and self.has_ancestors:
             runs = iter([Item(member.suffix, 0, unreadable(f"it is JSON, but the record {record!r} is for XML"))])
         elif is_json and self.limits.json_documents:
-            records = json_records(member.content, record, self.limits)
-            runs = (Item(member.suffix, number, payload) for number, payload in enumerate(records))
+            runs = _numbered(member.suffix, json_records(member.content, record, self.limits, run_bytes))
         else:  # also for JSON, since a log of JSON lines may quote XML
             splitter = _core.Splitter(member.content, record, run_bytes, self.limits.for_core())
             runs = self._xml_records(splitter, member.suffix, name, warn)
         count, failure, has_objects = 0, None, False
         try:
             for run in runs:
-                if count == 0 and record == "*" and isinstance(run, Item) and isinstance(run.payload, bytes):
-                    has_objects = _ARRAY_OF_OBJECTS.match(run.payload) is not None
+                if count == 0 and record == "*" and is_json and isinstance(run, Records):
+                    has_objects = _ARRAY_OF_OBJECTS.match(run.payloads[0].as_buffer()) is not None
                 yield run
                 count += 1 if isinstance(run, Item) else len(run.payloads)
         except DocumentError as error:
@@ -298,6 +297,13 @@ class FileReader:
         if self.entities is None or self.limits.doctype == "forbid" or _core.is_json(payload):
             return payload
         return self.entities.declare(payload)
+
+
+def _numbered(member: str, runs: Iterable[pa.BinaryArray | DocumentError]) -> Iterator[Item | Records]:
+    count = 0
+    for run in runs:
+        yield Item(member, count, run) if isinstance(run, DocumentError) else Records(member, count, run)
+        count += 1 if isinstance(run, DocumentError) else len(run)
 
 
 def _rows(flags: pa.BooleanArray) -> list[int]:

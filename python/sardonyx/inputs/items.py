@@ -9,11 +9,12 @@ from typing import NamedTuple, Protocol
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from sardonyx._core import concatenated
 from sardonyx.errors import DocumentError
 from sardonyx.inputs.trimmed import Origins
 from sardonyx.model import DeadLetter, Document
 
-__all__ = ["Dump", "Item", "Records", "each_document", "each_item", "joined_bytes", "numbers"]
+__all__ = ["Dump", "Item", "Records", "each_document", "each_item", "joined_bytes", "json_array", "numbers"]
 
 
 class Item(NamedTuple):
@@ -73,6 +74,10 @@ class Dump(NamedTuple):
     stream: str | None
     records: Records
 
+    def slice(self, start: int, length: int) -> Dump:
+        """At most `length` of the records, without a copy."""
+        return self._replace(records=self.records.slice(start, length))
+
     def documents(self) -> Iterator[Document | DeadLetter]:
         """The records as objects."""
         return (item.document(self.name, self.stream) for item in self.records.items())
@@ -113,3 +118,12 @@ def joined_bytes(values: pa.Array) -> pa.Buffer:
     is_large = pa.types.is_large_string(values.type) or pa.types.is_large_binary(values.type)
     ends = memoryview(offsets).cast("q" if is_large else "i")
     return data[ends[values.offset] : ends[values.offset + len(values)]] if len(values) else pa.py_buffer(b"")
+
+
+def json_array(values: pa.LargeStringArray) -> bytes:
+    """An array of values that are written as JSON.
+
+    >>> json_array(pa.array(["1", "{}"], pa.large_string()))
+    b'[1,{}]'
+    """
+    return b"".join((b"[", memoryview(joined_bytes(concatenated([values, ","])))[:-1], b"]"))

@@ -12,6 +12,9 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
+import pyarrow as pa
+
+from sardonyx._core import JsonRun
 from sardonyx.errors import DocumentError, EncodingError, LimitError, NotWellFormedError
 from sardonyx.inputs.streams import CHUNK_BYTES, Stream, chunks
 from sardonyx.settings import Limits
@@ -65,17 +68,20 @@ def is_commented_json(content: Stream) -> bool:
     return (found := _COMMENTS.match(head)) is not None and begins_like_json(head[found.end() :])
 
 
-def json_records(content: Stream, record: str, limits: Limits) -> Iterator[bytes | DocumentError]:
+def json_records(
+    content: Stream, record: str, limits: Limits, run_bytes: int = CHUNK_BYTES
+) -> Iterator[pa.BinaryArray | DocumentError]:
     """The outermost values that a pattern selects, as written and in UTF-8, or why one is no document.
 
+    Consecutive values come in arrays of about `run_bytes`.
     In JSON Lines a malformed line is one error. Otherwise malformed JSON between the records raises `DocumentError`.
 
-    >>> list(json_records(Stream([b'{"at": 7, "quakes": [{"mag": 5}, {"mag": 6}]}']), "quakes", Limits()))
+    >>> next(json_records(Stream([b'{"at": 7, "quakes": [{"mag": 5}, {"mag": 6}]}']), "quakes", Limits())).to_pylist()
     [b'{"mag": 5}', b'{"mag": 6}']
     """
     if codec := _wide_codec(content.peek(2)):
         content = Stream(_as_utf8(content, codec))
-    return _Splitter(content, _paths(record), limits).records()
+    return _Splitter(content, _paths(record), limits).runs(run_bytes)
 
 
 def _wide_codec(head: bytes) -> str | None:
@@ -134,7 +140,7 @@ class _Open(NamedTuple):
 
 
 class _Splitter:
-    """Reads one file."""
+    """Reads one file. After each record, the core takes the ordinary records that follow it in the buffer."""
 
     def __init__(self, content: Stream, paths: Sequence[_Path], limits: Limits) -> None:
         self._content, self._paths, self._limits = content, paths, limits
@@ -145,8 +151,30 @@ class _Splitter:
         """Where the record begins that is being read."""
         self._lines, self._counted = 1, 0
         """The number of the line at an offset of the buffer, and that offset."""
+        self._run = JsonRun()
 
-    def records(self) -> Iterator[bytes | DocumentError]:
+    def runs(self, run_bytes: int) -> Iterator[pa.BinaryArray | DocumentError]:
+        try:
+            for found in self._records():
+                if isinstance(found, bytes):
+                    self._run.append(found)
+                    yield from self._taken() if self._run.size >= run_bytes else ()
+                else:
+                    yield from (*self._taken(), found)
+        except (DocumentError, OSError):
+            yield from self._taken()
+            raise
+        yield from self._taken()
+
+    def _taken(self) -> list[pa.BinaryArray]:
+        return [] if (records := self._run.take()) is None else [records]
+
+    def _extend_run(self, *, in_array: bool) -> None:
+        self._at = self._run.extend(self._buffer, self._at, in_array, self._has_lines, self._limits.document_bytes)
+
+    def _records(self) -> Iterator[bytes | DocumentError]:
+        """All records but those that `_extend_run` takes."""
+        selects_values = self._selects(("json",))
         while self._peek(is_inside=False):
             line = self._line()
             try:
@@ -159,6 +187,8 @@ class _Splitter:
                 self._skip_to_next_value()
             else:
                 self._has_lines |= self._line() == line
+                if selects_values:
+                    self._extend_run(in_array=False)
 
     def _top_level_value(self) -> Iterator[bytes | DocumentError]:
         if self._peek() not in _CLOSERS:
@@ -177,6 +207,8 @@ class _Splitter:
                     yield NotWellFormedError(message, line=self._line())
             elif self._selects(names):
                 yield self._record()
+                if around and not has_key:
+                    self._extend_run(in_array=True)
             else:
                 if len(names) > self._limits.depth:
                     raise LimitError(f"the JSON is nested more than {self._limits.depth:,} deep: raise limits.depth")

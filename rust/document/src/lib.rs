@@ -49,7 +49,7 @@ pub use encoding::{container_format, decode};
 pub use entities::Entities;
 pub use error::{DocumentError, DocumentErrorKind};
 pub use extents::{Extents, Source};
-pub use json::{JSON_ROOT, is_json};
+pub use json::{JSON_ROOT, JsonLayout, is_json, json_strings};
 pub use limits::{Doctype, Limits};
 pub use location::{Locator, position_of};
 pub use parsed::Parsed;

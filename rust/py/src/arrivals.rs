@@ -1,8 +1,11 @@
 //! When documents arrived: what `current-dateTime()` is for them, in microseconds since 1970.
 
-use crate::arrow::{Chunks, Row};
+use crate::arrow::{Chunks, Row, strings};
 use arrow_array::cast::AsArray;
 use arrow_array::types::Int64Type;
+use arrow_array::{Array, Int64Array, make_array};
+use arrow_data::ArrayData;
+use arrow_pyarrow::PyArrowType;
 use pyo3::exceptions::{PyTypeError, PyValueError};
 use pyo3::prelude::*;
 use pyo3::types::PyInt;
@@ -25,6 +28,14 @@ pub(crate) fn or_clock(arrival: Option<i64>) -> i64 {
 pub(crate) fn parse_timestamp(text: &str, small_numbers: bool) -> PyResult<i64> {
     let time = if small_numbers { timestamps::parse_timestamp(text) } else { timestamps::parse_date(text) };
     time.map_err(|error| PyValueError::new_err(error.to_string()))
+}
+
+/// [`parse_timestamp`] for a column; `None` if a text is no time.
+#[pyfunction]
+pub(crate) fn parse_timestamps(texts: PyArrowType<ArrayData>) -> PyResult<Option<PyArrowType<ArrayData>>> {
+    let texts = strings(&make_array(texts.0), "texts")?;
+    let times = texts.iter().map(|text| text.map(timestamps::parse_timestamp).transpose());
+    Ok(times.collect::<Result<Int64Array, _>>().ok().map(|times| PyArrowType(times.into_data())))
 }
 
 /// The arrivals of a batch, as Python gives them.

@@ -19,6 +19,7 @@ mod index;
 mod join_buckets;
 mod joins;
 mod joins_explained;
+mod json;
 mod matchers;
 mod matches;
 mod memory;
@@ -90,6 +91,10 @@ fn _core(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(search::search_needs_option, module)?)?;
     module.add_function(wrap_pyfunction!(texts::concatenated, module)?)?;
     module.add_function(wrap_pyfunction!(texts::json_texts, module)?)?;
+    module.add_function(wrap_pyfunction!(json::json_lines, module)?)?;
+    module.add_class::<json::JsonRun>()?;
+    module.add_function(wrap_pyfunction!(notifications::content_ids, module)?)?;
+    module.add_function(wrap_pyfunction!(arrivals::parse_timestamps, module)?)?;
     module.add_function(wrap_pyfunction!(memory::release_memory, module)?)?;
     Ok(())
 }

@@ -1,12 +1,15 @@
-//! Stable ids of notifications, in bulk.
+//! Stable ids of notifications and documents, in bulk.
 
 use crate::arrow::{Chunks, strings, to_pyarrow};
 use crate::errors::work;
 use arrow_array::builder::StringBuilder;
-use arrow_array::{Array, StringArray};
+use arrow_array::cast::AsArray;
+use arrow_array::{Array, StringArray, make_array};
+use arrow_data::ArrayData;
+use arrow_pyarrow::PyArrowType;
 use blake2::digest::consts::U16;
 use blake2::{Blake2b, Digest};
-use pyo3::exceptions::PyValueError;
+use pyo3::exceptions::{PyTypeError, PyValueError};
 use pyo3::prelude::*;
 
 const HEX: &[u8; 16] = b"0123456789abcdef";
@@ -19,6 +22,10 @@ fn notification_id(document_id: &str, subscription_id: &str, position: u64, into
         hash.update(part);
     }
     hash.update(position.to_le_bytes());
+    push_hexadecimal(hash, into);
+}
+
+fn push_hexadecimal(hash: Blake2b<U16>, into: &mut String) {
     for byte in hash.finalize() {
         into.extend([byte >> 4, byte & 15].map(|digit| char::from(HEX[usize::from(digit)])));
     }
@@ -54,4 +61,17 @@ pub(crate) fn notification_ids(py: Python<'_>, document_ids: Chunks, subscriptio
         Ok(ids.finish())
     })?;
     to_pyarrow(py, &ids)
+}
+
+/// BLAKE2b-128 of each payload, in lower-case hexadecimal.
+#[pyfunction]
+pub(crate) fn content_ids(py: Python<'_>, payloads: PyArrowType<ArrayData>) -> PyResult<Py<PyAny>> {
+    let payloads = make_array(payloads.0);
+    let payloads = payloads.as_binary_opt::<i64>().ok_or_else(|| PyTypeError::new_err("large binaries are needed"))?;
+    let content_id = |payload: &[u8]| {
+        let mut id = String::with_capacity(32);
+        push_hexadecimal(Blake2b::new_with_prefix(payload), &mut id);
+        id
+    };
+    to_pyarrow(py, &work(py, || Ok(payloads.iter().map(|payload| payload.map(content_id)).collect()))?)
 }

@@ -1,8 +1,10 @@
 //! JSON (RFC 8259) as a tree of elements. `docs/reference/documents.md` states the mapping.
 
+mod bulk;
 mod keys;
 mod reader;
 
+pub use bulk::{JsonLayout, json_strings};
 pub(super) use keys::is_own_name;
 pub(super) use reader::read;
 
