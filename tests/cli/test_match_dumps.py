@@ -2,7 +2,10 @@
 
 import json
 import os
+import subprocess
+import sys
 import threading
+import time
 from datetime import UTC, datetime
 
 import pyarrow as pa
@@ -210,3 +213,49 @@ def test_an_interrupt_stops_the_reader_in_a_file_without_records(tmp_path, monke
     arguments = ["match", "-s", "rules.jsonl", "--record", "order", "--threads", "2", NAME, "rare.xml"]
     assert CliRunner().invoke(main, arguments).exit_code == codes.INTERRUPTED
     assert len(reads) == 1
+
+
+@pytest.mark.parametrize("options", [[], ["--timestamp", "/order/@n[. mod 500 != 3] + 1000000000"]])
+@pytest.mark.parametrize("given", [["--record", "order", "few.xml", "all.xml"], ["few.xml", "in.parquet"]])
+def test_joins_take_arrays_and_give_the_output_of_objects(tmp_path, monkeypatch, made, given, options):
+    (tmp_path / "all.xml").write_text(f"<orders>{''.join(map(record, range(3000)))}</orders>")
+    times = [datetime(2026, 5, 4, 1, n // 60, n % 60, tzinfo=UTC) if n % 3 else None for n in range(3000)]
+    pq.write_table(pa.table({"payload": list(map(record, range(3000))), "timestamp": times}), "in.parquet")
+    join = "/order[@n->a] FOLLOWED BY{a = b, 1 h} /order[total->b]"
+    rules = [*SUBSCRIPTIONS[:3], {"subscription_id": "join", "query": join, "language": "xscl"}]
+    (tmp_path / "rules.jsonl").write_text("\n".join(map(json.dumps, rules)))
+    (tmp_path / "all.xml").write_text((tmp_path / "all.xml").read_text().replace(".0<", "<"))
+    monkeypatch.setattr(documents, "_RUN_BYTES", 1_000_000)
+
+    def run():
+        result = CliRunner().invoke(main, ["match", "-s", "rules.jsonl", "--json", *options, *given])
+        assert result.exit_code == codes.REFUSED, result.stderr
+        return result.stdout, result.stderr
+
+    in_arrow = run()
+    assert len(made) < 1000
+    assert "in.parquet" in given or in_arrow[0].count('"subscription_id": "join"') > 100
+    monkeypatch.setattr(match_batches, "_FEW_RECORDS", 3001)
+    assert in_arrow == run()
+
+
+@pytest.mark.parametrize(("pattern", "layout"), [("*", "{}"), ("all", '{{"all": [{}]}}')])
+def test_no_record_of_json_becomes_an_object(tmp_path, made, pattern, layout):
+    records = (json.dumps({"n": n}) for n in range(20_000))
+    (tmp_path / "in.json").write_text(layout.format(("\n" if pattern == "*" else ",\n").join(records)))
+    options = ["--limit", "json_documents=true", "--record", pattern, "-f", "n:int=/json/n", "-o", "out.parquet"]
+    assert CliRunner().invoke(main, ["match", *options, "in.json"]).exit_code == 0
+    rows = pq.read_table("out.parquet")
+    assert rows["n"].to_pylist() == list(range(20_000))
+    assert (rows["document_id"][-1].as_py(), len(made) < 100) == ("in.json#19999", True)
+
+
+def test_sigterm_leaves_no_unfinished_table(tmp_path):
+    command = [sys.executable, "-m", "sardonyx", "match", "-f", "n=/a", "-o", "out/table.parquet", "-"]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stderr=subprocess.DEVNULL) as process:
+        while process.poll() is None and not any(tmp_path.glob("out/.table*")):
+            time.sleep(0.05)
+        time.sleep(0.05)
+        process.terminate()
+        assert process.wait() == codes.INTERRUPTED
+    assert os.listdir("out") == []

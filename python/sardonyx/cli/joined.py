@@ -3,21 +3,24 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
 import click
 import pyarrow as pa
+import pyarrow.compute as pc
 
 from sardonyx.broker import Broker
 from sardonyx.cli import common
+from sardonyx.cli.match_batches import Batch
 from sardonyx.errors import TimestampError
+from sardonyx.inputs.items import numbers
 from sardonyx.joins.engine import JoinEngine
 from sardonyx.joins.extraction import Extractor
 from sardonyx.joins.output import Joined
-from sardonyx.joins.reception import Reception, unnamed
-from sardonyx.joins.undated import ArrivalClock, is_undated
+from sardonyx.joins.reception import Arrived, Reception, document_columns, unnamed
+from sardonyx.joins.undated import ArrivalClock, are_undated, is_undated
 from sardonyx.model import DeadLetter, Document, Namespaces, from_microseconds, is_unicode, to_microseconds
 from sardonyx.settings import BrokerSettings, JoinSettings
 
@@ -57,12 +60,24 @@ class Clock:
         """As `stamp`, with the times in microseconds beside the documents."""
         unnamed_stream = [Document(each.document_id, each.payload, "", each.timestamp) for each in documents]
         found, errors = self._extractor.timestamps(unnamed_stream, self._limits)
-        letters = [
-            DeadLetter(error["kind"], error["message"], document_id=documents[error["document"]].document_id)
-            for error in errors.to_pylist()
-            if error["kind"] in TimestampError.kinds
-        ]
+        letters = _unreadable_times(errors, lambda row: documents[row].document_id)
         return [documents[at] for at in found["document"].to_pylist()], found["timestamp_us"], letters
+
+    def read_table(self, documents: pa.RecordBatch) -> tuple[pa.RecordBatch, pa.Array, list[DeadLetter]]:
+        """As `read`, for `document_columns`."""
+        ids, streams = documents["document_id"], pa.repeat("", len(documents))
+        columns = (documents["payload"], ids, documents["timestamp"], streams, None)
+        found, errors = self._extractor.column_timestamps(columns, self._limits)
+        dated = documents if len(found) == len(documents) else documents.take(found["document"])
+        return dated, found["timestamp_us"], _unreadable_times(errors, lambda row: ids[row].as_py())
+
+
+def _unreadable_times(errors: pa.RecordBatch, name: Callable[[int], str]) -> list[DeadLetter]:
+    return [
+        DeadLetter(error["kind"], error["message"], document_id=name(error["document"]))
+        for error in errors.to_pylist()
+        if error["kind"] in TimestampError.kinds
+    ]
 
 
 class Joiner:
@@ -81,14 +96,32 @@ class Joiner:
         self._arrivals, self._started_us = ArrivalClock(_ALL_TIMES), time.time_ns() // 1000
         self._undated = 0
 
-    def join(self, documents: Sequence[Document], now: datetime) -> Joined:
+    def join(self, batch: Batch, now: datetime) -> Joined:
         """What documents join with, among them and with those before; also why some cannot be joined."""
+        table = batch.for_joins()
+        arrived, letters = self._receive(batch, now) if table is None else self._receive_table(table, now)
+        joined = self._engine.join(arrived, False, self._threads).objects(arrived)
+        return replace(joined, dead_letters=(*letters, *joined.dead_letters))
+
+    def _receive(self, batch: Batch, now: datetime) -> tuple[Arrived, list[DeadLetter]]:
+        documents = [each for each in map(batch.__getitem__, range(len(batch))) if isinstance(each, Document)]
         letters, named = unnamed(documents), [each for each in documents if is_unicode(each.document_id)]
         dated, times, undated = (named, self._times(named), []) if self._clock is None else self._clock.read(named)
         # Without arrivals, a timestamp in the future counts as the largest one too.
         arrived = self._reception.receive(dated, now)._replace(timestamps_us=times, arrivals_us=None)
-        joined = self._engine.join(arrived, False, self._threads).objects(arrived)
-        return replace(joined, dead_letters=(*letters, *undated, *joined.dead_letters))
+        return arrived, [*letters, *undated]
+
+    def _receive_table(self, table: pa.Table, now: datetime) -> tuple[Arrived, list[DeadLetter]]:
+        (documents,) = document_columns(table).combine_chunks().to_batches()
+        if self._clock is not None:
+            documents, times, letters = self._clock.read_table(documents)
+        else:
+            made_up = numbers(self._arrivals.stamp(self._started_us, len(documents)), len(documents))
+            is_made_up = are_undated(documents, self._settings.timestamps)
+            times, letters = pc.if_else(is_made_up, made_up, documents["timestamp"]), []
+            self._undated += is_made_up.true_count
+        columns = (documents["payload"], documents["document_id"], times, documents["stream"])
+        return Arrived(*columns, None, None, to_microseconds(now)), letters
 
     def _times(self, documents: Sequence[Document]) -> pa.Array:
         times = [each.timestamp and to_microseconds(each.timestamp) for each in documents]

@@ -38,7 +38,7 @@ from sardonyx.explanation import printable
 from sardonyx.inputs.documents import FileReader
 from sardonyx.inputs.items import each_document
 from sardonyx.joins.output import Joined
-from sardonyx.model import DeadLetter, Document
+from sardonyx.model import DeadLetter
 from sardonyx.settings import MatcherName
 from sardonyx.subscriptions.streams import StreamTally
 from sardonyx.subscriptions.unreadable import CUT_SHORT, UnreadableTally
@@ -208,8 +208,9 @@ def match(
 
         stop = threading.Event()
         runs = read_runs(names, stream, reader, stop)
-        # Envelopes and joins need each document as an object.
-        given = batches(unwrapped(each_document(runs), profile, reader) if profile or joiner else runs)
+        # A profile reads each document as an object. The lines of joins follow their batch, so its size must not vary.
+        runs = unwrapped(each_document(runs), profile, reader) if profile else runs
+        given = batches(runs, are_even=joiner is not None)
         if (settings.threads or processors()) > 1 and not nodes and not any(map(_may_block, documents)):
             given = files.enter_context(closing(read_ahead(given, stop)))
         is_split = record or extract or profile
@@ -221,8 +222,7 @@ def match(
                 if joiner is None:
                     report(matched)
                 else:
-                    rows = (matched.batch[row] for row in range(len(matched.batch)))
-                    joined = joiner.join([each for each in rows if isinstance(each, Document)], now)
+                    joined = joiner.join(matched.batch, now)
                     of_others = matched.add_letters(joined.dead_letters)
                     report(matched)
                     report_joined(joined, of_others)

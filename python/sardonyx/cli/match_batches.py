@@ -7,6 +7,7 @@ import threading
 from collections.abc import Generator, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from itertools import chain, pairwise
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -15,7 +16,7 @@ from sardonyx._core import concatenated, json_texts
 from sardonyx.cli.documents import Run
 from sardonyx.cli.tables import Rows
 from sardonyx.inputs.items import Dump, numbers
-from sardonyx.model import DeadLetter, Document
+from sardonyx.model import DeadLetter, Document, is_unicode
 
 __all__ = ["DOCUMENTS", "Batch", "DumpBatch", "ListBatch", "RowBatch", "batches", "read_ahead"]
 
@@ -69,6 +70,10 @@ class ListBatch:
         """The `documents` and `streams` of `Broker.match_batch`. A dead letter is a row without a payload."""
         return [each if isinstance(each, Document) else Document("", None) for each in self.items], None
 
+    def for_joins(self) -> pa.Table | None:
+        """A table as `Broker.publish_batch` takes it; None if joins must take the rows as objects."""
+        return None
+
     def slice(self, start: int, length: int) -> ListBatch:
         """At most `length` of the rows."""
         return ListBatch(self.items[start : start + length])
@@ -116,9 +121,15 @@ class DumpBatch:
         """The `documents` and `streams` of `Broker.match_batch`."""
         return self.dump.records.payloads, None if self.dump.stream is None else [self.dump.stream] * len(self)
 
+    def for_joins(self) -> pa.Table | None:
+        """The records, unless their ids are not Unicode."""
+        streams = pa.repeat(pa.scalar(self.dump.stream, pa.string()), len(self))
+        columns = {"payload": self.dump.records.payloads, "document_id": self.ids(), "stream": streams}
+        return pa.table(columns) if is_unicode(self._prefix) else None
+
     def slice(self, start: int, length: int) -> DumpBatch:
         """At most `length` of the rows."""
-        return DumpBatch(self.dump._replace(records=self.dump.records.slice(start, length)))
+        return DumpBatch(self.dump.slice(start, length))
 
 
 @dataclass(frozen=True, slots=True)
@@ -173,6 +184,16 @@ class RowBatch:
         names = [each or self.rows.stream for each in own.dictionary.to_pylist()]
         return self.rows.columns["payload"], list(map(names.__getitem__, own.indices.to_pylist()))
 
+    def for_joins(self) -> pa.Table | None:
+        """The rows, unless their ids may not be Unicode."""
+        payloads, streams = self.for_matching()
+        columns = {"payload": payloads, "document_id": self.ids()}
+        if streams is not None:
+            columns["stream"] = pa.array(streams, pa.string())
+        if "timestamp" in self.rows.columns.schema.names and self.rows.columns["timestamp"].null_count < len(self):
+            columns["timestamp"] = self.rows.columns["timestamp"]
+        return pa.table(columns) if is_unicode(self.rows.name) else None
+
     def slice(self, start: int, length: int) -> RowBatch:
         """At most `length` of the rows."""
         return RowBatch(self.rows.slice(start, length))
@@ -186,11 +207,23 @@ def _in_arrow(run: Dump | Rows) -> DumpBatch | RowBatch | None:
     return batch if batch is not None and len(batch) >= _FEW_RECORDS else None
 
 
-def batches(runs: Iterable[Run]) -> Iterator[Batch]:
-    """Documents in batches, in their order."""
+def _even_parts(run: Dump | Rows, missing: int) -> Iterator[Run]:
+    """The documents that complete a batch, whole batches in Arrow, and the remaining documents."""
+    length = len(run.records.payloads if isinstance(run, Dump) else run.columns)
+    for start, end in pairwise([0, *range(missing, length, DOCUMENTS), length]):
+        part = run.slice(start, end - start)
+        yield from [part] if end - start == DOCUMENTS else part.documents()
+
+
+def batches(runs: Iterable[Run], *, are_even: bool = False) -> Iterator[Batch]:
+    """Documents in batches, in their order. If they `are_even`, each has `DOCUMENTS` rows, however they were read."""
     waiting: list[Document | DeadLetter] = []
     size = 0
-    for run in runs:
+
+    def parts(run: Run) -> Iterable[Run]:
+        return _even_parts(run, DOCUMENTS - len(waiting)) if are_even and isinstance(run, (Dump, Rows)) else (run,)
+
+    for run in chain.from_iterable(map(parts, runs)):
         if isinstance(run, (Dump, Rows)) and (batch := _in_arrow(run)) is not None:
             if waiting:
                 yield ListBatch(waiting)

@@ -22,6 +22,7 @@ from sardonyx.errors import DocumentError, EvaluationError
 from sardonyx.fields import Fields, FieldTally
 from sardonyx.inputs.documents import WITH_ANCESTORS, FileReader
 from sardonyx.inputs.items import numbers
+from sardonyx.inputs.payloads import sorted_matches, subscription_lists
 from sardonyx.model import DeadLetter, Document
 from sardonyx.reports import MatchReport, MatchResult, omitted_nodes
 from sardonyx.subscriptions.unreadable import UnreadableTally
@@ -50,10 +51,7 @@ class Matched:
     @cached_property
     def matches(self) -> pa.RecordBatch:
         """`MatchReport.matches`, sorted by document and subscription."""
-        rows, ids, results = (each.combine_chunks() for each in self.report.matches.columns)
-        ranks = pc.rank(ids.dictionary, tiebreaker="dense").take(ids.indices)
-        order = pc.sort_indices(pc.add(pc.shift_left(rows.cast(pa.uint64()), pa.scalar(32, pa.uint64())), ranks))
-        return pa.record_batch({"document": rows, "subscription_id": ids, "result": results}).take(order)
+        return sorted_matches(self.report.matches)
 
     @cached_property
     def values(self) -> list[dict[str, str | None]]:
@@ -102,11 +100,7 @@ class Matched:
                 pa.int32(), len(self.batch) + 1, [None, pa.py_buffer(bytes(4 * len(self.batch) + 4))]
             )
             return pa.ListArray.from_arrays(zeros, pa.nulls(0, pa.string()))
-        counted = pc.value_counts(self.matches["document"].cast(pa.int64()))
-        places = pc.index_in(numbers(0, len(self.batch)), counted.field("values"))
-        counts = counted.field("counts").take(places).fill_null(0)
-        ends = pa.concat_arrays([pa.array([0], pa.int64()), pc.cumulative_sum(counts)])
-        return pa.LargeListArray.from_arrays(ends, self.matches["subscription_id"].dictionary_decode())
+        return subscription_lists(self.matches, len(self.batch))
 
     def add_letters(self, letters: Sequence[DeadLetter]) -> list[DeadLetter]:
         """Add dead letters to the rows with their ids. Gives those of other documents, grouped by their ids."""

@@ -18,6 +18,8 @@ import pyarrow.compute as pc
 
 from sardonyx import _core
 from sardonyx.errors import DocumentError, EncodingError, MissingPayloadError
+from sardonyx.inputs.columns import DocumentColumns
+from sardonyx.inputs.items import numbers
 from sardonyx.inputs.parsed import PARSED, trees_of
 from sardonyx.model import Document, check_stream, to_microseconds
 from sardonyx.reports import ERRORS_SCHEMA, FIELD_ERRORS_SCHEMA, MATCHES_SCHEMA
@@ -34,6 +36,8 @@ __all__ = [
     "payload_array",
     "published",
     "single",
+    "sorted_matches",
+    "subscription_lists",
     "unreadable_texts",
 ]
 
@@ -157,6 +161,9 @@ def many(
 
     `arrival` counts for documents without their own: one for all or one for each, and by default the clock.
     """
+    if isinstance(documents, DocumentColumns):
+        streams = [documents.stream] * len(documents) if streams is None else streams
+        documents, arrival = documents.payloads, documents.arrival or arrival
     now = arrival if isinstance(arrival, datetime) else datetime.now(UTC)
     moments = None if arrival is None or isinstance(arrival, datetime) else _moments(arrival)
     streams = None if streams is None else _names(streams)
@@ -311,6 +318,22 @@ def ids_by_row(matches: Any, rows: int) -> list[list[str]]:
     for row, number in zip(table["document"].to_pylist(), table["subscription_id"].indices.to_pylist(), strict=True):
         found[row].append(ids[number])
     return found
+
+
+def sorted_matches(matches: pa.Table) -> pa.RecordBatch:
+    """`MatchReport.matches`, sorted by document and subscription."""
+    rows, ids, results = (each.combine_chunks() for each in matches.columns)
+    ranks = pc.rank(ids.dictionary, tiebreaker="dense").take(ids.indices)
+    order = pc.sort_indices(pc.add(pc.shift_left(rows.cast(pa.uint64()), pa.scalar(32, pa.uint64())), ranks))
+    return pa.record_batch({"document": rows, "subscription_id": ids, "result": results}).take(order)
+
+
+def subscription_lists(matches: pa.RecordBatch, documents: int) -> pa.LargeListArray:
+    """For each of so many documents, the list of its subscriptions among `sorted_matches`."""
+    counted = pc.value_counts(matches["document"].cast(pa.int64()))
+    counts = counted.field("counts").take(pc.index_in(numbers(0, documents), counted.field("values"))).fill_null(0)
+    ends = pa.concat_arrays([pa.array([0], pa.int64()), pc.cumulative_sum(counts)])
+    return pa.LargeListArray.from_arrays(ends, matches["subscription_id"].dictionary_decode())
 
 
 def _shift(said: Any, start: int, schema: pa.Schema) -> pa.RecordBatch:

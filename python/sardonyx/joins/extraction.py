@@ -48,8 +48,12 @@ class Extractor:
 
     def timestamps(self, documents: Sequence[Document], limits: Limits) -> Extracted:
         """The timestamp of each document: its own, or else the one that the XPath of its stream finds."""
-        trees = trees_of([each.payload for each in documents])
-        answer = self.compiled.timestamps(limits.for_core(), *_columns(documents), trees)
+        return self.column_timestamps(_columns(documents), limits, trees_of([each.payload for each in documents]))
+
+    def column_timestamps(self, columns: Sequence[Any], limits: Limits, trees: Any = None) -> Extracted:
+        """The same for `Arrived.columns`."""
+        payloads, ids, times, streams, texts = columns
+        answer = self.compiled.timestamps(limits.for_core(), payloads, ids, times, streams, texts, trees)
         return Extracted(answer["timestamps"], answer["errors"])
 
 
