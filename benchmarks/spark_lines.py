@@ -1,4 +1,4 @@
-"""Tables of invoices and their lines: the column beside `from_xml`, and how the cost grows with the lines.
+"""Tables of invoices and their lines: `field_reader` beside `from_xml` and Spark's XML reader, and with more lines.
 
 Times on Spark are CPU times of the process tree without the JIT compiler, measured in turns.
 """
@@ -6,8 +6,10 @@ Times on Spark are CPU times of the process tree without the JIT compiler, measu
 from __future__ import annotations
 
 import random
+import statistics
 import tempfile
 import time
+from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -20,17 +22,21 @@ from pyspark.sql import functions as sf
 from benchmarks.measure import Figure, median_ratio
 from benchmarks.spark_column_job import KEEP_JIT_THREADS, cpu_seconds
 from sardonyx import Broker, Fields
-from sardonyx.spark import matcher
+from sardonyx.spark import field_reader, record_rows
 from sardonyx.spark.session import local_session
 
 __all__ = ["run"]
 
 _TITLE = "20 fields of an invoice and 8 of each line"
+_INVOICES = 20_000
 _TYPES = ("string", "decimal(12,2)", "date", "int")
 _HEADER = {f"head{number}": _TYPES[number % 4] for number in range(20)}
 _LINE = {f"part{number}": _TYPES[number % 4] for number in range(8)}
 _FIELDS: dict[str, Any] = {name: (f"/invoice/{name}", kind) for name, kind in _HEADER.items()}
 _FIELDS["line"] = {"each": "/invoice/line", "fields": {name: (name, kind) for name, kind in _LINE.items()}}
+_SCHEMA = "{}, line array<struct<{}>>".format(
+    *(", ".join(f"{name} {kind}" for name, kind in types.items()) for types in (_HEADER, _LINE))
+)
 
 
 def run(full: bool) -> Iterator[Figure]:
@@ -40,12 +46,15 @@ def run(full: bool) -> Iterator[Figure]:
     spark = local_session(cores=1, settings=KEEP_JIT_THREADS)
     try:
         with tempfile.TemporaryDirectory(prefix="sardonyx-benchmark-") as folder:
-            file = Path(folder, "invoices")
-            pq.write_table(pa.table({"payload": _invoices(20_000, 10)}), file, use_dictionary=False)
+            invoices, file, dump = _invoices(_INVOICES, 10), Path(folder, "invoices"), Path(folder, "dump.xml")
+            pq.write_table(pa.table({"payload": invoices}), file, use_dictionary=False)
+            dump.write_text("<invoices>\n{}\n</invoices>".format("\n".join(invoices)), encoding="utf-8")
             documents = spark.read.parquet(str(file))
-            assert _column(documents.limit(200)).collect() == _from_xml(documents.limit(200)).collect()
-            times = [[_job(way(documents)) for way in (_from_xml, _column)] for _ in range(4 + rounds)][4:]
-            yield Figure(_TITLE, "from_xml / the column", median_ratio(*map(list, zip(*times, strict=True))), "times")
+            parsed = documents.select(sf.from_xml("payload", _SCHEMA).alias("x")).select("x.*")
+            yield from _compared("from_xml", parsed, _fields(documents), rounds, bar=5)
+            records = record_rows(spark.read.format("binaryFile").load(str(dump)).select("path"), "invoice")
+            read = spark.read.schema(_SCHEMA).xml(str(dump), rowTag="invoice")
+            yield from _compared("a dump: the XML reader", read, _fields(records), rounds, bar=3)
     finally:
         spark.stop()
 
@@ -79,16 +88,23 @@ def _growth(rounds: int) -> float:
     return median_ratio(*map(list, zip(*times, strict=True)))
 
 
-def _column(documents: DataFrame) -> DataFrame:
-    return documents.select(matcher([])("payload", fields=_FIELDS).alias("m")).select("m.fields.*")
+def _fields(documents: DataFrame) -> DataFrame:
+    return documents.select(field_reader(_FIELDS)("payload").alias("x")).select("x.fields.*")
 
 
-def _from_xml(documents: DataFrame) -> DataFrame:
-    header, line = (", ".join(f"{name} {kind}" for name, kind in types.items()) for types in (_HEADER, _LINE))
-    return documents.select(sf.from_xml("payload", f"{header}, line array<struct<{line}>>").alias("x")).select("x.*")
+def _compared(name: str, theirs: DataFrame, ours: DataFrame, rounds: int, bar: int) -> Iterator[Figure]:
+    """Comparing all values, and two more rounds, warm up."""
+    checksum = sf.sum(sf.xxhash64(sf.to_json(sf.struct("*"))).cast("decimal(38,0)"))
+    assert theirs.select(sf.count("*"), checksum).collect() == ours.select(sf.count("*"), checksum).collect()
+    times = [(_job(theirs), _job(ours)) for _ in range(2 + rounds)][2:]
+    totals = [[sum(own.values()) for own in each] for each in zip(*times, strict=True)]
+    yield Figure(_TITLE, f"{name} / field_reader", median_ratio(*totals), "times", bar, at_least=True)
+    for process in times[0][1]:
+        seconds = statistics.median(own[process] for _, own in times)
+        yield Figure(_TITLE, f"{name}: field_reader's time in {process}", seconds * 1e6 / _INVOICES, "µs/document")
 
 
-def _job(frame: DataFrame) -> float:
+def _job(frame: DataFrame) -> Counter[str]:
     before = cpu_seconds()
     frame.write.save(format="noop", mode="append")
-    return sum((cpu_seconds() - before).values())
+    return cpu_seconds() - before
