@@ -45,7 +45,7 @@ class Batch:
             documents = _with_ids_of_repeated(documents, lookup)
             recipients.watch(documents)
         for run in independent_runs(documents, references):
-            results = transaction.publish(run, lambda new: _with_envelope_results(match(new), new))
+            results = list(transaction.publish(run, lambda new: _with_envelope_results(match(new), new)))
             for position, each in enumerate(results if recipients.undecided else ()):
                 if letters := recipients.undecided.get((each.stream, each.document_id)):
                     results[position] = replace(each, undecided=(*each.undecided, *letters))
@@ -88,7 +88,7 @@ class Batch:
         return results
 
 
-def independent_runs(documents: Sequence[Document], references: References) -> Iterator[list[Document]]:
+def independent_runs(documents: Sequence[Document], references: References) -> Iterator[Sequence[Document]]:
     """As `runs`; no document refers to an earlier one of its run, whose alias would not be written yet."""
     start = 0
     stated: set[str | None] = set()

@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from sardonyx.model import Document
 from sardonyx.publishing.references import Streams
+from sardonyx.store.columns import PublishedColumns
 from sardonyx.store.records import Published
 
 __all__ = ["Remarks", "Unrecognised"]
@@ -29,7 +30,7 @@ class Remarks:
 
     def note(self, published: Iterable[Published]) -> None:
         """Count and log new unrecognised documents, and documents with undecided subscriptions."""
-        for each in published:
+        for each in () if isinstance(published, PublishedColumns) else published:
             if each.undecided and (undecided := [letter for letter in each.undecided if letter.subscription_id]):
                 first = undecided[0]
                 remark = (

@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from functools import partial
 
+from sardonyx.inputs.columns import DocumentColumns, streams_of
 from sardonyx.inputs.parsed import parsed
 from sardonyx.model import Document
 from sardonyx.publishing.areas.parts import PartSelector
@@ -58,13 +59,13 @@ class Transactions:
         self._settle: Callable[[], None] | None = None
         """The last step of the open transaction, during which others wait."""
 
-    def prepare(self, documents: Sequence[Document]) -> Batch | list[Document]:
+    def prepare(self, documents: Sequence[Document]) -> Batch | Sequence[Document]:
         """Do what needs no lock: read documents with their profiles, and let those that wait for a delay go first."""
         population, version = self._population, self._population.index.version
         if version != self._caught_up and is_overtaken(population.store):
             self._delayed.catch_up()
         self._caught_up = version
-        for document in documents:
+        for document in documents[:1] if isinstance(documents, DocumentColumns) else documents:
             if isinstance(document, Incoming) or population.profile(document.stream) is not None:
                 return Batch(documents, population.profile, population.broker.settings.limits)
         return arrived(self._with_trees(documents) if population.once.by_id else documents)
@@ -104,9 +105,9 @@ class Transactions:
             self._settle = None
 
     def publish(
-        self, transaction: Transaction, prepared: Batch | list[Document], match: Matcher,
+        self, transaction: Transaction, prepared: Batch | Sequence[Document], match: Matcher,
         also: Mapping[str, Sequence[str]] | None = None,
-    ) -> list[Published]:  # fmt: skip
+    ) -> Sequence[Published]:  # fmt: skip
         """`also` names, by the id of a document, subscriptions that are notified whatever they ask for."""
         population = self._population
         if isinstance(prepared, Batch):  # only a profile tells the references and the areas of a document
@@ -120,7 +121,8 @@ class Transactions:
             return published
         if (select := self._select(None, prepared, also)) is not None:
             transaction = transaction._replace(policy=transaction.policy._replace(select=select))
-        return [each for run in runs(prepared) for each in transaction.publish(run, match)]
+        parts = [transaction.publish(run, match) for run in runs(prepared)]
+        return parts[0] if len(parts) == 1 else [each for part in parts for each in part]
 
     def joined(
         self, transaction: Transaction, documents: Sequence[Document], numbers: Sequence[int], matches: Matches
@@ -158,7 +160,7 @@ class Transactions:
     def _select(
         self, select: Select | None, documents: Sequence[Document], also: Mapping[str, Sequence[str]] | None
     ) -> Select | None:
-        if self._tenants and any(map(tenant_of, {each.stream for each in documents})):
+        if self._tenants and any(map(tenant_of, streams_of(documents))):
             select = self._tenants.confined(select or _select_all)
         return partial(self._select_for_notices, select or _select_all, also) if also else select
 

@@ -209,7 +209,7 @@ class Writer:
             return None
         return Outline.of(document) if is_storable(document.document_id) else document  # which becomes a dead letter
 
-    def _commit(self, call: _Call, portion: _Portion, run: list[Document], outlines: Sequence[Outline]) -> None:
+    def _commit(self, call: _Call, portion: _Portion, run: Sequence[Document], outlines: Sequence[Outline]) -> None:
         for_joins = list(self._demand.readers(run))
         dated = self._dated(run, for_joins)
         times = stated_times(self._settings.broker, [dated[at] for at in for_joins])

@@ -20,6 +20,7 @@ from sardonyx.model import DeadLetter
 from sardonyx.service.delivery.attempts import Attempt
 from sardonyx.service.delivery.stalls import Stalls
 from sardonyx.service.sources.runner import Runner
+from sardonyx.store.columns import PublishedColumns
 from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.reading.queries import MANY, Queries
 from sardonyx.store.records import Published
@@ -29,8 +30,8 @@ __all__ = ["Metrics"]
 _SECONDS = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10)
 _UNCOUNTED = 100
 """Transactions, or documents of one transaction, that are counted without waiting for a scrape."""
-_Outcome = tuple[str | None, bool, DeadLetter | None, int, str | None]
-"""Of a document: its stream, whether it is a duplicate, its refusal, its notifications, its warning."""
+_Outcome = tuple[str | None, bool, DeadLetter | None, int, str | None, int]
+"""Of documents: their stream, whether they are duplicates, their refusal, notifications, warning and number."""
 _ReadFlags = Callable[[], Mapping[tuple[str, ...], bool]]
 _OF_PIPELINES = {
     "lag_seconds": "Spark has published all that the source had so long ago.",
@@ -99,7 +100,11 @@ class Metrics(Collector):
 
     def published(self, published: Iterable[Published], seconds: float) -> None:
         """Count the documents of one transaction."""
-        rows = [(it.stream, it.is_duplicate, it.refused, len(it.subscriptions), it.warning) for it in published]
+        rows: list[_Outcome]
+        if isinstance(published, PublishedColumns):
+            rows = [(published.stream, False, None, published.fan_outs.notifications, None, len(published))]
+        else:
+            rows = [(it.stream, it.is_duplicate, it.refused, len(it.subscriptions), it.warning, 1) for it in published]
         self._uncounted.append((rows, seconds))
         if len(self._uncounted) >= _UNCOUNTED or len(rows) >= _UNCOUNTED:
             self._count()
@@ -111,9 +116,9 @@ class Metrics(Collector):
             while self._uncounted:
                 rows, seconds = self._uncounted.popleft()
                 self._publishing.observe(seconds)
-                for stream, is_duplicate, refusal, notified, warning in rows:
+                for stream, is_duplicate, refusal, notified, warning, count in rows:
                     label = stream if stream and stream in self._streams else "other"
-                    documents[label, "duplicate" if is_duplicate else refusal.kind if refusal else "accepted"] += 1
+                    documents[label, "duplicate" if is_duplicate else refusal.kind if refusal else "accepted"] += count
                     if not (is_duplicate or refusal):
                         notifications += notified
                         unrecognised[label] += warning is not None

@@ -138,7 +138,7 @@ class Service(Account, OldService):
 
     async def accept(self, documents: Sequence[Document]) -> list[Published]:
         """As `publish_many`, for an account that has checked its right to the streams."""
-        return await self.stages.intake.accept(documents)
+        return list(await self.stages.intake.accept(documents))
 
     def free_bytes(self) -> int:
         """Free space on the disk of the data folder, at most a second old."""

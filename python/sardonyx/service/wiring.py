@@ -6,7 +6,6 @@ import asyncio
 from collections import ChainMap, defaultdict
 from collections.abc import Sequence
 from functools import partial
-from operator import attrgetter
 
 from sardonyx.publishing.remarks import Remarks
 from sardonyx.publishing.settings import StreamRules
@@ -27,6 +26,7 @@ from sardonyx.service.sources.supervisor import Supervisor
 from sardonyx.service.tenants.keys import Keys, read_key_file
 from sardonyx.service.tenants.registry import Tenants
 from sardonyx.store import suspension
+from sardonyx.store.columns import has_notified
 from sardonyx.store.reading import search
 from sardonyx.store.reading.queries import Queries
 from sardonyx.store.records import Published
@@ -35,8 +35,6 @@ from sardonyx.store.service.delivery.lock import ServiceLock
 from sardonyx.store.service.maintenance.opening import open_store
 
 __all__ = ["Stages"]
-
-_RECIPIENTS = attrgetter("subscriptions")
 
 
 class Stages:
@@ -102,7 +100,7 @@ class Stages:
 
     def _committed(self, published: Sequence[Published], seconds: float) -> None:
         # Reading the log costs more than publishing. Only joins notify of other documents than those in `published`.
-        if any(map(_RECIPIENTS, published)) or self.publishing.has_joins:
+        if has_notified(published) or self.publishing.has_joins:
             self.log.look()
         self.metrics.published(published, seconds)
         self.remarks.note(published)

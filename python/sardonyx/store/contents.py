@@ -18,6 +18,7 @@ from sardonyx.store import tables
 from sardonyx.store.db.database import has_extras
 from sardonyx.store.details import Details
 from sardonyx.store.documents import as_bytes
+from sardonyx.store.fan_outs import FanOutColumns
 from sardonyx.store.notifications import Row, without_result
 from sardonyx.store.sizes import size_of
 
@@ -41,6 +42,9 @@ class Allowance(Protocol):
         self, connection: sa.Connection, stream: str | None, rows: list[Row]
     ) -> tuple[list[Row], list[DeadLetter]]:
         """Those of a document's rows that are to be written, as by `share_results`, and letters for the others."""
+
+    def admit_all(self, connection: sa.Connection, stream: str | None, fan_outs: FanOutColumns) -> bool:
+        """Whether all of some notifications are to be written. If not, nothing is counted, and `admit` must decide."""
 
     def admit_letters(self, connection: sa.Connection, letters: Sequence[DeadLetter]) -> list[DeadLetter]:
         """Those of the dead letters of matching that are to be written."""

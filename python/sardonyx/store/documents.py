@@ -8,9 +8,14 @@ from datetime import UTC, datetime
 from functools import lru_cache
 from typing import NamedTuple
 
+import pyarrow as pa
+import pyarrow.compute as pc
 import sqlalchemy as sa
 
+from sardonyx._core import concatenated, json_texts
+from sardonyx.inputs.columns import DocumentColumns
 from sardonyx.inputs.encoding import as_bytes as as_bytes
+from sardonyx.inputs.items import joined_bytes, json_array
 from sardonyx.inputs.messages import LONGEST_NAME as LONGEST_NAME
 from sardonyx.inputs.trimmed import forms
 from sardonyx.model import DeadLetter, Document, in_utc
@@ -42,6 +47,12 @@ _INSERT_ROWS = 1000
 _INSERT_ARRAYS = _INSERT.format(
     "SELECT * FROM unnest(%b::text[], %b::text[], %s::timestamptz[], %s::timestamptz[], %b::bytea[])"
 )
+_INSERT_SLICES = _INSERT.format("""
+SELECT json_extract(value, '$[0]'), ?, json_extract(value, '$[1]'), ?,
+    substr(?, json_extract(value, '$[2]'), json_extract(value, '$[3]'))
+FROM json_each(?) WHERE true
+""")
+"""SQLite has no arrays, so it gets all payloads as one blob, and the other columns as JSON."""
 _ARRAYS_FROM = 10
 """psycopg parses a statement with more than 50 parameters anew each time, which takes as long as matching."""
 
@@ -75,9 +86,19 @@ def refusal(document: Document) -> DeadLetter | None:
     return None
 
 
-def arrived(documents: Sequence[Document], now: datetime | None = None) -> list[Document]:
+def are_storable(documents: DocumentColumns, document_bytes: int | None) -> bool:
+    """Whether none of some documents has a `refusal`, or more than so many bytes."""
+    ids, is_bounded = documents.ids, document_bytes is not None
+    is_refused = pc.or_(pc.greater(pc.binary_length(ids), LONGEST_NAME), pc.match_substring(ids, "\0"))
+    is_too_large = is_bounded and pc.greater(documents.sizes(), document_bytes).true_count
+    return is_storable(documents.stream or "") and not (is_refused.true_count or is_too_large)
+
+
+def arrived(documents: Sequence[Document], now: datetime | None = None) -> Sequence[Document]:
     """The documents, each with the arrival that it is matched and stored with: its own, or else now."""
     now = now or datetime.now(UTC)
+    if isinstance(documents, DocumentColumns):
+        return replace(documents, arrival=documents.arrival or now)
     return [each if each.arrival is not None else _with_arrival(each, now) for each in documents]
 
 
@@ -87,8 +108,11 @@ def _with_arrival(document: Document, arrival: datetime) -> Document:
     return replace(document, arrival=arrival)
 
 
-def runs(documents: Sequence[Document]) -> Iterator[list[Document]]:
+def runs(documents: Sequence[Document]) -> Iterator[Sequence[Document]]:
     """The documents in parts, in none of which an id comes twice: notifications name their document by its id."""
+    if isinstance(documents, DocumentColumns) and 0 < len(documents) == len(documents.ids.unique()):
+        yield documents
+        return
     run: dict[str, Document] = {}
     for document in documents:
         if document.document_id in run:
@@ -123,6 +147,24 @@ def write_documents(
     """Write `arrived` documents; returns by id the numbers of new ones and duplicates, and letters for conflicts."""
     if not documents:
         return {}, {}, []
+    if isinstance(documents, DocumentColumns):
+        numbers = _write_columns(connection, documents)
+    else:
+        numbers = _write_objects(connection, documents)
+    repeated, differing = {}, []
+    for document in documents if len(numbers) < len(documents) else ():
+        if (name := document.document_id) not in numbers:
+            known = {"stream": document.stream or "", "id": name}
+            same = (connection.scalar(_SAME, {**known, "payload": each}) for each in forms(as_bytes(document.payload)))
+            if number := next(filter(None, same), None):
+                repeated[name] = number
+            else:
+                differing.append(id_conflict(name))
+    return numbers, repeated, differing
+
+
+def _write_objects(connection: sa.Connection, documents: Sequence[Document]) -> dict[str, int]:
+    """By id, the numbers of the new documents."""
     dialect = connection.dialect.name
     numbers: dict[str, int] = {}
     arrival, received_at = None, None
@@ -144,16 +186,27 @@ def write_documents(
         else:
             statement = _insert(dialect, rows)
         numbers.update(engines.execute(connection, statement, *values).fetchall())
-    repeated, differing = {}, []
-    for document in documents:
-        if (name := document.document_id) not in numbers:
-            known = {"stream": document.stream or "", "id": name}
-            same = (connection.scalar(_SAME, {**known, "payload": each}) for each in forms(as_bytes(document.payload)))
-            if number := next(filter(None, same), None):
-                repeated[name] = number
-            else:
-                differing.append(id_conflict(name))
-    return numbers, repeated, differing
+    return numbers
+
+
+def _write_columns(connection: sa.Connection, documents: DocumentColumns) -> dict[str, int]:
+    """As `_write_objects`."""
+    sizes, count = documents.sizes(), len(documents)
+    ends = pc.cumulative_sum(sizes)
+    if ends[-1].as_py() > _LARGE_BYTES:  # each statement copies its parameters
+        if count == 1:
+            return _write_objects(connection, documents)
+        return _write_columns(connection, documents[: count // 2]) | _write_columns(connection, documents[count // 2 :])
+    stream, received_at = documents.stream or "", as_written(documents.arrival, connection.dialect.name)
+    if connection.dialect.name == "postgresql":
+        ids, payloads = documents.ids.to_pylist(), documents.payloads.to_pylist()
+        arrays = (ids, [stream] * count, documents.timestamps(), [received_at] * count, payloads)
+        return dict(engines.execute(connection, _INSERT_ARRAYS, *arrays).fetchall())
+    times, starts = documents.times_us.cast(pa.timestamp("us")).cast(pa.string()), pc.add(pc.subtract(ends, sizes), 1)
+    name, time, start, size = map(json_texts, (documents.ids, times, starts, sizes))
+    rows = json_array(concatenated(["[", name, ",", time, ",", start, ",", size, "]"])).decode()
+    payloads = memoryview(joined_bytes(documents.payloads))
+    return dict(engines.execute(connection, _INSERT_SLICES, stream, received_at, payloads, rows).fetchall())
 
 
 def id_conflict(name: str) -> DeadLetter:

@@ -2,15 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections import defaultdict
+from collections.abc import Callable, MutableMapping, Sequence
 from dataclasses import dataclass, field
 from functools import cache
+
+import pyarrow as pa
 
 from sardonyx.broker import Broker
 from sardonyx.document_batches import documents_at_once
 from sardonyx.errors import LimitError, SardonyxError
+from sardonyx.inputs.columns import DocumentColumns
+from sardonyx.inputs.payloads import sorted_matches, subscription_lists
 from sardonyx.model import DeadLetter, Document, Notification
 from sardonyx.reports import PublishReport
+from sardonyx.store.columns import MatchColumns
 from sardonyx.store.join_advances import Advance
 from sardonyx.system.memory import release_memory
 
@@ -29,9 +35,9 @@ Select = Callable[[Document, Sequence[str]], Sequence[str]]
 class Matches:
     """What documents with distinct ids satisfy."""
 
-    ids: dict[str, Sequence[str]] = field(default_factory=dict)
+    ids: MutableMapping[str, Sequence[str]] = field(default_factory=dict)
     """Subscriptions by document id. Their notification ids are computed when somebody reads them."""
-    results: dict[str, dict[str, str]] = field(default_factory=dict)
+    results: dict[str, dict[str, str]] = field(default_factory=lambda: defaultdict(dict))
     """By document id, what the transformations among `ids` made."""
     notifications: Sequence[Notification] = ()
     """Complete notifications, of other subscriptions than `ids`."""
@@ -58,6 +64,10 @@ class Matches:
         Once the matches have the `size` of `size_limit`, the other documents are `postponed`.
         """
         report = broker._batches.match(documents, None, None, None, broker.index.view(), shares, size_limit=size_limit)
+        count, is_plain = report.documents, report.matches["result"].null_count == report.matches.num_rows
+        if isinstance(documents, DocumentColumns) and is_plain and not report.errors.num_rows:
+            lists = subscription_lists(sorted_matches(report.matches), count).cast(pa.large_list(pa.large_string()))
+            return cls(MatchColumns(documents.ids[:count], lists), postponed=len(documents) - count)
         names = [document.document_id for document in documents[: report.documents]]
         ids: dict[str, Sequence[str]] = dict(zip(names, report.ids(), strict=True))
         results = dict(zip(names, report.results(), strict=True))
@@ -84,7 +94,9 @@ class Matches:
 
     def size(self) -> int:
         """Roughly the characters that they hold."""
-        size = _ROW_SIZE * (sum(map(len, self.ids.values())) + len(self.notifications))
+        lists = MatchColumns.subscriptions(self.ids)
+        pairs = sum(map(len, self.ids.values())) if lists is None else len(lists.flatten())
+        size = _ROW_SIZE * (pairs + len(self.notifications))
         for results in self.results.values():
             size += sum(map(len, results.values()))
         if self.notifications or self.letters or self.derived:
@@ -96,7 +108,10 @@ class Matches:
     def extend(self, other: Matches) -> None:
         """Add the matches of other documents, or the complete notifications of other subscriptions."""
         self.earlier |= other.earlier
-        self.ids.update(other.ids)
+        if (both := MatchColumns.concatenated(self.ids, other.ids)) is not None:
+            self.ids = both
+        elif other.ids:
+            self.ids.update(other.ids)
         self.results.update(other.results)
         if not (other.notifications or other.letters or other.derived or other.advances):
             return
@@ -132,7 +147,8 @@ class BrokerMatcher:
             found.postponed = len(documents) - len(some)
             return found
         found, count = Matches(), 0
-        for document in documents if len(documents) <= _FEW and not self._careful_calls else ():
+        are_few = len(documents) <= _FEW and not isinstance(documents, DocumentColumns)
+        for document in documents if are_few and not self._careful_calls else ():
             ids: list[str] = []
             results: dict[str, str] = {}
             try:

@@ -15,11 +15,17 @@ from contextlib import contextmanager
 from functools import cache
 from typing import Any, NamedTuple, TypeAlias, TypeVar
 
+import pyarrow as pa
+import pyarrow.compute as pc
 import sqlalchemy as sa
+from pyarrow import csv
 
+from sardonyx._core import concatenated, json_texts
+from sardonyx.inputs.items import joined_bytes, json_array
 from sardonyx.store import tables
 from sardonyx.store.db import engines
 from sardonyx.store.db.database import Database, has_extras
+from sardonyx.store.fan_outs import FanOutColumns
 
 MANY = 2000
 """Notifications in a batch; a document with more gets them in batches."""
@@ -168,6 +174,21 @@ def append(connection: sa.Connection, backlog: Backlog, rows: Sequence[Row], fan
         flush(connection, small)
 
 
+def append_columns(connection: sa.Connection, backlog: Backlog, columns: FanOutColumns) -> None:
+    """As `append`, for fan-outs alone."""
+    if not (count := columns.notifications):
+        return
+    characters = joined_bytes(columns.document_ids).size + joined_bytes(columns.subscription_ids.flatten()).size
+    if characters > _TEXT_CHARACTERS and (half := len(columns) // 2):
+        append_columns(connection, backlog, columns[:half])
+        append_columns(connection, Backlog.read(connection), columns[half:])
+        return
+    is_queuing = backlog.has_batches or pc.greater(pc.list_value_length(columns.subscription_ids), MANY).true_count
+    if is_queuing or backlog.has_held or not _insert_columns(connection, columns, count):
+        fan_outs = [FanOut(number, name, ids) for number, name, ids in columns if ids]
+        append(connection, backlog, (), fan_outs)
+
+
 def release(connection: sa.Connection, subscription_ids: Collection[str], later: Sequence[Any] = ()) -> list[Any]:
     """Log what is held for some subscriptions, and then `later`; returns both: mappings of `COLUMNS` and `endpoint`."""
     rows = []
@@ -220,6 +241,25 @@ def _insert_fan_outs(connection: sa.Connection, fan_outs: Sequence[FanOut]) -> N
             engines.execute(connection, _INSERT_FAN_OUTS, json.dumps(part))
         else:
             _insert(connection, [row for each in part for row in each.rows()])
+
+
+def _insert_columns(connection: sa.Connection, columns: FanOutColumns, count: int) -> bool:
+    """As `_insert_fan_outs`, for so many notifications; False if PostgreSQL's COPY cannot be used or does not pay."""
+    if connection.dialect.name == "sqlite":
+        number, name, ids = map(json_texts, (columns.documents, columns.document_ids, columns.subscription_ids))
+        fan_outs = json_array(concatenated(["[", number, ",", name, ",", ids, "]"]))
+        engines.execute(connection, _INSERT_FAN_OUTS, fan_outs.decode())
+        return True
+    if count < _COPIED_FROM:
+        return False
+    rows, text = columns.pairs(), pa.BufferOutputStream()
+    names = pc.dictionary_encode(rows["subscription_id"])
+    may_copy, endpoints = engines.execute(connection, _BEFORE_COPY, names.dictionary.to_pylist()).fetchone()
+    if may_copy:
+        rows = rows.append_column("endpoint", pa.array(endpoints, pa.string()).take(names.indices))
+        csv.write_csv(rows, text, csv.WriteOptions(include_header=False))
+        engines.copy_csv(connection, f"notification ({', '.join(rows.schema.names)})", memoryview(text.getvalue()))
+    return bool(may_copy)
 
 
 def _copy(connection: sa.Connection, rows: Sequence[Row], *, has_details: bool) -> bool:

@@ -6,15 +6,19 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from itertools import groupby
 from typing import NamedTuple
 
+import pyarrow as pa
 import sqlalchemy as sa
 
 from sardonyx import errors
+from sardonyx.inputs.columns import DocumentColumns
 from sardonyx.model import DeadLetter, Document, Notification
 from sardonyx.store import join_advances, notifications, tables, withholding
+from sardonyx.store.columns import MatchColumns, PublishedColumns
 from sardonyx.store.contents import Allowance, share_results, write_derived
 from sardonyx.store.db.database import has_details
 from sardonyx.store.details import Details, plain_details
-from sardonyx.store.documents import id_conflict, quarantine, refusal, write_documents, write_letters
+from sardonyx.store.documents import are_storable, id_conflict, quarantine, refusal, write_documents, write_letters
+from sardonyx.store.fan_outs import FanOutColumns
 from sardonyx.store.matching import Matcher, Matches, Select
 from sardonyx.store.notifications import Backlog, FanOut, Row, with_details
 from sardonyx.store.once import KeysOf, Ledger, without_repeats
@@ -80,18 +84,13 @@ class Transaction(NamedTuple):
     version: int
     generation: int = 0
 
-    def publish(self, run: Sequence[Document], match: Matcher) -> list[Published]:
+    def publish(self, run: Sequence[Document], match: Matcher) -> Sequence[Published]:
         """Publish documents that have `arrived` and have distinct ids (see `documents.runs`).
 
         `match` gets those that are new. It is called again for any that it has `postponed`.
+        `DocumentColumns` stay in Arrow unless a rule needs single documents.
         """
-        refused: dict[str, DeadLetter] = {}
-        storable = []
-        for document in run:
-            if (letter := self._refusal(document)) is None:
-                storable.append(document)
-            else:
-                refused[document.document_id] = letter
+        storable, refused = self._storable(run)
         if self.policy.displaced is not None and (displaced := list(self.policy.displaced(storable))):
             refused |= {each.document_id: id_conflict(each.document_id) for each in displaced}
             storable = [each for each in storable if each.document_id not in refused]
@@ -100,18 +99,31 @@ class Transaction(NamedTuple):
             refused[str(letter.document_id)] = letter
         new = storable if len(numbers) == len(storable) else [each for each in storable if each.document_id in numbers]
         published: dict[str, Published] = {}
+        columns: list[FanOutColumns] = []
         while True:
             matches = match(new)
             count = len(new) - matches.postponed
-            own = numbers if count == len(numbers) else {it.document_id: numbers[it.document_id] for it in new[:count]}
             if matches.advances:
                 join_advances.write(self.connection, matches.advances, numbers[new[0].document_id])
-            self._record(new[:count], own, matches, published, refused)
+            if isinstance(new, DocumentColumns) and (part := self._record_columns(new[:count], numbers, matches)):
+                columns.append(part)
+            else:
+                own = (
+                    numbers
+                    if count == len(numbers)
+                    else {it.document_id: numbers[it.document_id] for it in new[:count]}
+                )
+                self._record(new[:count], own, matches, published, refused)
             if not (new := new[count:]):
                 break
             del matches  # before the next ones are made
         if len(published) == len(run):
             return list(published.values())
+        if columns:
+            in_arrow = PublishedColumns(FanOutColumns.concatenated(columns), run[0].stream, self.generation)
+            if len(in_arrow) == len(run):
+                return in_arrow
+            published.update((each.document_id, each) for each in in_arrow)
         return [published.get(each.document_id) or self._not_new(each, refused, duplicates) for each in run]
 
     def advance(self, matches: Matches) -> None:
@@ -127,6 +139,36 @@ class Transaction(NamedTuple):
         published: dict[str, Published] = {}
         self._record(documents, numbers, matches, published, {}, is_new=False)
         return sum(len(each.subscriptions) for each in published.values())
+
+    def _storable(self, run: Sequence[Document]) -> tuple[Sequence[Document], dict[str, DeadLetter]]:
+        """The documents that the store can hold, and by id the dead letters of the others."""
+        if isinstance(run, DocumentColumns) and are_storable(run, self.policy.document_bytes):
+            return run, {}
+        refused: dict[str, DeadLetter] = {}
+        storable = []
+        for document in run:
+            if (letter := self._refusal(document)) is None:
+                storable.append(document)
+            else:
+                refused[document.document_id] = letter
+        return storable, refused
+
+    def _record_columns(
+        self, new: DocumentColumns, numbers: Mapping[str, int], matches: Matches
+    ) -> FanOutColumns | None:
+        """As `_record`, if all that matched are notified and nothing else has happened; otherwise it does nothing."""
+        policy, lists = self.policy, MatchColumns.subscriptions(matches.ids)
+        has_rules = any(each is not None for each in (policy.select, policy.keys_of, policy.backlog_of))
+        if lists is None or has_rules or matches.results or matches.notifications or matches.letters or matches.derived:
+            return None
+        own = list(map(numbers.__getitem__, new.ids.to_pylist()))
+        fan_outs = FanOutColumns(pa.array(own, pa.int64()), new.ids, lists)
+        if policy.allowance is not None and not policy.allowance.admit_all(self.connection, new.stream, fan_outs):
+            return None
+        backlog = Backlog.read(self.connection)
+        notifications.append_columns(self.connection, backlog, fan_outs)
+        let_wait(self.connection, own, self.version, backlog.shortest_delay)
+        return fan_outs
 
     def _record(
         self, new: Sequence[Document], numbers: dict[str, int], matches: Matches, published: dict[str, Published],

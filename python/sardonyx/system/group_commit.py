@@ -26,7 +26,7 @@ class _Waiting(Generic[_Request, _Result]):
     request: _Request
     items: int
     size: int
-    answer: asyncio.Future[list[_Result]]
+    answer: asyncio.Future[Sequence[_Result]]
     is_retry: bool = False
 
 
@@ -39,7 +39,7 @@ class GroupCommit(Generic[_Request, _Result]):
     def __init__(
         self,
         thread: SerialThread,
-        write: Callable[[list[_Request]], list[_Result]],
+        write: Callable[[list[_Request]], Sequence[_Result]],
         on_commit: Callable[[Sequence[_Result], float], None],
         is_transient: Callable[[BaseException], bool],
     ) -> None:
@@ -55,7 +55,7 @@ class GroupCommit(Generic[_Request, _Result]):
         self._loop: asyncio.AbstractEventLoop | None = None
         """The event loop that hands the thread one group after the other, until nothing waits."""
 
-    def submit(self, request: _Request, items: int, size: int) -> asyncio.Future[list[_Result]]:
+    def submit(self, request: _Request, items: int, size: int) -> asyncio.Future[Sequence[_Result]]:
         """Queue a request of so many items and bytes; the future gets the results of its items, or the error."""
         loop = asyncio.get_running_loop()
         answer = loop.create_future()
@@ -100,7 +100,7 @@ class GroupCommit(Generic[_Request, _Result]):
         del outcome  # an error's traceback refers to this frame, and would keep the requests in a cycle
 
     def _answer(
-        self, loop: asyncio.AbstractEventLoop, group: list[_Waiting[_Request, _Result]], results: list[_Result],
+        self, loop: asyncio.AbstractEventLoop, group: list[_Waiting[_Request, _Result]], results: Sequence[_Result],
         seconds: float,
     ) -> None:  # fmt: skip
         self._write_next(loop)

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import json
+import random
 from dataclasses import replace
 
 import pytest
 
 from sardonyx import Document
 from sardonyx.inputs.encoding import as_bytes
-from sardonyx.service.api.lines import count_lines, read_lines
+from sardonyx.publishing.identity import content_id
+from sardonyx.service.api.lines import count_lines, read_columns, read_lines
 from sardonyx.service.problems import Problem
 
 
@@ -56,3 +58,24 @@ def test_only_payloads_in_utf8_become_bytes(payload: str, kind: type, ensure_asc
     line = json.dumps({"document_id": "é", "payload": payload}, ensure_ascii=ensure_ascii)
     (document,) = read_lines(line.encode("utf-8", "surrogatepass"), "s", 100)
     assert (document.document_id, type(document.payload), as_bytes(document.payload)) == ("é", kind, as_bytes(payload))
+
+
+def test_columns_have_the_documents_of_the_lines_or_leave_them_alone() -> None:
+    draw, taken = random.Random(3), 0
+    for _ in range(3000):
+        text = "".join(draw.choices('ab"\\/\n\t\r\b\f\0é😀\u2028 ', k=5))
+        fields = {"payload": f"<a>{text}</a>", "document_id": draw.choice([text, "", None]), "timestamp": "2026-05-04"}
+        chosen = dict(draw.sample(sorted(fields.items()), draw.choice([2, 3])))
+        line = json.dumps(chosen, ensure_ascii=draw.random() < 0.5, separators=draw.choice([None, (",", ":")]))
+        if draw.random() < 0.5:
+            at = draw.randrange(len(line) + 1)
+            line = line[:at] + draw.choice(["", *'"\\{},: u+d\n\t\r', r"\ud800"]) + line[at + draw.randrange(2) :]
+        body = f'{{"payload": "<b/>"}}\r\n \n{line}'.encode()
+        if (columns := read_columns(body, "s", 10)) is not None:
+            lines = [replace(each, payload=as_bytes(each.payload)) for each in read_lines(body, "s", 1000)]
+            assert list(columns) == [replace(it, document_id=it.document_id or content_id(it.payload)) for it in lines]
+            taken += 1
+    assert 1200 < taken < 2200
+    assert read_columns(b'{"payload": "<a/>"}\n' * 3, "s", 2) is None
+    assert read_columns(b'{"payload": "<a/>", "payload": "<b/>"}', "s", 2) is None
+    assert read_columns(b"""{"payload": "<?xml version='1.0' encoding='latin1'?><a/>"}""", "s", 2) is None

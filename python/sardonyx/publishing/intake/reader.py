@@ -34,6 +34,7 @@ from sardonyx.publishing.references import References
 from sardonyx.publishing.subscriptions import LiveSubscriptions
 from sardonyx.publishing.tenants.owners import Owner, Owners
 from sardonyx.settings import Limits
+from sardonyx.store.columns import PublishedColumns
 from sardonyx.store.documents import LONGEST_NAME, Origin, is_storable, quarantine, refusal, storable_time
 from sardonyx.store.lookup import Lookup
 from sardonyx.store.records import Published
@@ -106,6 +107,10 @@ class Reader:
             return self.read(message, stream, policy)
         except DocumentError:
             return [whole(message, message.stream or stream, policy)]
+
+    def takes_columns(self, stream: str) -> bool:
+        """Whether an upload's ids are those given, or else `content_ids`, and no join needs objects. Does not block."""
+        return self.profile(stream) is None and stream not in self.events.streams and not self._joins.has_joins
 
     def may_be_envelope(self, stream: str, payload: bytes | str) -> bool:
         """Whether the first element has the name of an envelope that the stream may unwrap. Does not block."""
@@ -264,6 +269,8 @@ class Reader:
 
 def letter_times(documents: Sequence[Document], published: Sequence[Published]) -> dict[int, datetime]:
     """By the number of its dead letter, the event time of each refused document that has one."""
+    if isinstance(published, PublishedColumns):
+        return {}
     return {
         each.dead_letter: moment
         for document, each in zip(documents, published, strict=True)

@@ -9,6 +9,8 @@ is read, since there a conflict is likely.
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Sequence
+from itertools import takewhile
 
 import sqlalchemy as sa
 
@@ -42,6 +44,13 @@ class Meter:
         if has_room := not bucket.take(size):
             self._charged[owner] += size
         return has_room
+
+    def take_all(self, connection: sa.Connection, sizes: Sequence[tuple[Owner, int]]) -> bool:
+        """As `take` for several owners; nothing is counted unless all have room."""
+        taken = list(takewhile(lambda each: self.take(connection, *each), sizes))
+        for owner, size in taken if len(taken) < len(sizes) else ():
+            self.take(connection, owner, -size)
+        return len(taken) == len(sizes)
 
     def used(self, connection: sa.Connection, owner: Owner) -> int:
         """How much of a tenant's quota is used. It writes and locks nothing."""

@@ -5,7 +5,11 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Collection, Sequence
 from functools import cache
+from itertools import pairwise
 from typing import Any
+
+import pyarrow as pa
+import pyarrow.compute as pc
 
 from sardonyx.errors import QuotaError
 from sardonyx.model import DeadLetter
@@ -14,6 +18,7 @@ from sardonyx.publishing.tenants.meter import Meter
 from sardonyx.publishing.tenants.owners import Owner, Owners
 from sardonyx.store.contents import Copies, copies_of, share_results, store_once
 from sardonyx.store.documents import LONGEST_MESSAGE
+from sardonyx.store.fan_outs import FanOutColumns
 from sardonyx.store.notifications import Row, details_size, without_result
 from sardonyx.store.scope import NOTICES, prefix_in
 from sardonyx.store.sizes import size_of
@@ -31,6 +36,19 @@ _BACKLOG_ROWS = 10_000
 def row_bytes(row: Row) -> int:
     """What a notification takes on disk without its result; three indexes have its subscription's id."""
     return _ROW_BYTES + len(row[1]) + 3 * len(row[2]) + details_size(row)
+
+
+def _bytes_by_prefix(rows: pa.RecordBatch) -> dict[str, int]:
+    """The sums of `row_bytes` for the tenants among `FanOutColumns.pairs`."""
+    rows = rows.filter(pc.starts_with(rows["subscription_id"], "@"))
+    names, ids = pc.dictionary_encode(rows["subscription_id"]), rows["document_id"]
+    prefixes = pc.dictionary_encode(pc.extract_regex(names.dictionary, "^(?P<prefix>@[^:]*:|)").flatten()[0])
+    owners = prefixes.indices.take(names.indices)
+    sizes = pc.add(pc.add(pc.utf8_length(ids), pc.multiply(pc.utf8_length(rows["subscription_id"]), 3)), _ROW_BYTES)
+    order = pc.sort_indices(owners)
+    ends = pc.subtract(pc.run_end_encode(owners.take(order)).run_ends, 1)
+    totals = pairwise([0, *pc.cumulative_sum(sizes.take(order)).take(ends).to_pylist()])
+    return {name: end - start for name, (start, end) in zip(prefixes.dictionary.to_pylist(), totals, strict=True)}
 
 
 def no_room(size: int, quotas: Quotas) -> QuotaError:
@@ -93,6 +111,13 @@ class StorageQuota:
         if free:
             admitted.update(zip(free, share_results(connection, list(free.values()), self._copies_bytes), strict=True))
         return [admitted[at] for at in sorted(admitted)], letters
+
+    def admit_all(self, connection: Any, stream: str | None, fan_outs: FanOutColumns) -> bool:
+        """Charge all notifications of some documents, if no tenant is short of room or has a suspension."""
+        if self.suspended or (stream or "").endswith(NOTICES):
+            return False
+        sizes = _bytes_by_prefix(fan_outs.pairs()).items()
+        return self.meter.take_all(connection, [(self._tenants.owner_of(prefix), size) for prefix, size in sizes])
 
     def _has_grace(self, subscription_id: str) -> bool:
         self._after_suspension[prefix := prefix_in(subscription_id)] += 1

@@ -24,6 +24,7 @@ from sardonyx.errors import (
     from_core,
 )
 from sardonyx.explanation import Explanation, Part
+from sardonyx.inputs.columns import streams_of
 from sardonyx.joins.extraction import stated_times
 from sardonyx.model import DeadLetter, Document, Subscription, from_microseconds
 from sardonyx.profiles import Profile
@@ -157,9 +158,9 @@ class Account(Queries):
         (published,) = await self.publish_many([document])
         return published
 
-    async def publish_many(self, documents: Sequence[Document]) -> list[Published]:
+    async def publish_many(self, documents: Sequence[Document]) -> Sequence[Published]:
         """As `publish`, for several documents in one transaction."""
-        for stream in {document.stream for document in documents}:
+        for stream in streams_of(documents):
             self.require_publishing(stream)
         published = await self.stages.intake.accept(documents)
         return published if self.scope.tenant is None else list(map(self._own, published))

@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 from typing import Annotated, Any
 
+import pyarrow as pa
+import pyarrow.compute as pc
 from fastapi import APIRouter, Path, Query, Request, Response
 from pydantic_core import to_json
 
-from sardonyx._core import is_json
+from sardonyx._core import concatenated, is_json, json_texts
+from sardonyx.inputs.items import json_array
 from sardonyx.model import is_unicode
 from sardonyx.publishing.identity import causal_order
 from sardonyx.publishing.intake.events import LOST_EVENT
@@ -22,6 +26,7 @@ from sardonyx.service.api.pages import story_response
 from sardonyx.service.api.uploads import Upload
 from sardonyx.service.problems import Problem, documented, of_letter
 from sardonyx.service.service import Service
+from sardonyx.store.columns import PublishedColumns
 from sardonyx.store.records import Published
 
 __all__ = ["publish_upload", "router"]
@@ -70,6 +75,9 @@ async def publish_upload(account: Account, upload: Upload) -> Response:
         (only,) = await account.publish_many([plain])
         return Response(to_json(fields_of(only)), media_type="application/json")
     async with upload.read():
+        if upload.columns is not None:
+            results_json = _results_json(await account.publish_many(upload.columns), upload.member_column)
+            return Response(results_json, media_type="application/json")
         documents = [document for item in upload.items for document in item]
         # Archives and envelopes have no order of their own: an alert goes before its cancellation.
         order = causal_order(documents) if len(documents) > 1 and not upload.is_lines else range(len(documents))
@@ -91,6 +99,26 @@ async def publish_upload(account: Account, upload: Upload) -> Response:
         return Response(to_json(response), media_type="application/json")
     del response["document_id"]
     return Response(to_json(response), response["status"], media_type="application/problem+json")
+
+
+def _results_json(published: Sequence[Published], members: pa.Array | None) -> bytes:
+    """The list of `_result` for lines, or for records with their `members`."""
+    if not isinstance(published, PublishedColumns):
+        results = list(map(_result, published))
+        for result, member in zip(results, () if members is None else members.to_pylist(), strict=False):
+            result["member"] = member
+        return to_json(results)
+    rows = published.fan_outs
+    counts = pc.list_value_length(rows.subscription_ids)
+    is_cut = pc.greater(counts, _SHOWN).true_count
+    shown = pc.list_slice(rows.subscription_ids, 0, _SHOWN) if is_cut else rows.subscription_ids
+    parts = [
+        '{"document_id":', json_texts(rows.document_ids), ',"number":', json_texts(rows.documents),
+        f',"generation":{published.generation},"notifications":', json_texts(counts),
+        ',"subscriptions":', json_texts(shown), ',"duplicate":false',
+        *(() if members is None else (',"member":', json_texts(members))), "}",
+    ]  # fmt: skip
+    return json_array(concatenated(parts))
 
 
 def _result(published: Published) -> dict[str, Any]:

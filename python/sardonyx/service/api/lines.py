@@ -8,20 +8,25 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import Any
 
+import pyarrow as pa
+import pyarrow.compute as pc
 from pydantic import TypeAdapter, ValidationError
 from pydantic_core import SchemaValidator, core_schema, from_json
 
+from sardonyx._core import content_ids, json_lines, parse_timestamps
+from sardonyx.inputs.columns import DocumentColumns
 from sardonyx.inputs.encoding import PLAIN_UTF8
 from sardonyx.model import Document, parse_time
 from sardonyx.service.problems import Problem
 
-__all__ = ["MEDIA_TYPES", "count_lines", "read_lines"]
+__all__ = ["MEDIA_TYPES", "count_lines", "read_columns", "read_lines"]
 
 MEDIA_TYPES = ("application/x-ndjson", "application/jsonl", "application/json-lines")
 
 _ADVICE = "; if each line is a JSON document, add ?record=* (that needs broker.limits.json_documents)"
 _NOT_BLANK = re.compile(rb"\S")
 _LONG_BYTES = 1024 * 1024
+_USUAL_START = b"^(?:%s)" % PLAIN_UTF8.pattern
 _FLAT = re.compile(rb'(?:[^"]{0,1000}"[^"\\]*+(?:\\.[^"\\]*+)*+"){1,6}[^"]{0,1000}')
 _FIELDS = TypeAdapter(dict[str, bytes | None])
 _TEXT = core_schema.typed_dict_field(core_schema.str_schema(), required=False)
@@ -46,6 +51,20 @@ def _spans(body: bytes) -> Iterator[tuple[int, int]]:
 def count_lines(body: bytes, limit: int) -> int:
     """The number of non-blank lines; counting stops beyond `limit`."""
     return sum(1 for _ in islice(_spans(body), limit + 1))
+
+
+def read_columns(body: bytes, stream: str, most_lines: int) -> DocumentColumns | None:
+    """The documents of `read_lines` in Arrow, with hashes for missing ids; None if a line is unusual or wrong."""
+    if (found := json_lines(body, ("payload", "document_id", "timestamp"), most_lines)) is None:
+        return None
+    texts, ids, moments = found
+    payloads = texts.view(pa.large_binary())
+    is_usual = pc.and_(pc.match_substring_regex(payloads, _USUAL_START), pc.less(pc.binary_length(texts), _LONG_BYTES))
+    if is_usual.true_count < len(texts) or (times_us := parse_timestamps(moments)) is None:
+        return None
+    if (is_unnamed := pc.equal(pc.binary_length(ids).fill_null(0), 0)).true_count:
+        ids = pc.replace_with_mask(ids, is_unnamed, content_ids(payloads.filter(is_unnamed)).cast(pa.large_string()))
+    return DocumentColumns(ids, payloads, times_us, stream)
 
 
 def read_lines(body: bytes, stream: str, document_bytes: int) -> Iterator[Document]:

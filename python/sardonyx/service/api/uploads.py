@@ -3,21 +3,27 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Iterable, Iterator
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from datetime import datetime
 from functools import cached_property
+from itertools import chain
 from tempfile import SpooledTemporaryFile
+from typing import cast
 
+import pyarrow as pa
 from starlette.requests import ClientDisconnect, Request
 
+from sardonyx._core import concatenated, content_ids
 from sardonyx.errors import DocumentError, LimitError
-from sardonyx.inputs.bodies import contents, decoded, is_packed
+from sardonyx.inputs.bodies import content_runs, decoded, is_packed
+from sardonyx.inputs.columns import DocumentColumns
 from sardonyx.inputs.documents import check_record
 from sardonyx.inputs.encoding import as_bytes
+from sardonyx.inputs.items import Item, Records, each_item, joined_bytes
 from sardonyx.inputs.messages import Message
-from sardonyx.model import Document
+from sardonyx.model import Document, to_microseconds
 from sardonyx.publishing.identity import was_wrapped
 from sardonyx.publishing.intake.events import event_name
 from sardonyx.publishing.intake.policy import UPLOADS
@@ -33,6 +39,8 @@ from sardonyx.system.memory import release_memory
 __all__ = ["Upload"]
 
 _DOCUMENT_OVERHEAD_BYTES = 2048
+_FEW_DOCUMENTS = 64
+"""Fewer documents do not repay the fixed costs of Arrow."""
 _LOWERED_BY = {"unpacked_bytes": "broker.limits.document_bytes", "archive_members": "limits.request_documents"}
 
 
@@ -61,8 +69,12 @@ class Upload:
         self._unpacked_bytes = 0
         self.items: list[list[Document]] = []
         """The documents of the body, or of each line, record or archive member. Only an envelope has several."""
+        self.columns: DocumentColumns | None = None
+        """Set instead of `items` for many ordinary lines or records."""
         self.members: list[str] = []
         """The path of each item in its archive, and the number of a record."""
+        self.member_column: pa.LargeStringArray | None = None
+        """The same for `columns`."""
         self.unnamed: list[Document] = []
         """The documents that came without an id, if a join may lose their duplicates."""
 
@@ -88,7 +100,7 @@ class Upload:
 
     @asynccontextmanager
     async def read(self) -> AsyncIterator[None]:
-        """Receive the rest of the body and fill `items`, to be published inside the context.
+        """Receive the rest of the body and fill `items` or `columns`, to be published inside the context.
 
         Raises `Problem` if the body exceeds a limit or cannot be unpacked.
         """
@@ -109,7 +121,7 @@ class Upload:
                     yield
                 except Problem as problem:
                     # Its frames would hold the payloads until the next garbage collection.
-                    problem.__context__, self.items = None, []
+                    problem.__context__, self.items, self.columns = None, [], None
                     problem.__traceback__ = None
                     await asyncio.to_thread(release_memory)
                     raise
@@ -122,7 +134,7 @@ class Upload:
     def _split(self, body: bytes) -> None:
         count, reserve = 0, self._request.state.memory.add
         is_watched = self._service.intake.events.is_watched(self.stream)
-        for payload in self._unpacked(body) if self._record or is_packed(body) else [self._decoded(body)]:
+        for payload in self._payloads(body):
             for document in self._lines(payload) if self.is_lines else [self._document(payload)]:
                 found = self._contents(self._declared(document) if self._has_dtd else document)
                 count += len(found)
@@ -132,6 +144,46 @@ class Upload:
                 self.items.append(found)
                 if is_watched and not document.document_id:
                     self.unnamed += found
+
+    def _payloads(self, body: bytes) -> Iterator[bytes]:
+        """The documents of the body, or its files of lines; nothing if they are in `columns`."""
+        takes_columns = self._service.intake.takes_columns(self.stream)
+        if not (self._record or is_packed(body)):
+            body, most = self._decoded(body), self._service.settings.limits.request_documents
+            may_be_columns = self.is_lines and takes_columns and not self._has_dtd
+            columns = lines.read_columns(body, self.stream, most) if may_be_columns else None
+            if columns is None or len(columns) < _FEW_DOCUMENTS:
+                yield body
+            else:
+                self._take(columns)
+            return
+        runs = self._unpacked(body)
+        for item in each_item(self._without_columns(runs) if self._record and takes_columns else runs):
+            if (member := _member(item.suffix)) and self._document_id is None and not self.is_lines:
+                self.members.append(member)
+            yield cast("bytes", item.payload)
+
+    def _without_columns(self, runs: Iterator[Item | Records]) -> Iterable[Item | Records]:
+        """The same runs, or none if they have become `columns`."""
+        kept, count = list[Records](), 0
+        for run in runs:
+            if isinstance(run, Item) or run.origins is not None:
+                return chain(kept, [run], runs)
+            kept.append(run)
+            self._check_count(count := count + len(run.payloads))
+        if count < _FEW_DOCUMENTS:
+            return kept
+        payloads = pa.concat_arrays([each.payloads.cast(pa.large_binary()) for each in kept])
+        time_us = pa.scalar(self._timestamp and to_microseconds(self._timestamp), pa.int64())
+        ids = content_ids(payloads).cast(pa.large_string())
+        self._take(DocumentColumns(ids, payloads, pa.repeat(time_us, count), self.stream))
+        members = [concatenated([f"{_member(it.member)}#", it.numbers().cast(pa.large_string())]) for it in kept]
+        self.member_column = pa.concat_arrays(members)
+        return ()
+
+    def _take(self, columns: DocumentColumns) -> None:
+        self._request.state.memory.add(len(columns) * _DOCUMENT_OVERHEAD_BYTES)
+        self.columns = columns
 
     def _check_count(self, count: int) -> None:
         limit = self._service.settings.limits.request_documents
@@ -161,19 +213,19 @@ class Upload:
         place += "" if error.line is None else f", line {error.line}"
         return Problem(413 if isinstance(error, LimitError) else 422, error.kind, f"{place}: {message}")
 
-    def _unpacked(self, body: bytes) -> Iterator[bytes]:
-        count = 0
-        reader = replace(self._service.intake.file_reader, record=self._record, limits=self._limits)
-        for count, item in enumerate(contents(self._message(body), reader, self._warn), 1):
-            member = item.suffix.removeprefix("!/").encode("utf-8", "replace").decode()
-            if isinstance(item.payload, DocumentError):
-                raise self._unreadable(item.payload, member or "the body")
-            if self._document_id is not None and count > 1:
+    def _unpacked(self, body: bytes) -> Iterator[Item | Records]:
+        """No item has an error."""
+        count, reader = 0, replace(self._service.intake.file_reader, record=self._record, limits=self._limits)
+        for count, run in enumerate(content_runs(self._message(body), reader, self._warn), 1):
+            if isinstance(run, Records):
+                self._keep(joined_bytes(run.payloads).size)
+            elif isinstance(run.payload, DocumentError):
+                raise self._unreadable(run.payload, _member(run.suffix) or "the body")
+            elif self._document_id is not None and count > 1:
                 raise Problem(422, "invalid_request", "the archive has several documents; POST it, without an id")
-            self._keep(len(item.payload))
-            if member and self._document_id is None and not self.is_lines:
-                self.members.append(member)
-            yield item.payload
+            else:
+                self._keep(len(run.payload))
+            yield run
         if not count:
             detail = "the archive is empty" if self._record is None else f"the body has no record {self._record!r}"
             raise Problem(422, "invalid_request", detail)
@@ -240,6 +292,10 @@ class Upload:
         self._unpacked_bytes += size
         self._request.state.body_limit.check(self._unpacked_bytes)
         self._request.state.memory.add(size)
+
+
+def _member(suffix: str) -> str:
+    return suffix.removeprefix("!/").encode("utf-8", "replace").decode()
 
 
 def _may_be_large(start: bytes) -> bool:

@@ -107,7 +107,7 @@ class Intake(Reader):
             first += len(portion)
         return duplicates
 
-    async def accept(self, documents: Sequence[Document], read: Read | None = None) -> list[Published]:
+    async def accept(self, documents: Sequence[Document], read: Read | None = None) -> Sequence[Published]:
         """As `Publishing.accept`, and the dead letters of refused documents keep the event times.
 
         Publishing itself cannot tell these from the arrival times that it gives to undated documents.
@@ -166,7 +166,7 @@ class Intake(Reader):
 
     async def _accept_new(self, documents: list[Document], read: Read, policy: Policy) -> list[Published]:
         """As `accept`. A document whose id another writer has taken since `_new` gets a longer one."""
-        published = await self.accept(documents, read)
+        published = list(await self.accept(documents, read))
         for at, each in enumerate(published):
             if each.refused is not None and each.refused.kind == "document_differs" and each.dead_letter is not None:
                 again = await asyncio.to_thread(self._new, [Brought(documents[at], 0, None)], policy, ())

@@ -14,6 +14,7 @@ from operator import attrgetter
 from typing import Any
 
 from sardonyx.document_batches import documents_at_once
+from sardonyx.inputs.columns import payload_bytes, streams_of
 from sardonyx.joins.extraction import with_tree_for_time
 from sardonyx.joins.output import Joined
 from sardonyx.model import Document, Notification
@@ -31,6 +32,7 @@ from sardonyx.service.publishing.tenant_joins import TenantJoins
 from sardonyx.service.publishing.timekeeper import Timekeeper
 from sardonyx.service.tenants.registry import Tenants
 from sardonyx.store import join_advances, uptime
+from sardonyx.store.columns import last_number
 from sardonyx.store.db.failures import is_disconnect, retried
 from sardonyx.store.db.fence import fence_of
 from sardonyx.store.documents import runs
@@ -113,7 +115,7 @@ class Publisher:
     def publish(
         self, documents: Sequence[Document], also: Mapping[str, Sequence[str]] | None, is_dated: Mapping[str, bool],
         read: Read | None,
-    ) -> asyncio.Future[list[Published]]:  # fmt: skip
+    ) -> asyncio.Future[Sequence[Published]]:  # fmt: skip
         """Publish documents; the answer comes when all of them are on the disk.
 
         `also` names, by the id of a document, subscriptions that are notified whatever they ask for. `is_dated` says
@@ -122,8 +124,7 @@ class Publisher:
         """
         if (waiting := self._groups.waiting_bytes) > _WAITING_BYTES:
             raise BusyError(f"documents of {waiting:,} bytes wait to be written")
-        size = sum(len(document.payload or b"") for document in documents)
-        return self._groups.submit((documents, also, is_dated, read), len(documents), size)
+        return self._groups.submit((documents, also, is_dated, read), len(documents), payload_bytes(documents))
 
     def between(self, work: Callable[[], None]) -> None:
         """Do something while nothing is published, and wait for it."""
@@ -263,15 +264,14 @@ class Publisher:
             await asyncio.to_thread(self.between, partial(self.timekeeper.heartbeat, is_last=True))
         self._thread.close()
 
-    def _write(self, group: Sequence[_Request]) -> list[Published]:
+    def _write(self, group: Sequence[_Request]) -> Sequence[Published]:
         return retried(partial(self._write_once, group))
 
-    def _write_once(self, group: Sequence[_Request]) -> list[Published]:
-        documents: list[Document] = []
+    def _write_once(self, group: Sequence[_Request]) -> Sequence[Published]:
+        documents = group[0][0] if len(group) == 1 else [each for own, *_ in group for each in own]
         also: dict[str, Sequence[str]] = {}
         is_dated: dict[str, bool] = {}
-        for own, further, dating, _ in group:
-            documents += own
+        for _, further, dating, _ in group:
             also |= further or {}
             is_dated |= {name: each and is_dated.get(name, True) for name, each in dating.items()}
         if self.deadlines.is_crowded:
@@ -288,7 +288,7 @@ class Publisher:
             published = self._transactions.publish(transaction, prepared, match, also)
         self.timekeeper.pauses.unsaved.clear()
         self.timekeeper.bypassed.note(published)
-        self._committed(max((each.number or 0 for each in published), default=0))
+        self._committed(last_number(published))
         return published
 
     def _reports(self, group: Sequence[_Request]) -> _Reports:
@@ -387,7 +387,7 @@ class Publisher:
             sizes = list(accumulate(len(each.payload or b"") for each in documents))
             documents = documents[: bisect_left(sizes, _JOINED_BYTES) + 1]
             join = self._tenant_joins.joiner(documents, self._suspender.withhold, reports.tell)
-        private = {stream for stream in {each.stream for each in documents} if self._tenants.owner_of(stream).tenant_id}
+        private = {stream for stream in streams_of(documents) if self._tenants.owner_of(stream).tenant_id}
         count = matched = size = 0  # `matched` documents have passed the shared index, and `count` the joins too
         if self._ahead is not None:
             (matched, shared), self._ahead = self._ahead, None

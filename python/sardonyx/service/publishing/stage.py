@@ -163,7 +163,7 @@ class Publishing:
         await self._publisher.close()
         await asyncio.to_thread(self.conditions.save)
 
-    async def accept(self, documents: Sequence[Document], read: Read | None = None) -> list[Published]:
+    async def accept(self, documents: Sequence[Document], read: Read | None = None) -> Sequence[Published]:
         """Publish documents, whatever their streams. Raises `OSError` for a full disk, and `BusyError`.
 
         `read` is for the documents of a source.
@@ -184,7 +184,7 @@ class Publishing:
 
     def _enqueue(
         self, documents: Sequence[Document], also: Mapping[str, Sequence[str]] | None = None, read: Read | None = None
-    ) -> Awaitable[list[Published]]:
+    ) -> Awaitable[Sequence[Published]]:
         documents, is_dated = self._dated(documents) if self.has_joins else (documents, {})
         return self._publisher.publish(documents, also, is_dated, read)
 

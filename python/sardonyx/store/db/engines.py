@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import errno
 import os
-from collections.abc import Iterable, Mapping, Sequence
-from contextlib import closing
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import closing, contextmanager
 from typing import Any, cast
 
 import sqlalchemy as sa
@@ -18,7 +18,18 @@ from sardonyx.store.db.namespace import Lock, Namespace, literal
 from sardonyx.store.db.pool import ClosingPool
 from sardonyx.system.locations import redacted
 
-__all__ = ["close", "confine", "copy", "create", "enable_wal", "execute", "is_pooled", "lock", "private_connection"]
+__all__ = [
+    "close",
+    "confine",
+    "copy",
+    "copy_csv",
+    "create",
+    "enable_wal",
+    "execute",
+    "is_pooled",
+    "lock",
+    "private_connection",
+]
 
 _CONNECTIONS = 50
 """Nobody who writes should wait for a connection because others read for long."""
@@ -168,13 +179,24 @@ def lock(connection: sa.Connection, which: Lock) -> None:
 
 def copy(connection: sa.Connection, target: str, types: Sequence[str], rows: Iterable[Sequence[object]]) -> None:
     """Add rows to `table (columns)` by PostgreSQL's binary COPY; raises as SQLAlchemy does."""
+    with _copying(connection, f"COPY {target} FROM STDIN (FORMAT binary)") as stream:
+        stream.set_types(types)
+        for row in rows:
+            stream.write_row(row)
+
+
+def copy_csv(connection: sa.Connection, target: str, rows: memoryview) -> None:
+    """As `copy`, for CSV in UTF-8. An empty field without quotes is null."""
+    with _copying(connection, f"COPY {target} FROM STDIN (FORMAT csv, ENCODING 'UTF8')") as stream:
+        stream.write(rows)
+
+
+@contextmanager
+def _copying(connection: sa.Connection, statement: str) -> Iterator[Any]:
     driver: Any = connection.connection.dbapi_connection
-    statement = f"COPY {target} FROM STDIN (FORMAT binary)"
     try:
         with driver.cursor() as cursor, cursor.copy(statement) as stream:
-            stream.set_types(types)
-            for row in rows:
-                stream.write_row(row)
+            yield stream
     except connection.dialect.loaded_dbapi.Error as error:
         raise _translated(connection, driver, statement, error) from error
 
