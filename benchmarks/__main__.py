@@ -54,6 +54,7 @@ BENCHMARKS = {
     "storing": "CPU time of PostgreSQL for Store.publish beside COPY, and of the service in bulk beside match_batch",
     "growing": "CPU time of executors, driver, PostgreSQL and service on Spark, beside the service alone",
     "once": "CPU time of publishing with `once_per` and a million live keys, beside publishing without it",
+    "pages": "CPU time of the lists of matches with 300,000 notifications beside 30,000, on SQLite and PostgreSQL",
     "endpoints": "CPU time of the service with 10,000 endpoints: start-up, metrics, overview, keys, publishing",
     "fan_out": "CPU time and memory of importing webhooks and of one alert to all, beside a bare aiohttp client",
     "tenants": "CPU time of publishing with 10,000 tenants, and beside one with costly filters and an endless join",

@@ -25,6 +25,7 @@ TRIED = "//cap:info[cap:severity = 'Severe' and cap:urgency = 'Past']"
 
 PAGES = {
     "overview": "/",
+    "matches": "/matches",
     "live": "/live",
     "alert-form": "/alerts/new?words=thunderstorm",
     "document": "/documents/4",
@@ -130,6 +131,7 @@ def test_what_a_payload_says_is_text_and_nothing_else(signed_in: Browser, servic
     signed_in.find("#live a").click()
     signed_in.wait_for("<script>alert(2)</script>")
     signed_in.wait_for("<script>alert(3)</script>")
+    signed_in.find("#source summary").click()
     signed_in.wait_for("&lt;img", ".source")
     assert signed_in.driver.execute_script("return document.querySelectorAll('main script, main img').length") == 0
     assert signed_in.errors() == []

@@ -82,6 +82,7 @@ class Stages:
         self.channels.context.identity, self.channels.context.facts_of = self.identity, self.facts.facts_of
         self.channels.context.pair_of = self.facts.pair_of
         self.channels.context.searches_of = self.facts.searches_of
+        self.channels.context.name_of = self.facts.name_of
         self.channels.context.passage_of = self.facts.passage_of
         tell = self.publishing.notices.about_endpoint
         self.delivery = Dispatcher(store, self.log, clock, self.channels, tell, self.metrics.answered)

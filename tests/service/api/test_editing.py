@@ -99,6 +99,7 @@ def test_a_corrected_address_gets_the_missed_matches_under_the_new_name(site, ma
     assert '<h1 dir="auto">rust OR go</h1>' in page.text
     until(lambda: len(mailbox.mails) == 2)
     assert mailbox.subjects() == ["Zig 1", "Rust 1 (and 1 more)"]
+    assert mailbox.mails[1].text.count("Subscription: rust OR go\n") == 2
     assert user.told("rust") == ["Rust 1", "Rust 2"]
     assert [each["endpoint_id"] for each in user.get("/v1/endpoints")] == ["ana-example.org"]
     user.publish("news", "again", article("Rust 1"))

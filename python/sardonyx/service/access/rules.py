@@ -76,6 +76,7 @@ _ROUTES = {
         POST /v1/explain
         POST /v1/backtest
         GET /v1/notifications
+        GET /v1/matches
         GET /v1/events
         GET /v1/feed.atom
         GET /v1/sources
@@ -91,6 +92,7 @@ _ROUTES = {
         GET /v1/endpoints/{endpoint_id}
         GET /v1/endpoints/{endpoint_id}/attempts
         GET /
+        GET /matches
         GET /live
         GET /live/events
         GET /documents/{number}

@@ -20,6 +20,7 @@ from sardonyx.service.console import (
     documents,
     endpoints,
     keys,
+    matches,
     notices,
     sessions,
     sources,
@@ -43,5 +44,6 @@ def routes(service: Service) -> list[BaseRoute]:
     """All pages, and the files that they need."""
     pages = Pages(service)
     parts = [part.router(service, pages) for part in (documents, subscriptions, sessions, tenants, consent, digests)]
-    parts += [part.router(pages) for part in (alerts, trial, channels, endpoints, sources, dead_letters, keys, notices)]
+    parts += [part.router(pages) for part in (alerts, matches, trial, channels, endpoints, sources, dead_letters)]
+    parts += [part.router(pages) for part in (keys, notices)]
     return [route for part in (*parts, static_files(), not_found(pages)) for route in part.routes]

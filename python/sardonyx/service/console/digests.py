@@ -33,7 +33,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
 
     def shown(tenant: str | None, notification: StoredNotification) -> Item:
         context = service.stages.channels.context
-        item = item_of(context, tenant, notification)
+        item = item_of(context, tenant, notification, name=context.name_of(tenant, notification.subscription_id))
         link = "" if item.link.startswith(f"{context.base_url}/documents/") else item.link  # it needs a sign-in
         characters = _EXCERPT_CHARACTERS if link and not (item.essential or notification.result) else TEXT_CHARACTERS
         text = excerpt(plain(item.text), characters, item.essential)

@@ -25,9 +25,10 @@ from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.sources import may_add
 from sardonyx.service.api.models import Number
 from sardonyx.service.console.drawing import drawn
+from sardonyx.service.console.reading import Reading, reading_of
 from sardonyx.service.console.rendering import HEADERS, Pages, place, route_class
 from sardonyx.service.console.source_text import as_text, attachment, lines
-from sardonyx.service.console.summary import profile_of, streams
+from sardonyx.service.console.summary import facts_of, profile_of, streams
 from sardonyx.service.delivery import timed
 from sardonyx.service.service import Service
 from sardonyx.store.reading.queries import MANY
@@ -165,15 +166,17 @@ def router(service: Service, pages: Pages) -> APIRouter:
         pages.load_titles([story.document])
         payload = story.document.payload or b""
         facts, warning, area, referenced, tree = None, None, areas.DocumentArea(), [], None
+        reading = Reading()
         # A limit may have been lowered since it came.
         with suppress(DocumentError):
             if is_json(payload) and len(payload) <= _TREE_BYTES:
                 tree = lines(json_as_xml(payload, service.settings.broker.limits), is_dense=True)
             profile = profile_of(account, story.document.stream, payload)
             if profile is not None:
-                facts, warning = profile.facts(payload), profile.mismatch(payload)
+                facts, warning = facts_of(profile, payload), profile.mismatch(payload)
                 own = Document(story.document.document_id, payload, story.document.stream)
                 area, referenced = account.references.area(profile, own, number), account.references.of(own, number)
+            reading = reading_of(payload, facts)
         text, left_out = lines(as_text(payload))
         return pages(
             request,
@@ -183,6 +186,8 @@ def router(service: Service, pages: Pages) -> APIRouter:
             suppressed=account.suppressed(number),
             timed=timed,
             facts=facts,
+            reading=reading,
+            names=account.display_names([each.subscription_id for each in story.notifications]),
             warning=warning,
             referenced=referenced,
             area=area,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import os
-from collections.abc import Callable, Coroutine, Iterable
+from collections.abc import Callable, Coroutine, Iterable, Sequence
 from datetime import UTC, datetime
 from functools import cache
 from pathlib import Path
@@ -24,6 +24,8 @@ from starlette.types import Scope
 from sardonyx import __version__
 from sardonyx.errors import SardonyxError
 from sardonyx.service.console.summary import Titles
+from sardonyx.service.delivery.passages import spans
+from sardonyx.service.delivery.text import host_of
 from sardonyx.service.problems import Problem, problem_of
 from sardonyx.service.service import Service
 from sardonyx.service.tenants.throttle import ThrottledError
@@ -31,7 +33,7 @@ from sardonyx.store.db.failures import VALUE_ERRORS
 from sardonyx.store.reading.queries import MANY
 from sardonyx.store.records import StoredDocument
 
-__all__ = ["HEADERS", "Pages", "ago", "counted", "is_only_here", "not_found", "route_class", "static_files"]
+__all__ = ["HEADERS", "Pages", "ago", "counted", "is_only_here", "marked", "not_found", "route_class", "static_files"]
 
 HEADERS = {
     # Nothing from elsewhere, and nothing within a page: a payload can never become a script.
@@ -105,6 +107,19 @@ def found(text: str, wanted: str) -> Markup:
     return escape(before + shown[: at - start]) + marked + escape(shown[end:] + after)
 
 
+def marked(text: str, searches: Sequence[str]) -> Markup:
+    """A plain text as HTML, with the words of some searches marked.
+
+    >>> marked("<b> Café", ["cafe"])
+    Markup('&lt;b&gt; <mark>Café</mark>')
+    """
+    pieces, at = [], 0
+    for start, end in spans(text, searches):
+        pieces += [text[at:start], Markup("<mark>{}</mark>").format(text[start:end])]
+        at = end
+    return Markup().join([*pieces, text[at:]])
+
+
 def place(*parts: object, **asked: object) -> str:
     """The path of a page; an id may hold any character.
 
@@ -134,7 +149,7 @@ class Pages:
             lstrip_blocks=True,
             undefined=StrictUndefined,
         )
-        self._templates.filters.update(ago=ago, counted=counted, found=found, size=size)
+        self._templates.filters.update(ago=ago, counted=counted, found=found, host=host_of, marked=marked, size=size)
         root = service.settings.root_path
         self._templates.globals.update(
             place=lambda *parts, **query: root + place(*parts, **query),

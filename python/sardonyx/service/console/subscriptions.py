@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from functools import partial
 from typing import Annotated
 
@@ -15,6 +16,7 @@ from sardonyx.service.accounts import editing
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.alerts import alert_of
 from sardonyx.service.accounts.backtesting import alone, cautions
+from sardonyx.service.accounts.matches import match_page
 from sardonyx.service.accounts.rule_queries import rule_of
 from sardonyx.service.api.keys import make_feed_url
 from sardonyx.service.console import joins
@@ -22,12 +24,10 @@ from sardonyx.service.console.drawing import drawn
 from sardonyx.service.console.hints import ignored_area, offer_of, why_none
 from sardonyx.service.console.rendering import Pages, place, route_class
 from sardonyx.service.console.summary import streams
-from sardonyx.service.delivery import timed
 from sardonyx.service.publishing.describing import duration
 from sardonyx.service.publishing.notices import TIE, has_tie
 from sardonyx.service.service import Service
 from sardonyx.service.tenants.throttle import ThrottledError
-from sardonyx.store.details import Details
 from sardonyx.store.once import DEFAULT_SECONDS
 from sardonyx.store.records import Backtest, StoredSubscription
 from sardonyx.store.service.matches import Matches, matches_of
@@ -35,6 +35,7 @@ from sardonyx.store.service.matches import Matches, matches_of
 __all__ = ["router"]
 
 _ROWS = 50
+_NEWEST = 10
 
 
 def _known(account: Account, subscription_id: str) -> StoredSubscription:
@@ -110,11 +111,9 @@ def router(service: Service, pages: Pages) -> APIRouter:
         error: str | None = None,
     ) -> Response:
         ((known, matches),) = _with_matches(account, [_known(account, subscription_id)])
-        told = account.newest_matches(subscription_id, 20)
-        details = [Details.of(each.details) if each.details else None for each in told]
-        numbers = [each.document if said is None else said.document for each, said in zip(told, details, strict=True)]
-        documents = {each.number: each for each in account.documents(numbers=list(filter(None, numbers)))}
-        pages.load_titles(documents.values())
+        told = None
+        with suppress(ThrottledError):  # the page must open, so that a costly subscription can be paused
+            told = match_page(account, subscription_id, limit=_NEWEST)
         area = None if known.area is None else read_area(known.area)
         # A saved index has the warnings of filters only.
         is_filter = known.subscription.language in ("xpath", "xpath3")
@@ -143,8 +142,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
             matches=matches,
             window=duration(known.once_per_seconds or DEFAULT_SECONDS),
             is_silent=_is_silent,
-            told=list(zip(told, (documents.get(each or 0) for each in numbers), details, strict=True)),
-            timed=timed,
+            told=told,
             deadlines=account.pending(subscription_id),
             losses=editing.losses_by_pause(account, known),
             question=question,

@@ -8,7 +8,7 @@ from threading import Lock
 
 from sardonyx import _core
 from sardonyx.errors import DocumentError
-from sardonyx.profiles import Profile
+from sardonyx.profiles import Facts, Profile
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.service import Service
 from sardonyx.store.records import StoredDocument
@@ -26,8 +26,17 @@ def streams(account: Account, *others: str) -> list[str]:
 
 
 def profile_of(account: Account, stream: str | None, payload: bytes | str) -> Profile | None:
-    """The format of a document: that of its stream, or that of the feed it is an entry of. Raises `DocumentError`."""
-    return account.profile(stream) or Profile.of_feed(payload)
+    """The format of a document: that of its stream, or else the one that recognises it. Raises `DocumentError`."""
+    return account.profile(stream) or Profile.of_document(payload)
+
+
+def facts_of(profile: Profile, payload: bytes) -> Facts:
+    """What a document says of itself, also from inside an envelope that was kept whole. Raises `DocumentError`."""
+    if profile.feed is not None:  # RSS and Atom mix in one stream
+        own = Profile.of_feed(payload)
+        profile = profile if own is None or own.name == profile.name else own
+    contents = profile.unwrap(payload)
+    return profile.facts(contents[0] if len(contents) == 1 else payload)
 
 
 class Titles:
@@ -63,6 +72,7 @@ class Titles:
             if document.stream == prefix_in(document.stream) + NOTICES:
                 return str(_core.Document.parse(payload).evaluate("string((/*/@title | /*/text())[1])")) or None
             profile = profile_of(self._service, document.stream, payload)
-            return None if profile is None else profile.facts(payload).title
+            facts = None if profile is None else facts_of(profile, payload)
+            return None if facts is None else facts.headline or facts.title
         except DocumentError:
             return None

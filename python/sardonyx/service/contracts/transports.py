@@ -210,6 +210,8 @@ class TransportContext:
     """What a subscription of a tenant or the operator looks for with `sx:search`. It blocks."""
     passage_of: Callable[[str | None, StoredNotification, Sequence[str]], str] = lambda *_: ""
     """The line in which some searches match a feed's entry, in any of its fields. It blocks."""
+    name_of: Callable[[str | None, str], str | None] = lambda *_: None
+    """The display name of a subscription of a tenant or the operator, if it has one. It blocks."""
 
 
 class Transport(ABC):

@@ -32,7 +32,7 @@ from sardonyx.store import Store
 from sardonyx.store.documents import as_bytes
 from sardonyx.store.lookup import Lookup
 from sardonyx.store.reading.queries import Queries
-from sardonyx.store.records import StoredNotification
+from sardonyx.store.records import StoredNotification, StoredSubscription
 from sardonyx.store.reference_data.alone import Alone
 
 __all__ = ["FactsReader", "summary"]
@@ -60,9 +60,7 @@ class FactsReader:
         result, details = notification.result or "", notification.details
         if not result.startswith("<result") or (details is not None and details.kind != "match"):
             return None
-        if (owner := self._tenants.get(tenant)) is None:
-            return None
-        known = Queries(self._store, scope=owner.scope).subscription(notification.subscription_id)
+        known = self._subscription(tenant, notification.subscription_id)
         if known is None or known.subscription.language != "xscl":
             return None
         join, settings = known.subscription, self._population.broker.settings
@@ -72,12 +70,18 @@ class FactsReader:
             return None
         return None if outline is None else Wording(join, outline, settings.limits).pair(result)
 
+    def _subscription(self, tenant: str | None, subscription_id: str) -> StoredSubscription | None:
+        owner = self._tenants.get(tenant)
+        return None if owner is None else Queries(self._store, scope=owner.scope).subscription(subscription_id)
+
+    def name_of(self, tenant: str | None, subscription_id: str) -> str | None:
+        """The display name of a subscription, if it has one."""
+        known = self._subscription(tenant, subscription_id)
+        return None if known is None else known.display_name
+
     def searches_of(self, tenant: str | None, subscription_id: str) -> tuple[str, ...]:
         """What a subscription looks for with `sx:search`."""
-        if (owner := self._tenants.get(tenant)) is None:
-            return ()
-        known = Queries(self._store, scope=owner.scope).subscription(subscription_id)
-        if known is None:
+        if (known := self._subscription(tenant, subscription_id)) is None:
             return ()
         return searches_in(known.subscription.query, known.subscription.language, known.subscription.namespaces)
 

@@ -9,12 +9,25 @@ from xml.etree.ElementTree import Element, ParseError, fromstring
 
 from sardonyx.inputs.encoding import without_declaration
 
-__all__ = ["cut", "excerpt", "inert", "one_line", "plain", "readable", "readable_json", "shortened"]
+__all__ = [
+    "cut",
+    "excerpt",
+    "host_of",
+    "inert",
+    "one_line",
+    "plain",
+    "readable",
+    "readable_json",
+    "shortened",
+    "web_link",
+]
 
 _LEAST_CHARACTERS = 10
 """A shorter start of a line says nothing."""
 _CONTROL = re.compile("[\0-\x08\x0b-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069\ud800-\udfff]")
 _URL = re.compile(r"(https?://[^\s<>\"]+)", re.IGNORECASE)
+_LINK = re.compile(r"https?://[^\s<>\"]{1,2000}", re.IGNORECASE)
+_ADDRESS = re.compile(r"https?://(?:[^/\\?#]*@)?([^/\\?#]+)\S*", re.IGNORECASE)
 _IPV6_HOST = re.compile(r"\w+://\[[0-9a-fA-F:.]+\](?=[:/]|$)")
 _EDGE_UNDERSCORE = r"(?<![^\W_])_|_(?![^\W_])"
 _ACTIVE_IN_URL = re.compile(rf"[@*`|\\\[\]]|~(?=~)|{_EDGE_UNDERSCORE}")
@@ -35,6 +48,25 @@ def one_line(text: str) -> str:
     'Storm Bcc: x =\\u200b?utf-8?q?y?='
     """
     return " ".join(plain(text).split()).replace("=?", "=\u200b?")
+
+
+def web_link(link: str | None) -> str | None:
+    """A document's link, if it is an `http` or `https` URL.
+
+    >>> web_link(" https://example.org/a "), web_link("javascript:alert(1)")
+    ('https://example.org/a', None)
+    """
+    link = (link or "").strip()
+    return link if _LINK.fullmatch(link) and link.isprintable() else None
+
+
+def host_of(link: str) -> str:
+    """The host that a browser goes to for an `http` or `https` URL; empty for any other text.
+
+    >>> host_of("https://bank.example@example.org:8443/a")
+    'example.org:8443'
+    """
+    return found[1] if (found := _ADDRESS.fullmatch(link)) else ""
 
 
 def inert(text: str) -> str:

@@ -224,6 +224,13 @@ class Queries:
             row = connection.execute(_ONE_SUBSCRIPTION, {"name": self.scope.stored(subscription_id)}).one_or_none()
         return None if row is None else self._as_subscription(row)
 
+    def display_names(self, subscription_ids: Sequence[str]) -> dict[str, str]:
+        """The display names of those of some subscriptions that have one, by id."""
+        key, name = _subscription.subscription_id, _subscription.display_name
+        asked = sa.select(key, name).where(key.in_(list(map(self.scope.stored, subscription_ids))))
+        with self.store.reading() as connection:
+            return {self.scope.shown(row[0]): row[1] for row in connection.execute(asked) if row[1] is not None}
+
     def documents(
         self,
         *,
@@ -261,6 +268,12 @@ class Queries:
         asked = sa.select(sa.func.max(sa.func.length(_document.payload))).where(_document.number.in_(numbers))
         with self.store.reading() as connection:
             return int(connection.scalar(asked.where(self.scope.documents())) or 0)
+
+    def document_sizes(self, numbers: Sequence[int]) -> dict[int, int]:
+        """The sizes of some documents by number, without loading them."""
+        asked = sa.select(_document.number, sa.func.length(_document.payload)).where(_document.number.in_(numbers))
+        with self.store.reading() as connection:
+            return {row[0]: row[1] for row in connection.execute(asked.where(self.scope.documents()))}
 
     def document_number(self, stream: str | None, document_id: str) -> int | None:
         """The number of the document that has this id in a stream."""
@@ -360,10 +373,12 @@ class Queries:
         newest: bool = False,
         most_bytes: int | None = None,
         longest: int | None = None,
+        payload_bytes: int = -1,
     ) -> Page:
         """As `notifications`, below the number `before`, and only the first that fit into `most_bytes`.
 
-        A notification of more than `longest` bytes comes without its result and payload.
+        A notification of more than `longest` bytes comes without its result and payload. Stored documents are
+        included up to `payload_bytes`.
         """
         asked = NOTIFICATIONS.where(_notification.number > after)
         if before is not None:
@@ -381,7 +396,9 @@ class Queries:
             asked = asked.where(_notification.number.in_(_notified_of(document)))
         asked = asked.order_by(_notification.number.desc() if newest else _notification.number).limit(limit)
         with self.store.reading() as connection:
-            page = read_page(connection, self.store.notification_ids, asked, most_bytes, longest=longest)
+            page = read_page(
+                connection, self.store.notification_ids, asked, most_bytes, payload_bytes=payload_bytes, longest=longest
+            )
         page.notifications = [self.scope.record(each) for each in page.notifications]
         return page
 

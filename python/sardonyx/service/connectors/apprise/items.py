@@ -14,25 +14,28 @@ from sardonyx.service.contracts.transports import TransportContext
 from sardonyx.service.delivery import timed
 from sardonyx.service.delivery.log import as_fields
 from sardonyx.service.delivery.passages import passage, spans
-from sardonyx.service.delivery.text import excerpt, one_line, plain, readable, readable_json
+from sardonyx.service.delivery.text import excerpt, one_line, plain, readable, readable_json, web_link
 from sardonyx.store.records import StoredNotification
 from sardonyx.store.scope import NOTICES
 
 __all__ = ["item_of"]
 
-_LINK = re.compile(r"https?://[^\s<>\"]{1,2000}", re.IGNORECASE)
 _HASH = re.compile(r"\A[0-9a-f]{32}\Z|[#~][0-9a-f]{16,32}\Z")
 """What the service makes of a document's content, if it has no id of its own or that id is taken."""
 _IDENTIFIER = re.compile(r"^(?:id|identifier|key|number): (.{1,60})$", re.IGNORECASE | re.MULTILINE)
 
 
 def item_of(
-    context: TransportContext, tenant: str | None, shown: StoredNotification, searches: tuple[str, ...] = ()
+    context: TransportContext,
+    tenant: str | None,
+    shown: StoredNotification,
+    searches: tuple[str, ...] = (),
+    name: str | None = None,
 ) -> Item:
     """Title and link of the document's profile; the text is the result, the profile's text, or the document's.
 
     An expired document says so in the title too, since a digest may have no room for texts. `searches` are those
-    of the subscription.
+    of the subscription, and `name` is its display name.
     """
     payload: str = as_fields(shown).get("payload", "")
     if shown.stream == NOTICES and shown.result is None and payload.startswith("<notice "):
@@ -43,10 +46,10 @@ def item_of(
     own = "\n".join(facts.paragraphs)
     as_lines = readable_json if is_json(payload) else readable
     text = readable(shown.result) if shown.result else own or ("" if facts.title or facts.fields else as_lines(payload))
-    link = (facts.link or "").strip()
-    if not (has_link := bool(_LINK.fullmatch(link)) and link.isprintable()):
+    name, link = name or shown.subscription_id, web_link(facts.link) or ""
+    if not (has_link := bool(link)):
         link = "" if shown.document is None else f"{context.base_url}/documents/{shown.document}"
-    title = facts.title or ": ".join(filter(None, (shown.subscription_id, _name(shown, payload, text))))
+    title = facts.title or ": ".join(filter(None, (name, _name(shown, payload, text))))
     fields = tuple((one_line(label), one_line(value)) for label, value in facts.fields)
     if (pair := context.pair_of(tenant, shown)) is not None:
         sides = (f"{label}:\n{readable(xml)}" for label, xml in pair.sides)
@@ -81,8 +84,8 @@ def item_of(
     # More than is shown, so that the message says that it is shortened.
     text = excerpt(plain(text), 2 * TEXT_CHARACTERS, essential) if essential else text[: TEXT_CHARACTERS + 1]
     return Item(
-        title, text, link, shown.subscription_id, shown.document_id, frozenset(essential), searches, matched, is_hit,
-        fields, f"{context.base_url}/subscriptions/{quote(shown.subscription_id, safe='')}",
+        title, text, link, name, shown.document_id, frozenset(essential), searches, matched, is_hit,
+        fields, f"{context.base_url}/subscriptions/{quote(shown.subscription_id, safe='')}", facts.timestamp,
     )  # fmt: skip
 
 

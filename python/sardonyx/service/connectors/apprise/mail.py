@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Sequence
 from dataclasses import dataclass
+from datetime import datetime
 from html import escape
 
 from sardonyx.service.delivery.passages import spans
+from sardonyx.service.delivery.text import host_of
 
 __all__ = ["Item", "page"]
 
-_ADDRESS = re.compile(r"https?://(?:[^/\\?#]*@)?([^/\\?#]+)\S*", re.IGNORECASE)
 _STYLE = """\
 body{margin:0;background:#fff;color:#261a14}
 .page{max-width:640px;margin:0 auto;padding:20px 16px;overflow-wrap:anywhere;word-break:break-word;\
@@ -41,6 +41,7 @@ class Item:
     text: str = ""
     link: str = ""
     subscription_id: str = ""
+    """What people call the subscription: its display name, if it has one."""
     document_id: str = ""
     essential: frozenset[str] = frozenset()
     """Lines of the text that are shortened last, such as what to do."""
@@ -54,6 +55,8 @@ class Item:
     """Labels and values, such as an invoice's amount or an article's feed; each is one line."""
     alert_link: str = ""
     """The page of the subscription."""
+    timestamp: datetime | None = None
+    """The time that the document states."""
 
     def field_lines(self, separator: str) -> str:
         """The fields as plain text."""
@@ -92,7 +95,7 @@ def _highlighted(text: str, searches: Sequence[str]) -> str:
 
 def _link(url: str, text: str, searches: Sequence[str] = ()) -> str:
     label = _highlighted(text, searches)
-    return f'<a href="{escape(url)}">{label}</a>' if _ADDRESS.fullmatch(url) else label
+    return f'<a href="{escape(url)}">{label}</a>' if host_of(url) else label
 
 
 def _labelled(line: str) -> str:
@@ -114,7 +117,7 @@ def _block(block: Item, source: str, tag: str) -> str:
     for line in filter(None, block.text.split("\n")):
         text = _highlighted(line, block.searches)
         parts.append(f'<p dir="auto"><b>{text}</b></p>' if line in block.essential else f'<p dir="auto">{text}</p>')
-    host = found[1] if (found := _ADDRESS.fullmatch(block.link)) else ""
+    host = host_of(block.link)
     origin = _link(block.link, f"Read at {host}") if host and tag == "h1" else escape(host)
     if below := " · ".join(filter(None, (origin, escape(source)))):
         parts.append(f'<p class="soft">{below}</p>')

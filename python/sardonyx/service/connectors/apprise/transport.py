@@ -121,9 +121,12 @@ class AppriseTransport(Transport):
         return compose(items or [_FIXED[message.kind]], layout, footer)
 
     def _reader(self, endpoint: Endpoint) -> Callable[[StoredNotification], Item]:
-        """Makes the items of one message, and looks each subscription up once."""
+        """Makes the items of one message, with the same look-ups for all notifications of a subscription."""
         searches_of = cache(partial(self._context.searches_of, endpoint.tenant))
-        return lambda shown: item_of(self._context, endpoint.tenant, shown, searches_of(shown.subscription_id))
+        name_of = cache(partial(self._context.name_of, endpoint.tenant))
+        return lambda shown: item_of(
+            self._context, endpoint.tenant, shown, searches_of(shown.subscription_id), name_of(shown.subscription_id)
+        )
 
     def _digest(self, message: OutgoingMessage, digest: Digest, layout: Layout, footer: str) -> Message | None:
         """None if the channel has no room for a link; the notifications then follow in further messages."""
