@@ -204,6 +204,7 @@ def test_an_article_comes_once_and_a_warning_every_time(operator):
         return rss(item(guid, title, link, f"<description>{text}</description>{more}"))
 
     severity = f"<severity xmlns='{CAP}'>Minor</severity>"
+    noon, midnight = (f"<pubDate>04 May 2026 {hour}:00:00 +0000</pubDate>" for hour in ("12", "00"))
     bare = "<item><title>Flood</title><link>https://example.org/</link>{}</item>"
     alert = in_each_format("Flood", "")["cap"]
     documents = {
@@ -225,6 +226,17 @@ def test_an_article_comes_once_and_a_warning_every_time(operator):
         "dated, of another region": rss(
             bare.format("<pubDate>Mon, 04 May 2026 10:00:00 GMT</pubDate>").replace("org/", "org/?region=2")
         ),
+        "original": entry("a", "Flood today", more=noon),
+        "repeat under another guid": entry("b", "Flood today", "https://example.org/a?utm_source=b", "Copy", noon),
+        "repeat in another zone": atom(
+            "<id>c</id><title>Flood today</title><link href='https://example.org/a'/>"
+            "<published>2026-05-04T14:00:00+02:00</published>"
+        ),
+        "next of a series": entry("d", "Flood today", more=noon.replace("04 May", "05 May")),
+        "another query": entry("e", "Flood today", "https://example.org/a?id=2", more=noon),
+        "dated by the day": entry("f", "Flood today", more=midnight),
+        "repeat of that day": entry("g", "Flood today", more=midnight),
+        "worse on that day": entry("h", "Flood today", text="Worse", more=midnight),
         "alert": alert,
         "alert again": alert,
     }

@@ -138,11 +138,14 @@ def test_from_the_first_page_to_a_mail(browser, picture, tmp_path, device):
         check("7-alert-made")
         assert mailbox.mails == []
 
-        # A resumed feed is polled at once, which saves the test a minute.
         feed.write_text(rss(*NEW, *OLD, title="Morven Times"), encoding="utf-8")
         browser.open(f"{home}sources")
-        press("form[action*='/pause'] button", "Resume")
-        press("form[action*='/resume'] button", "Pause")
+        press("#followed a[href*='edit=']", "Save")
+        fill("#edit-title", "The Times")
+        check("8-edit-feed")
+        press("#edit button", "Saved.")
+        press("form[action*='/check'] button", "Checked.")
+        check("9-checked")
         (mail,) = WebDriverWait(browser.driver, 90, 0.05).until(lambda _: mailbox.mails)
 
         browser.open(home)

@@ -14,16 +14,16 @@ SOON = timedelta(microseconds=1)
 
 
 @asynccontextmanager
-async def following(home, profile="rss", store=None, clock=None, broker=None, **source):
+async def following(home, profile="rss", store=None, clock=None, broker=None, stream="s", **source):
     """A service with a subscription to everything, at once and as a digest, and the poller of its source."""
     settings = SourceSettings(**{"notify_backlog": False, **source})
-    streams = {"s": {"profile": profile, "sources": [settings]}}
+    streams = {stream: {"profile": profile, "sources": [settings]}}
     service = make(home, clock, store=store, streams=streams, broker=broker or {})
     try:
         for name, delay in (("all", None), ("digest", SOON)):
-            service.register(Subscription(name, "/*", stream="s"), delay=delay)
+            service.register(Subscription(name, "/*", stream=stream), delay=delay)
         async with aclosing(service.stages.supervisor.shared):
-            yield service, Poller(service, "s", settings)
+            yield service, Poller(service, stream, settings)
     finally:
         await service.close()
 

@@ -18,6 +18,7 @@ from sardonyx.service import create_app
 from sardonyx.service.connectors.feed.source import FeedSettings
 from sardonyx.service.connectors.folder import FolderSettings
 from sardonyx.service.contracts.sources import Batch, Source, SourceSettings
+from tests.service.clock import SimulatedClock
 from tests.service.conftest import make
 from tests.support.feeds import Poller, serving, stored
 
@@ -38,12 +39,17 @@ class QueueSettings(SourceSettings, frozen=True):
         return Queue()
 
 
-def deliver(tmp_path, kind, payloads, query="/*", is_renamed=False, broker=None, **options):
-    """After each payload, the documents that have notified; and in the end the dead letters."""
+def deliver(tmp_path, kind, payloads, query="/*", is_renamed=False, broker=None, after=None, **options):
+    """After each payload, the documents that have notified; and in the end the dead letters.
+
+    `after` is awaited with the service after each payload.
+    """
     (folder := tmp_path / "in").mkdir()
 
+    clock, streams = (None, {}) if after is None else (SimulatedClock(), {"s": {}})
+
     async def run():
-        service, notified = make(tmp_path, broker=broker or {}), []
+        service, notified, last = make(tmp_path, clock, broker=broker or {}, streams=streams), [], 0
         service.register(Subscription("s", query, "xpath3"))
         async with serving() as site, aclosing(service.stages.supervisor.shared):
             given = {"feed": {"feed": site.url}, "folder": {"folder": folder}, "queue": {}}[kind]
@@ -58,7 +64,10 @@ def deliver(tmp_path, kind, payloads, query="/*", is_renamed=False, broker=None,
                 await service.write_batches()
                 matched = {each.document_id for _, each in service.store.notifications(limit=1000)}
                 found = [each.number for each in stored(service) if each.document_id in matched]
-                notified.append([service.document(each).payload for each in found[sum(map(len, notified)) :]])
+                notified.append([service.document(each).payload for each in found if each > last])
+                last = max([last, *found])
+                if after is not None:
+                    await after(service)
         letters = [each.kind for each in service.dead_letters()]
         await service.close()
         return notified, letters

@@ -94,6 +94,20 @@ def test_a_feed_that_moves_faster_than_it_is_polled_is_reported(tmp_path, caplog
     run(tmp_path, test)
 
 
+@pytest.mark.parametrize(("before", "after", "is_told"), [(10, 9, True), (3, 3, True), (10, 2, False), (1, 1, False)])
+def test_a_feed_that_is_replaced_whole_becomes_a_notice(tmp_path, before, after, is_told):
+    async def test(service, reader, site):
+        for letter, count in (("a", before), ("b", after)):
+            site.put("/feed", rss(*(item(f"{letter}{number}") for number in range(count))))
+            await reader.look()
+        service.clock.move(timedelta(minutes=2))
+        await service.report_conditions()
+        notices = [service.document(each.number).payload for each in stored(service) if each.stream == "notices"]
+        assert [b"may have been missed" in each for each in notices] == [True] * is_told
+
+    run(tmp_path, test, clock=SimulatedClock())
+
+
 def test_a_short_feed_is_reported_at_first_and_then_if_it_keeps_moving(tmp_path, caplog):
     clock = SimulatedClock()
 

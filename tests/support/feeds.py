@@ -68,6 +68,12 @@ def stored(service: Service) -> list[StoredDocument]:
     return service.documents(limit=1000)[::-1]
 
 
+def reported(service: Service) -> list[str]:
+    """The kind and cause of each event and each lasting state that becomes a notice."""
+    conditions = service.stages.publishing.conditions.all().items()
+    return sorted(f"{key.kind} {key.cause}" for key, each in conditions if each.events or each.until is None)
+
+
 class Poller:
     """Runs one source as the supervisor does, but polls only when it is told to."""
 

@@ -57,7 +57,7 @@ class Incoming(Document):
     repeat_key: str | None = None
     """What it has in common with its repeats, if these get other ids: a hash of `idempotency_key` and content."""
     backlog_of: SourceKey | None = None
-    """The source in whose first poll it was found, if it is to be stored without notifying."""
+    """The source of whose backlog it is, if it is to be stored without notifying."""
 
     def content(self) -> str:
         """The `fingerprint` of its payload."""

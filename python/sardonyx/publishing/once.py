@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import suppress
 from operator import attrgetter
 from typing import Any
 
@@ -11,6 +12,7 @@ from sardonyx import _core
 from sardonyx.errors import LimitError, SardonyxError
 from sardonyx.model import DeadLetter, Document
 from sardonyx.profiles import Facts
+from sardonyx.profiles.articles import copy_key, is_article_key
 from sardonyx.publishing.identity import facts_of
 from sardonyx.publishing.outlines import Outline, status_of
 from sardonyx.publishing.references import References
@@ -53,6 +55,15 @@ class Rules:
         if stream not in self._paths:
             self._paths[stream] = {each.path for each in self.by_id.values() if each.stream in (None, stream)}
         return self._paths[stream]
+
+
+def _with_copies(tree: _core.Document, digests: list[tuple[str, Rule, int]]) -> list[tuple[str, Rule, int]]:
+    """An article has a second key, which its copy in another feed shares."""
+    with suppress(SardonyxError):
+        if (own := [each for each in digests if is_article_key(each[1].path.expression)]) and (key := copy_key(tree)):
+            digest = digest_of(key)
+            return digests + [(name, rule, digest) for name, rule, _ in own]
+    return digests
 
 
 class KeyReader:
@@ -145,7 +156,7 @@ class KeyReader:
         if len(rules) == 1:
             ((name, rule),) = rules
             digest = self._digest(document, tree, name, rule.path, self._cost_limit(name, size), status)
-            return [] if digest is None else [(name, rule, digest)]
+            return [] if digest is None else _with_copies(tree, [(name, rule, digest)])
         owned = [(prefix_in(name), rule.path) for name, rule in rules]
         askers = dict(zip(owned, (name for name, _ in rules), strict=True))
         shares = Counter(prefix for prefix, _ in askers)
@@ -154,7 +165,8 @@ class KeyReader:
         for (prefix, path), name in askers.items():
             costs[path] = max(costs.get(path, (0, name)), (self._cost_limit(name, size) // shares[prefix], name))
         digests = {path: self._digest(document, tree, name, path, cost, status) for path, (cost, name) in costs.items()}
-        return [(name, rule, digest) for name, rule in rules if (digest := digests[rule.path]) is not None]
+        found = [(name, rule, digest) for name, rule in rules if (digest := digests[rule.path]) is not None]
+        return _with_copies(tree, found)
 
     def _cost_limit(self, name: str, size: int) -> int:
         if (key := (prefix_in(name), size >> 20)) not in self._cost_limits:

@@ -9,19 +9,27 @@ from typing import NamedTuple
 
 import sqlalchemy as sa
 
-from sardonyx.store import tables
+from sardonyx.store import seen, sources, tables
 from sardonyx.store.db.database import Database
 from sardonyx.store.records import SourceState
 from sardonyx.store.withholding import SourceKey
 
-__all__ = ["AddedFeed", "AddedStream", "add", "count", "forget_removed", "listed", "remove", "set_paused", "streams"]
+__all__ = [
+    "AddedFeed",
+    "AddedStream",
+    "add",
+    "change",
+    "count",
+    "forget_removed",
+    "listed",
+    "remove",
+    "set_paused",
+    "streams",
+]
 
-_feed, _source, _item = tables.feed.c, tables.source.c, tables.source_item.c
+_feed, _source = tables.feed.c, tables.source.c
 _IS_PRESENT = _feed.removed_at.is_(None)
 _HAS_STATE = (_source.source_id == _feed.source_id) & (_source.stream == _feed.stream)
-_UNPOLLED = dict.fromkeys(
-    ("etag", "last_modified", "checked_at", "succeeded_at", "due_at", "error", "repairs", "backlog_since")
-)
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,14 +94,26 @@ def add(database: Database, feeds: Sequence[AddedFeed], new_streams: Sequence[Ad
             key, twin = _key(feed.key), _twin(connection, feed)
             connection.execute(sa.delete(tables.feed).filter_by(**key))
             connection.execute(sa.insert(tables.feed).values(asdict(feed)))
-            state = _UNPOLLED | {"failures": 0, "withheld_count": None if twin is None else 0}
+            state = sources.UNPOLLED | {"withheld_count": None if twin is None else 0}
             if not connection.execute(sa.update(tables.source).filter_by(**key).values(state)).rowcount:
                 connection.execute(sa.insert(tables.source).values(key | state))
             if twin is not None:
-                items = sa.select(sa.literal(feed.source_id), _item.stream, _item.item, _item.mark)
-                items = items.where(_item.source_id == twin, _item.stream == feed.stream)
-                connection.execute(sa.delete(tables.source_item).filter_by(**key))
-                connection.execute(sa.insert(tables.source_item).from_select(list(_item), items))
+                sources.copy_items(connection, (twin, feed.stream), feed.key)
+
+
+def change(database: Database, old: AddedFeed, new: AddedFeed, now: datetime) -> None:
+    """Replace a feed that is not being polled. If its key changes, the old key is that of a removed feed."""
+    with database.writing() as connection:
+        connection.execute(sa.update(tables.feed).filter_by(**_key(old.key)).values(url="", title=None, removed_at=now))
+        connection.execute(sa.delete(tables.feed).filter_by(**_key(new.key)))
+        connection.execute(sa.insert(tables.feed).values(asdict(new)))
+        # A feed that no longer notifies of its backlog must not take its news for a backlog.
+        is_polled = _source.succeeded_at.is_not(None) | (_source.error.is_not(None) & (_source.failures == 0))
+        own = sa.update(tables.source).filter_by(**_key(old.key)).where(is_polled, _source.withheld_count.is_(None))
+        if not new.notify_backlog:
+            connection.execute(own.values(withheld_count=0))
+        if new.url != old.url:
+            sources.carry_over(connection, old.key, new.key)
 
 
 def _twin(connection: sa.Connection, feed: AddedFeed) -> str | None:
@@ -135,6 +155,8 @@ def forget_removed(database: Database, tenant: str, kept: int, configured: Colle
             state = () if (name, stream) in configured else (tables.source, tables.source_item)
             for table in (tables.feed, *state):
                 connection.execute(sa.delete(table).filter_by(source_id=name, stream=stream))
+            if state:
+                seen.forget_source(connection, (name, stream))
 
 
 def _key(key: SourceKey) -> dict[str, str]:

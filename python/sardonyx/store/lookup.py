@@ -442,7 +442,7 @@ class Lookup:
             return once.suppressed_of(connection, number)
 
     def withheld(self, numbers: Sequence[int]) -> set[int]:
-        """Those of some documents that were stored without notifying, as the backlog of a new source."""
+        """Those of some documents that were stored without notifying, as the backlog of a source."""
         with self._connection() as connection:
             return withholding.among(connection, numbers)
 

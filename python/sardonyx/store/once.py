@@ -129,7 +129,7 @@ class Keys(NamedTuple):
     """The keys of one document."""
 
     digests: Sequence[tuple[str, Rule, int]] = ()
-    """A subscription's id and rule, and the `digest_of` a key."""
+    """A subscription's id and rule, and the `digest_of` a key. Any of its keys makes the document a repeat."""
     ended: Sequence[tuple[str, Rule, int]] = ()
     """The keys that are forgotten, because the document cancels or changes what had them."""
     letters: Sequence[DeadLetter] = ()
@@ -238,7 +238,7 @@ class Ledger:
         for name, rule, digest in digests:
             earlier = self._live.get((digest, rule.tag))
             # A key that lies ahead was written before a clock was set back, or before this document was retried.
-            if earlier is None or abs(_ms(arrival) - earlier[0]) >= rule.window_ms:
+            if earlier is None or name in found or abs(_ms(arrival) - earlier[0]) >= rule.window_ms:
                 continue
             # Without room for this row there is none for the notification, which then becomes a dead letter.
             if self._allowance is None or self._allowance.charge(self._connection, name, _KEY_BYTES + len(name)):

@@ -459,7 +459,7 @@ class SourceState:
     repairs: str | None = None
     """The kinds of faults that were repaired in its last response, separated by spaces."""
     withheld_count: int | None = None
-    """How many documents its first poll has stored without notifying; None if that poll did notify."""
+    """How many old documents it has stored without notifying; None if its first poll did notify."""
     warnings: tuple[str, ...] = ()
     """What the operator should know although it works, such as a loss. Only the running service has these."""
     pipeline: PipelineStatus | None = None

@@ -10,10 +10,16 @@ import sqlalchemy as sa
 from sqlalchemy.dialects import postgresql, sqlite
 
 from sardonyx.model import DeadLetter, Document
+from sardonyx.store import seen
 from sardonyx.store.documents import Origin, quarantine
 from sardonyx.store.store import Store
 from sardonyx.store.tables import dead_letter, document, source, source_item, subscription
+from sardonyx.store.withholding import SourceKey
 
+UNPOLLED: dict[str, Any] = {"failures": 0} | dict.fromkeys(
+    ("etag", "last_modified", "checked_at", "succeeded_at", "due_at", "error", "repairs", "backlog_since")
+)
+"""The state of a source before a first poll."""
 # Built once: building a statement costs more than running it.
 _KEY: dict[str, Any] = {"source_id": sa.bindparam("name"), "stream": sa.bindparam("in_stream")}
 _SELECT = sa.select(source).filter_by(**_KEY)
@@ -44,7 +50,8 @@ def save(
     """Update a source's row, set the marks of some items and remove others, atomically."""
     key = {"name": source_id, "in_stream": stream}
     with store.writing() as connection:
-        connection.execute(_UPDATE, key | values)
+        if values:
+            connection.execute(_UPDATE, key | values)
         if outdated := [{**key, "outdated": item} for item in (*removed, *marks)]:
             connection.execute(_DELETE_ITEM, outdated)
         if marks:
@@ -64,9 +71,43 @@ def replace_marks(store: Store, changes: Iterable[tuple[tuple[str, str], Mapping
 def begin_backlog(store: Store, source_id: str, stream: str, since: datetime) -> None:
     """Record that a first poll has begun that does not notify."""
     with store.writing() as connection:
-        connection.execute(
-            _UPDATE, {"name": source_id, "in_stream": stream, "backlog_since": since, "withheld_count": 0}
-        )
+        values = {"backlog_since": since, "first_polled_at": since, "withheld_count": 0}
+        connection.execute(_UPDATE, {"name": source_id, "in_stream": stream, **values})
+
+
+def carry_over(connection: sa.Connection, old: SourceKey, new: SourceKey) -> None:
+    """Let a source go on at a new address, or with new credentials. Neither may be polled meanwhile.
+
+    Its next poll is a first poll that began at its last success, so that only what has appeared since then notifies.
+    In another stream, its documents are stored again.
+    """
+    former, key = ({"name": name, "in_stream": stream} for name, stream in (old, new))
+    if (row := connection.execute(_SELECT, former).one_or_none()) is None:
+        return
+    has_polled = row.error is not None and not row.failures  # with some entries that fail
+    since = row.backlog_since or row.succeeded_at or (row.first_polled_at or row.checked_at if has_polled else None)
+    state = UNPOLLED | {"backlog_since": since, "first_polled_at": row.first_polled_at}
+    connection.execute(_INSERT[connection.dialect.name], key)
+    connection.execute(_UPDATE, key | state | {"withheld_count": row.withheld_count})
+    if old != new and old[1] == new[1]:
+        copy_items(connection, old, new)
+
+
+def copy_items(connection: sa.Connection, old: SourceKey, new: SourceKey) -> None:
+    """Replace the items of a source by those of another."""
+    items = sa.select(*map(sa.literal, new), source_item.c.item, source_item.c.mark)
+    items = items.where(source_item.c.source_id == old[0], source_item.c.stream == old[1])
+    connection.execute(sa.delete(source_item).filter_by(source_id=new[0], stream=new[1]))
+    connection.execute(sa.insert(source_item).from_select(list(source_item.c), items))
+    seen.copy(connection, old, new)
+
+
+def succeed(store: Store, predecessors: Mapping[SourceKey, SourceKey]) -> None:
+    """As `carry_over`, for each key that the store does not know, from the source that it replaces."""
+    with store.writing() as connection:
+        for new, old in predecessors.items():
+            if connection.execute(_SELECT, {"name": new[0], "in_stream": new[1]}).first() is None:
+                carry_over(connection, old, new)
 
 
 def end_backlog(store: Store, source_id: str, stream: str) -> int:

@@ -52,6 +52,7 @@ __all__ = [
     "pipeline",
     "pipeline_document",
     "pipeline_offset",
+    "seen",
     "shared_result",
     "single_watermark",
     "source",
@@ -419,7 +420,7 @@ withheld = Table(
     metadata,
     Column("document", NUMBER, ForeignKey("document.number", ondelete="CASCADE"), primary_key=True),
 )
-"""The documents that notified nobody, because they were the backlog of a new source."""
+"""The documents that notified nobody, because they were the backlog of a source."""
 
 shared_result = Table(
     "sardonyx_shared_result",
@@ -541,12 +542,13 @@ source = Table(
     Column("repairs", Text),
     Column("backlog_since", MOMENT),
     Column("withheld_count", NUMBER),
+    Column("first_polled_at", MOMENT),
 )
 """What the service knows of feeds and folders that it reads.
 
 `source_id` is the path, or the URL without credentials. `repairs` names the faults repaired in the last response,
 separated by spaces. `backlog_since` is when a first poll began that does not notify, until that poll is complete.
-`withheld_count` is how many documents it has stored without notifying.
+`first_polled_at` keeps that time. `withheld_count` is how many documents the source has stored without notifying.
 """
 
 source_item = Table(
@@ -561,6 +563,15 @@ source_item = Table(
 
 `item` is the hash of an entry or the name of a file, `mark` tells one content of it from another.
 """
+
+seen = Table(
+    "sardonyx_seen",
+    metadata,
+    *(Column(name, BigInteger, primary_key=True, autoincrement=False) for name in ("source", "part", "digest")),
+    *(Column(name, BigInteger, nullable=False) for name in ("content", "published_s", "seen_s")),
+    sqlite_with_rowid=False,
+)
+"""The records of a folder's files, and the dated entries that have long left a feed. Key and `content` are hashes."""
 
 feed = Table(
     "sardonyx_feed",

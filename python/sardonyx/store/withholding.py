@@ -1,4 +1,4 @@
-"""The documents that are stored without notifying, since they are the backlog of a new source."""
+"""The documents that are stored without notifying, since they are the backlog of a source."""
 
 from __future__ import annotations
 

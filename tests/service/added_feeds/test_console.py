@@ -28,7 +28,7 @@ def test_one_form_finds_previews_and_adds_a_feed(site, web):
     assert re.search("Added News.*Next: ", post(operator, url=web.url, choice=f"{web.url}/b"), re.DOTALL)
     (source,) = operator.get("/v1/sources")
     assert (polled(operator, source)["withheld_count"], source["notify_backlog"]) == (1, False)
-    assert "Stored without notifying: 1 document" in operator.get("/sources")
+    assert "Stored without notifying: 1 old document" in operator.get("/sources")
     assert "already a source" in post(operator, status=409, url=f"{web.url}/b")
     for action, said in (("pause", "paused"), ("resume", "healthy"), ("remove", "No sources yet")):
         assert said in post(operator, f"/sources/{source['id']}/{action}")

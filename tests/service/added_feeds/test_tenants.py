@@ -92,7 +92,7 @@ def test_owners_of_one_address_neither_see_nor_disturb_each_other(site, web):
     web.put("/feed", news(1))
     theirs = add(acme, f"{web.url}/feed", notify_backlog=False)
     assert other.get("/v1/sources") == []
-    for method, action in (("GET", ""), ("DELETE", ""), ("POST", "/pause"), ("POST", "/resume")):
+    for method, action in (("GET", ""), ("DELETE", ""), ("POST", "/pause"), ("POST", "/resume"), ("POST", "/check")):
         other.refused(404, method, f"/v1/sources/{theirs['id']}{action}")
     web.put("/feed", news(1, 2))
     own = add(other, f"{web.url}/feed", notify_backlog=False)
@@ -103,6 +103,19 @@ def test_owners_of_one_address_neither_see_nor_disturb_each_other(site, web):
     assert told(acme) == ["n2", "n3"]
     assert [each["tenant"] for each in operator.get("/v1/sources")] == ["acme"]
     assert web.url not in operator.get("/v1/sources.opml")
+
+
+def test_an_edit_keeps_to_the_tenants_limits_whoever_makes_it(site, web):
+    site.start()
+    acme = tenant(site, feed_interval_seconds=600)
+    web.put("/feed", news(1))
+    path = f"/v1/sources/{add(acme, f'{web.url}/feed')['id']}"
+    tenant(site, "other").refused(404, "PATCH", path, {"title": "Mine"})
+    assert "too short" in acme.refused(422, "PATCH", path, {"every_seconds": 60})
+    operator = site.start(allowed_networks=())
+    web.put("/inside", news(2))
+    assert "internal" in operator.refused(422, "PATCH", path, {"url": f"{web.url}/inside"})
+    assert operator.ok("PATCH", path, {"title": "Theirs"})["tenant"] == "acme"
 
 
 def test_documents_do_not_name_the_tenant(site, web):

@@ -16,7 +16,7 @@ from sardonyx.service.contracts import SourceSettings
 from tests.service.clock import SimulatedClock
 from tests.service.conftest import make
 from tests.support.containers import zipped
-from tests.support.feeds import Poller, run, serving, stored
+from tests.support.feeds import Poller, reported, run, serving, stored
 
 NOTHING = "no file was found yet: the server lacks {}; check the URL and the number"
 
@@ -72,6 +72,28 @@ def test_a_file_that_is_partly_uploaded_is_waited_for_and_a_gap_is_reported(tmp_
             clock.move(timedelta(seconds=601))
             assert await poll() == ([7, 9], None)
             assert [each.document_id for each in service.dead_letters()] == [f"{site.url}/08"]
+
+    asyncio.run(test())
+
+
+@pytest.mark.parametrize("later", [10, 24])
+def test_without_a_state_a_gap_is_passed_and_a_standstill_is_reported(tmp_path, later):
+    async def test():
+        clock = SimulatedClock()
+        async with serving() as site, following(tmp_path, site.url + "/{n}", clock, first=7) as (poll, service):
+            for number in (7, later):
+                site.put(f"/{number}", file(number))
+            for _ in range(3):
+                found = await poll()
+                clock.move(timedelta(seconds=601))
+            assert (found, len(service.dead_letters())) == (([7, later], None), later - 8)
+            assert reported(service) == []
+            clock.move(timedelta(days=8))
+            await poll()
+            assert reported(service) == ["source-stuck gap"]
+            site.put(f"/{later + 1}", file(later + 1))
+            await poll()
+            assert reported(service) == []
 
     asyncio.run(test())
 

@@ -15,7 +15,7 @@ from sardonyx.service.contracts.sources import SourceSettings
 from tests.service.conftest import make
 from tests.service.ids.cases import ALERT, outcomes
 from tests.support.containers import zipped
-from tests.support.feeds import Poller, serving
+from tests.support.feeds import Poller, reported, serving
 from tests.support.formats import alert, edxl
 
 ENVELOPE = edxl(ALERT, alert("b"))
@@ -96,6 +96,7 @@ def test_records_that_move_in_a_dump_get_a_warning(tmp_path, caplog):
             os.utime(folder / "dump.xml", (version, version))
             await poller.look()
             assert caplog.text.count("records of the dump 'dump.xml' that differ") == warnings
+            assert reported(service) == ["source-repeat moved"] * warnings
         await service.close()
 
     asyncio.run(run())

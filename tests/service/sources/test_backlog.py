@@ -16,7 +16,7 @@ from sardonyx.store.service.outbox import Outbox
 from tests.service.backlogs import LONG_AGO, OLD, following, received, told
 from tests.service.clock import SimulatedClock
 from tests.service.conftest import client_of, make
-from tests.support.feeds import Poller, item, rss, serving, stored
+from tests.support.feeds import Poller, item, reported, rss, serving, stored
 from tests.support.formats import NEAR, SENDER, alert
 
 
@@ -55,23 +55,23 @@ def test_an_interrupted_first_poll_of_many_batches(tmp_path, engine, request, mo
                 await reader.look()
                 assert len(stored(service)) == 100
             date = format_datetime(datetime.now(UTC) + timedelta(seconds=2))
-            old.insert(0, item("meanwhile", more=f"<pubDate>{date}</pubDate>"))
+            old[:0] = item("undated"), item("meanwhile", more=f"<pubDate>{date}</pubDate>")
             site.put("/feed", rss(*old))
             async with following(tmp_path, store=store, feed=f"{site.url}/feed") as (service, reader):
                 await reader.look()
-                assert (len(stored(service)), await told(service)) == (251, ["meanwhile"])
+                assert (len(stored(service)), await told(service)) == (252, ["meanwhile", "undated"])
                 site.put("/feed", rss(item("second", more=OLD), *old))
                 await reader.look()
             site.put("/feed", rss(item("third"), *old))
             async with following(tmp_path, store=store, feed=f"{site.url}/feed") as (service, reader):
                 await reader.look()
-                assert await told(service) == ["meanwhile", "second", "third"]
+                assert await told(service) == ["meanwhile", "undated", "second", "third"]
                 assert [each.withheld_count for each in service.sources()] == [250]
                 said = service.explain("all", stored(service)[0].number)
                 assert (said.matched, said.parts[-1].text) == (False, "notify_backlog")
                 outbox = Outbox(service.store)
                 exported = [each.document.document_id.partition("#")[0] for each in outbox.next(500) if each.is_own]
-                assert exported == ["meanwhile", "second", "third"]
+                assert exported == ["meanwhile", "undated", "second", "third"]
 
     asyncio.run(run())
     assert "was interrupted" in caplog.text
@@ -122,8 +122,92 @@ def test_alerts_in_force_notify_with_what_follows_them(tmp_path):
 
     asyncio.run(run())
     with client_of(make(tmp_path, streams={"s": {"sources": [{"folder": tmp_path / "in"}]}})) as client:
-        assert "3 documents of its first poll" in client.get("/").text
+        assert "3 old documents" in client.get("/").text
         assert "the backlog of a new source" in client.get("/documents/2").text
+
+
+def test_alerts_in_force_need_no_profile(tmp_path):
+    put(tmp_path / "in", old=alert("old", sent=LONG_AGO), recent=alert("recent", sent=datetime.now(UTC).isoformat()))
+
+    async def run():
+        async with following(tmp_path, None, folder=tmp_path / "in") as (service, reader):
+            await reader.look()
+            assert await told(service) == ["recent"]
+
+    asyncio.run(run())
+
+
+def test_a_link_that_fails_in_the_first_poll_stays_backlog(tmp_path):
+    async def run():
+        async with serving() as site:
+            for names in (["late"], ["new", "late"]):
+                site.put("/feed", rss(*(item(name, link=f"/{name}") for name in names)))
+                async with following(tmp_path, "cap", feed=f"{site.url}/feed") as (service, reader):
+                    await reader.look()
+                    found = len(stored(service)), await told(service)
+                for name in ("late", "new"):
+                    site.put(f"/{name}", alert(name, sent=LONG_AGO))
+            assert found == (2, ["new"])
+
+    asyncio.run(run())
+
+
+def test_a_folder_that_the_first_poll_cannot_read_stays_backlog(tmp_path):
+    folder = tmp_path / "in"
+    put(folder, old="<a/>")
+    (folder / "share").symlink_to(tmp_path / "mount")
+
+    async def run():
+        for step in (lambda: None, lambda: put(tmp_path / "mount", a="<b/>"), lambda: put(folder / "share", b="<c/>")):
+            step()
+            async with following(tmp_path, None, folder=folder) as (service, reader):
+                await reader.look()
+                found = len(stored(service)), await told(service)
+        assert found == (3, ["share/b"])
+
+    asyncio.run(run())
+
+
+@pytest.mark.parametrize("change", ["address", "stream", "path", "another folder"])
+def test_a_source_that_moves_in_the_settings_notifies_of_what_is_new(tmp_path, change):
+    async def run():
+        async with serving() as site:
+            for place, names in (("a", ["old"]), ("b", ["new", "old"])):
+                if change in ("address", "stream"):
+                    site.put(path := f"/{place if change == 'address' else 'a'}", rss(*map(dated, names)))
+                    source = {"feed": site.url + path}
+                else:
+                    put(tmp_path / place, **{name + (place if change != "path" else ""): "<a/>" for name in names})
+                    source = {"folder": tmp_path / place}
+                stream = place if change == "stream" else "s"
+                async with following(tmp_path, None, stream=stream, **source) as (service, reader):
+                    service.stages.supervisor.retire_others()
+                    await reader.look()
+                    await reader.look()
+                    found = await told(service), reported(service)
+        return found
+
+    def dated(name):
+        date = format_datetime(datetime.now(UTC) + timedelta(seconds=2))
+        return item(name, more=OLD if name == "old" else f"<pubDate>{date}</pubDate>")
+
+    assert asyncio.run(run()) == (([], ["source-loss moved"]) if change == "another folder" else (["new"], []))
+
+
+@pytest.mark.parametrize(("timestamps", "expected"), [({}, ["source-warning undated backlog"]), ({"s": "/*/@at"}, [])])
+def test_a_backlog_that_joins_take_for_new_is_reported(tmp_path, timestamps, expected):
+    put(tmp_path / "in", order=f"<order at='{LONG_AGO}'><id>1</id></order>")
+    query = "//order->o[id->a] NOT FOLLOWED BY{a = b, 1 h} //ship->s[id->b]"
+
+    async def run():
+        broker = {"joins": {"timestamps": timestamps}}
+        async with following(tmp_path, None, broker=broker, folder=tmp_path / "in") as (service, reader):
+            service.register(Subscription("absence", query, "xscl", stream="s"))
+            service.stages.publishing.start(lambda _: None)
+            await reader.look()
+            assert reported(service) == expected
+
+    asyncio.run(run())
 
 
 def test_an_entry_with_an_expiry_is_an_alert(tmp_path):

@@ -4,6 +4,7 @@ import gzip
 import json
 import re
 from dataclasses import replace
+from datetime import timedelta
 
 import pytest
 
@@ -14,6 +15,7 @@ from sardonyx.service import ServiceSettings
 from tests.service.records import CHANGED, KINDS, ONE, THREE, TWO, deliver, snapshot
 from tests.support import manual
 from tests.support.containers import zipped
+from tests.support.feeds import reported, stored
 from tests.support.shared_data import DATA, needs_data
 
 
@@ -54,6 +56,57 @@ def test_a_feed_can_publish_all_records_of_each_new_snapshot(tmp_path):
 def test_a_malformed_record_is_a_dead_letter_once_for_each_url_file_or_message(tmp_path, kind, letters):
     payloads = [snapshot(minute, ONE, b"<situation>R & D</situation>", TWO) for minute in range(2)]
     assert deliver(tmp_path, kind, payloads, record="situation") == ([[ONE, TWO], []], ["not_well_formed"] * letters)
+
+
+FORMATTINGS = {
+    "situation": [b"<all xmlns:a='urn:%s'>%s</all>" % each for each in ((b"1", ONE), (b"2", ONE + TWO))],
+    "item": [b'[{"a": 1, "b": "x"}]', b'[{"b":"x",\n"a":1}, {"a": "1", "b": "x"}]'],
+}
+
+
+@pytest.mark.parametrize("ignores", [False, True])
+@pytest.mark.parametrize("record", FORMATTINGS)
+@pytest.mark.parametrize("kind", ["feed", "folder"])
+def test_a_reformatted_record_is_reported_or_on_request_left_out(tmp_path, kind, record, ignores):
+    said, broker = [], {"limits": {"json_documents": True}}
+
+    async def after(service):
+        said[:] = reported(service)
+
+    options = {"record": record, "ignore_formatting": ignores, "broker": broker, "after": after}
+    notified, _ = deliver(tmp_path, kind, FORMATTINGS[record], **options)
+    assert ([*map(len, notified)], said) == (([1, 1], []) if ignores else ([1, 2], ["source-repeat formatting"]))
+
+
+@pytest.mark.parametrize("skips", [None, True])
+def test_a_record_that_stays_in_a_folder_outlasts_retention(tmp_path, skips):
+    async def after(service):
+        service.clock.move(timedelta(days=40))
+        await service.tidy()
+        assert stored(service) == []
+
+    payloads = [snapshot(0, ONE, TWO), snapshot(1, THREE, ONE), snapshot(2, TWO, ONE)]
+    options = {"record": "situation", "skip_repeated_records": skips, "is_renamed": skips, "after": after}
+    assert deliver(tmp_path, "folder", payloads, **options) == ([[ONE, TWO], [THREE], [TWO]], [])
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_source_without_records_is_reported(tmp_path, kind):
+    said = []
+
+    async def after(service):
+        said.append(reported(service))
+
+    deliver(tmp_path, kind, [snapshot(0), snapshot(1, ONE)], record="situation", after=after)
+    assert said == ([["source-loss no record"]] * 2 if kind == "folder" else [["source-warning no record"], []])
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_skipped_member_of_an_archive_is_reported(tmp_path, kind):
+    async def after(service):
+        assert reported(service) == ["source-warning skipped"]
+
+    assert deliver(tmp_path, kind, [zipped({"a.xml": ONE, "b.txt": b"Notes"})], after=after) == ([[ONE]], [])
 
 
 def test_messages_are_unpacked_without_a_record(tmp_path):

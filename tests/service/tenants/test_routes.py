@@ -111,6 +111,7 @@ def variants():
         yield {"query": "/*", "endpoint": name, "url": HOOK, "owner": name, "endpoint_id": name}
         yield {"draft": {"query": "/*"}, "document": at + 1, "do": "discard", "kind": "dynamic_error"}
         yield {"draft": {"query": JOIN, "language": "xscl"}, "payload": "<a/>", "others": [{"document": at + 1}]}
+    yield {"title": "taken", "every_seconds": 3600, "edit": VALUES["source_id"][1], "checked": VALUES["source_id"][0]}
     yield {"search": SECRET[:-1], "q": SECRET[:-1], "after": 0, "matched": True}
     yield {"name": "other", "scopes": ["admin"], "tenant": VICTIM, "follow": True, "suspended": True, "after": 0}
     yield {"paused": True, "display_name": "other"}

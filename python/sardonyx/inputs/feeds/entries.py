@@ -16,7 +16,7 @@ from sardonyx.inputs.feeds.decoding import decode_strictly
 from sardonyx.inputs.feeds.formats import NAMESPACES, Prefixes, evaluate
 from sardonyx.settings import Limits
 
-__all__ = ["Entry", "ParsedFeed"]
+__all__ = ["COUNTERS", "Entry", "ParsedFeed"]
 
 _MAX_ENTRIES = 10_000
 _MAX_CONTEXT_BYTES = 256 * 1024
@@ -25,7 +25,7 @@ _COUNTER_NAMES = (
     " views viewcount viewscount pageviews readcount playcount likes likecount downloads downloadcount"
     " comments commentcount commentscount replycount seeders leechers "
 )
-_COUNTERS = (
+COUNTERS = (
     "//media:statistics | //media:starRating | //yt:statistics | //yt:rating | //gd:rating | //slash:hit_parade"
     " | //thr:total | //atom:link[@rel = 'replies']"
     " | //*[not(*)][string-length() < 40][normalize-space()][not(translate(normalize-space(), '0123456789,. ', ''))]"
@@ -83,7 +83,7 @@ class ParsedFeed:
         between = source[:0].join(gaps)
         if (size := len(head) + len(between) + len(tail)) > _MAX_CONTEXT_BYTES:
             raise LimitError(f"{size:,} bytes surround the entries of the feed; the limit is {_MAX_CONTEXT_BYTES:,}")
-        counters = self.spans(_COUNTERS) if ignore_counters else []
+        counters = self.spans(COUNTERS) if ignore_counters else []
         for (start, end), offset in zip(spans, accumulate(map(len, gaps), initial=0), strict=True):
             inside = counters[bisect_left(counters, (start + 1,)) : bisect_left(counters, (end,))]
             parts = (head, between[:offset], source[start:end], between[offset:], tail)

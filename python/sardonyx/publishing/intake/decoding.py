@@ -52,6 +52,8 @@ class Decoder:
     """For what `portions` unpacks, with its names and faults, and for warnings."""
     on_warning: Callable[[str], None] | None = None
     """Gets the warnings that are logged."""
+    note_records: Callable[[bool], None] | None = None
+    """Gets whether a message that `portions` has split had any record."""
     _warned_at: float = float("-inf")
 
     def is_needed(self, messages: Sequence[Message | Document]) -> bool:
@@ -101,12 +103,15 @@ class Decoder:
         if (plain := decoded(named, self.reader.limits)).fault is not None:
             yield plain
             return
+        item = None
         for item in contents(plain, self.reader, self.warn):
             payload = self.mask(item.payload) if isinstance(item.payload, bytes) else item.payload
             part = self.part(named, Item(self.mask(item.member), item.record, payload))
             yield (
                 part._replace(fault=replace(fault, message=self.mask(fault.message))) if (fault := part.fault) else part
             )
+        if self.note_records is not None:
+            self.note_records(item is not None)
 
     def warn(self, warning: str) -> None:
         """Log what is skipped, without repeating it for every message."""

@@ -152,11 +152,15 @@ _ROUTES = {
         POST /v1/sources
         POST /v1/sources/preview
         POST /v1/sources.opml
+        PATCH /v1/sources/{source_id}
         DELETE /v1/sources/{source_id}
+        POST /v1/sources/{source_id}/check
         POST /v1/sources/{source_id}/pause
         POST /v1/sources/{source_id}/resume
         POST /sources
         POST /sources/import
+        POST /sources/{source_id}/change
+        POST /sources/{source_id}/check
         POST /sources/{source_id}/pause
         POST /sources/{source_id}/resume
         POST /sources/{source_id}/remove

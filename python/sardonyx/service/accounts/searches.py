@@ -10,6 +10,7 @@ from sardonyx.errors import InvalidFieldError
 from sardonyx.inputs.feeds.formats import ROOTS
 from sardonyx.model import Subscription
 from sardonyx.profiles import Profile
+from sardonyx.profiles.articles import article_key
 from sardonyx.profiles.profile import Search
 from sardonyx.service.delivery.text import plain
 
@@ -79,13 +80,7 @@ class Formats:
     @property
     def article_key(self) -> str | None:
         """The `once_per` that suppresses repeated articles, and no other document; None if there are no articles."""
-        searches = [each for each in self.searches if each.article and each.article_key]
-        if not searches:
-            return None
-        values = ", ".join(path for each in searches for path in each.article_key)
-        is_article = " or ".join(str(each.article) for each in searches)
-        # For any other document the substring begins at infinity, and an empty key suppresses nothing.
-        return f"substring(normalize-space(concat({values}, '')), 1 div boolean({is_article}))"
+        return article_key(self.searches)
 
     def subscription(
         self, name: str, words: str, only_title: bool, stream: str | None, *, has_prefixes: bool = True

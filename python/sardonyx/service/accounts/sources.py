@@ -1,10 +1,11 @@
-"""Lists an account's sources, and previews, adds, pauses and removes its feeds."""
+"""Lists an account's sources, and previews, adds, edits, checks, pauses and removes its feeds."""
 
 from __future__ import annotations
 
 import asyncio
 import hashlib
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import Any, Literal, NamedTuple
@@ -32,6 +33,8 @@ __all__ = [
     "SourceConflictError",
     "UnknownSourceError",
     "add",
+    "change",
+    "check",
     "export_opml",
     "find",
     "import_opml",
@@ -58,7 +61,7 @@ class UnknownSourceError(SettingsError):
 
 
 class SourceConflictError(SettingsError):
-    """The stream has the feed already, or the source belongs to the settings file."""
+    """The stream has the feed already, or the source cannot do what is asked, as when it is from the settings."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -257,6 +260,65 @@ def export_opml(account: Account) -> bytes:
     )
 
 
+async def change(
+    account: Account,
+    source_id: str,
+    address: str | None = None,
+    title: str | None = None,
+    every_seconds: float | None = None,
+    notify_backlog: bool | None = None,
+) -> Listed:
+    """Edit a feed; None keeps a value, and so does the address as it is shown. A new address gives it a new id.
+
+    Raises `UnknownSourceError`, `SourceConflictError`, and for a new address, which is fetched, what `preview` raises.
+    """
+    feed, url = await asyncio.to_thread(_changeable, account, source_id), None
+    if address is not None and address.strip() != public_url(feed.url):
+        # A tenant's feed must not reach further when the operator edits it.
+        found, _ = await preview(account.account_of(feed.source_id), address, feed.stream)
+        if (url := found.url) is None:
+            choices = ", ".join(each.url for each in found.choices)
+            raise SettingsError(f"the site names several feeds; give the address of one: {choices}")
+
+    def edited() -> tuple[AddedFeed, AddedFeed]:
+        old = _changeable(account, source_id)
+        owner = account.account_of(old.source_id)
+        if every_seconds is not None and every_seconds != old.every_seconds:
+            _check_interval(owner, every_seconds)
+        new = replace(
+            old,
+            source_id=old.source_id if url is None else owner.scope.stored(public_url(url)),
+            url=url or old.url,
+            title=old.title if title is None else _title(title),
+            every_seconds=every_seconds or old.every_seconds,
+            notify_backlog=old.notify_backlog if notify_backlog is None else notify_backlog,
+        )
+        taken = {each.key for each, _ in feeds.listed(account.store, old.tenant)} | account.stages.feeds.configured
+        if new.key != old.key and new.key in taken:
+            raise SourceConflictError(f"{public_url(new.url)} is already a source of the stream {new.stream!r}")
+        return old, new
+
+    async with account.stages.feeds.changing:
+        old, new = await asyncio.to_thread(edited)
+        if new != old:
+            await account.stages.feeds.change(old, new)
+            await asyncio.to_thread(_forget_removed, account.account_of(old.source_id), old.tenant)
+        return await asyncio.to_thread(find, account, _id(new.key))
+
+
+async def check(account: Account, source_id: str) -> Listed:
+    """Poll a source, and wait up to 30 seconds for the result. Raises `UnknownSourceError`, `SourceConflictError`."""
+    source = await asyncio.to_thread(find, account, source_id)
+    runner = next((each for each in account.stages.supervisor.runners if _id(each.key) == source_id), None)
+    if runner is None:
+        raise SourceConflictError(source.suspended_reason or "the feed is paused; resume it first")
+    if runner.poll_seconds is None:
+        raise SourceConflictError("the source stays connected, and is not polled")
+    with suppress(TimeoutError):
+        await asyncio.wait_for(runner.poll_now(), _PREVIEW_SECONDS)
+    return await asyncio.to_thread(find, account, source_id)
+
+
 async def pause(account: Account, source_id: str, *, is_paused: bool = True) -> Listed:
     """Stop polling a feed, or go on. Raises `UnknownSourceError` and `SourceConflictError`."""
     async with account.stages.feeds.changing:
@@ -271,21 +333,30 @@ async def remove(account: Account, source_id: str) -> None:
     """Remove a feed; its documents stay. Raises `UnknownSourceError` and `SourceConflictError`."""
     async with account.stages.feeds.changing:
         feed = await asyncio.to_thread(_changeable, account, source_id)
-        quotas = account.account_of(feed.source_id).quotas
-        await _remove(account, feed.tenant, feed.key, _REMEMBERED if quotas is None else quotas.feeds)
+        await _remove(account.account_of(feed.source_id), feed.tenant, feed.key)
 
 
 async def remove_all(account: Account) -> None:
     """Remove the feeds of a tenant, and all that is remembered of them."""
     assert account.tenant_id is not None
     async with account.stages.feeds.changing:
-        await _remove(account, account.tenant_id, None, 0)
+        await _remove(account, account.tenant_id, None)
 
 
-async def _remove(account: Account, tenant: str, key: SourceKey | None, remembered: int) -> None:
+async def _remove(account: Account, tenant: str, key: SourceKey | None) -> None:
     await asyncio.to_thread(feeds.remove, account.store, tenant, key, account.clock.now())
     await account.stages.feeds.follow(tenant)
-    await asyncio.to_thread(feeds.forget_removed, account.store, tenant, remembered, account.stages.feeds.configured)
+    await asyncio.to_thread(_forget_removed, account, tenant, keeps_latest=key is not None)
+
+
+def _forget_removed(owner: Account, tenant: str, *, keeps_latest: bool = True) -> None:
+    kept = _REMEMBERED if owner.quotas is None else owner.quotas.feeds
+    feeds.forget_removed(owner.store, tenant, kept if keeps_latest else 0, owner.stages.feeds.configured)
+
+
+def _check_interval(owner: Account, seconds: float) -> None:
+    if owner.quotas is not None and seconds < (shortest := owner.quotas.feed_interval_seconds):
+        raise exceeded("feed_interval_seconds", shortest, "the polling interval is too short")
 
 
 class _Additions:
@@ -297,8 +368,8 @@ class _Additions:
         if account.tenant_id != caller.tenant_id:
             raise SettingsError("the tenant has been removed")
         shortest = 0 if account.quotas is None else account.quotas.feed_interval_seconds
-        if seconds is not None and seconds < shortest:
-            raise exceeded("feed_interval_seconds", shortest, "the polling interval is too short")
+        if seconds is not None:
+            _check_interval(account, seconds)
         self._seconds, self._notifies = seconds or max(default_seconds, shortest), notify_backlog
         self._tenant = account.tenant_id or ""
         self._known = {feed.key for feed, _ in feeds.listed(account.store, self._tenant)}

@@ -27,7 +27,7 @@ def suppression(
     """
     name, lookup = queries.scope.stored(subscription_id), references.lookup
     if lookup.withheld([number]):
-        return Part("notify_backlog", 0, False, "the document was the backlog of a new source, and notified nobody")
+        return Part("notify_backlog", 0, False, "the document was old when its source found it, and notified nobody")
     rule = lookup.rule(name)
     reader = KeyReader({name: rule} if rule else {}, references, budget)
     repeats = lookup.repeated(document, name, reader) if number == UNSTORED else lookup.suppressed(number)

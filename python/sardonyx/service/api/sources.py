@@ -22,7 +22,10 @@ __all__ = ["LONGEST_SECONDS", "opml_response", "router"]
 
 LONGEST_SECONDS = 7 * 86_400
 _OPML = "text/x-opml"
-_BACKLOG = "Whether what the first poll finds notifies. If not, it is only stored, except alerts that are in force."
+_BACKLOG = (
+    "Whether old entries notify, such as those of the first poll. If not, they are only stored, except alerts that are "
+    "in force."
+)
 Id = Annotated[str, Path(max_length=100, description="The id of the source.")]
 
 
@@ -52,6 +55,15 @@ class SourceFields(FeedAddress):
         default=None, ge=1, le=LONGEST_SECONDS, description="The polling interval; by default 60 seconds."
     )
     notify_backlog: bool = Field(default=True, description=_BACKLOG)
+
+
+class SourceChanges(Model):
+    """What is to change of an added feed. A field that is left out stays as it is."""
+
+    url: str | None = Field(default=None, description="A new address, with its credentials.")
+    title: str | None = Field(default=None, max_length=200, description="A new title.")
+    every_seconds: float | None = Field(default=None, ge=1, le=LONGEST_SECONDS, description="The polling interval.")
+    notify_backlog: bool | None = Field(default=None, description=_BACKLOG)
 
 
 class PipelineProgress(Model):
@@ -93,7 +105,7 @@ class SourceStatus(Model):
         description="The kinds of faults that were repaired in the last response, and `masked_secret` once a secret "
         "that the server repeats was replaced by `***`."
     )
-    withheld_count: int | None = Field(description="How many documents its first poll has stored without notifying.")
+    withheld_count: int | None = Field(description="How many old documents it has stored without notifying.")
     pipeline: PipelineProgress | None = Field(default=None, description="For a source that Spark publishes.")
 
 
@@ -213,6 +225,20 @@ def router() -> APIRouter:
     def read(account: Caller, source_id: Id) -> Any:
         """A source and its health."""
         return _status(sources.find(account, source_id))
+
+    @routes.patch("/sources/{source_id}", response_model=SourceStatus, responses=documented(404, 409))
+    async def change(account: Caller, source_id: Id, fields: SourceChanges) -> Any:
+        """Edit an added feed. A new address is fetched first, and gives the feed a new id.
+
+        At the new address, only the entries that are new since the last poll notify.
+        """
+        given = (fields.url, fields.title, fields.every_seconds, fields.notify_backlog)
+        return _status(await sources.change(account, source_id, *given))
+
+    @routes.post("/sources/{source_id}/check", response_model=SourceStatus, responses=documented(404, 409))
+    async def check(account: Caller, source_id: Id) -> Any:
+        """Poll a source now. The response waits for that poll, for up to 30 seconds."""
+        return _status(await sources.check(account, source_id))
 
     @routes.delete("/sources/{source_id}", status_code=204, response_class=Response, responses=documented(404, 409))
     async def remove(account: Caller, source_id: Id) -> None:

@@ -9,10 +9,12 @@ import os
 import re
 import time
 from collections import Counter
-from collections.abc import AsyncGenerator, Generator, Iterable, Iterator, Mapping, Sequence
+from collections.abc import AsyncGenerator, Collection, Generator, Iterable, Iterator, Mapping, Sequence
+from contextlib import aclosing
 from dataclasses import dataclass, field
+from datetime import datetime
 from itertools import islice
-from pathlib import Path
+from pathlib import Path, PurePath
 from typing import IO, Annotated, Any
 
 from pydantic import AfterValidator, Field
@@ -26,9 +28,11 @@ from sardonyx.inputs.trimmed import untrimmed
 from sardonyx.model import Document
 from sardonyx.publishing.intake.decoding import size_of
 from sardonyx.publishing.intake.policy import FILES
+from sardonyx.service.connectors.records import IgnoreFormatting, SeenRecords
 from sardonyx.service.contracts.backoff import Backoff
 from sardonyx.service.contracts.sources import Batch, Source, SourceError, SourceSettings
 from sardonyx.service.sources.context import Context
+from sardonyx.service.sources.records import report_skipped
 from sardonyx.system.folders import below
 from sardonyx.system.locations import local_path
 
@@ -45,6 +49,8 @@ _COUNTED_RECORDS = 1_000_000
 _CHANGED_RECORD = re.compile(r"(.+)#[0-9]+#[0-9a-f]{16}")
 """The id of a record that states none, and whose number in its dump belongs to other content."""
 _logger = logging.getLogger("sardonyx")
+_UNREAD = "/"
+"""Begins the key of the mark of a file or folder that the first poll could not read. No file's name does."""
 
 
 class FolderSettings(SourceSettings, frozen=True):
@@ -57,6 +63,7 @@ class FolderSettings(SourceSettings, frozen=True):
         description="A folder whose new files are documents."
     )
     every_seconds: float | None = Field(default=None, ge=1, description="The polling interval; by default 1 second.")
+    ignore_formatting: IgnoreFormatting = False
 
     @property
     def name(self) -> str:
@@ -119,7 +126,7 @@ class FolderSource(Source):
     def __init__(self, settings: FolderSettings, context: Context) -> None:
         self.backoff = Backoff(settings.poll_seconds)
         broker = context.shared.settings.broker
-        self._intake, self._memory = context.shared.intake, context.memory
+        self._intake, self._memory, self._reporter = context.shared.intake, context.memory, context.reporter
         self._decoder = self._intake.decoder(
             self._memory.source_id, context.stream, settings.record, settings.skip_repeated_records
         )
@@ -132,12 +139,17 @@ class FolderSource(Source):
         self._reader = FileReader(limits=with_json(broker.limits)) if self._has_messages else self._decoder.reader
         self._compares_by_file = settings.skip_repeated_records is None
         may_repeat = settings.record and settings.skip_repeated_records is False
-        self._before_commit = _warn_of_moved_records if may_repeat else None
+        self._before_commit = self._report_moved_records if may_repeat else None
+        self._record = None if self._has_messages else settings.record
+        is_skipping = self._record is not None and self._decoder.skips_repeated_records
+        self._seen = SeenRecords(context, ignore_formatting=settings.ignore_formatting) if is_skipping else None
         self._batch = _Batch()
         self._unfinished: dict[str, _Unfinished] = {}
         self._broker = Broker(broker)
         self._fault: str | None = None
         """Which file could not be read at this look, and why."""
+        self._unread: set[str] = set()
+        """The names of the files and folders that could not be read at this look."""
 
     async def batches(self) -> AsyncGenerator[Batch, None]:
         """The files that are new and complete."""
@@ -146,29 +158,82 @@ class FolderSource(Source):
         new = [file for name, file in found.items() if not f"{known.get(name, '')} ".startswith(f"{file.mark} ")]
         # Looking at a very large folder takes a while, and must not keep a processor busy.
         self.delay_seconds = 10 * (time.monotonic() - started)
-        if error is None:  # otherwise the files that cannot be seen may still be there
-            await asyncio.to_thread(self._memory.retain, found)
         if (since := self._memory.backlog_since) is not None:
-            # A first poll that does not notify was interrupted. What has come since then is left for the next poll.
-            new = [file for file in new if file.arrived_at < since.timestamp()]
+            new = self._of_first_poll(new, found, since)
+        if error is None:  # otherwise the files that cannot be seen may still be there
+            await asyncio.to_thread(self._retain, found)
         if error is not None and await asyncio.to_thread(os.access, self._memory.source_id, os.R_OK | os.X_OK):
             yield Batch()  # the folder itself has been read
-        batches = self._batches(new)
-        while new and (batch := await asyncio.to_thread(next, batches, None)):
+        missed = self._missed_by_first_poll(new)
+        for is_backlog, files in (
+            (True, missed),
+            (None, [file for file in new if file not in missed] if missed else new),
+        ):
+            async with aclosing(self._publish(list(files), new, error, is_backlog)) as batches:
+                async for batch in batches:
+                    yield batch
+        if marks := self._marks_of_unread(missed):
+            yield Batch(marks=marks)
+        self.lag_seconds = _SETTLED_SECONDS if self._has_unfinished(new) else 0
+        if fault := error or self._fault:
+            raise SourceError(fault)
+
+    async def _publish(
+        self, files: Sequence[_File], new: Sequence[_File], error: str | None, is_backlog: bool | None
+    ) -> AsyncGenerator[Batch, None]:
+        """The batches for some of the `new` files."""
+        batches = self._batches(files)
+        while files and (batch := await asyncio.to_thread(next, batches, None)):
             problem = (error or self._fault) if batch.is_last else None
-            is_in_order = batch.is_last and not problem and not self._has_unfinished(new)
+            is_in_order = batch.is_last and not (problem or is_backlog or self._has_unfinished(new))
             yield Batch(
                 batch.messages,
                 problem=problem,
                 policy=FILES,
                 before_commit=self._before_commit,
                 is_in_order=is_in_order,
+                is_backlog=is_backlog,
             )
             last = await asyncio.to_thread(self._intake.last_number)
+            if self._seen is not None:
+                await asyncio.to_thread(self._seen.save, set(map(self._part, batch.marks)))
             yield Batch(marks={name: f"{mark} {last}" for name, mark in batch.marks.items()})
-        self.lag_seconds = _SETTLED_SECONDS if self._has_unfinished(new) else 0
-        if fault := error or self._fault:
-            raise SourceError(fault)
+
+    def _retain(self, found: Collection[str]) -> None:
+        forgotten = self._memory.retain(found)
+        if self._seen is not None and self._compares_by_file:
+            self._seen.forget(forgotten)
+
+    def _of_first_poll(self, new: list[_File], found: Collection[str], since: datetime) -> list[_File]:
+        """A first poll was interrupted, or the folder has moved. What has come since then is left for the next poll."""
+        old, before = [file for file in new if file.arrived_at < since.timestamp()], self._memory.present
+        if not before or any(name in found or name.startswith(_UNREAD) for name in before):
+            return old
+        if count := len(new) - len(old):
+            text = (
+                f"files that have arrived since {since:%Y-%m-%d %H:%M} UTC are stored without notifying, since the "
+                f"folder has none of the files of the folder that it replaces: {count:,}. Read them in the console"
+            )
+            self._reporter.event("source-loss", text, cause="moved")
+        return new
+
+    def _missed_by_first_poll(self, new: Sequence[_File]) -> dict[_File, None]:
+        """The files that were there, in a place that the first poll could not read."""
+        known, first = self._memory.items, self._memory.first_polled_at
+        if not new or first is None:
+            return {}
+        old = (file for file in new if file.changed_at < first.timestamp() and file.name not in known)
+        places = ((file, (PurePath(file.name), *PurePath(file.name).parents)) for file in old)
+        return {file: None for file, own in places if any(f"{_UNREAD}{each}" in known for each in own)}
+
+    def _marks_of_unread(self, missed: Collection[_File]) -> dict[str, str | None]:
+        """The changes to the marks after which they name what no poll has read since the first."""
+        if self._memory.backlog_since is not None:
+            return {_UNREAD + name: "unread" for name in self._unread - {os.curdir}}
+        if self._memory.first_polled_at is None or os.curdir in self._unread or self._has_unfinished(list(missed)):
+            return {}
+        places = (key for key in self._memory.items if key.startswith(_UNREAD))
+        return {key: None for key in places if key.removeprefix(_UNREAD) not in self._unread}
 
     def _has_unfinished(self, files: Sequence[_File]) -> bool:
         return not self._unfinished.keys().isdisjoint(file.name for file in files)
@@ -183,14 +248,16 @@ class FolderSource(Source):
                 status = os.stat(path)
             except OSError:
                 continue  # it is gone again
-            name = os.fsencode(os.path.relpath(path, folder)).decode("utf-8", "backslashreplace")
+            name = _name(path, folder)
             files[name] = _File(name, path, _mark(status), status.st_mtime, status.st_ctime)
-        fault = next(iter(found.faults), None)
+        fault, self._unread = next(iter(found.faults), None), {_name(each.filename, folder) for each in found.faults}
         return files, None if fault is None else f"{fault.filename}: {fault.strerror}"
 
     def _batches(self, files: Sequence[_File]) -> Iterator[_Batch]:
         """The files that are complete. Each batch takes a bounded time to read, so that polling can be stopped."""
         self._batch, size = _Batch(), 0
+        if self._seen is not None:
+            self._seen.discard()
         for file in files:
             try:
                 for read in self._read(file):
@@ -202,6 +269,7 @@ class FolderSource(Source):
             except OSError as fault:
                 # It is tried again at the next look, and keeps back no other file.
                 self._fault = f"{file.path}: {fault.strerror}"
+                self._unread.add(file.name)
         self._batch.is_last = True
         yield self._batch
 
@@ -229,18 +297,39 @@ class FolderSource(Source):
                     return  # it is being written again
                 opened.seek(0)
                 whole = Message(None, file.name, since=int(number or 0) if published else 0)
-                items = islice(kept or self._reader.items(opened, file.path), unchanged, None)
-                for message in self._messages(whole, items):
-                    self._batch.messages.append(message)
+                items = islice(kept or self._reader.items(opened, file.path, self._warn), unchanged, None)
+                message = None
+                for message, is_new in self._unseen(file, self._messages(whole, items)):
+                    if is_new:
+                        self._batch.messages.append(message)
                     yield size_of(message.payload)
+                if message is None and self._record is not None and not unchanged:
+                    text = f"the file {file.name!r} has no element {self._record!r}, so nothing of it is published"
+                    self._reporter.event("source-loss", text, cause="no record", logs=False)
         del self._unfinished[file.name]
         self._batch.marks[file.name] = f"{file.mark} {content}"
 
-    def _messages(self, file: Message, items: Iterable[Item]) -> Iterator[Message]:
-        """Within one file, equal records are separate documents: the second is known if an earlier version had two."""
+    def _warn(self, warning: str) -> None:
+        _logger.warning("%s", warning)
+        report_skipped(self._reporter, warning)
+
+    def _part(self, name: str) -> str:
+        """The file whose earlier versions the records of a file are compared with; empty for all files."""
+        return name if self._compares_by_file else ""
+
+    def _unseen(self, file: _File, messages: Iterable[tuple[Message, str]]) -> Iterator[tuple[Message, bool]]:
+        if self._seen is None:
+            return ((each, True) for each, _ in messages)
+        return self._seen.unseen(self._part(file.name), messages)
+
+    def _messages(self, file: Message, items: Iterable[Item]) -> Iterator[tuple[Message, str]]:
+        """Each message with its place among equal records.
+
+        Within one file, equal records are separate documents: the second is known if an earlier version had two.
+        """
         counts: Counter[int] = Counter()
         for item in items:
-            message = self._decoder.part(file, item)
+            message, place = self._decoder.part(file, item), 1
             if self._has_events:  # a replaced file may have an equal event at the same position
                 message = message._replace(since=file.since)
             elif message.idempotency_key and self._compares_by_file:
@@ -248,7 +337,7 @@ class FolderSource(Source):
                     counts[digest] += 1
                 place = counts[digest] or 1
                 message = message._replace(idempotency_key=f"{message.idempotency_key}/{file.name} {place}")
-            yield message
+            yield message, str(place)
 
     def _inspect(
         self, opened: IO[bytes], has_time: bool, published: str
@@ -284,15 +373,17 @@ class FolderSource(Source):
             return False
         return True
 
+    def _report_moved_records(self, new: Sequence[Document]) -> None:
+        if changed := [found for each in new if (found := _CHANGED_RECORD.fullmatch(each.document_id))]:
+            text = (
+                f"records of the dump {changed[0][1]!r} that differ from the earlier ones with their numbers are "
+                "published. If records were inserted or removed, these are repeats; see skip_repeated_records"
+            )
+            self._reporter.event("source-repeat", text, cause="moved", count=len(changed))
 
-def _warn_of_moved_records(new: Sequence[Document]) -> None:
-    if changed := [found for each in new if (found := _CHANGED_RECORD.fullmatch(each.document_id))]:
-        _logger.warning(
-            "records of the dump %r that differ from the earlier ones with their numbers, and are published: %d. If "
-            "records were inserted or removed, these are repeats; see skip_repeated_records",
-            changed[0][1],
-            len(changed),
-        )
+
+def _name(path: str, folder: str) -> str:
+    return os.fsencode(os.path.relpath(path, folder)).decode("utf-8", "backslashreplace")
 
 
 def _mark(status: os.stat_result) -> str:

@@ -1,4 +1,4 @@
-"""The page of sources, with the forms that add feeds."""
+"""The page of sources, with the forms that add and edit feeds."""
 
 from __future__ import annotations
 
@@ -29,6 +29,7 @@ _INTERVALS = {
     3600: "every hour",
     86_400: "every day",
 }
+_OPTIONAL = ("seen", "error", "report", "import_error", "edit", "changes", "edit_error", "saved", "checked")
 _Page = Annotated[int, Query(ge=0, le=10**6)]
 
 
@@ -40,6 +41,13 @@ class _Fields(BaseModel):
     every_seconds: float | None = Field(default=None, ge=1, le=LONGEST_SECONDS)
     notify_backlog: bool = False
     do: Literal["add", "preview"] = "add"
+
+
+class _Changes(BaseModel):
+    url: str = ""
+    title: str = Field(default="", max_length=200)
+    every_seconds: float | None = Field(default=None, ge=1, le=LONGEST_SECONDS)
+    notify_backlog: bool = False
 
 
 def _intervals(account: Account) -> dict[float, str]:
@@ -55,13 +63,17 @@ def router(pages: Pages) -> APIRouter:
     def listing(
         account: Account, request: Request, q: str = "", page: int = 0, added: str = "", **shown: Any
     ) -> Response:
-        """The source that was just `added` comes first, and then the failing sources."""
+        """The source that was just `added` comes first, and then the failing sources.
+
+        The page is that of a source that is being edited, or was just saved or checked, since that may have moved it.
+        """
         every = sources.listed(account)
         every.sort(key=lambda each: (each.id != added, not each.state.error, (each.title or each.address).casefold()))
-        found = [
-            each for each in every if q.casefold() in f"{each.title or ''} {each.address} {each.stream}".casefold()
-        ]
-        error = shown.get("error") or shown.get("import_error")
+        own = shown.get("edit") or shown.get("saved") or shown.get("checked")
+        texts = ((each, f"{each.title or ''} {each.address} {each.stream}") for each in every)
+        found = [each for each, text in texts if q.casefold() in text.casefold() or each.id == own]
+        page = next((at // _ROWS for at, each in enumerate(found) if each.id == own), page)
+        error = shown.get("error") or shown.get("import_error") or shown.get("edit_error")
         seen = shown.get("seen")
         return pages(
             request,
@@ -79,12 +91,15 @@ def router(pages: Pages) -> APIRouter:
             profiles=document_profiles(account),
             intervals=_intervals(account),
             address=seen and seen.found.url and public_url(seen.found.url),
-            **{"given": _Fields(), "seen": None, "error": None, "report": None, "import_error": None} | shown,
+            **{"given": _Fields(), **dict.fromkeys(_OPTIONAL)} | shown,
         )
 
     @routes.get("/sources")
-    def every(account: Caller, request: Request, q: str = "", page: _Page = 0, added: str = "") -> Response:
-        return listing(account, request, q, page, added)
+    def every(
+        account: Caller, request: Request, q: str = "", page: _Page = 0, added: str = "", edit: str = "",
+        saved: str = "", checked: str = "",
+    ) -> Response:  # fmt: skip
+        return listing(account, request, q, page, added, edit=edit, saved=saved, checked=checked)
 
     @routes.post("/sources")
     async def add(account: Caller, request: Request, given: Annotated[_Fields, Form()]) -> Response:
@@ -114,6 +129,26 @@ def router(pages: Pages) -> APIRouter:
             return await asyncio.to_thread(listing, account, request, import_error=error)
         return await asyncio.to_thread(listing, account, request, report=report)
 
+    @routes.post("/sources/{source_id}/change")
+    async def change(
+        account: Caller, request: Request, source_id: str, given: Annotated[_Changes, Form()], q: str = ""
+    ) -> Response:
+        await asyncio.to_thread(sources.find, account, source_id)
+        try:
+            new = await sources.change(
+                account, source_id, given.url, given.title, given.every_seconds, given.notify_backlog
+            )
+        except SardonyxError as error:
+            return await asyncio.to_thread(
+                listing, account, request, q, edit=source_id, changes=given, edit_error=error
+            )
+        return _back(q, 0, new.id, saved=new.id)
+
+    @routes.post("/sources/{source_id}/check")
+    async def check(account: Caller, source_id: str, q: str = "") -> Response:
+        await sources.check(account, source_id)
+        return _back(q, 0, source_id, checked=source_id)
+
     @routes.post("/sources/{source_id}/pause")
     async def pause(account: Caller, source_id: str, q: str = "", page: _Page = 0) -> Response:
         await sources.pause(account, source_id)
@@ -132,5 +167,5 @@ def router(pages: Pages) -> APIRouter:
     return routes
 
 
-def _back(q: str, page: int, anchor: str) -> Response:
-    return RedirectResponse(f"{place('sources', q=q, page=page or None)}#source-{anchor}", 303)
+def _back(q: str, page: int, anchor: str, **done: str) -> Response:
+    return RedirectResponse(f"{place('sources', q=q, page=page or None, **done)}#source-{anchor}", 303)

@@ -90,6 +90,10 @@ class Batch:
     is_progress: bool = True
     """Without `is_in_order`: whether the batch brings the source nearer to being caught up. If no batch does, the
     source's hold ends after `hold_timeout`."""
+    is_backlog: bool | None = None
+    """Whether the documents are old, and are stored without notifying, except alerts that are still in force.
+
+    None means yes during the first poll of a source with `notify_backlog: false`, and otherwise no."""
 
     def __post_init__(self) -> None:
         # A busy service goes through the messages again, which a generator would not survive.
@@ -228,7 +232,7 @@ class SourceSettings(ConnectorSettings, frozen=True):
     notify_backlog: bool = Field(
         default=True,
         description="Whether what the first poll of a new feed or folder finds notifies. If not, it is only stored, "
-        "except alerts that are still in force.",
+        "except alerts that are still in force; so are a feed's old entries that appear later or get a new footer.",
     )
 
     @model_validator(mode="after")

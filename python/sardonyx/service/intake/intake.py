@@ -9,6 +9,7 @@ from datetime import datetime
 from typing import NamedTuple
 
 from sardonyx.inputs.messages import Message
+from sardonyx.joins.extraction import stated_times
 from sardonyx.joins.reception import is_too_far_ahead
 from sardonyx.model import DeadLetter, Document
 from sardonyx.publishing.intake.decoding import Decoder
@@ -60,6 +61,14 @@ class Intake(Reader):
     def note_new_inputs(self) -> None:
         """Have the progress of the sources read again before the next document is joined. Does not block."""
         self._publishing.timekeeper.frontiers.expire()
+
+    def undated_for_joins(self, documents: Sequence[Document]) -> list[Document]:
+        """Those of some documents that a join reads, and that state no timestamp for it."""
+        if not (documents and self._joins.has_joins):
+            return []
+        dated = stated_times(self._settings.broker, documents)
+        undated = [each for at, each in enumerate(documents) if at not in dated]
+        return [undated[at] for at in self._joins.readers(undated)]
 
     def last_number(self) -> int:
         """The number of the newest document, for `Message.since`; 0 if there is none."""

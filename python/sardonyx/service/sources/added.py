@@ -95,6 +95,20 @@ class AddedFeeds:
 
         await asyncio.shield(apply())
 
+    async def change(self, old: AddedFeed, new: AddedFeed) -> None:
+        """Store an edited feed and follow it, even if the request is cancelled. Hold `changing`."""
+
+        async def apply() -> None:
+            try:
+                if (running := self._running.pop(old.key, None)) is not None:  # its last poll must be in the store
+                    await self._supervisor.remove([running.runner])
+                await asyncio.to_thread(feeds.change, self._store, old, new, self._supervisor.shared.clock.now())
+            finally:
+                await self.load(old.tenant)
+                await asyncio.to_thread(self._supervisor.record_followed)
+
+        await asyncio.shield(apply())
+
     def _tenancy(self, tenant: str) -> Tenancy | None:
         owner = self._tenants.get(tenant or None)
         if owner is None or owner.throttle is None:

@@ -13,7 +13,7 @@ from sardonyx.errors import SardonyxError
 from sardonyx.model import Document
 from sardonyx.profiles import Profile
 from sardonyx.profiles.profile import read_time
-from sardonyx.publishing.identity import Incoming, incoming
+from sardonyx.publishing.identity import Incoming, backlog_of, incoming
 from sardonyx.service.sources.context import Shared
 from sardonyx.service.sources.memory import Memory
 from sardonyx.store import sources
@@ -28,12 +28,14 @@ _UNSTATED_VALIDITY = timedelta(days=7)
 class FirstPoll:
     """The first poll of a source, which a restart or a failure of the store may interrupt. Its methods block.
 
+    Without `begin`, it marks old documents that a later poll has found.
     For one thread at a time.
     """
 
     def __init__(self, shared: Shared, memory: Memory) -> None:
         self._shared, self._memory, self._key = shared, memory, (memory.source_id, memory.stream)
         self._references = shared.intake.references
+        self._reporter = shared.intake.conditions.about(*self._key)
         self._is_resumed = False
         self.is_over = False
         """Whether documents notify again. `end` has yet to record that."""
@@ -42,12 +44,12 @@ class FirstPoll:
         """Call it before each attempt publishes anything, with the time at which the source was asked."""
         if (since := self._memory.backlog_since) is None:
             sources.begin_backlog(self._shared.store, *self._key, asked_at)
-            self._memory.backlog_since = asked_at
+            self._memory.backlog_since = self._memory.first_polled_at = asked_at
         elif not self._is_resumed:
             self._is_resumed = True
             _logger.warning(
-                "the first poll of %s was interrupted, and goes on without notifying; what has appeared there since "
-                "%s UTC notifies only if it has a date", self._memory.source_id, f"{since:%Y-%m-%d %H:%M:%S}",
+                "the first poll of %s was interrupted, or the source has moved; only what has appeared there since %s "
+                "UTC notifies", self._memory.source_id, f"{since:%Y-%m-%d %H:%M:%S}",
             )  # fmt: skip
 
     def end(self) -> None:
@@ -76,7 +78,17 @@ class FirstPoll:
                 marked.append(read)
             else:
                 marked.append(replace(read, backlog_of=self._key))
+        self._report_undated([each for each in marked if backlog_of(each) and each.timestamp is None])
         return marked
+
+    def _report_undated(self, withheld: Sequence[Document]) -> None:
+        """Joins date a document without a timestamp by its arrival, so its deadlines lie ahead however old it is."""
+        if read := self._shared.intake.undated_for_joins(withheld):
+            text = (
+                "joins read documents of the backlog that have no timestamp, and take them for new, so absences may be "
+                "reported for old documents. Name their timestamps in broker.joins.timestamps"
+            )
+            self._reporter.event("source-warning", text, cause="undated backlog", count=len(read))
 
     def _follows_stored(self, document: Document) -> bool:
         numbers = [each.number for each in self._references.of(document)]
@@ -92,6 +104,8 @@ class FirstPoll:
         try:
             if profile is None or profile.feed is not None:  # a stream may mix RSS and Atom
                 profile = Profile.of_feed(document.payload or b"") or profile
+            if profile is None and Profile.load("cap").facts(document.payload or b"", brief=True).is_recognised:
+                profile = Profile.load("cap")
             if profile is None or not profile.document.end:
                 return False
             payloads = [each.payload for each in self._references.wrapped(document)] or [document.payload or b""]

@@ -55,6 +55,8 @@ class Memory:
         """Whether a secret was masked in any response."""
         self.backlog_since: datetime | None = row.backlog_since
         """When a first poll began that does not notify, until it is complete."""
+        self.first_polled_at: datetime | None = row.first_polled_at
+        """When the first such poll began."""
         has_partial_error = row.error is not None and not row.failures
         self.was_polled = bool(row.succeeded_at or stored or has_partial_error or row.withheld_count is not None)
         """Whether a poll had found anything, even an empty source, when this was loaded."""
@@ -84,15 +86,21 @@ class Memory:
             else:
                 self.items[item] = mark
 
-    def retain(self, present: Collection[str]) -> None:
-        """Take all items that are in the source now. The others are gone, and are forgotten after a week."""
+    def retain(self, present: Collection[str]) -> dict[str, str]:
+        """Take all items that are in the source now. The others are gone; returns those forgotten after a week."""
         now = self._clock.now()
         all_gone = {item: self._gone.get(item, int(now.timestamp())) for item in self.items if item not in present}
         last = sorted(all_gone.items(), key=lambda each: each[1], reverse=True)[:_MOST_GONE]
         gone = {item: since for item, since in last if since > (now - _KEPT).timestamp()}
         self._unsaved |= gone.keys() ^ self._gone.keys()
         self._gone = gone
-        self.note(dict.fromkeys(all_gone.keys() - gone.keys()))
+        forgotten = {item: self.items[item] for item in all_gone.keys() - gone.keys()}
+        self.note(dict.fromkeys(forgotten))
+        return forgotten
+
+    def save_items(self) -> None:
+        """Write the items that have changed, in the middle of a poll."""
+        self._save({})
 
     def keep(self, error: str | None, next_look: timedelta, *, is_partial: bool = False) -> None:
         """Write down how it went, and the items that have changed. If that fails, the next call writes them.
@@ -120,11 +128,14 @@ class Memory:
             values["succeeded_at"] = now
         elif self.quiet_poll is not None:
             values["succeeded_at"] = self.quiet_poll[0]
+        self._save(values)
+        self.quiet_poll, self._written_at, self._written = None, now, (error, repairs)
+
+    def _save(self, values: dict[str, Any]) -> None:
         changed = {
             item: self.items[item] + (f"{_GONE}{self._gone[item]}" if item in self._gone else "")
             for item in self._unsaved
             if item in self.items
         }
         sources.save(self._store, self.source_id, self.stream, values, changed, self._unsaved - changed.keys())
-        self._unsaved, self.quiet_poll = set(), None
-        self._written_at, self._written = now, (error, repairs)
+        self._unsaved = set()

@@ -6,7 +6,7 @@ import asyncio
 import logging
 import time
 from collections.abc import AsyncGenerator, Awaitable, Callable, Collection, Iterator, Sequence
-from contextlib import aclosing, nullcontext
+from contextlib import aclosing, nullcontext, suppress
 from dataclasses import replace
 from datetime import datetime, timedelta
 from functools import partial
@@ -29,6 +29,7 @@ from sardonyx.service.sources.health import Health, printable
 from sardonyx.service.sources.masking import Masker
 from sardonyx.service.sources.memory import Memory
 from sardonyx.service.sources.pipelines import PipelineSource
+from sardonyx.service.sources.records import watch
 from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.details import Outage
 from sardonyx.store.pipelines import Pipeline
@@ -57,7 +58,6 @@ _NOT_KEPT = (
     "{} has not kept some messages until they were read. Keep their retention above the longest downtime, in a durable "
     "topic or queue that is not created again"
 )
-_NO_RECORD = "is skipped: it has no element"
 _END = Batch()
 _T = TypeVar("_T")
 
@@ -117,10 +117,11 @@ class Runner:
         self.notifies_backlog, self._is_added, self._tenancy = notifies_backlog, is_added, tenancy
         self._first_poll: FirstPoll | None = None
         self._threads = OwnThreads(f"source {name}")
-        if decoder is not None:
-            decoder.on_warning = self._report_skipped
         self._report_at, self._reporting = 0.0, asyncio.Lock()
         self._is_stopping = False
+        self._is_asked, self._next_poll = False, asyncio.Event()
+        """Set by `poll_now`, and at the end of the poll that has not begun yet."""
+        self._waiting: asyncio.Timeout | None = None
         self._inputs: dict[int | None, Input] = {None: self._input(None)}
         """By partition. It is replaced whole, since other threads read it."""
         self._stream_count: int | None = None
@@ -143,10 +144,11 @@ class Runner:
                 await asyncio.sleep(wait)
                 wait = await self.open()
             while True:
-                await asyncio.sleep(max(wait, self._source.delay_seconds))
-                began = time.monotonic()
+                await self._wait(max(wait, self._source.delay_seconds))
+                began, this_poll, self._next_poll = time.monotonic(), self._next_poll, asyncio.Event()
                 async with nullcontext() if self._tenancy is None else self._tenancy.polls:
                     wait = await self._read_in_task()
+                this_poll.set()
                 if not self.health.failures:
                     # Counted from the start of a poll: feeds that finish together after a backlog stay spread out.
                     wait -= (time.monotonic() - began) % wait
@@ -154,7 +156,21 @@ class Runner:
             _logger.exception("%s breaks the contract of sources, and is not read until a restart", self.health.name)
             await self._report("its connector is faulty; see the log", _NEXT_REPORT, is_partial=False)
         finally:
+            self._is_stopping = True
             await self._close()
+
+    async def poll_now(self) -> None:
+        """End the wait of a polled source that is being `run`, and return when a new poll is complete."""
+        if self._waiting is not None and not (self._is_asked or self._is_stopping):
+            self._waiting.reschedule(0)
+        self._is_asked = True
+        await self._next_poll.wait()
+
+    async def _wait(self, seconds: float) -> None:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(None) as self._waiting:
+                await asyncio.sleep(0 if self._is_asked else seconds)
+        self._is_asked, self._waiting = False, None
 
     async def open(self) -> float:
         """Load what the store remembers, and make the source. Returns the seconds until it is read, or tried again."""
@@ -167,9 +183,11 @@ class Runner:
             is_known = memory.has_had_backlog if self._is_added else memory.was_polled
             if memory.backlog_since is not None or not (self.notifies_backlog or is_known):
                 self._first_poll = FirstPoll(shared, memory)
-                if self.notifies_backlog:  # the setting was removed before the poll was complete
+                if self.notifies_backlog and not self._is_added:  # the setting was removed during that poll
                     await self._end_first_poll()
             context = Context(shared, memory, self._workers, self._tenancy, self._masker, self._inputs[None])
+            if self._decoder is not None:
+                watch(self._decoder, context.reporter)
             self._source = self._make(context)
         except Exception as error:  # noqa: BLE001  it is shown, and must not end the source
             return await self._fail(error)
@@ -380,6 +398,8 @@ class Runner:
     async def _commit(self, messages: Sequence[Message | Document], batch: Batch) -> int:
         """Publish messages of a batch; returns the number of duplicates."""
         attempts, first_poll = 0, self._first_poll
+        if batch.is_backlog is not None and self.memory is not None:
+            first_poll = FirstPoll(self._shared, self.memory) if batch.is_backlog else None
         mark = None if first_poll is None or first_poll.is_over else first_poll.mark
         # A fault may last. If such a batch counted as progress, the source's hold would never end.
         inputs = self._inputs if batch.is_in_order or (batch.is_progress and batch.problem is None) else {}
@@ -398,10 +418,6 @@ class Runner:
             else:
                 return 0 if attempts else duplicates  # an earlier attempt may have stored some
         return 0
-
-    def _report_skipped(self, warning: str) -> None:
-        if _NO_RECORD not in warning:  # an empty snapshot is ordinary, unless it lasts
-            self.reporter.event("source-warning", printable(warning), cause="skipped", logs=False)
 
     async def _note_retry(self, reason: str) -> None:
         async with self._reporting:

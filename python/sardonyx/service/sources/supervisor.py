@@ -9,6 +9,8 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import aclosing
 from dataclasses import replace
+from functools import partial
+from os.path import commonprefix, isabs
 
 from sardonyx.inputs.messages import Message
 from sardonyx.service.clock import Clock
@@ -25,8 +27,9 @@ from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.db.fence import DisplacedError
 from sardonyx.store.records import PipelineStatus, SourceState
 from sardonyx.store.scope import prefix_in
-from sardonyx.store.sources import set_followed
+from sardonyx.store.sources import set_followed, succeed
 from sardonyx.store.store import Store
+from sardonyx.store.withholding import SourceKey
 
 __all__ = ["Supervisor"]
 
@@ -169,6 +172,7 @@ class Supervisor:
         """Take the sources of earlier runs off the overview and the metrics, unless they still have a runner."""
         try:
             ended = self.record_followed()
+            succeed(self.shared.store, self._predecessors(ended))
         except DisplacedError:
             return  # its successor's settings count
         except DATABASE_ERRORS as error:  # the service has to start on a full disk too
@@ -177,6 +181,19 @@ class Supervisor:
         for name, stream in ended:
             into = f" (stream {stream})" if stream else ""
             _logger.warning("%s%s is no longer followed, since the settings and options do not name it", name, into)
+
+    def _predecessors(self, ended: Collection[SourceKey]) -> dict[SourceKey, SourceKey]:
+        """For each source that would withhold a backlog, the `ended` one that has most likely had its documents."""
+        found = {}
+        for new in (each.key for each in self.runners if not each.notifies_backlog):
+            alike = (old for old in ended if (old[0] == new[0] or old[1] == new[1]) and isabs(old[0]) == isabs(new[0]))
+            if old := max(alike, key=partial(_likeness, new), default=None):
+                found[new] = old
+        return found
+
+
+def _likeness(one: SourceKey, other: SourceKey) -> int:
+    return sum(len(commonprefix([one[0][::step], other[0][::step]])) for step in (1, -1))  # noqa: RUF071  also URLs
 
 
 def _of_stream(runners: Sequence[Runner], stream: str | None) -> Runner | None:

@@ -5,22 +5,22 @@ from __future__ import annotations
 import json
 import logging
 from collections.abc import Callable, Collection, Mapping
-from datetime import datetime, timedelta
 
 from sardonyx.inputs.feeds.links import split_credentials
 from sardonyx.inputs.messages import Message
 from sardonyx.model import DeadLetter
 from sardonyx.publishing.identity import fingerprint
-from sardonyx.service.clock import Clock
+from sardonyx.service.publishing.conditions import Reporter
 from sardonyx.service.sources.health import printable
 
 __all__ = ["Losses", "abandoned", "failing_marks"]
 
 _logger = logging.getLogger("sardonyx")
-_INTERVAL = timedelta(hours=1)
 _CHARACTERS = 400
 _FEW_ENTRIES = 5
-"""A shorter feed often replaces all its entries without any others in between, so it gets fewer warnings."""
+"""A shorter feed often replaces all its entries without any others in between, so a loss is not likely."""
+_FEWEST_ENTRIES = 3
+"""A still shorter feed does that as a rule, so only the log mentions it."""
 _LINK = "link "
 """Begins the key of the mark of a link whose document is not published yet."""
 
@@ -28,35 +28,31 @@ _LINK = "link "
 class Losses:
     """Compares the polls of one feed. Not thread-safe."""
 
-    def __init__(self, source_id: str, stream: str, clock: Clock) -> None:
-        self._name = f"{source_id} (stream {stream})"
-        self._clock = clock
-        self._logged_at: datetime | None = None
+    def __init__(self, reporter: Reporter) -> None:
+        self._reporter, self._has_logged = reporter, False
         self._was_replaced = False
         """Whether the last poll found all entries changed."""
 
     def check_overlap(self, before: Collection[str], now: Collection[str]) -> bool:
-        """Warn if a feed of fixed length has none of the last poll's entries: others may have passed through unseen.
+        """Report if a feed has none of the last poll's entries: others may have passed through unseen.
 
-        A short feed gets the warning the first time, and later if that happens at two polls in a row.
-        Returns whether a loss is likely.
+        A feed that has shrunk to less than half had room for them. Returns whether a loss is likely.
         """
         before = {key for key in before if not key.startswith(_LINK)}
-        is_replaced = len(now) >= len(before) > 0 and not any(key in before for key in now)
+        is_replaced = 2 * len(now) >= len(before) > 0 and not any(key in before for key in now)
         is_likely = self._was_replaced or len(before) >= _FEW_ENTRIES
-        self._was_replaced, moment = is_replaced, self._clock.now()
-        if is_replaced and (self._logged_at is None or (is_likely and abs(moment - self._logged_at) >= _INTERVAL)):
-            self._logged_at = moment
-            _logger.warning(
-                "%s may have had entries that were missed: %s changed between two polls; "
-                "lower its every_seconds. This is logged at most hourly",
-                self._name,
-                f"all {len(now)} entries" if len(now) > 1 else "its only entry",
-            )
+        self._was_replaced = is_replaced
+        changed = f"all {len(now)} entries" if len(now) > 1 else "its only entry"
+        text = f"{changed} changed between two polls, so others may have been missed; poll the feed more often"
+        if is_replaced and (is_likely or len(before) >= _FEWEST_ENTRIES):
+            self._reporter.event("source-loss", text, cause="replaced")
+        elif is_replaced and not self._has_logged:
+            self._has_logged = True
+            _logger.warning("%s (stream %s): %s", self._reporter.subject, self._reporter.stream, text)
         return is_replaced and is_likely
 
-    def note_unchanged(self) -> None:
-        """The server says that the feed is as at the last poll."""
+    def note_overlap(self) -> None:
+        """The feed still has entries of the last poll."""
         self._was_replaced = False
 
 

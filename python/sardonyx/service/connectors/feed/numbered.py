@@ -36,6 +36,13 @@ _NEWEST = re.compile(rb"^\s*(?:sequence(?:Number)?\s*[=:]\s*)?(\d{1,18})\s*$", r
 _PATIENCE = timedelta(minutes=10)
 """So long a file may be missing or broken although a later one exists; then it becomes a dead letter."""
 _NEXT = "next"
+_WAITS = "waits"
+"""The mark with the time of the last file, and the longest wait for a file, both in seconds."""
+_AHEAD = (*range(2, 9), *(2**power for power in range(4, 11)))
+"""Without `state`, the files so far beyond a missing one are looked for, once an hour."""
+_SEARCH_INTERVAL = timedelta(hours=1)
+_STUCK = timedelta(days=7)
+"""Without `state`, a source is stuck after so long without a file, or after three times its longest wait."""
 _BEGINNING = {"Range": "bytes=0-4095", "Accept-Encoding": "identity"}
 _MISSING = (403, 404, 410)
 """S3 answers 403 for a missing file, unless the client may list the bucket."""
@@ -103,6 +110,9 @@ class NumberedSource(Source):
         self._mask = context.masker
         self._served_at: datetime | None = None
         """When the server last showed that it lets this source read a file."""
+        self._later = -1
+        """The number of a file that was found beyond a gap."""
+        self._searched_at: datetime | None = None
 
     async def batches(self) -> AsyncGenerator[Batch, None]:
         """One batch for each file that is new."""
@@ -112,9 +122,12 @@ class NumberedSource(Source):
             if newest is not None and newest < number - 1 and number != first:
                 raise SourceError(f"the state has the number {newest}, but the file {number - 1} is already published")
             yield Batch(marks={_NEXT: str(number)})
-            while (newest is None or number <= newest) and (message := await self._message(number, newest)):
+            while (newest is None or number <= newest) and (message := await self._next(number, newest)):
                 number += 1
-                yield Batch([message], marks={_NEXT: str(number)}, policy=FILES)
+                yield Batch([message], marks={_NEXT: str(number), **self._waits(has_file=True)}, policy=FILES)
+            if newest is None and number != first:
+                yield Batch(marks=self._waits(has_file=False))
+                self._report_standstill(number)
             is_untried = self._served_at is None and first in (None, number) and (newest is None or number <= newest)
             if is_untried and not await self._serves(number - 1):
                 name = public_url(self._settings.url_of(number))
@@ -122,6 +135,48 @@ class NumberedSource(Source):
         except FetchError as error:
             reason = self._mask.secrets.mask(str(error))
             raise SourceError(reason, retry_after(error.retry_after, self._clock.now())) from None
+
+    async def _next(self, number: int, newest: int | None) -> Message | None:
+        """As `_message`. Without a state, a file beyond a gap stands in for the newest."""
+        message = await self._message(number, self._later if newest is None and self._later > number else newest)
+        if message is None and newest is None and await self._finds_later(number):
+            return await self._message(number, self._later)
+        return message
+
+    async def _finds_later(self, number: int) -> bool:
+        now = self._clock.now()
+        if number == self._settings.first or self._waited()[0] < _PATIENCE:
+            return False
+        if self._searched_at is not None and abs(now - self._searched_at) < _SEARCH_INTERVAL:
+            return False
+        self._searched_at = now
+        for ahead in _AHEAD:
+            if await self._serves(number + ahead):
+                self._later, self._searched_at = number + ahead, None
+                return True
+        return False
+
+    def _waited(self) -> tuple[timedelta, timedelta]:
+        """The time since the last file, and the longest time between two files."""
+        now = self._clock.now().timestamp()
+        last, longest = map(float, self._context.marks.get(_WAITS, f"{now} 0").split())
+        return timedelta(seconds=now - last), timedelta(seconds=longest)
+
+    def _waits(self, *, has_file: bool) -> dict[str, str]:
+        if self._settings.state is not None or (_WAITS in self._context.marks and not has_file):
+            return {}
+        return {_WAITS: f"{self._clock.now().timestamp():.0f} {max(self._waited()).total_seconds():.0f}"}
+
+    def _report_standstill(self, number: int) -> None:
+        waited, longest = self._waited()
+        if waited <= max(_STUCK, 3 * longest):
+            self._context.reporter.end("source-stuck", cause="gap")
+            return
+        text = (
+            f"{public_url(self._settings.url_of(number))} is overdue, and no later file was found. If the provider has "
+            "skipped or restarted its numbers, set state, or give the source another URL and first number"
+        )
+        self._context.reporter.begin("source-stuck", text, cause="gap", since=self._clock.now() - waited)
 
     async def _newest(self) -> int | None:
         if (url := self._settings.state) is None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import io
 import logging
-from collections.abc import AsyncGenerator, Mapping, Sequence
+from collections.abc import AsyncGenerator, Collection, Mapping, Sequence
 from contextlib import aclosing, suppress
 from dataclasses import replace
 from datetime import datetime, timedelta
@@ -24,16 +24,19 @@ from sardonyx.profiles import Profile
 from sardonyx.publishing.identity import fingerprint, shortened
 from sardonyx.publishing.intake.events import numbered
 from sardonyx.publishing.intake.policy import ENTRIES, FILES
+from sardonyx.service.connectors.feed.articles import ENTRY
 from sardonyx.service.connectors.feed.contents import Contents, ContentsReader
 from sardonyx.service.connectors.feed.losses import Losses, abandoned, failing_marks
-from sardonyx.service.connectors.feed.rebuilds import ENTRY, article_mark, rebuilt
 from sardonyx.service.connectors.feed.settings import PolledSettings
+from sardonyx.service.connectors.feed.sorting import PENDING, Sorter
 from sardonyx.service.connectors.feed.upgrade import published_before, warn_of_old_prefixes
+from sardonyx.service.connectors.records import IgnoreFormatting, digest_without_formatting, report_reformatted
 from sardonyx.service.contracts.backoff import Backoff, retry_after
 from sardonyx.service.contracts.sources import Batch, Source, SourceError
 from sardonyx.service.sources.context import Context
 from sardonyx.service.sources.fetching import ACCEPT_XML, REQUESTS_PER_HOST, FeedPool, FetchError, Response
 from sardonyx.service.sources.links import Downloader
+from sardonyx.service.sources.records import note_records, watch
 
 __all__ = ["FeedSettings", "FeedSource"]
 
@@ -45,7 +48,7 @@ _ENTRIES_AT_A_TIME = 100
 _REPAIRS = 8
 """So often a document that cannot be read is fetched again, in some hours; then it becomes a dead letter."""
 _PUBLISHED = "published"
-"""The mark of a document or a message that is named by its fingerprint."""
+"""The mark of a document or a message that is named by its fingerprint. That of a record goes on with another hash."""
 
 _Entries = Sequence[tuple[Entry, Profile]]
 _Target = list[Document] | str | Exception
@@ -63,6 +66,7 @@ class FeedSettings(PolledSettings, frozen=True):
     ignore_counters: bool = Field(
         default=True, description="Whether an entry stays the same when only its views, ratings or comments change."
     )
+    ignore_formatting: IgnoreFormatting = False
 
     @model_validator(mode="after")
     def _check_records(self) -> Self:
@@ -121,8 +125,8 @@ class FeedSource(Source):
         self._url, self._extract = settings.feed, settings.extract
         self._downloader, self._linked_version = Downloader(context.shared, settings), ("", "")
         """The hash of the last response that was one message with a link, and what `_version` made of it."""
-        self._has_checked_version = self._has_logged_rebuild = False
-        self._skips_rebuilds = not settings.notify_backlog
+        self._has_checked_version, self._was_polled = False, self._memory.was_polled
+        self._record, self._ignores_formatting = settings.record, settings.ignore_formatting
         self._repeats_records = settings.skip_repeated_records is False
         self._has_events = context.stream in context.shared.settings.event_streams
         self._every = timedelta(seconds=seconds)
@@ -132,11 +136,18 @@ class FeedSource(Source):
         """Names its documents, whose readers must not learn of the tenant."""
         decoder = self._intake.decoder(self._name, context.stream, settings.record, settings.skip_repeated_records)
         decoder.mask = self._mask = context.masker
+        watch(decoder, context.reporter)
         self._warn, self._mask_error = decoder.warn, context.masker.secrets.mask
         self._contents = ContentsReader(
             context, decoder, repair=settings.repair, ignore_counters=settings.ignore_counters
         )
-        self._losses = Losses(self._memory.source_id, self._stream, self._clock)
+        self._sorter = Sorter(
+            context,
+            notify_backlog=settings.notify_backlog,
+            ignore_counters=settings.ignore_counters,
+            has_links=self._contents.linked_format is not None,
+        )
+        self._losses = Losses(context.reporter)
         self._retries: dict[str, _Retry] = {}
         self._not_before: dict[str, datetime] = {}
         """Links that sent `Retry-After`."""
@@ -149,7 +160,7 @@ class FeedSource(Source):
             url = split_credentials(self._url)[0]
             response = await self._fetcher.get(url, {name: value for name, value in conditions.items() if value})
             if response is None:
-                self._losses.note_unchanged()
+                self._losses.note_overlap()
                 return
             if self._extract is None:
                 contents, known = await self._work(self._parse, response)
@@ -178,6 +189,8 @@ class FeedSource(Source):
         if repairs not in (None, memory.repairs):
             _logger.warning("the feed %s is not well-formed and was repaired: %s", memory.source_id, repairs)
         memory.repairs = repairs
+        if self._record is not None and not (contents.entries or contents.errors):
+            note_records(self._context.reporter, self._record, bool(contents.documents))
         if contents.is_document:
             if any(mark.startswith(ENTRY) for mark in memory.items.values()):
                 contents.errors.append(f"{self._name} was a feed, and now serves another document, perhaps an error")
@@ -220,7 +233,7 @@ class FeedSource(Source):
                 for key, each in found.items()
                 if key not in known
             ]
-            yield Batch(new, marks=dict.fromkeys(found, _PUBLISHED), policy=FILES)
+            yield Batch(new, marks=dict.fromkeys(found, _PUBLISHED), policy=FILES, is_backlog=self._is_backlog(found))
             self._memory.retain(found)
 
     async def _version(self, key: str, message: Extracted) -> str:
@@ -233,6 +246,11 @@ class FeedSource(Source):
                 file = await self._downloader.download(message.content, None)
                 self._linked_version = key, fingerprint(file.payload or b"")
         return self._linked_version[1]
+
+    def _is_backlog(self, keys: Collection[str]) -> bool | None:
+        """For the first batch of a poll. If a source has moved and has any known item, its unknown items are news."""
+        has_moved = self._memory.backlog_since is not None and any(key in self._memory.items for key in keys)
+        return False if has_moved else None
 
     def _retry_after(self, failure: FetchError) -> timedelta | None:
         wait = retry_after(failure.retry_after, self._clock.now())
@@ -259,7 +277,11 @@ class FeedSource(Source):
         before, _, number = (mark := self._memory.items.get(name, "")).partition(" ")
         if before != now:
             since = int(number or 0)
-            yield Batch([Message(payload, own, since=since) for own, payload in payloads.items()], policy=FILES)
+            # After a change of address, the mark of the last response has another name.
+            earlier = [key for key, each in self._memory.present.items() if not each.startswith((ENTRY, PENDING))]
+            has_changed = len(earlier) == 1 and not self._memory.items[earlier[0]].startswith(f"{now} ")
+            messages = [Message(payload, own, since=since) for own, payload in payloads.items()]
+            yield Batch(messages, policy=FILES, is_backlog=self._is_backlog(earlier if has_changed else ()))
             mark = f"{now} {await self._work(self._intake.last_number)}"
         yield Batch(marks={name: mark})
         self._memory.retain({name})
@@ -269,58 +291,87 @@ class FeedSource(Source):
 
         Failed links are added to `contents.errors`.
         """
-        entry_marks = dict.fromkeys(contents.entries, ENTRY)
-        if self._skips_rebuilds and self._contents.linked_format is None:
-            entry_marks = await self._work(self._article_marks, contents)
-            published = published | self._rebuilt(entry_marks)
-        known = published | self._memory.items.keys()
-        yield Batch(_oldest_first([each for key, each in contents.documents.items() if key not in known]), policy=FILES)
+        memory, resumed_since = self._memory, self._memory.backlog_since
+        marks, documents, reformatted = await self._work(self._documents, contents, published)
+        yield Batch(_oldest_first(documents), policy=FILES, is_backlog=self._is_backlog(contents.documents))
+        report_reformatted(self._context, reformatted)
+        is_first = memory.backlog_since is not None
+        entries = await self._work(self._sorter.sort, contents, published, resumed_since)
+        if is_first and entries.backlog:  # whatever interrupts this poll, the next one knows what was there
+            yield Batch(marks=dict.fromkeys(entries.backlog, PENDING))
+            await self._work(memory.save_items)
         # Feeds begin with the newest entry.
-        new = [each for key, each in reversed(contents.entries.items()) if key not in known]
+        new = [each for key, each in reversed(contents.entries.items()) if key not in entries.known]
         failed: dict[str, str] = {}
-        marks: dict[str, str | None] = dict.fromkeys(contents.documents, _PUBLISHED)
         if self._contents.linked_format is None:
-            count = max(len(new), 1) if self._intake.orders_polls else _ENTRIES_AT_A_TIME
-            for start in range(0, len(new), count):
-                documents = await self._work(self._as_documents, new[start : start + count])
-                yield Batch(documents, policy=ENTRIES)
+            steps = self._entries(new, entries.backlog)
         else:
-            async with aclosing(self._follow_links(await self._work(_by_date, new), url, failed, marks)) as steps:
-                async for batch in steps:
-                    yield batch
+            steps = self._follow_links(await self._work(_by_date, new), entries.backlog, url, failed, marks)
+        async with aclosing(steps):
+            async for batch in steps:
+                yield batch
         contents.errors += failed.values()
-        are_new = published.isdisjoint(contents.entries)  # otherwise the last poll had them under other fingerprints
-        has_lost = are_new and self._losses.check_overlap(self._memory.present, contents.entries)
-        marks |= {key: mark for key, mark in entry_marks.items() if key not in failed}
+        if entries.overlaps or not published.isdisjoint(contents.entries) or is_first:
+            self._losses.note_overlap()
+            has_lost = False
+        else:
+            has_lost = self._losses.check_overlap(memory.present, contents.entries)
+        marks |= {key: mark for key, mark in entries.marks.items() if key not in failed}
+        marks |= dict.fromkeys(entries.backlog.intersection(failed), PENDING)
         yield Batch(marks=marks, follows_loss=has_lost)
-        self._memory.retain(marks)
+        self._was_polled = True
+        if forgotten := memory.retain(marks):
+            await self._work(self._sorter.remember, forgotten)
 
-    def _article_marks(self, contents: Contents) -> dict[str, str]:
-        known = self._memory.items
-        return {
-            key: known[key] if known.get(key, "").startswith(ENTRY) else article_mark(entry)
-            for key, (entry, _) in contents.entries.items()
+    def _documents(self, contents: Contents, published: set[str]) -> tuple[dict[str, str | None], list[Document], int]:
+        """The marks of a response's documents, the new documents, and how many of these are only reformatted."""
+        known, documents = self._memory.items, contents.documents
+        new = {key: each for key, each in documents.items() if key not in known and key not in published}
+        if self._record is None:
+            return dict.fromkeys(documents, _PUBLISHED), list(new.values()), 0
+        marks: dict[str, str | None] = {
+            key: known[key]
+            if " " in known.get(key, "")
+            else f"{_PUBLISHED} {digest_without_formatting(it.payload or b'')}"
+            for key, it in documents.items()
         }
+        former = {mark for key, mark in known.items() if key not in documents} if new else set()
+        reformatted = {key for key in new if marks[key] in former}
+        if self._ignores_formatting:
+            return marks, [each for key, each in new.items() if key not in reformatted], 0
+        return marks, list(new.values()), len(reformatted)
 
-    def _rebuilt(self, marks: Mapping[str, str]) -> set[str]:
-        """The entries of a response that only look new, and would send the feed's backlog after all."""
-        known = self._memory.items
-        new = {key: mark for key, mark in marks.items() if key not in known}
-        found = rebuilt(new, (mark for key, mark in known.items() if key not in marks), self._clock.now())
-        if found and not self._has_logged_rebuild:
-            self._has_logged_rebuild = True
-            _logger.warning(
-                "%s old entries of %s have changed only in ids, addresses, markup or times of update, and are not "
-                "published again (notify_backlog: false). This is logged once", len(found), self._memory.source_id,
-            )  # fmt: skip
-        return found
+    async def _entries(self, new: _Entries, backlog: Collection[str]) -> AsyncGenerator[Batch, None]:
+        """Entries as documents, the backlog first."""
+        count = max(len(new), 1) if self._intake.orders_polls else _ENTRIES_AT_A_TIME
+        for is_backlog in (True, False):
+            own = [each for each in new if (each[0].fingerprint in backlog) == is_backlog]
+            for start in range(0, len(own), count):
+                documents = await self._work(self._as_documents, own[start : start + count], is_backlog=is_backlog)
+                yield Batch(documents, policy=ENTRIES, is_backlog=is_backlog)
 
-    def _as_documents(self, entries: _Entries) -> list[Document]:
+    def _as_documents(self, entries: _Entries, *, is_backlog: bool) -> list[Document]:
+        """News gets a longer id if another feed's first poll has stored the same entry without notifying."""
         masked = ((replace(entry, parts=(self._mask(entry.payload),)), profile) for entry, profile in entries)
-        return [self._intake.read_entry(entry, profile, self._name, self._stream) for entry, profile in masked]
+        documents = [self._intake.read_entry(entry, profile, self._name, self._stream) for entry, profile in masked]
+        if is_backlog or not self._was_polled:
+            return documents
+        lookup = self._intake.references.lookup
+        stored = lookup.by_ids(self._stream, [each.document_id for each in documents])
+        withheld = lookup.withheld([each.number for each in stored.values()]) if stored else set()
+        for at, (document, (entry, _)) in enumerate(zip(documents, entries, strict=True)):
+            is_withheld = document.document_id in stored and stored[document.document_id].number in withheld
+            if is_withheld and entry.fingerprint not in self._memory.items:
+                documents[at] = replace(document, document_id=document.document_id + entry.fingerprint[8:])
+        return documents
 
     async def _follow_links(
-        self, entries: _Entries, url: str, failed: dict[str, str], marks: dict[str, str | None]
+        self,
+        entries: _Entries,
+        backlog: Collection[str],
+        url: str,
+        failed: dict[str, str],
+        marks: dict[str, str | None],
     ) -> AsyncGenerator[Batch, None]:
         """The documents that entries carry or link to.
 
@@ -336,13 +387,14 @@ class FeedSource(Source):
                 entry.fingerprint: to for (entry, _), to in zip(batch, targets, strict=True) if isinstance(to, str)
             }
             outcomes = await asyncio.gather(*map(self._linked, (entry for entry, _ in batch), targets))
-            documents: list[Document] = []
+            documents: dict[bool, list[Document]] = {True: [], False: []}
             for (entry, _), outcome in zip(batch, outcomes, strict=True):
                 if isinstance(outcome, str):
                     failed[entry.fingerprint] = outcome
                 else:
-                    documents += _oldest_first(outcome)
-            yield Batch(documents, policy=FILES)
+                    documents[entry.fingerprint in backlog] += _oldest_first(outcome)
+            for is_backlog, own in documents.items():
+                yield Batch(own, policy=FILES, is_backlog=is_backlog)
         self._retries = {key: retry for key, retry in self._retries.items() if key in failed}
         errors = {links[key]: failed[key] for key in failed if key in links}
         marks.update(failing_marks(self._memory.items, errors, self._mask_error))

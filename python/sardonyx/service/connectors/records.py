@@ -1,0 +1,148 @@
+"""The records of a polled snapshot that come again: in another formatting, or after retention has deleted them."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import re
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator
+from contextlib import suppress
+from itertools import islice
+from operator import itemgetter
+from typing import Annotated
+
+from pydantic import Field
+
+from sardonyx._core import is_json
+from sardonyx.inputs.encoding import as_bytes
+from sardonyx.inputs.messages import Message
+from sardonyx.service.sources.context import Context
+from sardonyx.store import seen
+from sardonyx.store.seen import Seen
+
+__all__ = ["IgnoreFormatting", "SeenRecords", "digest_without_formatting", "report_reformatted"]
+
+IgnoreFormatting = Annotated[
+    bool,
+    Field(
+        description="Whether a record stays the same when only its unused namespace declarations change, or the white "
+        "space, escapes or key order of its JSON."
+    ),
+]
+_START_TAG = re.compile(rb"""<[^\s!?/>]++(?:[^"'>]++|"[^"]*+"|'[^']*+')*+>""")
+_ATTRIBUTE = re.compile(rb"""\s++([^\s=]++)\s*+=\s*+("[^"]*+"|'[^']*+')""")
+_DAY = 86_400
+_KEPT_SECONDS = 7 * _DAY
+"""A record that has left its file for longer is new when it returns, unless its document is still stored."""
+_AT_A_TIME, _BYTES = 500, 4 * 1024 * 1024
+
+
+def digest_without_formatting(payload: bytes | str, salt: str = "") -> int:
+    """A hash of a record that `IgnoreFormatting` describes. It is stored.
+
+    >>> len(set(map(digest_without_formatting, ['{"a": 1, "b": [2]}', '{"b":[2],"a":1}', '{"a": "1", "b": [2]}'])))
+    2
+    >>> len(set(map(digest_without_formatting, ['<a xmlns:x="1" xmlns:y="2">x:b</a>', "<a xmlns:x='1'>x:b</a>"])))
+    1
+    """
+    data = as_bytes(payload)
+    if is_json(data):
+        with suppress(ValueError, RecursionError):
+            data = repr(json.loads(data, object_pairs_hook=_members, parse_int=_number, parse_float=_number)).encode()
+    elif b"xmlns" in data and (tag := _START_TAG.search(data)):
+        declared = [each for each in _ATTRIBUTE.findall(tag[0]) if _is_declaration(each[0])]
+        bare = _ATTRIBUTE.sub(lambda each: b"" if _is_declaration(each[1]) else each[0], tag[0])
+        data = data[: tag.start()] + bare + data[tag.end() :]
+        used = ((name, uri[1:-1]) for name, uri in declared if name == b"xmlns" or name[6:] + b":" in data)
+        data += repr(sorted(used)).encode()
+    return _digest(salt.encode(errors="replace") + b"\0" + data)
+
+
+def report_reformatted(context: Context, count: int) -> None:
+    """Tell the owner of a source that records were published again for their formatting alone."""
+    if count:
+        text = (
+            f"records that have changed only in their formatting were published again: {count:,}. To prevent that, "
+            "set ignore_formatting: true for the source in the settings"
+        )
+        context.reporter.event("source-repeat", text, cause="formatting")
+
+
+class SeenRecords:
+    """The records that a folder has published. Its methods block; for one thread at a time."""
+
+    def __init__(self, context: Context, *, ignore_formatting: bool) -> None:
+        self._context, self._store, self._ignores = context, context.shared.store, ignore_formatting
+        self._source = (context.memory.source_id, context.stream)
+        days = context.shared.settings.stream(context.stream).keep_days
+        self._stored_seconds = float("inf") if days is None else days * _DAY / 2
+        """A younger record is left to the intake, which tells when a join loses an equal event."""
+        self._unsaved: dict[str, dict[int, Seen]] = defaultdict(dict)
+        self._reformatted = 0
+
+    def unseen(self, part: str, records: Iterable[tuple[Message, str]]) -> Iterator[tuple[Message, bool]]:
+        """Each message, and whether to publish it. It comes with what tells it from equal records of that `part`."""
+        rest = iter(records)
+        while chunk := list(_chunk(rest)):
+            digests = {
+                at: digest_without_formatting(each.payload, salt)
+                for at, (each, salt) in enumerate(chunk)
+                if each.payload and each.idempotency_key
+            }
+            found, now = seen.find(self._store, self._source, part, digests.values()), self._now()
+            for at, (each, _) in enumerate(chunk):
+                yield each, at not in digests or self._is_new(part, digests[at], each, found.get(digests[at]), now)
+
+    def _is_new(self, part: str, digest: int, record: Message, known: Seen | None, now: int) -> bool:
+        content = _digest(as_bytes(record.payload))
+        if known is None or not (self._ignores or known.content == content):
+            self._unsaved[part][digest] = Seen(content, now, now)
+            self._reformatted += known is not None
+            return True
+        if now - known.seen_s >= _DAY:
+            self._unsaved[part][digest] = known._replace(seen_s=now)
+        return known.content == content and now - known.published_s < self._stored_seconds
+
+    def save(self, complete: Collection[str]) -> None:
+        """Call it when all that `unseen` has yielded is published, with the parts that were read to their ends."""
+        seen.note(self._store, self._source, self._unsaved)
+        seen.forget(self._store, self._source, complete, self._now() - _KEPT_SECONDS)
+        report_reformatted(self._context, self._reformatted)
+        self.discard()
+
+    def discard(self) -> None:
+        """Forget what is not saved, since publishing it may have failed."""
+        self._unsaved, self._reformatted = defaultdict(dict), 0
+
+    def forget(self, parts: Collection[str]) -> None:
+        """Forget the records of files that are gone."""
+        seen.forget(self._store, self._source, parts, self._now() + _DAY)
+
+    def _now(self) -> int:
+        return int(self._context.shared.clock.now().timestamp())
+
+
+def _chunk(records: Iterator[tuple[Message, str]]) -> Iterator[tuple[Message, str]]:
+    size = 0
+    for each in islice(records, _AT_A_TIME):
+        yield each
+        if (size := size + len(each[0].payload or b"")) > _BYTES:
+            return
+
+
+def _is_declaration(name: bytes) -> bool:
+    return name.partition(b":")[0] == b"xmlns"
+
+
+def _members(pairs: list[tuple[str, object]]) -> tuple[object, ...]:
+    return tuple(sorted(pairs, key=itemgetter(0)))
+
+
+def _number(digits: str) -> bytes:
+    """Queries see a number as it is written."""
+    return digits.encode()
+
+
+def _digest(data: bytes) -> int:
+    return int.from_bytes(hashlib.blake2b(data, digest_size=8).digest(), signed=True)

@@ -1,0 +1,38 @@
+"""Tells the owner of a source what its decoder skips, and if its setting `record` selects nothing."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+from functools import partial
+
+from sardonyx.publishing.intake.decoding import Decoder
+from sardonyx.service.publishing.conditions import Reporter
+from sardonyx.service.sources.health import printable
+
+__all__ = ["note_records", "report_skipped", "watch"]
+
+_NO_RECORD = "is skipped: it has no element"
+_PATIENCE = timedelta(hours=1)
+"""A snapshot may be empty for a while, and a queue may carry heartbeats between its records."""
+
+
+def watch(decoder: Decoder, reporter: Reporter) -> None:
+    """Let a decoder report both."""
+    decoder.on_warning = partial(report_skipped, reporter)
+    if decoder.reader.record is not None:
+        decoder.note_records = partial(note_records, reporter, decoder.reader.record)
+
+
+def report_skipped(reporter: Reporter, warning: str) -> None:
+    """Take a logged warning of a file reader. Thread-safe."""
+    if _NO_RECORD not in warning:
+        reporter.event("source-warning", printable(warning), cause="skipped", logs=False)
+
+
+def note_records(reporter: Reporter, record: str, has_records: bool) -> None:
+    """Take whether a response or a message has had any record. Thread-safe."""
+    if has_records:
+        reporter.end("source-warning", cause="no record")
+    else:
+        text = f"what the source delivers has no element {record!r}, so nothing is published; check its setting record"
+        reporter.begin("source-warning", text, cause="no record", after=_PATIENCE)

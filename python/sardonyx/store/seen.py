@@ -1,0 +1,80 @@
+"""Hashes of the entries and records that sources have published. They outlast the documents, and are not in memory."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping
+from typing import NamedTuple
+
+import sqlalchemy as sa
+from sqlalchemy.dialects import postgresql, sqlite
+
+from sardonyx.store import tables
+from sardonyx.store.db.database import Database
+from sardonyx.store.once import digest_of
+from sardonyx.store.withholding import SourceKey
+
+__all__ = ["Seen", "copy", "find", "forget", "forget_source", "note"]
+
+_seen = tables.seen.c
+_AT_A_TIME = 500
+
+
+class Seen(NamedTuple):
+    """What is known of one item. Its times are in seconds."""
+
+    content: int
+    """A hash of its bytes when it was published."""
+    published_s: int
+    seen_s: int
+
+
+def find(database: Database, source: SourceKey, part: str, digests: Iterable[int]) -> dict[int, Seen]:
+    """Those of some items that a part of a source has had, such as a file. The empty name is the whole source."""
+    asked, wanted = sa.select(_seen.digest, *_seen[Seen._fields]).filter_by(**_key(source, part)), list(digests)
+    with database.reading() as connection:
+        chunks = (wanted[at : at + _AT_A_TIME] for at in range(0, len(wanted), _AT_A_TIME))
+        rows = (row for chunk in chunks for row in connection.execute(asked.where(_seen.digest.in_(chunk))))
+        return {row[0]: Seen(*row[1:]) for row in rows}
+
+
+def note(database: Database, source: SourceKey, parts: Mapping[str, Mapping[int, Seen]]) -> None:
+    """Add or replace items, by part and digest."""
+    keys = {part: _key(source, part) for part in parts}
+    rows = [
+        {**keys[part], "digest": digest, **own[digest]._asdict()}
+        for part, own in parts.items()
+        for digest in sorted(own)
+    ]
+    if rows:
+        with database.writing() as connection:
+            insert = (sqlite if connection.dialect.name == "sqlite" else postgresql).insert(tables.seen)
+            values = {name: insert.excluded[name] for name in Seen._fields}
+            connection.execute(insert.on_conflict_do_update(["source", "part", "digest"], set_=values), rows)
+
+
+def forget(database: Database, source: SourceKey, parts: Collection[str], before_s: int) -> None:
+    """Delete the items of some parts that were last seen before a time."""
+    if parts:
+        own = sa.delete(tables.seen).filter_by(source=_number(source), part=sa.bindparam("own"))
+        with database.writing() as connection:
+            connection.execute(own.where(_seen.seen_s < before_s), [{"own": digest_of(each)} for each in parts])
+
+
+def forget_source(connection: sa.Connection, source: SourceKey) -> None:
+    """Delete all items of a source."""
+    connection.execute(sa.delete(tables.seen).filter_by(source=_number(source)))
+
+
+def copy(connection: sa.Connection, old: SourceKey, new: SourceKey) -> None:
+    """Replace the items of a source by those of another."""
+    forget_source(connection, new)
+    rows = sa.select(sa.literal(_number(new), sa.BigInteger), *list(_seen)[1:]).where(_seen.source == _number(old))
+    connection.execute(sa.insert(tables.seen).from_select(list(_seen), rows))
+
+
+def _number(source: SourceKey) -> int:
+    return digest_of("\0".join(source))
+
+
+def _key(source: SourceKey, part: str) -> dict[str, int]:
+    return {"source": _number(source), "part": digest_of(part)}
