@@ -38,6 +38,7 @@ def test_every_page_and_form(streams, tmp_path, monkeypatch, repository):
         "/subscriptions",
         "/endpoints",
         "/dead-letters",
+        "/notices",
         "/keys",
         "/tenants",
     }

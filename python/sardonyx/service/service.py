@@ -10,6 +10,7 @@ from functools import partial
 
 from sardonyx.broker import Broker
 from sardonyx.compat.service import OldService
+from sardonyx.errors import SettingsError
 from sardonyx.model import Document
 from sardonyx.service.accounts import notices
 from sardonyx.service.accounts.account import Account
@@ -58,6 +59,11 @@ class Service(Account, OldService):
         """Set when delivery stops because another process has taken over."""
         self._maintenance = Maintenance(stages)
         self._tasks: list[asyncio.Task[None]] = []
+        try:
+            notices.check_settings(self)
+        except SettingsError:
+            self.store.close()
+            raise
 
     @property
     def broker(self) -> Broker:
@@ -94,7 +100,7 @@ class Service(Account, OldService):
                 await self.delivery.stop()
 
     async def start(self) -> None:
-        """Begin to deliver. Raises `SettingsError` as `claim` does, and for a wrong setting `notices`."""
+        """Begin to deliver. Raises `SettingsError` as `claim` does."""
         stages = self.stages
         await asyncio.to_thread(self.claim)
         await stages.feeds.load()  # before any deadline can fire

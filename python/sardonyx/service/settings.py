@@ -146,7 +146,7 @@ class WebhookSettings(Settings, frozen=True):
 class NoticeSettings(Settings, frozen=True):
     """Who gets the operator's notices of failures and possible losses."""
 
-    channel: str = Field(description="The name of a channel.")
+    channel: str = Field(description="The name of a channel in these settings.")
     recipient: str | None = Field(default=None, description="The address, if the channel takes one.")
 
 
@@ -232,6 +232,8 @@ class ServiceSettings(
     def _connectors_fit(self) -> Self:
         for name, channel in self.channels.items():
             channel.check_in(name, self)
+        if self.notices is not None and self.notices.channel not in self.channels:
+            raise SettingsError(f"notices: the settings have no channel {self.notices.channel!r}")
         for name, stream in self.streams.items():
             counts = Counter(source.name for source in stream.sources)
             for source in stream.sources:

@@ -22,6 +22,8 @@ _HELD_FOR = timedelta(minutes=15)
 _WARNING_BYTES = (3 * ROOM_BYTES, 2 * 2**30)
 """The disk is filling when a tenth of it is left, but within these bounds."""
 _LISTED = 5
+_HELD_BACK_SECONDS = 300
+_HELD_BACK = "An open PostgreSQL transaction has made notifications, and later ones wait. The log names its process"
 _CRASHED = (
     "The service was killed, or lost its store. It has lost no accepted document, but the messages that it was "
     "sending are sent again, so they may arrive twice"
@@ -51,6 +53,10 @@ class Watch:
             if (log := self._stages.log).rewinds != self._rewinds:
                 self._rewinds = log.rewinds
                 self._service.event("store-rewound", _REWOUND.format(log.rewound_to), logs=False)
+            if log.held_seconds() > _HELD_BACK_SECONDS:
+                self._service.begin("delivery-held", _HELD_BACK, after=timedelta())
+            else:
+                self._service.end("delivery-held")
             await asyncio.to_thread(self._look_at_store, known)
 
     def close(self) -> None:

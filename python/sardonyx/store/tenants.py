@@ -220,6 +220,7 @@ def delete_history(database: Database, scope: Scope) -> None:
                 deleted = connection.execute(sa.delete(table).where(table.c.number.in_(some))).rowcount
     with database.writing() as connection:
         derived = tables.derived_document
+        connection.execute(sa.delete(tables.deleted).where(scope.owns(tables.deleted.c.reader)))
         connection.execute(sa.delete(derived).where(scope.owns(derived.c.stream)))
         connection.execute(sa.delete(tables.shared_result).where(scope.owns(tables.shared_result.c.digest)))
 

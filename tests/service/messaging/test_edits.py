@@ -355,7 +355,7 @@ def test_only_a_source_in_the_same_virtual_host_takes_over(rabbitmq, tmp_path, e
             await soon(lambda: any(each.error for each in service.sources()))
             _, marks = sources.load(service.store, f"amqp091:{host}{path}/q", "s")
             assert (marks.get("client") == "earlier") == inherits
-            assert ("is not read" in marks.get("losses", "")) == (stream == "s" and not inherits)
+            assert ("is not read" in warnings(service)) == (stream == "s" and not inherits)
 
     asyncio.run(run())
 

@@ -107,6 +107,8 @@ def test_a_tenants_feed_tells_only_that_tenant(site, mailbox, listener):
         assert "private.rss" not in user.get("/notices")
         assert user.get("/v1/notices/conditions") == user.get("/v1/documents?stream=notices") == []
     assert operator.told("all notices") == []
+    operator.ok("DELETE", "/v1/tenants/acme")
+    assert site.tenant("acme").get("/v1/notices/conditions") == []
 
 
 def test_a_mail_that_is_sent_again_without_an_answer_is_told(site, mailbox):
@@ -124,6 +126,8 @@ def test_a_mail_that_is_sent_again_without_an_answer_is_told(site, mailbox):
     assert (found["kind"], found["subject"], len(mailbox.mails)) == ("endpoint-repeat", "me", 2)
 
 
-def test_a_wrong_address_in_the_settings_is_refused(rig):
+def test_a_wrong_address_in_the_settings_is_refused(rig, mailbox):
+    with pytest.raises(SettingsError, match=r"notices: .*needs a recipient"):
+        rig.start(channels={"mail": {"url": mailbox.url()}}, notices={"channel": "mail"})
     with pytest.raises(SettingsError, match=r"notices: .*'post'"):
         rig.start(notices={"channel": "post", "recipient": "ops@example.org"})

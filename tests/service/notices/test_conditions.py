@@ -247,6 +247,13 @@ def test_only_a_service_that_was_killed_is_told_so(rig, monkeypatch):
     assert rig.wait(minutes=1) == ["service-interrupted"]
 
 
+def test_delivery_that_waits_for_a_transaction_is_told(rig, monkeypatch):
+    log = rig.start().log
+    for seconds, expected in ((299, []), (301, ["delivery-held"]), (0, ["delivery-held-ended"])):
+        monkeypatch.setattr(log, "held_seconds", lambda seconds=seconds: seconds)
+        assert rig.wait(minutes=10) == expected
+
+
 def test_lost_commits_are_told(rig):
     rig.start()
     rig.run(rig.service.log._rewind(0))

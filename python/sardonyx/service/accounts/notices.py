@@ -15,6 +15,7 @@ from sardonyx.errors import SettingsError
 from sardonyx.model import Subscription
 from sardonyx.service.accounts import endpoints
 from sardonyx.service.accounts.account import Account
+from sardonyx.service.accounts.destination import Destination, check_destination
 from sardonyx.service.publishing.condition_texts import heading, name_of
 from sardonyx.service.publishing.conditions import KINDS
 from sardonyx.store import Delivery
@@ -22,7 +23,17 @@ from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.records import EndpointState
 from sardonyx.store.scope import NOTICES, prefix_in
 
-__all__ = ["SUBSCRIPTION", "Fault", "address", "faults", "follow_settings", "is_in_settings", "set_address", "unset"]
+__all__ = [
+    "SUBSCRIPTION",
+    "Fault",
+    "address",
+    "check_settings",
+    "faults",
+    "follow_settings",
+    "is_in_settings",
+    "set_address",
+    "unset",
+]
 
 SUBSCRIPTION = "all notices"
 _QUERY = "/notice[not(@kind = 'subscription-silent' or @kind = 'endpoint-failing' or @kind = 'endpoint-paused')]"
@@ -90,13 +101,20 @@ async def unset(account: Account) -> None:
             await endpoints.remove(account, current.endpoint_id)
 
 
+def check_settings(operator: Account) -> None:
+    """Raise `SettingsError` if the channel of the setting `notices` cannot send to its recipient."""
+    if (wanted := operator.settings.notices) is not None:
+        try:
+            check_destination(operator.stages, NOTICES, Destination(None, None, None, wanted.channel, wanted.recipient))
+        except SettingsError as error:
+            raise SettingsError(f"notices: {error}") from None
+
+
 async def follow_settings(operator: Account) -> None:
     """Apply the setting `notices`. Raises `SettingsError`."""
     if (wanted := operator.settings.notices) is not None:
         try:
             await _set(operator, wanted.channel, wanted.recipient, resumes=False)
-        except SettingsError as error:
-            raise SettingsError(f"notices: {error}") from None
         except DATABASE_ERRORS as error:  # the service has to start on a full disk too
             _log.error("the setting notices is ignored until the next start: %s", getattr(error, "orig", error))
 

@@ -78,6 +78,8 @@ async def remove(operator: Account, tenant_id: str) -> bool:
         await asyncio.to_thread(tenants.delete_history, operator.store, account.scope)
         await asyncio.to_thread(tenants.delete, operator.store, tenant_id)
         stages.tenants.forget(tenant_id)
+        stages.publishing.conditions.forget(account.scope.prefix)  # a later tenant may get the same name
+        await asyncio.to_thread(stages.publishing.conditions.save)
     return True
 
 

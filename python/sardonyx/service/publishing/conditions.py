@@ -62,6 +62,7 @@ KINDS: Mapping[str, Kind] = {
     "dead-letters": Kind("", "New dead letters: {1}", "No further dead letters: {1}", _WEEK),
     "disk-filling": Kind("", "The disk is filling up", "The disk is no longer filling up"),
     "disk-full": Kind("", "The disk is full", "The disk is no longer full"),
+    "delivery-held": Kind("", "Delivery waits for a transaction", "Delivery no longer waits for a transaction"),
     "store-rewound": Kind("", "The database has lost commits", "The database has lost no further commits"),
     "service-interrupted": Kind("", "The service was interrupted", "The service has had no further interruptions"),
 }
@@ -120,10 +121,10 @@ class Conditions:
         return not self._unsaved
 
     def has_unsaved_events(self, subject: str, stream: str) -> bool:
-        """Whether the store may lack an event of a subject."""
+        """Whether the store may lack a subject's loss, or the first event of another series."""
         if (subject, stream) not in self._keys:
             return False
-        own = (key for key, each in self.of(subject, stream).items() if each.events)
+        own = (key for key, each in self.of(subject, stream).items() if each.events == 1 or key.kind == "source-loss")
         return any(key in self._unsaved or self._saving.locked() for key in own)
 
     def about(self, subject: str = "", stream: str = "") -> Reporter:
@@ -292,4 +293,5 @@ def _calm(key: Key, condition: Condition) -> timedelta:
 
 
 def _storable(text: str) -> str:
-    return "".join(each if each.isprintable() else " " for each in text[:_CHARACTERS])
+    text = text[:_CHARACTERS]
+    return text if text.isprintable() else "".join(each if each.isprintable() else " " for each in text)

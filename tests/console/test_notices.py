@@ -1,0 +1,34 @@
+"""The page of notices, in a browser as wide as a phone."""
+
+import asyncio
+
+import pytest
+
+from tests.service.channels.conftest import mailbox  # noqa: F401
+from tests.service.conftest import listening, make
+
+
+@pytest.mark.slow
+def test_a_fault_leads_from_the_overview_to_an_address(browser, mailbox, tmp_path):  # noqa: F811
+    service = make(tmp_path, channels={"mail": {"url": mailbox.url()}})
+    reporter = service.stages.publishing.conditions.about("https://example.org/" + "long" * 20, "news")
+    reporter.event("source-loss", "all 10 entries <b>changed</b> between two polls")
+
+    def look(base):
+        browser.set_width(390)
+        try:
+            browser.open(f"{base}/sign-in?code={service.keys.sign_in_code()}")
+            browser.find("main .problem a").click()
+            browser.wait_for("<b>changed</b>")
+            browser.find("#recipient").send_keys("ops@example.org\n")
+            browser.wait_for("Notices go to ops@example.org")
+            assert (browser.faults(), browser.cut_off(), browser.errors()) == ([], [], [])
+            browser.driver.save_screenshot(tmp_path / "notices.png")
+        finally:
+            browser.set_width(None)
+
+    async def run():
+        async with listening(service):
+            await asyncio.to_thread(look, service.stages.channels.base_url)
+
+    asyncio.run(run())
