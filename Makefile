@@ -199,10 +199,11 @@ newest: ## `make test` with the newest versions that pyproject.toml allows, and 
 	.venv-newest/bin/python -m pip install --quiet --upgrade 'pyspark[connect]<5'
 	$(MAKE) test VENV=.venv-newest LOCKED=PIP_QUIET=1
 
-lint: install rust-lint ## formatting and lints of Python and Rust, and the import layers
+lint: install rust-lint ## formatting and lints of Python and Rust, the import layers, and the use of Spark's private members
 	$(BIN)/ruff check
 	$(BIN)/ruff format --check
 	$(BIN)/lint-imports --no-cache
+	$(BIN)/python -m tests.support.private_spark
 
 rust-lint: ## formatting and lints of Rust alone
 	cargo fmt --all --check

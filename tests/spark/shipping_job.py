@@ -22,7 +22,7 @@ from sardonyx import Broker, Limits
 from sardonyx.generations import clean, current, publish_generation
 from sardonyx.spark import match_each_batch
 from sardonyx.spark.column import shipping
-from sardonyx.spark.column.slot import Slot
+from sardonyx.spark.jvm.slot import Slot
 
 
 def disk_use(least: int) -> Counter[str]:

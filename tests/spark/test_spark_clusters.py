@@ -4,13 +4,18 @@ from __future__ import annotations
 
 import json
 import os
+import shutil
 import subprocess
 import sys
 
+import pyarrow.parquet as pq
 import pytest
+from spark_support import drop
 from tests.support.servers import spark_connect
 
 from sardonyx.cli import codes
+from sardonyx.spark import PipelineSettings, read_results, run_pipeline
+from sardonyx.spark.portability import SPARK
 
 PROGRAM = """
 import json, os, sys
@@ -87,7 +92,7 @@ from sardonyx.spark import PipelineSettings, local_session, run_pipeline, skippe
 from sardonyx.spark.sites.runner import SparkRunner
 
 for module in pkgutil.walk_packages(sardonyx.spark.__path__, "sardonyx.spark."):
-    if module.name != "sardonyx.spark.broadcast":
+    if module.name != "sardonyx.spark.jvm.broadcast":
         importlib.import_module(module.name)
 settings = PipelineSettings(source="in", subscriptions="queries.txt")
 calls = [
@@ -102,12 +107,58 @@ for call in calls:
 """
 
 
+RESULTS = """
+import os, pytest
+from sardonyx.errors import SettingsError
+from sardonyx.spark import field_reader, local_session, read_results
+
+spark, here = local_session(), os.getcwd()
+for name in ("flat", "by_outcome"):
+    print(read_results(spark, f"{here}/{name}").orderBy("document_id").collect())
+for name, message in {"old": "copy that file to .*/old/_sardonyx-schema/fields.json", "in": "holds no results"}.items():
+    with pytest.raises(SettingsError, match=message):
+        read_results(spark, f"{here}/{name}")
+field_reader({"n": ("/a", "int")}).register("read_a")
+assert spark.sql("SELECT read_a('<a>7</a>').fields.n").first()[0] == 7
+"""
+
+TABLES = """
+from pyspark import pipelines
+from pyspark.sql import SparkSession
+from sardonyx.spark import dead_letter_rows, field_reader, matcher, notification_rows
+
+spark, fields = SparkSession.active(), {"n": ("/a", "int")}
+matches = matcher([("all", "/a")])
+
+@pipelines.temporary_view
+def documents():
+    return spark.range(0, 3, 1, 1).selectExpr("id", "array('<a>7</a>', '<a>x</a>', '<a')[id] AS payload")
+
+@pipelines.materialized_view
+def matched():
+    column = matches("payload", document_id="id", fields=fields)
+    return spark.read.table("documents").select("id", column.alias("matches"))
+
+@pipelines.table
+def told():
+    return notification_rows(spark.readStream.table("matched"))
+
+@pipelines.materialized_view
+def letters():
+    return dead_letter_rows(spark.read.table("documents").select("id", field_reader(fields)("payload").alias("a")), "a")
+"""
+
 CLIENTS = ["pyspark-client", pytest.param("pyspark", marks=pytest.mark.soak)]
 
 
 @pytest.fixture(scope="module")
-def server(tmp_path_factory):
-    with spark_connect.running(tmp_path_factory.mktemp("connect")) as address:
+def warehouse(tmp_path_factory):
+    return tmp_path_factory.mktemp("connect") / "spark-warehouse"
+
+
+@pytest.fixture(scope="module")
+def server(warehouse):
+    with spark_connect.running(warehouse.parent) as address:
         yield address
 
 
@@ -161,6 +212,43 @@ def test_the_index_travels_with_a_connect_session(tmp_path, server, client):
 def test_what_connect_cannot_do_is_a_settings_error(tmp_path, server, client):
     done = python(tmp_path, client_variables(client) | {"SPARK_REMOTE": server}, "-c", CLASSIC_ONLY)
     assert done.returncode == 0, done.stderr[-3000:]
+
+
+@pytest.mark.slow
+def test_results_and_fields_on_connect(spark, tmp_path, server):
+    drop(tmp_path / "in", "good", "<a>7</a>")
+    drop(tmp_path / "in", "torn", "<a")
+    drop(tmp_path, "s.txt", "/a\n")
+    given = {"source": str(tmp_path / "in"), "subscriptions": str(tmp_path / "s.txt"), "fields": {"n": ["/a", "int"]}}
+    for name, sink in {"flat": {"format": "json"}, "by_outcome": {"by_outcome": True}}.items():
+        run_pipeline(PipelineSettings(**given, sink={"path": str(tmp_path / name), **sink}), spark=spark)
+    shutil.copytree(tmp_path / "flat", tmp_path / "old")
+    (tmp_path / "old/_sardonyx-schema/fields.json").rename(tmp_path / "old/_SARDONYX_FIELDS")
+    flat, by_outcome, old = (
+        read_results(spark, tmp_path / name).orderBy("document_id").collect() for name in ("flat", "by_outcome", "old")
+    )
+    assert ([row.n for row in flat], [row.n for row in by_outcome], old) == ([7, None], [7, None], flat)
+    done = python(tmp_path, {"SPARK_REMOTE": server}, "-c", RESULTS)
+    assert done.returncode == 0, done.stderr[-3000:]
+    assert done.stdout.splitlines() == [str(flat), str(by_outcome)]
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(SPARK < (4, 1), reason="Declarative Pipelines came with Spark 4.1")
+def test_a_declarative_pipeline(tmp_path, server, warehouse):
+    drop(tmp_path / "tables", "tables.py", TABLES)
+    libraries = [{"glob": {"include": "tables/**"}}]
+    specification = {"name": "orders", "storage": (tmp_path / "state").as_uri(), "libraries": libraries}
+    drop(tmp_path, "spark-pipeline.yml", json.dumps(specification))
+    done = python(tmp_path, {"SPARK_REMOTE": server}, "-m", "pyspark.pipelines.cli", "run")
+    assert done.returncode == 0, done.stdout[-3000:] + done.stderr[-3000:]
+
+    def table(name, *columns):
+        rows = pq.read_table(warehouse / name, columns=list(columns)).sort_by("id").to_pylist()
+        return [tuple(row.values()) for row in rows]
+
+    assert table("told", "id", "subscription_id", "n") == [(0, "all", 7), (1, "all", None)]
+    assert table("letters", "id", "kind", "field_value") == [(1, "cast", "x"), (2, "not_well_formed", None)]
 
 
 def test_the_client_without_a_server_says_what_is_missing(tmp_path):

@@ -21,7 +21,7 @@ from sardonyx.spark import dead_letter_rows, field_reader, match_counts, matcher
 from sardonyx.spark.column import unanalysed
 from sardonyx.spark.column.shipping import ShippedIndex
 from sardonyx.spark.column.task import MatchTask
-from sardonyx.spark.portability import is_connect
+from sardonyx.spark.portability import SPARK, is_connect
 from sardonyx.spark.schemas import MATCHES
 
 FIELDS = {"customer": "/order/customer", "total": ("/order/total", "decimal(12,2)")}
@@ -124,6 +124,7 @@ def test_a_view_with_a_field_reader_reads_one_partition_and_parses_once(spark, t
     assert calls.count("pythonUDF") == 1
 
 
+@pytest.mark.skipif(SPARK < (4, 1), reason="Declarative Pipelines came with Spark 4.1")
 def test_rows_are_the_same_where_no_schema_can_be_read(orders, monkeypatch):
     failing = Subscription("failing", "/order[xs:integer(customer) > 1]", "xpath3")
     matches = matcher([*SUBSCRIPTIONS, failing])
@@ -144,6 +145,8 @@ def test_rows_are_the_same_where_no_schema_can_be_read(orders, monkeypatch):
     monkeypatch.setattr(unanalysed, "may_be_in_flow", lambda _: True)
     for (shape, name), wanted in zip(cases, usual, strict=True):
         found = shape(frames[name], "m.1")
+        if (shape, name) == (dead_letter_rows, "plain"):
+            wanted = wanted.selectExpr("*", "string(NULL) AS field", "string(NULL) AS field_value")
         assert found.dtypes == wanted.dtypes
         assert found.collect() == wanted.collect() != []
 

@@ -64,6 +64,6 @@ def test_a_recent_batch_can_be_evaluated_after_its_matcher_is_gone(spark):
 
 
 def test_an_index_too_large_for_the_heap_travels_as_a_file(spark, monkeypatch, caplog):
-    monkeypatch.setattr("sardonyx.spark.broadcast.largest_broadcast", lambda _: 10)
+    monkeypatch.setattr("sardonyx.spark.jvm.broadcast.largest_broadcast", lambda _: 10)
     assert _notified(spark, "large").first().subscription_id == "large"
     assert "too large to broadcast" in caplog.text

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
+import posixpath
 import uuid
 from collections.abc import Mapping
-from typing import Any
 
 from pyspark.sql import SparkSession
 
-from sardonyx.system.storage.hadoop import HadoopFileSystem
+from sardonyx.spark.jvm.hadoop import HadoopFileSystem
 from sardonyx.system.storage.remote import child
 
 __all__ = ["HadoopPath", "escaped", "is_glob"]
@@ -22,9 +22,7 @@ class HadoopPath:
     def __init__(self, spark: SparkSession, path: str, options: Mapping[str, str] | None = None) -> None:
         """`options` are those of a reader or writer, which may hold the file system's credentials."""
         self._files = HadoopFileSystem(spark, path, options)
-        self._make, self._system = self._files.path, self._files.java
-        self._path = self._system.makeQualified(self._make(path))
-        self._uri = str(self._path.toString())
+        self._uri = self._files.qualified(path)
 
     def __str__(self) -> str:
         """The absolute path with its scheme."""
@@ -37,7 +35,7 @@ class HadoopPath:
 
     def exists(self, name: str | None = None) -> bool:
         """Whether there is a file or directory of exactly this path, or of a name in this directory."""
-        return bool(self._system.exists(self._path if name is None else self._make(self._path, name)))
+        return self._files.is_present(self._uri if name is None else child(self._uri, name))
 
     def names(self, below: str | None = None) -> list[str]:
         """The entries of the directory, or of a subdirectory; none if it does not exist."""
@@ -45,14 +43,7 @@ class HadoopPath:
 
     def has(self, pattern: str) -> bool:
         """Whether anything in the directory matches a glob pattern."""
-        return bool(self._statuses(pattern))
-
-    def matching(self, pattern: str) -> list[str]:
-        """What matches a glob pattern, as paths for a reader. Given the pattern itself, Spark logs a stack trace."""
-        return [escaped(status.getPath().toString()) for status in self._statuses(pattern) or ()]
-
-    def _statuses(self, pattern: str) -> Any:
-        return self._system.globStatus(self._make(f"{escaped(str(self))}/{pattern}"))
+        return self._files.has_match(child(escaped(self._uri), pattern))
 
     def read(self, name: str) -> bytes | None:
         """The content of a small file; `None` if there is none."""
@@ -63,24 +54,20 @@ class HadoopPath:
 
     def write(self, name: str, content: str) -> None:
         """Write or replace a small file. After a crash it is whole or absent."""
-        file = self._make(self._path, name)
-        temporary = self._make(file.getParent(), f".sardonyx-{uuid.uuid4().hex}")
-        self._files.create(temporary.toString(), content.encode())
-        self._system.delete(file, False)
-        self._rename(temporary, file)
+        file = child(self._uri, name)
+        temporary = child(self._uri, posixpath.join(posixpath.dirname(name), f".sardonyx-{uuid.uuid4().hex}"))
+        self._files.create(temporary, content.encode())
+        self._files.delete(file)
+        self._files.rename(temporary, file)
 
     def delete(self, name: str) -> None:
         """Delete a file or subdirectory, if it exists."""
-        self._files.delete(self._make(self._path, name).toString(), recursive=True)
+        self._files.delete(child(self._uri, name), recursive=True)
 
     def replace(self, source: str, target: str) -> None:
         """Rename the file or subdirectory `source` to `target`, which is deleted first. Not atomic."""
         self.delete(target)
-        self._rename(self._make(self._path, source), self._make(self._path, target))
-
-    def _rename(self, source: Any, target: Any) -> None:
-        if not self._system.rename(source, target):
-            raise OSError(f"cannot rename {source} to {target}")
+        self._files.rename(child(self._uri, source), child(self._uri, target))
 
 
 def is_glob(path: str) -> bool:

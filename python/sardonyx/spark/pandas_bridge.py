@@ -11,6 +11,8 @@ from pyspark.sql import Column
 from pyspark.sql import functions as sf
 from pyspark.sql.types import StructType
 
+from sardonyx.spark.interpreters import for_workers
+
 __all__ = ["lossless_udf", "plain_udf"]
 
 ArrowFunction = Callable[[Iterable[tuple[pa.Array, ...]]], Iterator[pa.Array]]
@@ -57,12 +59,17 @@ def lossless_udf(function: ArrowFunction, kind: StructType, is_deterministic: bo
 def _udf(
     function: ArrowFunction, kind: StructType, is_deterministic: bool, to_arrays: Callable[[Any], tuple[pa.Array, ...]]
 ) -> Any:
-    def sardonyx(batches: Iterator[tuple[pd.Series, ...]]) -> Iterator[pd.DataFrame]:
+    def frames(batches: Iterator[Any]) -> Iterator[pd.DataFrame]:
         # A single argument does not come in a tuple.
         for values in function(to_arrays(batch if isinstance(batch, tuple) else (batch,)) for batch in batches):
             yield _ArrowFrame(dict(zip(kind.names, map(pd.arrays.ArrowExtensionArray, values.flatten()), strict=True)))
 
-    udf: Any = sf.pandas_udf(sardonyx, kind)
+    run = for_workers(frames)
+
+    def sardonyx(batches: Iterator[tuple[pd.Series, ...]]) -> Iterator[pd.DataFrame]:
+        return iter(run(batches))
+
+    udf: Any = sf.pandas_udf(sardonyx, kind)  # type: ignore[attr-defined]
     return udf if is_deterministic else udf.asNondeterministic()
 
 

@@ -3,18 +3,21 @@
 from __future__ import annotations
 
 import os
-from typing import Any
+from collections.abc import Iterable, Iterator
+from typing import TYPE_CHECKING
 
 import pyarrow as pa
 import pyspark
 from pyspark.errors import PySparkRuntimeError
 from pyspark.sql import Column, DataFrame, SparkSession
 from pyspark.sql import functions as sf
-from pyspark.sql.pandas.types import to_arrow_schema
 from pyspark.sql.types import StructType, TimestampType
 
 from sardonyx.errors import MissingExtraError, SettingsError
-from sardonyx.system.spark_sessions import keeping_active_session
+from sardonyx.system.spark_sessions import is_connect, keeping_active_session
+
+if TYPE_CHECKING:
+    from pyspark import SparkContext
 
 try:
     from py4j.protocol import Py4JError
@@ -33,9 +36,8 @@ __all__ = [
     "Py4JError",
     "add_file",
     "from_arrow",
-    "in_session",
     "is_connect",
-    "relisted",
+    "is_local",
     "require_classic",
     "to_arrow",
     "try_timestamp",
@@ -59,9 +61,9 @@ HAS_JVM = hasattr(pyspark, "SparkContext")
 """False for `pyspark-client`, which has only Spark Connect: no `SparkContext`, `SparkFiles` or `Broadcast`."""
 
 
-def is_connect(spark: SparkSession) -> bool:
-    """Whether a session is one of Spark Connect, which has no `SparkContext` and no JVM."""
-    return type(spark).__module__.startswith("pyspark.sql.connect")
+def is_local(context: SparkContext) -> bool:
+    """Whether the driver's JVM runs all tasks."""
+    return str(context.master).partition("[")[0] == "local"
 
 
 def uses_connect() -> bool:
@@ -96,48 +98,42 @@ def to_arrow(frame: DataFrame) -> pa.Table:
     """`DataFrame.toArrow`."""
     if SPARK >= (4, 0):
         return frame.toArrow()
-    batches = frame._collect_as_arrow()  # type: ignore[operator]
-    return pa.Table.from_batches(batches) if batches else to_arrow_schema(frame.schema).empty_table()
 
+    # Nested functions are pickled with their code, so these workers need no Sardonyx.
+    def packed(batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
+        for batch in batches:
+            with pa.ipc.new_stream(stream := pa.BufferOutputStream(), batch.schema) as writer:
+                writer.write_batch(batch)
+            yield pa.record_batch([pa.array([stream.getvalue().to_pybytes()])], ["stream"])
 
-def relisted(frame: DataFrame) -> DataFrame:
-    """A DataFrame over the files that its tables have now; Spark lists them only once. Spark Connect cannot do this."""
-    if is_connect(frame.sparkSession):
-        return frame
-    frame._jdf.queryExecution().analyzed().refresh()
-    return frame.select("*")  # a DataFrame that has run keeps its scan
+    def collected(rows: DataFrame) -> list[pa.Table]:
+        return [pa.ipc.open_stream(row[0]).read_all() for row in rows.mapInArrow(packed, "stream binary").collect()]
+
+    if tables := collected(frame):
+        return pa.concat_tables(tables)
+    nulls = (sf.lit(None).cast(field.dataType).alias(field.name) for field in frame.schema)
+    return collected(frame.sparkSession.range(0, 1, 1, 1).select(*nulls))[0].slice(0, 0)  # only a row shows the types
 
 
 def from_arrow(spark: SparkSession, table: pa.Table, schema: StructType) -> DataFrame:
     """`SparkSession.createDataFrame` of an Arrow table that has exactly the types of `schema`."""
     # Spark reads no further than the first empty batch, and makes nothing of no batch at all.
     batches = [batch for batch in table.to_batches() if batch.num_rows]
-    if batches and SPARK < (4, 0):
-        from pyspark.sql.pandas.serializers import ArrowStreamSerializer
-
-        jvm: Any = spark._jvm
-        sql = jvm.PythonSQLUtils
-        sent = spark.sparkContext._serialize_to_jvm(
-            batches, ArrowStreamSerializer(), sql.readArrowStreamFromFile, jvm.ArrowIteratorServer
-        )
-        return DataFrame(sql.toDataFrame(sent, schema.json(), spark._jsparkSession), spark)
     with keeping_active_session(spark):  # `spark` may be a micro-batch's private session
-        return spark.createDataFrame(pa.Table.from_batches(batches) if batches else [], schema)
+        if not batches or SPARK >= (4, 0):
+            return spark.createDataFrame(pa.Table.from_batches(batches) if batches else [], schema)
+        messages = spark.createDataFrame([(batch.serialize().to_pybytes(),) for batch in batches], "message binary")
+    columns = table.schema
+
+    def unpacked(given: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
+        return (pa.ipc.read_record_batch(each.as_buffer(), columns) for batch in given for each in batch.column(0))
+
+    return messages.mapInArrow(unpacked, schema)
 
 
 def try_timestamp(column: Column) -> Column:
     """`Column.try_cast` to a timestamp with a time zone."""
     if SPARK >= (4, 0):
         return column.try_cast(TimestampType())
-    jvm: Any = SparkSession.active()._jvm
-    sql = jvm.org.apache.spark.sql
-    cast = column.cast(TimestampType())._jc.expr()  # type: ignore[operator]
-    mode = sql.catalyst.expressions.EvalMode.TRY()
-    return Column(sql.Column(cast.copy(cast.child(), cast.dataType(), cast.timeZoneId(), mode)))
-
-
-def in_session(spark: SparkSession, frame: DataFrame) -> DataFrame:
-    """A DataFrame that another classic session has analysed, to be run by this one."""
-    name = "org.apache.spark.sql.classic.Dataset" if SPARK >= (4, 0) else "org.apache.spark.sql.Dataset"
-    plan = frame._jdf.queryExecution().analyzed()
-    return DataFrame(getattr(spark._jvm, name).ofRows(spark._jsparkSession, plan), spark)
+    # Only SQL has `try_cast`, and a lambda gives the column a name for it.
+    return sf.call_function("transform", sf.array(column), sf.expr("each -> try_cast(each AS timestamp_ltz)"))[0]

@@ -13,13 +13,12 @@ from importlib.resources import as_file, files
 from itertools import pairwise
 from weakref import WeakSet
 
-import pyspark
-from pyspark import SparkConf
 from pyspark.errors import PySparkRuntimeError
 from pyspark.sql import SparkSession
 
 from sardonyx.errors import SettingsError
-from sardonyx.spark.portability import is_connect, uses_connect
+from sardonyx.spark.jvm.sessions import launched_settings
+from sardonyx.spark.portability import is_connect, is_local, uses_connect
 
 __all__ = ["SETTINGS", "local_session"]
 
@@ -92,16 +91,14 @@ def local_session(
     except PySparkRuntimeError:
         if uses_connect():
             session = _connect(settings)
-        elif pyspark.SparkContext._active_spark_context is not None or "PYSPARK_GATEWAY_PORT" in os.environ:
-            pyspark.SparkContext._ensure_initialized()
-            context = pyspark.SparkContext._active_spark_context
-            session = _start(settings | dict((SparkConf() if context is None else context.getConf()).getAll()))
+        elif (launched := launched_settings(has_gateway="PYSPARK_GATEWAY_PORT" in os.environ)) is not None:
+            session = _start(settings | launched)
         else:
             session = _launch(cores, {"spark.app.name": app_name, "spark.driver.memory": driver_memory}, settings)
             if not is_connect(session):  # as `spark.api.mode` and the package pyspark-connect make it
                 session.sparkContext.setLogLevel(log_level)
                 _OWN.add(session)
-                if str(session.sparkContext.master).partition("[")[0] != "local":
+                if not is_local(session.sparkContext):
                     atexit.register(session.sparkContext.stop)  # otherwise the cluster takes the exit for a failure
     else:
         if session in _OWN:
@@ -133,7 +130,7 @@ def _launch(cores: int, defaults: dict[str, str], settings: dict[str, str]) -> S
             defaults["spark.driver.extraJavaOptions"] += f" {_LATE_COMPILING}"
             interpreter = given.get("spark.pyspark.python") or os.environ.get("PYSPARK_PYTHON") or sys.executable
             if sys.platform == "linux" and interpreter == sys.executable:  # macOS's libraries do not survive a fork
-                defaults["spark.python.daemon.module"] = "sardonyx.spark.daemon"
+                defaults["spark.python.daemon.module"] = "sardonyx.spark.jvm.daemon"
         with _environment({"PYSPARK_PYTHON": sys.executable}):
             return _start(defaults | given)
 

@@ -70,12 +70,14 @@ class IndexReference:
 
     def path(self) -> AbstractContextManager[str]:
         """The saved index on this host, to be mapped within the block."""
-        # Workers have these, but a client of Spark Connect that imports this module may not.
-        from pyspark import SparkFiles
+        # Workers have `SparkFiles` and `Broadcast`, but a client of Spark Connect that imports this module may not.
+        if self.broadcast is None:
+            from pyspark import SparkFiles
 
-        from sardonyx.spark.broadcast import broadcast_file
+            return nullcontext(SparkFiles.get(self.file))
+        from sardonyx.spark.jvm.broadcast import broadcast_file
 
-        return nullcontext(SparkFiles.get(self.file)) if self.broadcast is None else broadcast_file(self.broadcast)
+        return broadcast_file(self.broadcast)
 
     def index(self) -> _core.Index:
         """The index of this process, loaded by memory map on first use; raises `IndexFormatError`."""

@@ -6,19 +6,20 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 
-__all__ = ["keeping_active_session"]
+__all__ = ["is_connect", "keeping_active_session"]
+
+
+def is_connect(spark: Any) -> bool:
+    """Whether a session is one of Spark Connect, which has no `SparkContext` and no JVM."""
+    return type(spark).__module__.startswith("pyspark.sql.connect")
 
 
 @contextmanager
 def keeping_active_session(spark: Any) -> Iterator[None]:
-    """Restore the active session of Python and of the JVM, which a classic session's `createDataFrame` replaces."""
-    sessions, java = type(spark), vars(spark).get("_jsparkSession")
-    if java is None:  # Spark Connect
-        yield
-        return
-    active, java_active = sessions._activeSession, java.getActiveSession()
+    """Restore the active session, which a classic session's `createDataFrame` replaces by that session."""
+    active = spark if is_connect(spark) else spark.active()
     try:
         yield
     finally:
-        sessions._activeSession = active
-        java.setActiveSession(java_active.get() if java_active.isDefined() else None)
+        if active is not spark:
+            active.createDataFrame([], "activating int")  # PySpark has no other public way

@@ -209,7 +209,7 @@ class Reporter(ProgressReporter):
         source = {"stream": "s", **(source or {"format": "kafka", "options": {"subscribe": "all"}})}
         given = {"source": source, "subscriptions": "sqlite:///store.db", "sink": SINK, "trigger": trigger}
         given["checkpoint"] = str(folder)
-        spark: Any = SimpleNamespace(_jvm=None)
+        spark: Any = SimpleNamespace()
         super().__init__(spark, PipelineSettings(**given, prefilter=True), SparkLogs(LocalFolder(folder)))
         self.failures, self.committed = list(failures), list[datetime | None]()
 

@@ -33,6 +33,10 @@ from sardonyx.spark.schemas import MATCHES, REASON
 
 __all__ = ["Matcher", "as_column", "as_text", "dead_letter_rows", "match_counts", "matcher", "notification_rows"]
 
+_LETTER = {"subscription_id": "string", **{each.name: each.dataType.simpleString() for each in REASON}}
+_OF_FIELD = {"field": "string", "field_value": "string"}
+"""Not `value`: Kafka and text sources have such a column."""
+
 
 def matcher(
     subscriptions: Any,
@@ -217,29 +221,33 @@ def dead_letter_rows(documents: DataFrame, matches: str = "matches") -> DataFram
 
     `subscription_id` is the subscription that failed on the document, and null if the document itself could not be
     processed. If the column has fields, their errors have rows too, with the columns `field` and `field_value`.
-    `matches` is the name of the column that a `Matcher` or a `FieldReader` made.
+    In Declarative Pipelines, these two are always there. `matches` names the column of a `Matcher` or `FieldReader`.
     """
     if unanalysed.may_be_in_flow(documents):
-        return unanalysed.dead_letters(documents, quoted(matches))
+        return unanalysed.dead_letters(documents, quoted(matches), _letters)
     members = _column_type(documents, matches)
-    added = {"subscription_id": "string", **{each.name: each.dataType.simpleString() for each in REASON}}
-    has_fields = bool(_field_names(members))
-    if has_fields:
-        added |= {"field": "string", "field_value": "string"}  # Kafka and text sources have a column `value`
+    error, undecided, of_fields = (
+        sf.col(f"{quoted(matches)}.{each}") for each in ("error", "undecided", "field_errors")
+    )
+    if not _field_names(members):
+        return _each(documents, matches, _letters(error, undecided, None), list(_LETTER))
+    letters = _letters(error, undecided if "undecided" in members.names else None, of_fields)
+    return _each(documents, matches, letters, [*_LETTER, *_OF_FIELD])
+
+
+def _letters(error: Column, undecided: Column | None, field_errors: Column | None) -> Column:
+    """A document's rows of `dead_letter_rows`, as an array."""
+    added = _LETTER if field_errors is None else _LETTER | _OF_FIELD
 
     def letter(source: Column, *known: str) -> Column:
         values = {name: source[name] if name in known else sf.lit(None).cast(kind) for name, kind in added.items()}
         return sf.struct(*(value.alias(name) for name, value in values.items()))
 
-    error, letters = sf.col(f"{quoted(matches)}.error"), sf.col(f"{quoted(matches)}.undecided")
-    if has_fields:
-        of_fields = sf.col(f"{quoted(matches)}.field_errors")
-        of_fields = sf.transform(of_fields, lambda each: each.withField("field_value", each["value"]))
-        of_fields = sf.transform(of_fields, lambda each: letter(each, "field", "field_value", "kind", "message"))
-        of_pairs = sf.transform(letters, lambda each: letter(each, "subscription_id", *REASON.names))
-        letters = sf.concat(of_pairs, of_fields) if "undecided" in members.names else of_fields
-    whole = sf.array(letter(error, *REASON.names))
-    return _each(documents, matches, sf.when(error.isNull(), letters).otherwise(whole), list(added))
+    parts = [] if undecided is None else [sf.transform(undecided, lambda each: letter(each, *_LETTER))]
+    if field_errors is not None:
+        renamed = sf.transform(field_errors, lambda each: each.withField("field_value", each["value"]))
+        parts.append(sf.transform(renamed, lambda each: letter(each, *_OF_FIELD, "kind", "message")))
+    return sf.when(error.isNull(), sf.concat(*parts)).otherwise(sf.array(letter(error, *REASON.names)))
 
 
 def match_counts(matches: str = "matches", *, fields: bool = False) -> list[Column]:

@@ -16,6 +16,8 @@ from pyspark.sql import SparkSession
 
 from sardonyx.generations import Generation
 from sardonyx.settings import Limits
+from sardonyx.spark.jvm.access import MissingMemberError
+from sardonyx.spark.jvm.sessions import is_stopped
 from sardonyx.spark.portability import add_file, is_connect
 from sardonyx.spark.worker import IndexReference
 from sardonyx.system.storage.copies import TemporaryPath
@@ -23,7 +25,7 @@ from sardonyx.system.storage.copies import TemporaryPath
 if TYPE_CHECKING:
     from pyspark import SparkContext
 
-    from sardonyx.spark.broadcast import FileBroadcast
+    from sardonyx.spark.jvm.broadcast import FileBroadcast
 
 __all__ = ["ShippedIndex"]
 
@@ -74,11 +76,18 @@ class ShippedIndex:
         return self._reference
 
     def _broadcast_in(self, context: SparkContext) -> FileBroadcast | None:
-        from sardonyx.spark.broadcast import FileBroadcast, largest_broadcast  # `pyspark-client` has no broadcasts
+        from sardonyx.spark.jvm.broadcast import FileBroadcast, largest_broadcast  # `pyspark-client` has none
 
         _destroy_retired()
         if self._broadcast is None or self._broadcast.context is not context:
-            if (size := os.path.getsize(self._file)) > largest_broadcast(context):
+            try:
+                fits = (size := os.path.getsize(self._file)) <= largest_broadcast(context)
+                self._broadcast = FileBroadcast(context, Path(self._file)) if fits else None
+            except MissingMemberError as error:
+                _LOG.warning("Spark keeps each index on disk until the session ends, because %s", error)
+                self._transient = False
+                return None
+            if self._broadcast is None:
                 _LOG.warning(
                     "the index (%d MiB) is too large to broadcast, so Spark keeps it on disk until the session ends: "
                     "set spark.driver.memory and spark.executor.memory to more than four times its size",
@@ -86,7 +95,6 @@ class ShippedIndex:
                 )
                 self._transient = False
                 return None
-            self._broadcast = FileBroadcast(context, Path(self._file))
             finalize(self, _RETIRED.append, self._broadcast)
         return self._broadcast
 
@@ -94,5 +102,5 @@ class ShippedIndex:
 def _destroy_retired() -> None:
     while len(_RETIRED) > RETIRED_INDEXES or sum(each.size for each in _RETIRED.copy()) > RETIRED_BYTES:
         oldest = _RETIRED.popleft()
-        if oldest.context._jsc is not None:  # a stopped context has deleted it
+        if not is_stopped(oldest.context):  # a stopped context has deleted it
             oldest.destroy()

@@ -13,6 +13,7 @@ import pyarrow as pa
 from pyspark.sql import functions as sf
 
 from sardonyx.spark.column.task import ColumnTask
+from sardonyx.spark.interpreters import for_workers
 from sardonyx.spark.portability import HAS_ARROW_UDF
 
 __all__ = ["column_function", "sql_function"]
@@ -34,9 +35,11 @@ def sql_function(task: ColumnTask, *, is_deterministic: bool = False) -> Any:
 
         return plain_udf(task, task.kind, is_deterministic)
 
+    run = for_workers(task)
+
     # Spark reads from the annotations what it shall hand over, and shows the name in its plans.
     def sardonyx(columns: Iterator[tuple[pa.Array, ...]]) -> Iterator[pa.Array]:
-        return task(columns)
+        return iter(run(columns))
 
-    udf: Any = sf.arrow_udf(sardonyx, task.kind)
+    udf: Any = sf.arrow_udf(sardonyx, task.kind)  # type: ignore[attr-defined]
     return udf if is_deterministic else udf.asNondeterministic()

@@ -1,20 +1,15 @@
 """Streaming remote files to Python workers, which cannot call Hadoop themselves.
 
-The executor's JVM opens each file (`FileChunks.java`) and emits it as consecutive rows, which the worker of the same
-task reads as a file again. The first row of a file has its columns in the struct `file`, and either `error` or the
-first `chunk`; for a local file it has neither. Later rows have only `chunk`.
+The executor's JVM opens each file (`jvm/FileChunks.java`) and emits it as consecutive rows, which the worker of the
+same task reads as a file again. The first row of a file has its columns in the struct `file`, and either `error` or
+the first `chunk`; for a local file it has neither. Later rows have only `chunk`.
 """
 
 from __future__ import annotations
 
 import io
-import zipfile
 from collections.abc import Iterable, Iterator, Mapping
-from functools import cache
-from importlib import resources
 from itertools import groupby, pairwise
-from pathlib import Path
-from threading import Lock
 from typing import IO, Any, NamedTuple
 
 import pyarrow as pa
@@ -23,13 +18,11 @@ from pyspark.sql import DataFrame
 from pyspark.sql import functions as sf
 from pyspark.sql.types import StructField, StructType
 
-from sardonyx.system.storage.copies import TemporaryPath
-from sardonyx.system.storage.hadoop import configuration
+from sardonyx.spark.jvm.files import read_chunks
 
 __all__ = ["ListedFile", "chunk_rows", "reassembled"]
 
 _REMOTE = r"^(?!(?i)file:)[A-Za-z][A-Za-z0-9+.-]+:/"
-_COMPILING = Lock()
 
 
 class ListedFile(NamedTuple):
@@ -46,32 +39,12 @@ class ListedFile(NamedTuple):
 
 def chunk_rows(files: DataFrame, path: str, options: Mapping[str, str]) -> DataFrame:
     """The files in the column `path` as chunks; `options` are Hadoop settings. Needs classic Spark; thread-safe."""
-    spark = files.sparkSession
-    jvm: Any = spark._jvm
-    with _COMPILING:
-        function = _compiled(spark.sparkContext)[0].newInstance()
-    settings = jvm.org.apache.spark.util.SerializableConfiguration(configuration(spark, options))
-    function.configure(spark.sparkContext._jsc.broadcast(settings))
     uri = sf.col("file")[path]
     given = files.select(sf.struct("*").alias("file")).select("file", sf.when(uri.rlike(_REMOTE), uri).alias("uri"))
     # Nested types keep their nullability, which Spark compares with that of the worker's output.
     file = StructType([StructField(field.name, field.dataType) for field in files.schema.fields])
     schema = StructType().add("file", file).add("error", "string").add("chunk", "binary")
-    encoder = jvm.org.apache.spark.sql.Encoders.row(spark._jsparkSession.parseDataType(schema.json()))
-    return DataFrame(given._jdf.mapPartitions(function, encoder), spark)
-
-
-@cache
-def _compiled(context: Any) -> tuple[Any, TemporaryPath]:
-    """The JVM's class `FileChunks`, and the jar from which the executors of a `SparkContext` load it."""
-    compiler = context._jvm.org.codehaus.janino.SimpleCompiler()
-    compiler.cook((resources.files(__package__) / "FileChunks.java").read_text(encoding="utf-8"))
-    jar = TemporaryPath.named("sardonyx-file-chunks.jar")
-    with zipfile.ZipFile(jar, "w") as archive:
-        for name, code in compiler.getBytecodes().items():
-            archive.writestr(zipfile.ZipInfo(f"{name.replace('.', '/')}.class"), bytes(code))
-    context._jsc.addJar(Path(jar).as_uri())
-    return compiler.getClassLoader().loadClass("sardonyx.FileChunks"), jar
+    return read_chunks(given, schema, options)
 
 
 def reassembled(batches: Iterable[pa.RecordBatch]) -> Iterator[ListedFile]:

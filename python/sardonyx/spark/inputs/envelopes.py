@@ -13,6 +13,7 @@ from sardonyx.model import Document
 from sardonyx.profiles import Profile
 from sardonyx.settings import Limits
 from sardonyx.spark.column.compressed import unpacked
+from sardonyx.spark.interpreters import for_workers
 from sardonyx.spark.task_overhead import reduce_task_overhead
 
 __all__ = ["unwrapped"]
@@ -27,7 +28,7 @@ def unwrapped(documents: DataFrame, profile: Profile, limits: Limits) -> DataFra
         return documents
     # As plain data: executors need not have the profile's folder.
     unwrap = partial(_unwrap, profile.model_dump(), limits.model_dump())
-    return documents.mapInArrow(unwrap, documents.schema)
+    return documents.mapInArrow(for_workers(unwrap), documents.schema)
 
 
 def _unwrap(

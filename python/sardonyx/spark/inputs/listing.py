@@ -1,6 +1,6 @@
 """Listing a source of files with the entries that Spark's own listing leaves out.
 
-The driver's JVM walks the folders (`FileListing.java`), because asking it for each file would take minutes.
+The driver's JVM walks the folders (`jvm/FileListing.java`), because asking it for each file would take minutes.
 """
 
 from __future__ import annotations
@@ -13,9 +13,8 @@ from urllib.parse import unquote
 from pyspark.sql import SparkSession
 
 from sardonyx.spark.hadoop import is_glob
-from sardonyx.spark.jvm import compiled
+from sardonyx.spark.jvm.files import write_listing
 from sardonyx.system.storage.copies import TemporaryPath
-from sardonyx.system.storage.hadoop import HadoopFileSystem
 
 __all__ = ["ANY_FILE_AGE", "FILE_SOURCES", "Listed", "SourceFiles", "listing", "without_authority"]
 
@@ -63,9 +62,8 @@ class Listed(NamedTuple):
 
 def listing(spark: SparkSession, source: str, options: Mapping[str, str]) -> Iterator[Listed]:
     """The entries of a file, folder or glob pattern. Needs classic Spark; raises `OSError` and the JVM's errors."""
-    files, lines = HadoopFileSystem(spark, source, options), TemporaryPath.named("listing")
-    path = files.java.makeQualified(files.path(source))
-    compiled(spark.sparkContext, __package__, "FileListing").write(files.java, path, is_glob(source), str(lines))
+    lines = TemporaryPath.named("listing")
+    write_listing(spark, source, options, str(lines), is_glob=is_glob(source))
     with open(lines, encoding="utf-8", newline="\n") as file:
         for line in file:
             kind, depth, size, modified_ms, encoded = line[:-1].split(" ", 4)

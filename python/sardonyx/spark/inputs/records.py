@@ -30,6 +30,7 @@ from sardonyx.settings import Limits
 from sardonyx.spark.accumulators import logging_on_driver
 from sardonyx.spark.column.population import local_dtd
 from sardonyx.spark.inputs.chunks import ListedFile, chunk_rows, reassembled
+from sardonyx.spark.interpreters import for_workers
 from sardonyx.spark.portability import Py4JError, is_connect
 from sardonyx.spark.schemas import REASON, arrow_type
 from sardonyx.spark.task_overhead import reduce_task_overhead
@@ -94,7 +95,7 @@ def document_rows(
     fields += [StructField("record", LongType()), StructField("payload", BinaryType()), StructField("error", REASON)]
     fields += [] if task.suffix is None else [StructField(task.suffix, StringType())]
     return (files if chunks is None else chunks).mapInArrow(
-        logging_on_driver(task, files.sparkSession), StructType(fields)
+        for_workers(logging_on_driver(task, files.sparkSession)), StructType(fields)
     )
 
 

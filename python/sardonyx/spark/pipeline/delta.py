@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import logging
-from typing import Any
 
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as sf
 
 from sardonyx.errors import SettingsError
 from sardonyx.spark.hadoop import HadoopPath
+from sardonyx.spark.jvm import delta
 from sardonyx.spark.pipeline.settings import SinkSettings
 from sardonyx.spark.portability import Py4JError
 from sardonyx.spark.streams.checkpoint import Checkpoint
@@ -48,7 +48,7 @@ class DeltaTable:
 
     def check_replaceable(self) -> None:
         """Raise `SettingsError` unless the last change of rows was a single run, which wrote all of them."""
-        history = DataFrame(self._java().history(), self._spark)
+        history = delta.history(self._spark, str(self._directory), self._access)
         last = history.where(~sf.col("operation").isin(*_UPKEEP)).orderBy(sf.desc("version")).first()
         if (last is None or last.userMetadata != SINGLE_RUN) and self.has_rows():
             change = "" if last is None else f" ({last.operation} in version {last.version})"
@@ -63,8 +63,8 @@ class DeltaTable:
         if checkpoint.stream_id is None or not self.exists():
             return
         try:
-            version = self._java().deltaLog().startTransaction().txnVersion(checkpoint.stream_id)
-        except (Py4JError, TypeError) as error:  # Delta has no public API for it
+            version = delta.transaction_version(self._spark, str(directory), self._access, checkpoint.stream_id)
+        except Py4JError as error:
             _LOG.warning("cannot check that the checkpoint is as recent as the Delta table %s: %s", directory, error)
             return
         if version <= checkpoint.logs.last_planned():
@@ -80,7 +80,3 @@ class DeltaTable:
 
     def _rows(self) -> DataFrame:
         return self._spark.read.options(**self._access).load(str(self._directory), "delta")
-
-    def _java(self) -> Any:
-        tables = getattr(self._spark._jvm, "io.delta.tables.DeltaTable")
-        return tables.forPath(self._spark._jsparkSession, str(self._directory), self._access)

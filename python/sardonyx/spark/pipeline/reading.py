@@ -20,10 +20,11 @@ from sardonyx.spark.inputs.envelopes import unwrapped
 from sardonyx.spark.inputs.listing import SourceFiles, without_authority
 from sardonyx.spark.inputs.messages import NO_HEADERS, ReadTask, headers_named
 from sardonyx.spark.inputs.records import document_rows
+from sardonyx.spark.jvm.plans import in_session
 from sardonyx.spark.pipeline.location import source_files
 from sardonyx.spark.pipeline.settings import PipelineSettings
 from sardonyx.spark.pipeline.tuning import private_session, tuning
-from sardonyx.spark.portability import in_session, try_timestamp
+from sardonyx.spark.portability import try_timestamp
 from sardonyx.spark.streams.backlog import PARTITION_COLUMNS
 from sardonyx.spark.streams.skipped import OpenedFiles
 

@@ -13,27 +13,35 @@ By outcome (`SinkSettings.by_outcome`):
     batch_id=N/_manifest.json             the batch's generation and counts
     refused/generation=N.jsonl            subscriptions that a generation refused
 
-The rows of a pipeline with `fields` have further columns, whose Spark schema is in `_SARDONYX_FIELDS`, as JSON. That
-file also lists `kind` and `due`, once a batch has had subscriptions with deadlines, and `uncertainty`. In the layout by
-outcome, notifications and dead letters share the column `kind`.
+The rows of a pipeline with `fields` have further columns, whose Spark schema is in `_sardonyx-schema/fields.json`.
+That file also lists `kind` and `due`, once a batch has had subscriptions with deadlines, and `uncertainty`. In the
+layout by outcome, notifications and dead letters share the column `kind`.
+
+Spark's readers skip that folder when they read the directory, but can be given the file in it. They never open
+`_SARDONYX_FIELDS`, where release 0.3.0 has the same content.
 """
 
 from __future__ import annotations
 
 import json
 import os
+import posixpath
+from collections.abc import Iterable
 from dataclasses import dataclass
+from urllib.parse import unquote
 
+from pyspark.errors import AnalysisException
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as sf
 from pyspark.sql.types import LongType, StructField, StructType
 
 from sardonyx.errors import SettingsError
 from sardonyx.spark.column.functions import quoted
-from sardonyx.spark.hadoop import HadoopPath
+from sardonyx.spark.hadoop import HadoopPath, escaped
 from sardonyx.spark.pipeline.settings import FILE_FORMATS
-from sardonyx.spark.portability import require_classic
+from sardonyx.spark.portability import is_connect
 from sardonyx.spark.schemas import JOINED, REASON
+from sardonyx.system.storage.remote import child
 
 __all__ = ["Owner", "outcome_rows", "read_results", "store_fields", "stored_fields"]
 
@@ -41,7 +49,8 @@ _BATCH_ID, _GENERATION, _OFFSET = (StructField(name, LongType()) for name in ("b
 BY_OUTCOME = StructType([*JOINED.fields[:-1], _GENERATION, *REASON.fields, _OFFSET])
 _RESULTS = StructType([*JOINED.fields, _BATCH_ID, _GENERATION, _OFFSET])
 _MARKERS = {False: "_SARDONYX", True: "_sardonyx.json"}
-_FIELDS = "_SARDONYX_FIELDS"
+_FIELDS, _OLD_FIELDS = "_sardonyx-schema/fields.json", "_SARDONYX_FIELDS"
+_OUTCOMES = ("outcome=notification", "outcome=dead_letter")
 _NOTIFICATION_KINDS = ("match", "absence", "total")
 
 
@@ -73,11 +82,17 @@ class Owner:
 
 def stored_fields(directory: HadoopPath) -> StructType:
     """The typed columns that the results in a directory have; raises `SettingsError` if their record is damaged."""
-    content = directory.read(_FIELDS)
+    for name in (_FIELDS, _OLD_FIELDS):
+        if (content := directory.read(name)) is not None:
+            return _recorded_fields(content, f"{directory}/{name}")
+    return StructType()
+
+
+def _recorded_fields(content: bytes, path: str) -> StructType:
     try:
-        return StructType() if content is None else StructType.fromJson(json.loads(content))
+        return StructType.fromJson(json.loads(content))
     except (ValueError, KeyError, TypeError):
-        raise SettingsError(f"{directory}/{_FIELDS} is damaged, or not Sardonyx's: move it away") from None
+        raise SettingsError(f"{path} is damaged, or not Sardonyx's: move it away") from None
 
 
 def store_fields(directory: HadoopPath, fields: StructType) -> None:
@@ -85,7 +100,9 @@ def store_fields(directory: HadoopPath, fields: StructType) -> None:
     if fields.names:
         directory.write(_FIELDS, fields.json())
     elif directory.exists(_FIELDS):
-        directory.delete(_FIELDS)
+        directory.delete(posixpath.dirname(_FIELDS))
+    if directory.exists(_OLD_FIELDS):
+        directory.delete(_OLD_FIELDS)
 
 
 def outcome_rows(results: DataFrame, generation: int) -> DataFrame:
@@ -109,31 +126,36 @@ def read_results(spark: SparkSession, path: str | os.PathLike[str], file_format:
     notifications), then `batch_id`, `generation` and the `offset` of an error, each null where it was not stored:
     only the layout of release 3cc8c1a has the last two. `kind` and `due` follow if subscriptions have had deadlines,
     and then `uncertainty` and the `fields`, if the pipeline has had these. `file_format` is the sink's; by default it
-    is detected. Thread-safe. Raises `SettingsError` with Spark Connect, and if the directory holds no results.
+    is detected. Thread-safe. Raises `SettingsError` if the directory holds no results, and on Spark Connect for
+    the typed columns of release 0.3.0, with the remedy.
 
         read_results(spark, "results").where("error IS NULL")
     """
-    require_classic("read_results", spark)
-    directory = HadoopPath(spark, os.fspath(path))
-    owner, fields = Owner.of(directory), stored_fields(directory)
-    batches = "batch_id=*" if owner is not None or directory.has("batch_id=*") else ""
-    kind = file_format or (_detected_format(directory, batches) if owner is None else owner.format)
+    directory = _Directory(spark, os.fspath(path))
+    fields, in_batches = directory.fields(), directory.files("batch_id=*")
+    by_outcome = [file for file in in_batches if _folder_name(file).startswith("outcome=")]
+    refused = directory.files("refused/generation=*.jsonl") if by_outcome or not in_batches else []
+    alone = [] if in_batches or refused else directory.files("[!_.]*")
+    kind = file_format or _detected_format(in_batches or [file for file in alone if "/part-" in file])
+    if kind is None and (in_batches or not (refused or directory.has(f"{{{','.join(_MARKERS.values())}}}"))):
+        raise SettingsError(f"{directory.path} holds no results of a pipeline; give the path of its sink")
     rows = spark.createDataFrame([], StructType([*_RESULTS, *fields]))
 
-    def load(pattern: str, schema: StructType) -> DataFrame:
+    def load(paths: Iterable[str], schema: StructType) -> DataFrame:
         further = (field for field in fields if field.name not in schema.names)
-        reader = spark.read.schema(StructType([*schema, *further, _BATCH_ID])).option("basePath", str(directory))
-        return reader.load(directory.matching(pattern), kind)
+        reader = spark.read.schema(StructType([*schema, *further, _BATCH_ID])).option("basePath", directory.path)
+        return reader.load(sorted(set(map(escaped, paths))), kind)
 
-    if owner is None or not owner.by_outcome:
-        parts = [load(batches, JOINED)] if directory.has(batches) else []
-    else:
-        outcomes = "batch_id=*/outcome={notification,dead_letter}"
-        parts = [load(outcomes, BY_OUTCOME)] if directory.has(outcomes) else []
-        if directory.has(refused := "refused/generation=*.jsonl"):
-            parts.append(spark.read.schema(BY_OUTCOME).json(directory.matching(refused)))
+    if by_outcome or refused:
+        outcomes = [file for file in by_outcome if _folder_name(file) in _OUTCOMES]
+        parts = [load(map(posixpath.dirname, outcomes), BY_OUTCOME)] if outcomes else []
+        parts += [spark.read.schema(BY_OUTCOME).json(list(map(escaped, refused)))] if refused else []
         error = sf.when(~sf.col("kind").isin(*_NOTIFICATION_KINDS), sf.struct(*REASON.names))
         parts = [part.withColumn("error", error) for part in parts]
+    elif in_batches:
+        parts = [load(map(posixpath.dirname, in_batches), JOINED)]
+    else:
+        parts = [load([directory.path], JOINED)] if alone and kind else []
     for part in parts:
         rows = rows.unionByName(part, allowMissingColumns=True)
     if "kind" in fields.names:  # batches without the column had only matches
@@ -141,8 +163,52 @@ def read_results(spark: SparkSession, path: str | os.PathLike[str], file_format:
     return rows.select(*_RESULTS.names, *map(quoted, fields.names))
 
 
-def _detected_format(directory: HadoopPath, batches: str) -> str:
-    for kind in FILE_FORMATS:
-        if directory.has(f"{batches}/part-*.{kind}*"):
-            return kind
-    raise SettingsError(f"{directory} holds no results of a pipeline; give the path of its sink")
+@dataclass(frozen=True, slots=True)
+class _Directory:
+    """A directory as Spark's public readers show it: without the files whose names begin with `_` or `.`."""
+
+    spark: SparkSession
+    path: str
+
+    def files(self, pattern: str) -> list[str]:
+        """The paths of the files that match a glob pattern, or are in folders that do."""
+        found = self._read(pattern)
+        return [] if found is None else sorted(set(map(unquote, found.inputFiles())))
+
+    def has(self, pattern: str) -> bool:
+        """Whether anything matches a glob pattern, even a hidden file."""
+        return self._read(pattern) is not None
+
+    def fields(self) -> StructType:
+        """`stored_fields`."""
+        if (found := self._read(_FIELDS)) is not None and (row := found.select("content").first()) is not None:
+            return _recorded_fields(bytes(row[0]), child(self.path, _FIELDS))
+        if not self.has(_OLD_FIELDS):
+            return StructType()
+        if is_connect(self.spark):
+            raise SettingsError(
+                f"Spark Connect cannot read {child(self.path, _OLD_FIELDS)}, in which release 0.3.0 has recorded the "
+                f"columns: copy that file to {child(self.path, _FIELDS)}, or run the pipeline again"
+            )
+        return stored_fields(HadoopPath(self.spark, self.path))
+
+    def _read(self, pattern: str) -> DataFrame | None:
+        reader = self.spark.read.option("recursiveFileLookup", "true")
+        try:
+            # Given one path that is a pattern or is missing, Spark logs a stack trace.
+            found = reader.load([child(escaped(self.path), pattern)] * 2, "binaryFile")
+            _ = found.schema  # Spark Connect looks for the files only now
+        except AnalysisException as error:
+            if "PATH_NOT_FOUND" not in str(error):
+                raise
+            return None
+        return found
+
+
+def _folder_name(file: str) -> str:
+    return posixpath.basename(posixpath.dirname(file))
+
+
+def _detected_format(files: list[str]) -> str | None:
+    extensions = {extension for file in files for extension in posixpath.basename(file).split(".")[1:]}
+    return next((kind for kind in FILE_FORMATS if kind in extensions), None)

@@ -33,6 +33,7 @@ from sardonyx.spark.column.population import local_dtd, prepare
 from sardonyx.spark.joins.batch import join, only_of_joins
 from sardonyx.spark.joins.buckets.stream import STATE_STORE
 from sardonyx.spark.joins.deadlines import OPEN_DEADLINES
+from sardonyx.spark.jvm.plans import in_session
 from sardonyx.spark.pipeline.advice import SHARED_TIMES, FieldAdvice, JoinAdvice, StreamAdvice, lossy_options
 from sardonyx.spark.pipeline.location import source_files
 from sardonyx.spark.pipeline.reading import source_documents
@@ -40,13 +41,14 @@ from sardonyx.spark.pipeline.rows import exploded, result_rows
 from sardonyx.spark.pipeline.settings import FILE_FORMATS, PipelineSettings
 from sardonyx.spark.pipeline.tuning import private_session, tuning
 from sardonyx.spark.pipeline.writing import Sink, open_sink
-from sardonyx.spark.portability import in_session, require_classic
+from sardonyx.spark.portability import require_classic
 from sardonyx.spark.session import local_session
 from sardonyx.spark.streams.checkpoint import Checkpoint
 from sardonyx.spark.streams.each_batch import EachBatch
 from sardonyx.spark.streams.skipped import OpenedFiles, SkippedFiles
 from sardonyx.spark.subscriptions import FileSource, open_source
 from sardonyx.subscriptions.tabular import Defaults
+from sardonyx.system.spark_sessions import keeping_active_session
 from sardonyx.system.storage import Folder
 
 if TYPE_CHECKING:
@@ -160,13 +162,11 @@ def run_documents(
     skipped = _skipped_files(spark, settings, hooks)
     _interruptible(skipped.check, lambda: None, hooks.poll)
     documents = in_session(private_session(spark, tuning(spark, settings)), documents)
-    try:
+    with keeping_active_session(documents.sparkSession):
         if prefilter is not None:
             _prefilter_once(documents, settings, on_batch, prefilter)
         else:
             _run_once(documents, settings, on_batch, hooks)
-    finally:  # `createDataFrame` makes the private session the JVM's active one
-        spark._jsparkSession.setActiveSession(spark._jsparkSession)
 
 
 def _skipped_files(

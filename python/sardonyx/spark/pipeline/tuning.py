@@ -6,7 +6,9 @@ from collections.abc import Mapping
 
 from pyspark.sql import SparkSession
 
+from sardonyx.spark.jvm.sessions import cloned
 from sardonyx.spark.pipeline.settings import PipelineSettings
+from sardonyx.spark.portability import is_local
 from sardonyx.spark.session import SETTINGS
 
 __all__ = ["private_session", "tuning"]
@@ -40,7 +42,7 @@ def tuning(spark: SparkSession, settings: PipelineSettings, *, has_local_documen
         # A micro-batch gets the status of each of its files again, by default in up to 10,000 tasks.
         _LISTING_TASKS: str(max(_LEAST_LISTING_TASKS, 2 * context.defaultParallelism)),
     }
-    if has_local_documents and context._jsc.isLocal():
+    if has_local_documents and is_local(context):
         wanted[_LISTING_THRESHOLD] = str(2**31 - 1)  # tasks would ask the same disk as the driver
     defaults = {name: value for name, value in wanted.items() if spark.conf.get(name, None) is None}
     return defaults | {name: value for name, value in settings.spark.items() if name in wanted}
@@ -48,7 +50,7 @@ def tuning(spark: SparkSession, settings: PipelineSettings, *, has_local_documen
 
 def private_session(spark: SparkSession, settings: Mapping[str, str]) -> SparkSession:
     """A copy of a classic session with other settings. It has the original's catalog, views and listeners."""
-    private = SparkSession(spark.sparkContext, spark._jsparkSession.cloneSession())
+    private = cloned(spark)
     for name, value in settings.items():
         private.conf.set(name, value)
     return private

@@ -21,7 +21,7 @@ from sardonyx.store.db.failures import DATABASE_ERRORS
 if TYPE_CHECKING:
     from pyspark import SparkContext
 
-    from sardonyx.spark.broadcast import FileBroadcast
+    from sardonyx.spark.jvm.broadcast import FileBroadcast
 
 __all__ = ["CONNECTIONS", "HEARTBEAT_S", "Driver", "PublishingError", "reason"]
 
@@ -88,7 +88,7 @@ class Driver:
         return time.monotonic() - shipped_at >= _RESHIP_S and self.store.version != version
 
     def _ship(self, context: SparkContext) -> None:
-        from sardonyx.spark.broadcast import FileBroadcast, largest_broadcast
+        from sardonyx.spark.jvm.broadcast import FileBroadcast, largest_broadcast
 
         version, index = self.store.version, None
         file = SavedIndex(self.store, self._folder.name, self._target.settings.broker, skips_lookups=True).save()

@@ -19,18 +19,12 @@ from pyspark.sql.streaming.query import StreamingQuery
 
 from sardonyx.errors import SettingsError
 from sardonyx.publishing.settings import PublishingSettings, read_file
-from sardonyx.spark.jvm import execution_of, running_query, source_options
+from sardonyx.spark.interpreters import for_workers
+from sardonyx.spark.jvm.queries import Execution
 from sardonyx.spark.portability import require_classic
 from sardonyx.spark.publishing.driver import CONNECTIONS, HEARTBEAT_S, Driver, reason
 from sardonyx.spark.publishing.row_task import COUNTS, RowTask
-from sardonyx.spark.streams.caught_up import (
-    KafkaEnds,
-    is_available_now,
-    is_replay,
-    last_progress,
-    progress_interval_s,
-    shows_no_backlog,
-)
+from sardonyx.spark.streams.caught_up import KafkaEnds, is_replay, last_progress, shows_no_backlog
 from sardonyx.store import pipelines
 from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.pipelines import Counts, Run
@@ -104,7 +98,7 @@ class PublishEachBatch:
         """Publish a batch. Raises Spark's errors, and `SettingsError` once the right to publish has ended."""
         with self._publishing:
             try:
-                if (query := running_query(batch.sparkSession)) is not None:
+                if (query := Execution.current(batch.sparkSession)) is not None:
                     self._adopt(query)
                 counts = self._publish(batch)
                 self._run.report(self._store, counts, ends_batch=True, error=None)
@@ -116,16 +110,16 @@ class PublishEachBatch:
                 raise
             self._may_have_partial = False
 
-    def _adopt(self, query: Any) -> None:
-        """Refuse a `StreamExecution` that may skip data unnoticed, and tell the service if its checkpoint is new."""
-        if (run_id := query.runId().toString()) == self._adopted:
+    def _adopt(self, query: Execution) -> None:
+        """Refuse a query that may skip data unnoticed, and tell the service if its checkpoint is new."""
+        if (run_id := query.run_id()) == self._adopted:
             return
-        if any((name.lower(), value.lower()) == ("failondataloss", "false") for name, value in source_options(query)):
+        if any((name.lower(), value.lower()) == ("failondataloss", "false") for name, value in query.source_options()):
             raise SettingsError(
                 "with failOnDataLoss=false, Spark skips deleted records, and the service's joins would take them for "
                 "silence. Remove that option, and after a loss start with a new checkpoint"
             )
-        if (former := self._run.state(self._store).topic_id) != (query_id := query.id().toString()):
+        if (former := self._run.state(self._store).topic_id) != (query_id := query.query_id()):
             if former is not None:
                 _LOG.warning(
                     "%s has a new checkpoint, and may skip what the former one has not read. Until it has caught up, "
@@ -143,7 +137,7 @@ class PublishEachBatch:
         rows = batch.select(payload.alias("payload"), name.cast("string").alias("name"), time_us.alias("time_us"))
         if (kind := rows.schema[0].dataType.simpleString()) not in ("binary", "string"):
             raise SettingsError(f"payload must be binary or a string, but it is {kind}")
-        task = RowTask(self._driver.target(context), self._run, options)
+        task = for_workers(RowTask(self._driver.target(context), self._run, options))
         return Counts.total(Counts(*row) for row in rows.coalesce(self._connections).mapInArrow(task, COUNTS).collect())
 
     def follow(self, query: StreamingQuery) -> None:
@@ -153,9 +147,9 @@ class PublishEachBatch:
         progress is exact for Kafka. Files and Delta tables count as read only when a trigger finds nothing new.
         Raises the query's error, and `SettingsError` as a batch does.
         """
-        progress = _Progress(self._before_query if is_available_now(query) else None)
+        progress = _Progress(self._before_query if Execution.of(query).is_available_now() else None)
         reported_at, known_at, has_ended = -HEARTBEAT_S, time.monotonic(), False
-        unsent: dict[str, Any] = {"interval_seconds": progress_interval_s(query)}
+        unsent: dict[str, Any] = {"interval_seconds": Execution.of(query).progress_interval_s()}
         try:
             while True:
                 if (until := progress.completed_until(last_progress(query))) is not None:
@@ -184,7 +178,7 @@ class PublishEachBatch:
 
         The service joins only complete batches, so progress must not pass the documents of a partial one.
         """
-        running = execution_of(query)
+        running = Execution.of(query)
         if self._publishing.acquire(blocking=False):
             try:
                 self._adopt(running)
@@ -194,7 +188,7 @@ class PublishEachBatch:
             finally:
                 self._publishing.release()
             return {}
-        must_wait = self._may_have_partial or self._adopted != running.runId().toString()
+        must_wait = self._may_have_partial or self._adopted != running.run_id()
         waiting = {name: value for name, value in state.items() if must_wait and name == "completed_until"}
         self._run.report(self._store, **{name: value for name, value in state.items() if name not in waiting})
         return waiting

@@ -91,7 +91,7 @@ class Target:
             store = on_error.enter_context(open_store(self.url, self.schema))
             folder = files.enter_context(tempfile.TemporaryDirectory(prefix="sardonyx-index-"))
             if self.index is not None:
-                from sardonyx.spark.broadcast import broadcast_file
+                from sardonyx.spark.jvm.broadcast import broadcast_file
 
                 name, content = self.index
                 os.symlink(files.enter_context(broadcast_file(content)), os.path.join(folder, name))

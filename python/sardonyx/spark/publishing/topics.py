@@ -79,12 +79,15 @@ class SparkExecutors:
         """One job."""
         from py4j.protocol import Py4JJavaError
 
+        from sardonyx.spark.interpreters import for_workers
+        from sardonyx.spark.jvm.sessions import is_stopped
+
         self._context.addJobTag(self._tag)  # of this thread only
         self._context.setJobDescription(f"publishing {task.run.key}")
         try:
-            return self._context.parallelize(shares, len(shares)).map(task).collect()
+            return self._context.parallelize(shares, len(shares)).map(for_workers(task)).collect()
         except Py4JJavaError as error:
-            if self._context._jsc is None or self._context._jsc.sc().isStopped():
+            if is_stopped(self._context):
                 raise
             raise PublishingError(f"Spark: {reason(error)}") from None
 

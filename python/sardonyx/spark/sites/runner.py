@@ -46,9 +46,12 @@ from sardonyx.routing.kafka.topics import require_topics
 from sardonyx.routing.records import notification, refusal
 from sardonyx.routing.shards import Handover
 from sardonyx.spark.column.shipping import ShippedIndex
+from sardonyx.spark.interpreters import for_workers
 from sardonyx.spark.joins.batch import BatchJoins, only_of_joins
 from sardonyx.spark.joins.state import oldest_batch
 from sardonyx.spark.joins.timing import Timing
+from sardonyx.spark.jvm.access import MissingMemberError
+from sardonyx.spark.jvm.sessions import start_callback_server
 from sardonyx.spark.kafka import checkpoint_id
 from sardonyx.spark.portability import SCALA, Py4JError, require_classic, to_arrow
 from sardonyx.spark.session import local_session
@@ -195,10 +198,11 @@ class SparkRunner:
 
         The Kafka clients of many neighbours take all of these, so Spark goes first; its first Python task connects.
         """
-        from pyspark.java_gateway import ensure_callback_server_started
-
-        ensure_callback_server_started(self._spark.sparkContext._gateway)  # type: ignore[no-untyped-call]
-        self._spark.range(0, 1, 1, 1).mapInArrow(lambda batches: batches, "id long").collect()
+        try:
+            start_callback_server(self._spark.sparkContext)
+        except MissingMemberError as error:
+            clients.LOG.warning("a site with many neighbours may fail to start, because %s", error)
+        self._spark.range(0, 1, 1, 1).mapInArrow(for_workers(lambda batches: batches), "id long").collect()
 
     def _stream(self) -> str | None:
         """Run one streaming query; returns the reason if another one has to follow."""
@@ -352,7 +356,7 @@ class SparkRunner:
             is_whole = False
             while not is_whole:
                 task = self._task(has_joins=has_joins)
-                routed, *earliest = to_arrow(batch.mapInArrow(task.records, ROUTED)).columns
+                routed, *earliest = to_arrow(batch.mapInArrow(for_workers(task.records), ROUTED)).columns
                 self._confirm_inputs()
                 streams, times_us = (pc.list_flatten(each).to_pylist() for each in earliest)
                 self._input_progress.note_documents(zip(streams, times_us, strict=True))
@@ -399,7 +403,7 @@ class SparkRunner:
         generation = pin(self._home / "population", self._home, batch_id)
         if index.generation != generation:  # the batch is repeated
             index = ShippedIndex(generation, self.settings.limits, transient=True)
-        documents = batch.mapInArrow(task.documents, DOCUMENT_COLUMNS)
+        documents = batch.mapInArrow(for_workers(task.documents), DOCUMENT_COLUMNS)
         columns = ("payload", "document_id", "stream", "timestamp")
         rows = to_arrow(only_of_joins(self._joins.joined(documents, batch_id, index, columns, timing))).to_pylist()
         needed = oldest_batch(self._home)

@@ -11,13 +11,10 @@ The batch that ends a listing may begin the next, so it moves the watermark only
 
 from __future__ import annotations
 
-import json
 import logging
 import time
-from collections.abc import Iterator
-from typing import Any
 
-from pyspark.sql import Column, DataFrame, SparkSession
+from pyspark.sql import Column, DataFrame
 from pyspark.sql import functions as sf
 
 from sardonyx.joins.progress import InputProgress
@@ -29,7 +26,8 @@ from sardonyx.spark.column.udf import column_function
 from sardonyx.spark.joins.columns import witness_columns
 from sardonyx.spark.joins.settings import worker_settings
 from sardonyx.spark.joins.timing import JoinTimes
-from sardonyx.spark.jvm import compiled, items, running_query
+from sardonyx.spark.jvm.queries import Execution
+from sardonyx.spark.jvm.sources import LimitedSource, Partition
 from sardonyx.spark.portability import Py4JError, is_connect
 
 __all__ = ["PARTITION_COLUMNS", "Backlog"]
@@ -37,11 +35,8 @@ __all__ = ["PARTITION_COLUMNS", "Backlog"]
 PARTITION_COLUMNS = ("topic", "partition")
 """The columns of Spark's Kafka source that say where a document comes from."""
 
-Partition = tuple[str, int]
-
 _CONSEQUENCE = "so a backlog can make documents late and fire deadlines early"
 _REMEDY = "Let a batch take all that has arrived, or cover the disorder with JoinSettings.lateness"
-_ADMISSION_CONTROL = "org.apache.spark.sql.connector.read.streaming.SupportsAdmissionControl"
 _LOG = logging.getLogger("sardonyx")
 
 
@@ -52,8 +47,8 @@ class Backlog:
         self._joins, self._settings = settings, worker_settings(settings, limits)
         self._behind: list[Partition] = []
         self._read_up_to: dict[Partition, int] = {}
-        self._last_files: dict[int, Any] = {}
-        """By the hash of a source, the last file of the listing that it is reading."""
+        self._last_files: dict[int, object] = {}
+        """By the key of a source, the last file of the listing that it is reading."""
         self._clock_us: int | None = None
         """The largest timestamp that joins have read in the earlier batches."""
         self.is_unknown = False
@@ -66,15 +61,15 @@ class Backlog:
             self._warn(f"Spark Connect does not show how far a source has been read, {_CONSEQUENCE}. {_REMEDY}")
             return []
         try:
-            for source, end in _limited_sources(batch.sparkSession):
-                kind = source.getClass().getSimpleName()
-                if kind == "KafkaMicroBatchStream":
-                    self._behind += _behind(source, end)
+            execution = Execution.current(batch.sparkSession)
+            for source in () if execution is None else execution.limited_sources(batch.sparkSession):
+                if (kind := source.kind) == "KafkaMicroBatchStream":
+                    self._behind += source.partitions_behind()
                 elif kind == "FileStreamSource":
-                    held += self._held_by_files(batch.sparkSession, source)
+                    held += self._held_by_files(source)
                 else:
                     self._warn(f"{kind} limits its batches and does not show what it leaves, {_CONSEQUENCE}. {_REMEDY}")
-        except (Py4JError, KeyError) as error:  # Spark has no public API for it
+        except (Py4JError, KeyError) as error:
             self._warn(f"cannot see how far Spark has read its sources ({str(error).splitlines()[0]}), {_CONSEQUENCE}")
         if self._behind and not {*PARTITION_COLUMNS} <= {*batch.columns}:
             self._behind = []
@@ -86,16 +81,14 @@ class Backlog:
         known = [each for each in held if each is not None]
         return [InputProgress(None, min(known) if len(known) == len(held) else None)] if held else []
 
-    def _held_by_files(self, spark: SparkSession, source: Any) -> list[int | None]:
+    def _held_by_files(self, source: LimitedSource) -> list[int | None]:
         """How far the source has been read, if the batch leaves files unread. None keeps the watermark where it is."""
-        files = compiled(spark.sparkContext, __package__, "UnreadFiles")
-        key = source.hashCode()
-        if (former := self._last_files.get(key)) is not None and files.isUnread(source, former):
+        if (former := self._last_files.get(source.key)) is not None and source.is_unread(former):
             return [None]
-        self._last_files[key] = files.last(source)
-        if self._last_files[key] is None:
+        self._last_files[source.key] = source.last_file()
+        if self._last_files[source.key] is None:
             return []
-        return [self._clock_us if former is not None and files.wasRead(source, former) else None]
+        return [self._clock_us if former is not None and source.was_read(former) else None]
 
     def note(
         self, documents: DataFrame, index: ShippedIndex, columns: tuple[str | Column | None, ...],
@@ -128,29 +121,3 @@ class Backlog:
         if not self.is_unknown:
             _LOG.warning("%s", message)
         self.is_unknown = True
-
-
-def _limited_sources(spark: SparkSession) -> Iterator[tuple[Any, Any]]:
-    """The sources of the running query that limit their batches, each with the offset at which this batch ends."""
-    if (query := running_query(spark)) is None:
-        return
-    can_limit = spark._jvm.java.lang.Class.forName(_ADMISSION_CONTROL)  # type: ignore[union-attr]
-    for source in filter(can_limit.isInstance, items(query.sources())):
-        is_limited = source.getDefaultReadLimit().getClass().getSimpleName() != "ReadAllAvailable"
-        if is_limited and (end := query.availableOffsets().get(source)).isDefined():
-            yield source, end.get()
-
-
-def _behind(source: Any, end: Any) -> Iterator[Partition]:
-    """The partitions of a Kafka source that have records after an offset."""
-    try:
-        latest = _offsets(source.reportLatestOffset())
-    except Py4JError:  # a batch that is replayed after a restart has not asked Kafka, and Spark fails on a null
-        latest = {}
-    yield from (each for each, offset in _offsets(end).items() if offset < latest.get(each, offset + 1))
-
-
-def _offsets(offset: Any) -> dict[Partition, int]:
-    """From one of Spark's `KafkaSourceOffset`, which may be null."""
-    topics = {} if offset is None else json.loads(offset.json())
-    return {(topic, int(number)): end for topic, ends in topics.items() for number, end in ends.items()}

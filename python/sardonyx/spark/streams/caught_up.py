@@ -10,17 +10,7 @@ from typing import Any
 
 from pyspark.sql.streaming.query import StreamingQuery
 
-from sardonyx.spark.jvm import execution_of
-
-__all__ = [
-    "KafkaEnds",
-    "has_reached",
-    "is_available_now",
-    "is_replay",
-    "last_progress",
-    "progress_interval_s",
-    "shows_no_backlog",
-]
+__all__ = ["KafkaEnds", "has_reached", "is_replay", "last_progress", "shows_no_backlog"]
 
 _MOST_PROBES = 1000
 
@@ -66,19 +56,6 @@ def shows_no_backlog(source: Mapping[str, Any]) -> bool:
 def is_replay(progress: Mapping[str, Any]) -> bool:
     """Whether a progress is that of a batch from before a restart, for which Spark has not asked the sources."""
     return {"latestOffset", "getOffset"}.isdisjoint(progress["durationMs"])
-
-
-def is_available_now(query: StreamingQuery) -> bool:
-    """Whether a query of classic Spark has the trigger `availableNow`, whose sources show nothing newer."""
-    return "AvailableNow" in execution_of(query).trigger().toString()
-
-
-def progress_interval_s(query: StreamingQuery) -> float:
-    """The usual time between two progresses of a query of classic Spark that finds no new data."""
-    running = execution_of(query)
-    idle_ms = running.sparkSession().sessionState().conf().streamingNoDataProgressEventInterval()
-    trigger = running.trigger()
-    return float(max(idle_ms, trigger.intervalMs() if "ProcessingTime" in trigger.toString() else 0) / 1000)
 
 
 def last_progress(query: StreamingQuery) -> dict[str, Any] | None:

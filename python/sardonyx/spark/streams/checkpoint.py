@@ -21,8 +21,8 @@ from sardonyx.errors import GenerationError, JoinStateError, SettingsError
 from sardonyx.generations import pinned, pinned_batches
 from sardonyx.spark.hadoop import HadoopPath
 from sardonyx.spark.joins import JoinsOn, check_joins_on
-from sardonyx.spark.joins.buckets.moving import running_checkpoint
 from sardonyx.spark.joins.state import FOLDER, oldest_batch
+from sardonyx.spark.jvm.queries import Execution
 from sardonyx.spark.streams.logs import SparkLogs
 from sardonyx.system.locations import is_remote, uri_scheme
 from sardonyx.system.storage import Folder, LocalFolder, open_folder
@@ -184,7 +184,7 @@ class Checkpoint:
         created_ms = self._recorded().get("created_ms")
         if created_ms is None or pinned_batches(self.folder):
             return False
-        offsets = HadoopPath(spark, running_checkpoint(spark, query_id)).read("offsets/0")
+        offsets = HadoopPath(spark, Execution.with_id(spark, query_id).checkpoint()).read("offsets/0")
         return offsets is not None and bool(json.loads(offsets.splitlines()[1])["batchTimestampMs"] >= created_ms)
 
     def _check(self, batch_id: int, query_id: str | None) -> str | None:

@@ -28,7 +28,7 @@ from sardonyx.spark.joins.buckets.stream import BucketJoins, check_spark
 from sardonyx.spark.joins.deadlines import chosen_columns, has_deadlines
 from sardonyx.spark.joins.state import oldest_batch
 from sardonyx.spark.joins.timing import Timing
-from sardonyx.spark.jvm import runs_until_stopped
+from sardonyx.spark.jvm.queries import runs_until_stopped
 from sardonyx.spark.portability import is_connect, uses_connect
 from sardonyx.spark.streams.backlog import Backlog
 from sardonyx.spark.streams.checkpoint import Checkpoint

@@ -22,6 +22,7 @@ from pyspark.errors import PySparkException
 from sardonyx.joins.idle import Idle, Uptime
 from sardonyx.settings import JoinSettings
 from sardonyx.spark.joins.timing import Advance, JoinTimes, Timing
+from sardonyx.spark.jvm.sessions import is_stopped
 from sardonyx.spark.portability import Py4JError
 from sardonyx.spark.streams.logs import SparkLogs
 from sardonyx.spark.streams.ticks import Ticks, unshared
@@ -125,7 +126,7 @@ class IdleTime:
             threading.Thread(target=self._run, name="sardonyx-idle", daemon=True).start()
 
     def _run(self) -> None:
-        while not self._closed.wait(POLL_S) and self.ticks.spark.sparkContext._jsc is not None:
+        while not self._closed.wait(POLL_S) and not is_stopped(self.ticks.spark.sparkContext):
             try:
                 query = self._query()
                 is_up, has_backlog = (False, False) if query is None else self._look_at(query)

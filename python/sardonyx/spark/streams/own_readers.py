@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterator
-from typing import Any
+from collections.abc import Iterable, Iterator
 
 from pyspark.sql import DataFrame, SparkSession
 
 from sardonyx.spark.hadoop import escaped
 from sardonyx.spark.inputs.listing import FILE_SOURCES, SourceFiles
-from sardonyx.spark.jvm import items, query_with_id
+from sardonyx.spark.jvm.plans import FileReading, file_readings
+from sardonyx.spark.jvm.queries import Execution
 from sardonyx.spark.portability import Py4JError, is_connect, require_classic
 from sardonyx.spark.streams.checkpoint import Checkpoint
 from sardonyx.spark.streams.skipped import SkippedFiles
@@ -18,9 +18,6 @@ from sardonyx.system.locations import redacted
 
 __all__ = ["OwnReaders", "skipped_files"]
 
-_FILE_SOURCE = "FileSource["
-_LISTING_INDEXES = ("InMemoryFileIndex", "MetadataLogFileIndex")
-"""Others, such as that of Delta, take their files from a catalog or a log."""
 _LOG = logging.getLogger("sardonyx")
 
 
@@ -36,7 +33,7 @@ def skipped_files(documents: DataFrame) -> dict[str, str]:
     """
     spark = documents.sparkSession
     require_classic("skipped_files", spark)
-    sources = _sources(documents._jdf.queryExecution().analyzed())
+    sources = _sources(file_readings(documents))
     return {path: why for kind, files in sources for path, why in SkippedFiles(spark, kind, files).check().items()}
 
 
@@ -66,12 +63,9 @@ class OwnReaders:
         if (query_id := spark.sparkContext.getLocalProperty("sql.streaming.queryId")) is None:
             return
         try:
-            query = query_with_id(spark, query_id)
-            sources, is_alone = (
-                _sources(query.analyzedPlan(), only_streams=True),
-                query.sources().size() == 1 + has_ticks,
-            )
-        except (Py4JError, KeyError) as error:  # Spark has no public API for it
+            execution = Execution.with_id(spark, query_id)
+            sources, is_alone = _sources(execution.file_readings()), execution.source_count() == 1 + has_ticks
+        except (Py4JError, KeyError) as error:
             _LOG.warning("cannot check which files the stream's reader skips: %s", str(error).partition("\n")[0])
             return
         # Spark's log of the files that it took is read only for a query's first source.
@@ -86,28 +80,11 @@ class OwnReaders:
             yield SkippedFiles(spark, kind, files, self._checkpoint if has_log else None)
 
 
-def _sources(plan: Any, *, only_streams: bool = False) -> list[tuple[str, SourceFiles]]:
-    """The format and the files of each different source in a logical plan."""
-    found = []
-    for leaf in items(plan.collectLeaves()):
-        if leaf.nodeName() == "StreamingRelation" and (name := str(leaf.sourceName())).startswith(_FILE_SOURCE):
-            kind, options = leaf.dataSource().className(), _options(leaf.dataSource())
-            paths = [name.removeprefix(_FILE_SOURCE).removesuffix("]")]
-        elif not only_streams and leaf.nodeName() == "LogicalRelation" and _is_listed(relation := leaf.relation()):
-            kind, options = relation.fileFormat().shortName(), _options(relation)
-            roots = (escaped(root.toString()) for root in items(relation.location().rootPaths()))
-            paths = [options["path"]] if "path" in options else list(roots)
-        else:
-            continue
+def _sources(readings: Iterable[FileReading]) -> list[tuple[str, SourceFiles]]:
+    """The format and the files of each different source."""
+    found: list[tuple[str, SourceFiles]] = []
+    for kind, options, pattern, roots in readings:
+        paths = map(escaped, roots) if pattern is None else [pattern]
         sources = ((kind, SourceFiles(path, None, options, is_local=False)) for path in paths)
         found += [each for each in sources if kind.lower() in FILE_SOURCES and each not in found]
     return found
-
-
-def _is_listed(relation: Any) -> bool:
-    is_files = relation.getClass().getSimpleName() == "HadoopFsRelation"
-    return is_files and relation.location().getClass().getSimpleName() in _LISTING_INDEXES
-
-
-def _options(source: Any) -> dict[str, str]:
-    return {pair._1(): pair._2() for pair in items(source.options())}

@@ -9,7 +9,6 @@ import re
 import time
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterator
-from typing import Any
 
 from pyspark.errors import PySparkException
 from pyspark.sql import SparkSession
@@ -17,6 +16,7 @@ from pyspark.sql import SparkSession
 from sardonyx.spark.accumulators import collector
 from sardonyx.spark.hadoop import HadoopPath, is_glob
 from sardonyx.spark.inputs.listing import ANY_FILE_AGE, FILE_SOURCES, Listed, SourceFiles, listing, without_authority
+from sardonyx.spark.jvm.files import duration_ms, glob_filter
 from sardonyx.spark.portability import Py4JError
 from sardonyx.spark.streams.checkpoint import Checkpoint
 from sardonyx.spark.streams.ticks import unshared
@@ -215,8 +215,7 @@ class SkippedFiles:
         """Whether a name passes the option `pathGlobFilter`, by which the user leaves files out on purpose."""
         if (glob := self._files.option("pathGlobFilter")) is None:
             return lambda _: True
-        matches: Callable[[str], bool] = getattr(self._spark._jvm, "org.apache.hadoop.fs.GlobPattern")(glob).matches
-        return matches
+        return glob_filter(self._spark, glob)
 
     def _placement(self, entries: list[Listed]) -> Callable[[Listed], str | None]:
         """The reason, if any, why Spark does not look for a file where it lies."""
@@ -270,6 +269,5 @@ class SkippedFiles:
         if read_later != stored:
             folder.write_json(_OPENED, read_later)
         if (age := self._files.option("maxFileAge") or "7d") != ANY_FILE_AGE["maxFileAge"]:
-            utilities: Any = getattr(self._spark._jvm, "org.apache.spark.network.util.JavaUtils")
-            oldest_ms = newest_ms - utilities.timeStringAsMs(age)
+            oldest_ms = newest_ms - duration_ms(self._spark, age)
             yield from (("old", file) for file in files.values() if file.modified_ms < oldest_ms)

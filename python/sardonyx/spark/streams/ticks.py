@@ -17,6 +17,7 @@ from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as sf
 
 from sardonyx.spark.hadoop import escaped
+from sardonyx.spark.interpreters import for_workers
 from sardonyx.spark.streams.logs import SparkLogs
 from sardonyx.system.storage import Folder, LocalFolder, open_folder
 
@@ -58,7 +59,7 @@ class Ticks:
     def beside(self, documents: DataFrame) -> DataFrame:
         """The same rows as `documents`, in a stream that also runs a batch for each tick."""
         # Spark would prune a filter from the plan, and Spark 3.5 then reports no row counts for any source.
-        nothing = self.rows().mapInArrow(_no_rows, "value string")
+        nothing = self.rows().mapInArrow(for_workers(_no_rows), "value string")
         return documents.union(nothing.select(*(sf.lit(None).cast(field.dataType) for field in documents.schema)))
 
     def is_alone(self, batch_id: int) -> bool:

@@ -17,7 +17,9 @@ from sardonyx.broker import Broker
 from sardonyx.errors import SardonyxError, SettingsError, SubscriptionFileError
 from sardonyx.settings import BrokerSettings
 from sardonyx.spark.hadoop import HadoopPath
-from sardonyx.spark.portability import Py4JError, relisted, to_arrow
+from sardonyx.spark.jvm.access import MissingMemberError
+from sardonyx.spark.jvm.plans import relisted
+from sardonyx.spark.portability import Py4JError, is_connect, to_arrow
 from sardonyx.spark.subscriptions.source import Built, Source, writer_in
 from sardonyx.subscriptions.tabular import Defaults
 from sardonyx.system.locations import redacted
@@ -63,11 +65,18 @@ class FunctionSource(Source):
 
     def build(self, settings: BrokerSettings, defaults: Defaults | None) -> Built:
         with _reading(self.name):
-            return registered(self._last[0], _current(self._last[1]), settings, defaults)
+            try:
+                current, warnings = _current(self._last[1]), []
+            except MissingMemberError as error:
+                current, warnings = self._last[1], [f"{self.name} must refresh its tables itself, because {error}"]
+            built = registered(self._last[0], current, settings, defaults)
+        return built._replace(warnings=(*built.warnings, *warnings))
 
 
 def _current(subscriptions: Any) -> Any:
-    return relisted(subscriptions) if hasattr(subscriptions, "sparkSession") else subscriptions
+    """A DataFrame with the files that its tables have now, except on Spark Connect; anything else as it is."""
+    is_classic = hasattr(subscriptions, "sparkSession") and not is_connect(subscriptions.sparkSession)
+    return relisted(subscriptions) if is_classic else subscriptions
 
 
 class TableSource(Source):

@@ -1,22 +1,18 @@
-"""Hadoop's `FileSystem` in the driver's JVM, with the configuration and credentials of a Spark session."""
+"""Finding the file system of a URI: Hadoop's, in the JVM of a classic Spark session."""
 
 from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Iterator, Mapping
-from contextlib import closing, contextmanager, suppress
-from pathlib import Path
+from contextlib import suppress
 from typing import Any
 
 from sardonyx.errors import SettingsError
 from sardonyx.system.locations import redacted
-from sardonyx.system.storage.copies import TemporaryPath
-from sardonyx.system.storage.remote import SMALL_BYTES, Entry, FileSystem
+from sardonyx.system.spark_sessions import is_connect
+from sardonyx.system.storage.remote import FileSystem
 
-__all__ = ["HadoopFileSystem", "classic_session", "configuration", "file_system"]
-
-_BUFFER_BYTES = 1024 * 1024
+__all__ = ["classic_session", "file_system"]
 
 
 def classic_session(spark: Any = None) -> Any:
@@ -27,15 +23,7 @@ def classic_session(spark: Any = None) -> Any:
 
         with suppress(PySparkRuntimeError):
             spark = SparkSession.active()
-    return spark if spark is not None and "_jsparkSession" in vars(spark) else None
-
-
-def configuration(spark: Any, options: Mapping[str, str] | None = None) -> Any:
-    """A session's Hadoop configuration, with the options of a reader or writer, which may hold credentials."""
-    made = spark._jsparkSession.sessionState().newHadoopConf()
-    for name, value in (options or {}).items():
-        made.set(name, value)
-    return made
+    return None if spark is None or is_connect(spark) else spark
 
 
 def file_system(uri: str | os.PathLike[str], what: str, spark: Any = None) -> FileSystem:
@@ -48,6 +36,8 @@ def file_system(uri: str | os.PathLike[str], what: str, spark: Any = None) -> Fi
             f"{found}, which needs the file systems of a classic Spark session (not Spark Connect): "
             "start the session first, or give a local path"
         )
+    from sardonyx.spark.jvm.hadoop import HadoopFileSystem  # there is a session, and so PySpark
+
     try:
         return HadoopFileSystem(session, uri)
     except OSError as error:
@@ -55,87 +45,3 @@ def file_system(uri: str | os.PathLike[str], what: str, spark: Any = None) -> Fi
             f"{found} that Spark cannot open; check its connector (for s3a: hadoop-aws) and spark.hadoop.* settings. "
             f"{error}"
         ) from None
-
-
-class HadoopFileSystem(FileSystem):
-    """The file system that Spark uses for a location. Thread-safe."""
-
-    def __init__(self, spark: Any, location: str, options: Mapping[str, str] | None = None) -> None:
-        """`options` are those of `configuration`. Raises `OSError`."""
-        self._jvm = spark._jvm
-        self._has_etags = True
-        self.path = self._class("org.apache.hadoop.fs.Path")
-        """Hadoop's class `Path`."""
-        with self._errors(location):
-            self.java = self.path(location).getFileSystem(configuration(spark, options))
-            """The JVM's object."""
-
-    def status(self, uri: str) -> Entry:
-        with self._errors(uri):
-            return self._entry(self.java.getFileStatus(self.path(uri)))
-
-    def entries(self, uri: str) -> list[Entry]:
-        with suppress(FileNotFoundError), self._errors(uri):
-            return [self._entry(status) for status in self.java.listStatus(self.path(uri))]
-        return []
-
-    def read(self, uri: str) -> bytes:
-        with self._errors(uri), closing(self.java.open(self.path(uri))) as source:
-            target = self._class("java.io.ByteArrayOutputStream")()
-            self._copy(source, target)
-            return bytes(target.toByteArray())
-
-    def download(self, uri: str, target: Path) -> None:
-        with (
-            self._errors(uri),
-            closing(self.java.open(self.path(uri))) as source,
-            closing(self._class("java.io.FileOutputStream")(str(target))) as file,
-        ):
-            self._copy(source, file)
-
-    def create(self, uri: str, content: bytes | Path) -> None:
-        if isinstance(content, bytes) and len(content) > SMALL_BYTES:  # Py4J would send it as one line of Base64
-            spool = TemporaryPath.named("upload")
-            Path(spool).write_bytes(content)
-            content = Path(spool)
-        with self._errors(uri), closing(self.java.create(self.path(uri), True)) as target:
-            if isinstance(content, bytes):
-                target.write(content)
-            else:
-                with closing(self._class("java.io.FileInputStream")(str(content))) as source:
-                    self._copy(source, target)
-
-    def delete(self, uri: str, *, recursive: bool = False) -> None:
-        with self._errors(uri):
-            if not self.java.delete(self.path(uri), recursive) and self.java.exists(self.path(uri)):
-                raise OSError(f"{redacted(uri)} cannot be deleted")
-
-    def _class(self, name: str) -> Any:
-        return getattr(self._jvm, name)
-
-    def _copy(self, source: Any, target: Any) -> None:
-        self._class("org.apache.hadoop.io.IOUtils").copyBytes(source, target, _BUFFER_BYTES)
-
-    def _entry(self, status: Any) -> Entry:
-        from py4j.protocol import Py4JError
-
-        entry = Entry(status.getPath().getName(), status.getLen(), status.isDirectory(), status.getModificationTime())
-        try:
-            return entry._replace(etag=status.getEtag()) if self._has_etags else entry
-        except Py4JError:  # only object stores have the method
-            self._has_etags = False
-            return entry
-
-    @contextmanager
-    def _errors(self, uri: str) -> Iterator[None]:
-        """Raise the JVM's exceptions as `OSError`."""
-        from py4j.protocol import Py4JJavaError
-        from pyspark.errors import PySparkException
-
-        try:
-            yield
-        except (Py4JJavaError, PySparkException) as error:
-            cause = getattr(error, "java_exception", None)
-            is_missing = self._class("java.io.FileNotFoundException")._java_lang_class.isInstance(cause)
-            reason = (str(error) if cause is None else cause.toString()).replace(uri, redacted(uri))
-            raise (FileNotFoundError if is_missing else OSError)(f"{redacted(uri)}: {reason}") from None

@@ -16,17 +16,12 @@ from pyspark.sql import SparkSession
 
 from sardonyx.spark.joins.buckets.segments import STATE_NAME, BucketState, scratch_directory
 from sardonyx.spark.joins.buckets.task import SERIAL, BucketTask
-from sardonyx.spark.jvm import query_with_id
+from sardonyx.spark.jvm.queries import Execution
 
 if TYPE_CHECKING:
     from pyspark import Broadcast
 
-__all__ = ["carried_segments", "running_checkpoint"]
-
-
-def running_checkpoint(spark: SparkSession, query_id: str) -> str:
-    """The `checkpointLocation` of a running query, as Spark has resolved it."""
-    return str(query_with_id(spark, query_id).resolvedCheckpointRoot())
+__all__ = ["carried_segments"]
 
 
 def carried_segments(
@@ -43,7 +38,7 @@ def carried_segments(
                 yield from task.carry(BucketState(store, Path(folder) / str(label)), moved)
 
     context = spark.sparkContext
-    checkpoint = running_checkpoint(spark, str(context.getLocalProperty("sql.streaming.queryId")))
+    checkpoint = Execution.with_id(spark, str(context.getLocalProperty("sql.streaming.queryId"))).checkpoint()
     state = spark.read.format("statestore").options(stateVarName=STATE_NAME, batchId=batch_id - 1).load(checkpoint)
     pieces = state.selectExpr("key.label", "user_map_key.name", "user_map_value.content").where(f"label != {SERIAL}")
     return tuple(map(context.broadcast, pieces.rdd.mapPartitions(carry).toLocalIterator()))

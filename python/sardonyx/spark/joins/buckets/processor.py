@@ -9,8 +9,8 @@ import pandas as pd
 from pyspark import TaskContext
 from pyspark.sql.streaming.stateful_processor import StatefulProcessor, StatefulProcessorHandle
 
-from sardonyx.spark.column.slot import Slot
 from sardonyx.spark.joins.buckets.segments import STATE_NAME, BucketState, scratch_directory
+from sardonyx.spark.jvm.slot import Slot
 
 __all__ = ["BucketProcessor"]
 

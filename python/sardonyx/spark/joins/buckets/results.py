@@ -13,6 +13,7 @@ from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql.types import LongType, StructField, StructType
 
 from sardonyx.joins.output import JoinWarning
+from sardonyx.spark.interpreters import for_workers
 from sardonyx.spark.joins.buckets.task import REPEATED, REPORT, UNIQUE, unpack
 from sardonyx.spark.joins.timing import JoinTimes
 from sardonyx.spark.schemas import JOINED_IN_FULL
@@ -55,10 +56,10 @@ def evaluate(packets: DataFrame) -> tuple[DataFrame, list[dict[str, Any]]]:
 
     reports = [json.loads(row[0]) for row in of_kind(REPORT).collect()]
     valid_rows = partial(unpack, void=void_marks(reports))
-    rows = of_kind(UNIQUE).mapInArrow(valid_rows, JOINED_IN_FULL)
+    rows = of_kind(UNIQUE).mapInArrow(for_workers(valid_rows), JOINED_IN_FULL)
     if any(report["has_repeated"] for report in reports):
         schema = StructType([*JOINED_IN_FULL, StructField("mark", LongType())])
-        repeated = of_kind(REPEATED).mapInArrow(partial(valid_rows, with_mark=True), schema)
+        repeated = of_kind(REPEATED).mapInArrow(for_workers(partial(valid_rows, with_mark=True)), schema)
         rows = rows.union(repeated.selectExpr("*", f"{_COPY} AS copy").where("copy = 1").drop("mark", "copy"))
     return rows, reports
 

@@ -6,7 +6,6 @@ packets are united with the source's rows, so that one query and one checkpoint 
 
 from __future__ import annotations
 
-import importlib
 import logging
 import time
 from collections import Counter
@@ -24,8 +23,8 @@ from sardonyx.joins.small_times import SmallTimes
 from sardonyx.notification_ids import NotificationIds
 from sardonyx.settings import JoinSettings, Limits
 from sardonyx.spark.column.shipping import ShippedIndex
-from sardonyx.spark.column.slot import Slot
 from sardonyx.spark.column.task import WitnessTask
+from sardonyx.spark.interpreters import for_workers
 from sardonyx.spark.joins.buckets.batches import BatchLog
 from sardonyx.spark.joins.buckets.moving import carried_segments
 from sardonyx.spark.joins.buckets.results import (
@@ -43,6 +42,10 @@ from sardonyx.spark.joins.columns import witness_columns
 from sardonyx.spark.joins.settings import worker_settings
 from sardonyx.spark.joins.timestamps import EventTimes, is_absent
 from sardonyx.spark.joins.timing import JoinTimes, Timing
+from sardonyx.spark.jvm.access import MissingMemberError
+from sardonyx.spark.jvm.plans import is_random
+from sardonyx.spark.jvm.queries import import_state_protocol
+from sardonyx.spark.jvm.slot import Slot
 from sardonyx.spark.portability import SPARK, is_connect
 from sardonyx.system.storage import Folder
 
@@ -115,8 +118,10 @@ class BucketJoins:
             if sum(map(len, batches)) and (task := slot.value()) is not None:
                 yield task.tick()
 
-        routed = documents.select(*witness_columns(*columns)).mapInArrow(route, PACKETS)
-        grouped = (routed if ticks is None else routed.union(ticks.mapInArrow(tick, PACKETS))).groupBy("label")
+        routed = documents.select(*witness_columns(*columns)).mapInArrow(for_workers(route), PACKETS)
+        if ticks is not None:
+            routed = routed.union(ticks.mapInArrow(for_workers(tick), PACKETS))
+        grouped = routed.groupBy("label")
         packets = grouped.transformWithStateInPandas(BucketProcessor(slot), PACKETS, "Append", "None")
         slot.bind(packets)
         renamed = packets.selectExpr(f"kind AS {_KIND}", f"content AS {_CONTENT}")
@@ -198,8 +203,12 @@ class BucketJoins:
 
 
 def _warn_if_random(documents: DataFrame) -> None:
-    patterns = getattr(documents.sparkSession._jvm, "org.apache.spark.sql.catalyst.trees.TreePattern")
-    if documents._jdf.queryExecution().analyzed().containsPattern(patterns.EXPRESSION_WITH_RANDOM_SEED()):
+    try:
+        has_random = is_random(documents)
+    except MissingMemberError as error:
+        _LOG.warning("the stream is computed twice, so it must have no expression such as uuid(); %s", error)
+        return
+    if has_random:
         _LOG.warning(
             'the stream has a random expression such as uuid(), and joins_on="executors" computes the stream twice: '
             "joins and filters can see different ids or documents. Derive the value from the source's columns"
@@ -216,7 +225,7 @@ def check_spark(spark: SparkSession, is_new: bool) -> None:
     if is_new and "RocksDB" not in str(spark.conf.get(_PROVIDER)):
         raise SettingsError(f'joins_on="executors" needs RocksDB: set {_PROVIDER} to {STATE_STORE[_PROVIDER]}')
     try:
-        importlib.import_module("pyspark.sql.streaming.proto.StateMessage_pb2")
+        import_state_protocol()
     except Exception as error:  # protobuf has its own class for a version that is too old
         raise MissingExtraError(
             f'joins_on="executors" needs the protobuf that this PySpark was built for, on the driver and the '

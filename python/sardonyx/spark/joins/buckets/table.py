@@ -4,8 +4,11 @@ from __future__ import annotations
 
 import warnings
 from collections import Counter
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
+from functools import partial
 
+import pyarrow as pa
 from pyspark import StorageLevel
 from pyspark.sql import DataFrame
 
@@ -14,6 +17,7 @@ from sardonyx.joins.output import JoinWarning, WarningLog
 from sardonyx.joins.small_times import SmallTimes
 from sardonyx.notification_ids import NotificationIds
 from sardonyx.spark.column.task import WitnessTask
+from sardonyx.spark.interpreters import for_workers
 from sardonyx.spark.joins.buckets.results import (
     bucket_count,
     evaluate,
@@ -24,8 +28,14 @@ from sardonyx.spark.joins.buckets.results import (
 )
 from sardonyx.spark.joins.buckets.task import PACKETS, BucketTask
 from sardonyx.spark.portability import is_connect
+from sardonyx.system.spark_sessions import keeping_active_session
 
 __all__ = ["join_in_buckets"]
+
+_BUNDLES = "packets array<struct<label: int, kind: int, content: binary>>"
+_BUNDLE_BYTES = 2 * 1024 * 1024
+"""Spark pickles an RDD in batches of rows, which it doubles while they are below 1 MiB. After many small packets, one
+batch would take all large ones that follow. Rows of this size are pickled one by one."""
 
 
 def join_in_buckets(
@@ -39,11 +49,11 @@ def join_in_buckets(
     advance_us = None if until_us is None else until_us + 1
     task = BucketTask(witnesses, bucket_count(documents.sparkSession), ids, advance_us=advance_us)
     # `applyInArrow` would do the same, but holds a whole bucket and its results in memory.
-    grouped = documents.mapInArrow(task.route, PACKETS).repartition("label").sortWithinPartitions("label")
-    rows, reports = evaluate(_held(grouped.mapInArrow(task.join_table, PACKETS)))
+    grouped = documents.mapInArrow(for_workers(task.route), PACKETS).repartition("label").sortWithinPartitions("label")
+    rows, reports = evaluate(_joined(grouped, task))
     if has_deadlines and (void := void_marks(reports)):
         # Dropping the rows of a duplicate is not enough, since it may have suppressed an absence or changed a total.
-        rows, reports = evaluate(_held(grouped.mapInArrow(replace(task, skipped=void).join_table, PACKETS)))
+        rows, reports = evaluate(_joined(grouped, replace(task, skipped=void)))
     SmallTimes().see(latest_time(reports))
     WarningLog().add(warnings_of(reports))
     if warning := hot_key_warning(reports, task.buckets):
@@ -52,11 +62,34 @@ def join_in_buckets(
     return rows, still_open, latest_time(reports), warnings_of(reports, "uncertain")
 
 
-def _held(frame: DataFrame) -> DataFrame:
-    """Cache a DataFrame until it is garbage. `persist` would last for the session, and follow changes of its source."""
-    spark = frame.sparkSession
+def _joined(grouped: DataFrame, task: BucketTask) -> DataFrame:
+    """The packets of stage 2, cached until they are garbage.
+
+    `DataFrame.persist` would last for the session, and follow changes of the source.
+    """
+    spark = grouped.sparkSession
     if is_connect(spark):
-        return frame.localCheckpoint() if spark.version >= "4" else frame.persist()
+        packets = grouped.mapInArrow(for_workers(task.join_table), PACKETS)
+        return packets.localCheckpoint() if spark.version >= "4" else packets.persist()
+    bundles = grouped.mapInArrow(for_workers(partial(_bundles, task)), _BUNDLES)
     # Unlike a local checkpoint, a persisted RDD survives the loss of an executor.
-    rows = frame._jdf.javaRDD().persist(spark.sparkContext._getJavaStorageLevel(StorageLevel.DISK_ONLY))
-    return DataFrame(spark._jsparkSession.createDataFrame(rows, frame._jdf.schema()), spark)
+    held = bundles.rdd.persist(StorageLevel.DISK_ONLY)
+    with keeping_active_session(spark):
+        return spark.createDataFrame(held, bundles.schema, verifySchema=False).selectExpr("inline(packets)")
+
+
+def _bundles(task: BucketTask, batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
+    """`BucketTask.join_table` as rows of `_BUNDLES`."""
+
+    def bundle() -> pa.RecordBatch:
+        packets = pa.concat_arrays(waiting)
+        return pa.record_batch({"packets": pa.ListArray.from_arrays(pa.array([0, len(packets)], pa.int32()), packets)})
+
+    waiting, size = [], 0
+    for batch in task.join_table(batches):
+        waiting.append(batch.to_struct_array())
+        if (size := size + batch.nbytes) >= _BUNDLE_BYTES:
+            yield bundle()
+            waiting, size = [], 0
+    if waiting:
+        yield bundle()

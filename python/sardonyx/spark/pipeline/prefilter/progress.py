@@ -14,6 +14,7 @@ from pyspark.sql import SparkSession
 from pyspark.sql.streaming.query import StreamingQuery
 
 from sardonyx.kafka.completion import Completion, group_of
+from sardonyx.spark.jvm.kafka import GroupOffsets
 from sardonyx.spark.pipeline.settings import FILE_FORMATS, PipelineSettings
 from sardonyx.spark.portability import Py4JError
 from sardonyx.spark.streams.caught_up import KafkaEnds, has_reached, last_progress, shows_no_backlog
@@ -77,13 +78,12 @@ class ProgressReporter:
     def __init__(self, spark: SparkSession, settings: PipelineSettings, logs: SparkLogs) -> None:
         """Call it before the stream starts."""
         self._spark = spark
-        self._jvm: Any = spark._jvm
         self._options, self._caught_up, self._logs = settings.sink.options, CaughtUp(settings, logs), logs
         self._topic, self._is_kafka = str(self._options["topic"]), settings.source.format == "kafka"
         self._interval = None if isinstance(settings.trigger, str) else max(settings.trigger, _IDLE_SECONDS)
         self._producer = hashlib.blake2b(logs.folder.uri.encode(), digest_size=8).hexdigest()
         self._started_at = datetime.now(UTC)
-        self._admin: Any = None
+        self._offsets: GroupOffsets | None = None
         self._seen: str | None = None
         """The timestamp of the last progress."""
         self._unknown_since: datetime | None = None
@@ -157,15 +157,15 @@ class ProgressReporter:
 
     def close(self) -> None:
         """Disconnect."""
-        if self._admin is not None:
-            self._admin.close(self._jvm.java.time.Duration.ZERO)
+        if self._offsets is not None:
+            self._offsets.close()
 
     def _report(self, until: datetime | None) -> None:
         group = group_of(self._topic)
         try:
             self._commit(group, until)
             self._is_announced = True
-        except (Py4JError, TypeError) as error:  # a TypeError if the platform has renamed Kafka's classes
+        except Py4JError as error:
             cause = str(getattr(error, "java_exception", error)).splitlines()[0]
             if until is not None or "UnknownTopic" not in cause:  # the first batch may create the topic
                 self._warn(
@@ -174,15 +174,12 @@ class ProgressReporter:
                 )
 
     def _commit(self, group: str, until: datetime | None) -> None:
-        kafka = self._jvm.org.apache.kafka
-        if self._admin is None:
-            config = self._jvm.java.util.Properties()
-            config.putAll({"default.api.timeout.ms": _TIMEOUT_MS, "request.timeout.ms": _TIMEOUT_MS})
-            config.putAll({name[6:]: str(it) for name, it in self._options.items() if name.lower()[:6] == "kafka."})
-            self._admin = kafka.clients.admin.AdminClient.create(config)
-        partition = kafka.common.TopicPartition(self._topic, 0)
-        stored = self._admin.listConsumerGroupOffsets(group).partitionsToOffsetAndMetadata().get().get(partition)
-        former = None if stored is None else Completion.of(stored.offset(), stored.metadata())
+        if self._offsets is None:
+            timeouts = {"default.api.timeout.ms": _TIMEOUT_MS, "request.timeout.ms": _TIMEOUT_MS}
+            given = {name[6:]: str(it) for name, it in self._options.items() if name.lower()[:6] == "kafka."}
+            self._offsets = GroupOffsets(self._spark, self._topic, timeouts | given)
+        stored = self._offsets.committed(group)
+        former = None if stored is None else Completion.of(*stored)
         if former is not None and former.producer != self._producer:
             self._warn(
                 f"a stream with another checkpoint has reported on the topic {self._topic}. If that one still runs, "
@@ -190,13 +187,9 @@ class ProgressReporter:
             )
         elif former is not None and until is None:
             return
-        latest = self._admin.listOffsets({partition: kafka.clients.admin.OffsetSpec.latest()})
-        report = Completion(
-            latest.partitionResult(partition).get().offset(), until, self._interval or 0, self._producer
-        )
+        report = Completion(self._offsets.end(), until, self._interval or 0, self._producer)
         # confluent-kafka writes a NUL after the metadata, and without one reads on into unrelated memory.
-        place = kafka.clients.consumer.OffsetAndMetadata(report.offset, f"{report.metadata()}\0")
-        self._admin.alterConsumerGroupOffsets(group, {partition: place}).all().get()
+        self._offsets.commit(group, report.offset, f"{report.metadata()}\0")
 
     def _warn(self, message: str) -> None:
         if message[:40] not in self._warned:

@@ -16,7 +16,11 @@ from typing import Any
 from pyspark import TaskContext
 from pyspark.sql import DataFrame, SparkSession
 
+from sardonyx.spark.jvm.access import items, java_class, private
+
 __all__ = ["Slot"]
+
+_PURPOSE = 'joins_on="executors" in a stream'
 
 
 class Slot:
@@ -30,16 +34,18 @@ class Slot:
     def __reduce__(self) -> tuple[type[Slot], tuple[str]]:
         return Slot, (self.name,)
 
+    @private(_PURPOSE)
     def bind(self, frame: DataFrame) -> None:
         """Find the Python functions of a DataFrame that hold this slot. Call it once, before `fill`."""
-        of_bytes = getattr(frame.sparkSession._jvm, "scala.reflect.ClassTag").Byte()
+        of_bytes = java_class(frame.sparkSession, "scala.reflect.ClassTag").Byte()
         for node in _tree(frame._jdf.queryExecution().analyzed()):
-            for expression in (each for root in _items(node.expressions()) for each in _tree(root)):
+            for expression in (each for root in items(node.expressions()) for each in _tree(root)):
                 if expression.nodeName() == "PythonUDF":
                     function = expression.func()
                     if self.name.encode() in function.command().toArray(of_bytes):
                         self._lists.append(function.broadcastVars())
 
+    @private(_PURPOSE)
     def fill(self, value: object) -> None:
         """Give a small value to the jobs that this thread starts from now on. Its broadcasts must outlive them."""
         context = SparkSession.active().sparkContext
@@ -62,12 +68,8 @@ class Slot:
         return pickle.loads(base64.b64decode(filled))  # noqa: S301 - from the driver
 
 
-def _items(sequence: Any) -> Iterator[Any]:
-    return map(sequence.apply, range(sequence.size()))
-
-
 def _tree(root: Any) -> Iterator[Any]:
     nodes = [root]
     while nodes:
         yield (node := nodes.pop())
-        nodes += _items(node.children())
+        nodes += items(node.children())

@@ -12,12 +12,15 @@ from typing import Any, BinaryIO
 
 from pyspark import Broadcast, SparkContext
 
+from sardonyx.spark.jvm.access import private
+
 __all__ = ["FileBroadcast", "broadcast_file", "largest_broadcast"]
 
 
 class FileBroadcast(Broadcast[Any]):
     """Holds the file's bytes and not a pickle, so workers map Spark's own copy. Read it with `broadcast_file`."""
 
+    @private("broadcasting a file")
     def __init__(self, context: SparkContext, file: Path) -> None:
         self.context = context
         self.size = file.stat().st_size
@@ -32,6 +35,7 @@ class FileBroadcast(Broadcast[Any]):
                 shutil.copyfileobj(source, f)
 
 
+@private("broadcasting a file")
 def largest_broadcast(context: SparkContext) -> int:
     """A safe size in bytes: a broadcast passes through the heaps of driver and executors."""
     jvm: Any = context._jvm

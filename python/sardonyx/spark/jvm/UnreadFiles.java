@@ -9,7 +9,7 @@ import scala.collection.Iterable;
 import scala.collection.Iterator;
 
 /**
- * Asks a FileStreamSource which files it has yet to read; backlog.py uses the answers.
+ * Asks a FileStreamSource which files it has yet to read; sources.py uses the answers.
  *
  * <p>A file is a Product that begins with its path and ends with its modification time. Compiled at run time by Spark's
  * Janino, which has neither generics nor lambdas.

@@ -1,0 +1,82 @@
+"""The logical plans of DataFrames."""
+
+from __future__ import annotations
+
+from typing import Any, NamedTuple
+
+from pyspark.sql import DataFrame, SparkSession
+
+from sardonyx.spark.jvm.access import items, java_class, private
+from sardonyx.spark.portability import SPARK
+
+__all__ = ["FileReading", "file_readings", "in_session", "is_random", "options_of", "readings_in", "relisted"]
+
+_FILE_SOURCE = "FileSource["
+_LISTING_INDEXES = ("InMemoryFileIndex", "MetadataLogFileIndex")
+"""Others, such as that of Delta, take their files from a catalog or a log."""
+
+
+class FileReading(NamedTuple):
+    """A source whose files Spark finds by listing folders."""
+
+    format: str
+    options: dict[str, str]
+    pattern: str | None
+    """The path that its reader was given, which may be a glob pattern."""
+    roots: list[str]
+    """Without that, its plain paths."""
+
+
+@private("running a pipeline's plan in a copy of the session")
+def in_session(spark: SparkSession, frame: DataFrame) -> DataFrame:
+    """A DataFrame that another session has analysed, to be run by this one."""
+    name = "org.apache.spark.sql.classic.Dataset" if SPARK >= (4, 0) else "org.apache.spark.sql.Dataset"
+    return DataFrame(java_class(spark, name).ofRows(spark._jsparkSession, _analysed(frame)), spark)
+
+
+@private("listing the files of a DataFrame again")
+def relisted(frame: DataFrame) -> DataFrame:
+    """A DataFrame over the files that its tables have now; Spark lists them only once."""
+    _analysed(frame).refresh()
+    return frame.select("*")  # a DataFrame that has run keeps its scan
+
+
+@private("finding random expressions")
+def is_random(frame: DataFrame) -> bool:
+    """Whether a DataFrame has an expression such as `uuid()`."""
+    patterns = java_class(frame.sparkSession, "org.apache.spark.sql.catalyst.trees.TreePattern")
+    return bool(_analysed(frame).containsPattern(patterns.EXPRESSION_WITH_RANDOM_SEED()))
+
+
+@private("finding the files that a DataFrame reads")
+def file_readings(frame: DataFrame) -> list[FileReading]:
+    """The sources of files of a DataFrame or stream."""
+    return readings_in(_analysed(frame), only_streams=False)
+
+
+def readings_in(plan: Any, *, only_streams: bool) -> list[FileReading]:
+    """The sources of files in a `LogicalPlan`."""
+    found = []
+    for leaf in items(plan.collectLeaves()):
+        if leaf.nodeName() == "StreamingRelation" and (name := str(leaf.sourceName())).startswith(_FILE_SOURCE):
+            pattern = name.removeprefix(_FILE_SOURCE).removesuffix("]")
+            found.append(FileReading(leaf.dataSource().className(), options_of(leaf.dataSource()), pattern, []))
+        elif not only_streams and leaf.nodeName() == "LogicalRelation" and _is_listed(relation := leaf.relation()):
+            options = options_of(relation)
+            roots = [] if "path" in options else [root.toString() for root in items(relation.location().rootPaths())]
+            found.append(FileReading(relation.fileFormat().shortName(), options, options.get("path"), roots))
+    return found
+
+
+def options_of(source: Any) -> dict[str, str]:
+    """The options of a `DataSource` or a relation."""
+    return {pair._1(): pair._2() for pair in items(source.options())}
+
+
+def _analysed(frame: DataFrame) -> Any:
+    return frame._jdf.queryExecution().analyzed()
+
+
+def _is_listed(relation: Any) -> bool:
+    is_files = relation.getClass().getSimpleName() == "HadoopFsRelation"
+    return is_files and relation.location().getClass().getSimpleName() in _LISTING_INDEXES

@@ -1,0 +1,123 @@
+"""What a streaming query does not show through PySpark."""
+
+from __future__ import annotations
+
+import importlib
+from typing import Any
+
+from pyspark.sql import SparkSession
+from pyspark.sql.streaming.query import StreamingQuery
+
+from sardonyx.spark.jvm.access import items, java_class, private
+from sardonyx.spark.jvm.plans import FileReading, options_of, readings_in
+from sardonyx.spark.jvm.sources import LimitedSource
+from sardonyx.spark.portability import Py4JError
+
+__all__ = ["Execution", "import_state_protocol", "runs_until_stopped"]
+
+_ADMISSION_CONTROL = "org.apache.spark.sql.connector.read.streaming.SupportsAdmissionControl"
+
+
+class Execution:
+    """One run of a streaming query: a `StreamExecution` of the JVM."""
+
+    def __init__(self, java: Any) -> None:
+        self._java = java
+
+    @classmethod
+    @private("following a streaming query")
+    def of(cls, query: StreamingQuery) -> Execution:
+        """That of a query, also after its end."""
+        return cls(query._jsq.streamingQuery())
+
+    @classmethod
+    @private("finding the running streaming query")
+    def with_id(cls, spark: SparkSession, query_id: str) -> Execution:
+        """That of a running query. Raises `KeyError` if there is none."""
+        key = java_class(spark, "java.util.UUID").fromString(query_id)
+        return cls(spark._jsparkSession.sharedState().activeStreamingQueries()[key])
+
+    @classmethod
+    def current(cls, spark: SparkSession) -> Execution | None:
+        """That of the query in whose `foreachBatch` it is called; None outside a stream."""
+        query_id = spark.sparkContext.getLocalProperty("sql.streaming.queryId")
+        return None if query_id is None else cls.with_id(spark, query_id)
+
+    @private("identifying a streaming query")
+    def query_id(self) -> str:
+        """`StreamingQuery.id`."""
+        return str(self._java.id().toString())
+
+    @private("identifying a streaming query")
+    def run_id(self) -> str:
+        """`StreamingQuery.runId`."""
+        return str(self._java.runId().toString())
+
+    @private("finding the checkpoint of a streaming query")
+    def checkpoint(self) -> str:
+        """The `checkpointLocation`, as Spark has resolved it."""
+        return str(self._java.resolvedCheckpointRoot())
+
+    @private("reading the trigger of a streaming query")
+    def is_available_now(self) -> bool:
+        """Whether it has the trigger `availableNow`, whose sources show nothing newer."""
+        return "AvailableNow" in self._java.trigger().toString()
+
+    @private("reading the trigger of a streaming query")
+    def waits_for_data(self) -> bool:
+        """Whether it has the trigger `processingTime`."""
+        return "ProcessingTime" in self._java.trigger().toString()
+
+    @private("reading the trigger of a streaming query")
+    def progress_interval_s(self) -> float:
+        """The usual time between two progresses while it finds no new data."""
+        idle_ms = self._java.sparkSession().sessionState().conf().streamingNoDataProgressEventInterval()
+        return float(max(idle_ms, self._java.trigger().intervalMs() if self.waits_for_data() else 0) / 1000)
+
+    @private("inspecting the sources of a streaming query")
+    def source_count(self) -> int:
+        """How many sources it has."""
+        return int(self._java.sources().size())
+
+    @private("inspecting the sources of a streaming query")
+    def source_options(self) -> list[tuple[str, str]]:
+        """The names and values of the options of all its sources."""
+        options: list[tuple[str, str]] = []
+        for leaf in items(self._java.analyzedPlan().collectLeaves()):
+            if leaf.nodeName() == "StreamingRelationV2":
+                options += leaf.extraOptions().asCaseSensitiveMap().items()
+            elif leaf.nodeName() == "StreamingRelation":
+                options += options_of(leaf.dataSource()).items()
+        return options
+
+    @private("inspecting the sources of a streaming query")
+    def file_readings(self) -> list[FileReading]:
+        """Its streams of files."""
+        return readings_in(self._java.analyzedPlan(), only_streams=True)
+
+    @private("inspecting the sources of a streaming query")
+    def limited_sources(self, spark: SparkSession) -> list[LimitedSource]:
+        """During a batch: the sources that limit their batches."""
+        found, can_limit = [], java_class(spark, "java.lang.Class").forName(_ADMISSION_CONTROL)
+        for source in filter(can_limit.isInstance, items(self._java.sources())):
+            is_limited = source.getDefaultReadLimit().getClass().getSimpleName() != "ReadAllAvailable"
+            if is_limited and (end := self._java.availableOffsets().get(source)).isDefined():
+                found.append(LimitedSource(spark, source, end.get()))
+        return found
+
+
+def import_state_protocol() -> None:
+    """Load the messages of `transformWithState`, to raise the errors of protobuf early, if PySpark has them there."""
+    try:
+        importlib.import_module("pyspark.sql.streaming.proto.StateMessage_pb2")
+    except ModuleNotFoundError as error:
+        if not (error.name or "").startswith("pyspark"):
+            raise
+
+
+def runs_until_stopped(spark: SparkSession) -> bool:
+    """Whether `Execution.current` is known to wait for more data, unlike one with `availableNow`. Raises nothing."""
+    try:
+        return (execution := Execution.current(spark)) is not None and execution.waits_for_data()
+    except (Py4JError, KeyError):
+        return False

@@ -1,0 +1,57 @@
+"""What a source of a running stream leaves for later batches."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+from pyspark.sql import SparkSession
+
+from sardonyx.spark.jvm.access import compiled, private
+from sardonyx.spark.portability import Py4JError
+
+__all__ = ["LimitedSource", "Partition"]
+
+Partition = tuple[str, int]
+
+
+class LimitedSource:
+    """A source that limits its batches, during one batch."""
+
+    def __init__(self, spark: SparkSession, source: Any, end: Any) -> None:
+        """`end` is the offset at which the batch ends."""
+        self._context, self._source, self._end = spark.sparkContext, source, end
+        self.kind: str = source.getClass().getSimpleName()
+        self.key: int = source.hashCode()
+        """The same in every batch of a run."""
+
+    @private("finding the backlog in Kafka")
+    def partitions_behind(self) -> list[Partition]:
+        """Of a `KafkaMicroBatchStream`: the partitions that have records after this batch."""
+        try:
+            latest = _offsets(self._source.reportLatestOffset())
+        except Py4JError:  # a batch that is replayed after a restart has not asked Kafka, and Spark fails on a null
+            latest = {}
+        return [each for each, offset in _offsets(self._end).items() if offset < latest.get(each, offset + 1)]
+
+    @private("finding unread files")
+    def last_file(self) -> object | None:
+        """Of a `FileStreamSource`: the file of the current listing that it will read last; None if it has taken all."""
+        file: object | None = compiled(self._context, "UnreadFiles").last(self._source)
+        return file
+
+    @private("finding unread files")
+    def is_unread(self, file: object) -> bool:
+        """Whether it has yet to read an earlier `last_file`."""
+        return bool(compiled(self._context, "UnreadFiles").isUnread(self._source, file))
+
+    @private("finding unread files")
+    def was_read(self, file: object) -> bool:
+        """Whether it has taken an earlier `last_file`."""
+        return bool(compiled(self._context, "UnreadFiles").wasRead(self._source, file))
+
+
+def _offsets(offset: Any) -> dict[Partition, int]:
+    """From one of Spark's `KafkaSourceOffset`, which may be null."""
+    topics = {} if offset is None else json.loads(offset.json())
+    return {(topic, int(number)): end for topic, ends in topics.items() for number, end in ends.items()}
