@@ -67,7 +67,7 @@ def _udf(
     run = for_workers(frames)
 
     def sardonyx(batches: Iterator[tuple[pd.Series, ...]]) -> Iterator[pd.DataFrame]:
-        return iter(run(batches))
+        yield from run(batches)
 
     udf: Any = sf.pandas_udf(sardonyx, kind)  # type: ignore[attr-defined]
     return udf if is_deterministic else udf.asNondeterministic()

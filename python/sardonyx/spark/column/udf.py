@@ -39,7 +39,7 @@ def sql_function(task: ColumnTask, *, is_deterministic: bool = False) -> Any:
 
     # Spark reads from the annotations what it shall hand over, and shows the name in its plans.
     def sardonyx(columns: Iterator[tuple[pa.Array, ...]]) -> Iterator[pa.Array]:
-        return iter(run(columns))
+        yield from run(columns)
 
     udf: Any = sf.arrow_udf(sardonyx, task.kind)  # type: ignore[attr-defined]
     return udf if is_deterministic else udf.asNondeterministic()
