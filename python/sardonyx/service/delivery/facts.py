@@ -261,6 +261,7 @@ def _labelled(facts: Facts) -> Facts:
 
 
 def summary(facts: Facts) -> str:
-    """The text of a document or else its fields, and until when it is valid."""
+    """The text of a document or else the fields behind its headline, and until when it is valid."""
     end = [] if facts.end is None else [f"Until {written(facts.end)}"]
-    return "\n".join((*(facts.paragraphs or map(": ".join, facts.fields)), *end))
+    fields = map(": ".join, facts.fields if facts.headline else ())
+    return "\n".join((*(facts.paragraphs or fields), *end))
