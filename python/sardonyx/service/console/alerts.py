@@ -79,7 +79,8 @@ class Fields:
     def of(cls, given: ImmutableMultiDict[str, Any]) -> Fields:
         """The fields of a form; unknown ones are left out."""
         texts = {name: given[name].strip() for name in cls.__dataclass_fields__ if isinstance(given.get(name), str)}
-        return cls(**texts | {"rule": RuleFields.of(given)})
+        texts.pop("rule", None)
+        return cls(**texts, rule=RuleFields.of(given))
 
 
 @dataclass(slots=True)

@@ -12,6 +12,7 @@ from sardonyx.errors import DocumentError
 from sardonyx.inputs.feeds import entry_content
 from sardonyx.profiles import Profile
 from sardonyx.service.accounts.account import Account
+from sardonyx.service.console.rendering import marked
 from sardonyx.service.console.source_text import as_text
 from sardonyx.service.delivery.passages import passage, passage_in_fields, spans
 from sardonyx.service.delivery.text import cut, plain, readable
@@ -41,7 +42,8 @@ def previews(account: Account, documents: Iterable[StoredDocument], words: str) 
         if stored is not None and stored.payload is not None:
             with suppress(DocumentError):
                 title, shown = _title_and_passage(account.profile(each.stream), stored.payload, words)
-        yield Preview(each, marked(cut(plain(title or each.document_id), _CHARACTERS), words), marked(shown, words))
+        title = cut(plain(title or each.document_id), _CHARACTERS)
+        yield Preview(each, marked(title, [words]), marked(shown, [words]))
 
 
 def _title_and_passage(profile: Profile | None, payload: bytes, words: str) -> tuple[str | None, str]:
@@ -56,16 +58,3 @@ def _title_and_passage(profile: Profile | None, payload: bytes, words: str) -> t
     is_in_text = spans(f"{title or ''}\n{text}", [words])
     found = passage(text, [words]) if is_in_text else passage_in_fields(profile, payload, [words])
     return title, found or cut(" ".join(text.split()), _CHARACTERS)
-
-
-def marked(text: str, words: str) -> Markup:
-    """A plain text as HTML, with the words of a search marked.
-
-    >>> marked("<b> Café", "cafe")
-    Markup('&lt;b&gt; <mark>Café</mark>')
-    """
-    pieces, at = [], 0
-    for start, end in spans(text, [words]):
-        pieces += [text[at:start], Markup("<mark>{}</mark>").format(text[start:end])]
-        at = end
-    return Markup().join([*pieces, text[at:]])
