@@ -78,16 +78,14 @@ def test_a_line_end_may_follow_compressed_data(ending):
 
 def test_the_attachments_of_a_mail():
     message = mail(r_xml_gz=gzip.compress(INVOICE), logo_png=b"\x89PNG", i_pdf=pdf(x_xml=INVOICE), terms_pdf=pdf())
-    assert read(message.as_bytes()) == (
-        {"in!/r.xml.gz": INVOICE, "in!/i.pdf!/x.xml": INVOICE},
-        ["'in!/logo.png' is skipped: it is not XML", "'in!/terms.pdf' is skipped: the PDF file has no attachment"],
-    )
+    found, (logo, twice, terms) = read(message.as_bytes())
+    assert found == {"in!/r.xml.gz": INVOICE, "in!/i.pdf!/x.xml": INVOICE}
+    assert logo == "'in!/logo.png' is skipped: it is not XML"
+    assert twice.startswith("'in!/i.pdf!/x.xml' may be the same invoice as 'r.xml.gz'")
+    assert terms == "'in!/terms.pdf' is skipped: the PDF file has no attachment"
 
 
-def test_an_invoice_both_as_xml_and_in_a_pdf_file_gets_a_warning():
-    found, (warning,) = read(mail(a_xml=b"<a/>", a_pdf=pdf(factur_xml=b"<a/>")).as_bytes())
-    assert len(found) == 2
-    assert warning.startswith("'in!/a.pdf!/factur.xml' may be the same invoice as 'a.xml'")
+def test_xml_and_a_pdf_file_in_different_mails_get_no_warning():
     apart = (mail(a_xml=b"<a/>", b_xml=b"<b/>"), mail(a_pdf=pdf(a_xml=b"<a/>", b_xml=b"<b/>")))
     found, warnings = read(b"".join(b"From a Mon Jan  1 00:00:00 2024\n%b\n" % each.as_bytes() for each in apart))
     assert (len(found), warnings) == (4, [])

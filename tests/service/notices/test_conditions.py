@@ -161,6 +161,20 @@ def test_a_skipped_member_of_an_archive_is_told(rig):
     assert "'monday!/b.txt' is skipped: it is not XML" in notice.text
 
 
+def test_an_envelope_that_a_change_of_unwrap_repeats_is_told(rig):
+    envelope = (
+        '<EDXLDistribution xmlns="urn:oasis:names:tc:emergency:EDXL:DE:1.0"><contentObject><xmlContent>'
+        '<embeddedXMLContent><alert xmlns="urn:oasis:names:tc:emergency:cap:1.2"><identifier>a</identifier></alert>'
+        "</embeddedXMLContent></xmlContent></contentObject></EDXLDistribution>"
+    )
+    for unwrap in (True, False):
+        rig.stop()
+        pushing(rig, profile="cap", unwrap=unwrap)(Batch([Message(envelope, "envelope")]))
+    (notice,) = rig.notices_after(minutes=1)
+    assert (notice.get("kind"), notice.get("stream")) == ("stream-warning", "s")
+    assert "subscribers may be notified a second time" in notice.text
+
+
 def test_a_stuck_source_and_its_removal(rig, monkeypatch):
     push = pushing(rig)
     supervisor = rig.service.stages.supervisor
