@@ -227,7 +227,11 @@ def test_an_article_comes_once_and_a_warning_every_time(operator):
             bare.format("<pubDate>Mon, 04 May 2026 10:00:00 GMT</pubDate>").replace("org/", "org/?region=2")
         ),
         "original": entry("a", "Flood today", more=noon),
-        "repeat under another guid": entry("b", "Flood today", "https://example.org/a?utm_source=b", "Copy", noon),
+        "repeat under another guid": entry("b", "Flood today", "https://example.org/a?utm_source=b", more=noon),
+        "repeat with another text in another feed": entry("i", "Flood today", text="Copy", more=noon).replace(
+            "News", "Planet"
+        ),
+        "another warning under that heading": entry("j", "Flood today", text="In the next valley", more=noon),
         "repeat in another zone": atom(
             "<id>c</id><title>Flood today</title><link href='https://example.org/a'/>"
             "<published>2026-05-04T14:00:00+02:00</published>"
@@ -248,6 +252,36 @@ def test_an_article_comes_once_and_a_warning_every_time(operator):
     assert operator.told("flood") == [name for name in documents if not name.startswith("repeat")]
     assert operator.told("all") == list(documents)
     assert operator.get("/v1/subscriptions/cap")["once_per"] is None
+
+
+RELEASED_ARTICLE_KEY = (
+    "substring(normalize-space(concat(//rss:item/rss:guid | //rss:item[not(rss:guid)]/rss:pubDate | "
+    "//rss:item[not(rss:guid)]/dc:date, substring-before(concat(translate(//rss:item/rss:link, '#', '?'), '?'), '?'), "
+    "//rss:item[not(rss:guid)]/rss:link, //rss:item/rss:title, //atom:entry/atom:id, substring-before(concat(translate("
+    "//atom:entry/atom:link[not(@rel) or @rel = 'alternate']/@href, '#', '?'), '?'), '?'), //atom:entry/atom:title, '')"
+    "), 1 div boolean(//rss:item[rss:guid or @rdf:about or rss:pubDate] [not(.//cap:* or gdacs:* or georss:* or "
+    "*/@type = 'application/cap+xml')] or //atom:entry[atom:id][not(.//cap:* or georss:* or */@type = "
+    "'application/cap+xml')]))"
+)
+
+
+def test_a_stored_alert_gets_copies_until_its_option_is_set_anew(operator):
+    def publish(**guids):
+        noon = "<pubDate>04 May 2026 12:00:00 +0000</pubDate>"
+        entries = {name: item(guid, "Flood", "https://example.org/a", noon) for name, guid in guids.items()}
+        operator.publish_many("news", {name: rss(each) for name, each in entries.items()})
+
+    old = Formats.of(Profile.load("rss")).subscription("old", "flood", False, "news")
+    operator.subscribe("old", old.query, namespaces=old.namespaces, stream="news", once_per=RELEASED_ARTICLE_KEY)
+    publish(first="1", copy="2")
+    fields = shown(operator, "old")
+    assert fields["once"] == "on"
+    send(operator, **fields | {"words": "flood OR storm"})
+    publish(repeat="1", third="3")
+    for once in ("", "on"):
+        send(operator, **fields | {"once": once})
+    publish(fourth="4", suppressed="5")
+    assert operator.told("old") == ["first", "copy", "third", "fourth"]
 
 
 @on_both

@@ -12,7 +12,7 @@ from sardonyx import _core
 from sardonyx.errors import LimitError, SardonyxError
 from sardonyx.model import DeadLetter, Document
 from sardonyx.profiles import Facts
-from sardonyx.profiles.articles import copy_key, is_article_key
+from sardonyx.profiles.articles import copy_keys, suppresses_copies
 from sardonyx.publishing.identity import facts_of
 from sardonyx.publishing.outlines import Outline, status_of
 from sardonyx.publishing.references import References
@@ -57,13 +57,16 @@ class Rules:
         return self._paths[stream]
 
 
-def _with_copies(tree: _core.Document, digests: list[tuple[str, Rule, int]]) -> list[tuple[str, Rule, int]]:
-    """An article has a second key, which its copy in another feed shares."""
+def _with_copies(tree: _core.Document, digests: list[tuple[str, Rule, int]]) -> Keys:
+    """An article has further keys, which its copy under another id shares."""
     with suppress(SardonyxError):
-        if (own := [each for each in digests if is_article_key(each[1].path.expression)]) and (key := copy_key(tree)):
-            digest = digest_of(key)
-            return digests + [(name, rule, digest) for name, rule, _ in own]
-    return digests
+        if (own := [each for each in digests if suppresses_copies(each[1].path.expression)]) and (
+            keys := copy_keys(tree)
+        ):
+            pair = tuple(map(digest_of, keys.by_heading or ()))
+            more = [(name, rule, digest) for digest in (digest_of(keys.with_text), *pair) for name, rule, _ in own]
+            return Keys(digests + more, unless=(pair[0], pair[1]) if pair else None)
+    return Keys(digests)
 
 
 class KeyReader:
@@ -92,21 +95,22 @@ class KeyReader:
             return _NO_KEYS
         references, messages = self._references, self._messages(document)
         if not messages:
-            return Keys(self._digests(document, rules))
+            return self._keys(document, rules)
         status = status_of(messages)
         if not any(each.is_cancellation for each in messages):
-            own = self._digests(document, rules, status)
+            own = self._keys(document, rules, status)
             # A warning that is lowered and raised again is news, although it has had that key before.
             updated = list(self._updated(document)) if any(each.references for each in messages) else []
-            before = {key for each in updated for key in self._digests(each, rules, status)}
-            return Keys(own, list(before.difference(own)) if before else (), _letters(updated, rules))
+            before = {key for each in updated for key in self._keys(each, rules, status).digests}
+            outdated = list(before.difference(own.digests)) if before else ()
+            return own._replace(ended=outdated, letters=_letters(updated, rules))
         # What is issued after a cancellation is news again.
         parents = list(
             {each.number: each for each in (*references.of(document), *references.late(document, 0))}.values()
         )
         stored = [(None, document), *parents, *references.ancestors(parents)]
         cancelled = [each for number, own in stored for each in (own, *references.outlined(own, number))]
-        ended = [key for each in cancelled for key in self._digests(each, rules, status)]
+        ended = [key for each in cancelled for key in self._keys(each, rules, status).digests]
         return Keys(ended=ended, letters=_letters(cancelled, rules))
 
     def is_cancellation(self, document: Document) -> bool:
@@ -141,22 +145,20 @@ class KeyReader:
         payload = document.payload or b""
         return path.read(_core.Document.parse(payload, self._limits), self._cost_limit(name, len(payload)))
 
-    def _digests(
-        self, document: Document, rules: Sequence[tuple[str, Rule]], status: str = ""
-    ) -> list[tuple[str, Rule, int]]:
+    def _keys(self, document: Document, rules: Sequence[tuple[str, Rule]], status: str = "") -> Keys:
         if isinstance(document, Outline):
             outlined = ((name, rule, document.keys.get(rule.path.name)) for name, rule in rules)
-            return [(name, rule, digest) for name, rule, digest in outlined if digest is not None]
+            return Keys([(name, rule, digest) for name, rule, digest in outlined if digest is not None])
         payload = document.payload or b""
         try:
             tree = _core.Document.parse(payload, self._limits)
         except SardonyxError:  # a stored document, under limits that were lowered since
-            return []
+            return _NO_KEYS
         size = len(payload)
         if len(rules) == 1:
             ((name, rule),) = rules
             digest = self._digest(document, tree, name, rule.path, self._cost_limit(name, size), status)
-            return [] if digest is None else _with_copies(tree, [(name, rule, digest)])
+            return _NO_KEYS if digest is None else _with_copies(tree, [(name, rule, digest)])
         owned = [(prefix_in(name), rule.path) for name, rule in rules]
         askers = dict(zip(owned, (name for name, _ in rules), strict=True))
         shares = Counter(prefix for prefix, _ in askers)

@@ -134,6 +134,8 @@ class Keys(NamedTuple):
     """The keys that are forgotten, because the document cancels or changes what had them."""
     letters: Sequence[DeadLetter] = ()
     """For the subscriptions whose key would be among the `ended`, if it were known."""
+    unless: tuple[int, int] | None = None
+    """Two of the digests: the first makes a repeat only while the second is unknown, and the second makes none."""
 
     @property
     def used(self) -> Iterable[tuple[str, Rule, int]]:
@@ -231,7 +233,7 @@ class Ledger:
 
     def repeats(self, position: int) -> dict[str, int | None]:
         """The recipients of a document that are not to be notified, each with the number of the earlier document."""
-        (digests, ended, _), number, arrival = self._documents[position]
+        (digests, ended, _, unless), number, arrival = self._documents[position]
         for _, rule, digest in ended:
             self._live.pop((digest, rule.tag), None)
         found: dict[str, int | None] = {}
@@ -239,6 +241,8 @@ class Ledger:
             earlier = self._live.get((digest, rule.tag))
             # A key that lies ahead was written before a clock was set back, or before this document was retried.
             if earlier is None or name in found or abs(_ms(arrival) - earlier[0]) >= rule.window_ms:
+                continue
+            if unless is not None and digest in unless and (unless[1], rule.tag) in self._live:
                 continue
             # Without room for this row there is none for the notification, which then becomes a dead letter.
             if self._allowance is None or self._allowance.charge(self._connection, name, _KEY_BYTES + len(name)):
@@ -249,7 +253,7 @@ class Ledger:
 
     def note(self, position: int, notified: Collection[str]) -> None:
         """Remember the keys of a document for the subscriptions that are notified."""
-        (digests, _, _), number, arrival = self._documents[position]
+        (digests, _, _, _), number, arrival = self._documents[position]
         if digests:
             names, value = notified if len(digests) == 1 else set(notified), (_ms(arrival), number)
             for name, rule, digest in digests:

@@ -84,8 +84,7 @@ def alert_of(account: Account, known: StoredSubscription) -> Alert | None:
     written = [value for literal, value in summary["strings"] if literal in summary["searched"]]
     for words, only_title, has_prefixes in product(written[:1], (False, True), (True, False)):
         if stored.query == formats.subscription("", words, only_title, stored.stream, has_prefixes=has_prefixes).query:
-            is_once = known.once_per is not None and known.once_per == formats.article_key
-            return Alert(searches[0], stored.stream, only_title, known.area, is_once)
+            return Alert(searches[0], stored.stream, only_title, known.area, formats.is_article_key(known.once_per))
     return None
 
 
@@ -143,8 +142,10 @@ async def _remove_if_useless(account: Account, endpoint_id: str) -> None:
 def _wishes(account: Account, alert: Alert | Rule, endpoint: str | None, known: StoredSubscription | None) -> Delivery:
     """The options of an alert; those that only the API or the page Try can set stay."""
     wishes = replace(Delivery() if known is None else known.wishes, endpoint=endpoint, area=alert.area)
-    key = Formats.of(account.profile(alert.stream)).article_key if alert.is_once else None
-    if key is not None:
+    formats = Formats.of(account.profile(alert.stream))
+    # Another expression would make the alert forget what it has sent.
+    key = wishes.once_per if formats.is_article_key(wishes.once_per) else formats.article_key
+    if alert.is_once and key is not None:
         longest = DEFAULT_SECONDS if account.quotas is None else account.quotas.once_per_seconds
         seconds = wishes.once_per_seconds or (longest if longest < DEFAULT_SECONDS else None)
         return replace(wishes, once_per=key, once_per_seconds=seconds) if longest else wishes

@@ -54,7 +54,7 @@ def rule_of(account: Account, known: StoredSubscription) -> Rule | None:
         return None
     if (rule := rule_in(stored.query, stored.stream)) is None or rule.language != stored.language:
         return None
-    is_once = known.once_per is not None and known.once_per == Formats.of(account.profile(rule.stream)).article_key
+    is_once = Formats.of(account.profile(rule.stream)).is_article_key(known.once_per)
     return replace(rule, namespaces=stored.namespaces or {}, area=known.area, is_once=is_once)
 
 

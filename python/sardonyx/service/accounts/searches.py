@@ -82,6 +82,10 @@ class Formats:
         """The `once_per` that suppresses repeated articles, and no other document; None if there are no articles."""
         return article_key(self.searches)
 
+    def is_article_key(self, once_per: str | None) -> bool:
+        """Whether an expression is the `article_key`, or that of release 0.3.0, which lets copies through."""
+        return once_per is not None and once_per in (self.article_key, article_key(self.searches, with_copies=False))
+
     def subscription(
         self, name: str, words: str, only_title: bool, stream: str | None, *, has_prefixes: bool = True
     ) -> Subscription:
