@@ -191,7 +191,7 @@ class KeyReader:
 
 def _letters(ended: Sequence[Document], rules: Sequence[tuple[str, Rule]]) -> list[DeadLetter]:
     """A dead letter for each subscription whose expression is newer than the outline of an ended alert."""
-    letters = {}
+    letters: dict[str, str] = {}
     for alert in (each for each in ended if isinstance(each, Outline)):
         message = (
             f"this document ends the alert {alert.document_id!r}, which came before this once_per and was not stored. "

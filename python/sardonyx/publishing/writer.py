@@ -239,9 +239,9 @@ class Writer:
             while retried(partial(notifications.flush_next, self._store)):
                 pass
 
-    def _dated(self, run: list[Document], for_joins: Sequence[int]) -> list[Document]:
+    def _dated(self, run: Sequence[Document], for_joins: Sequence[int]) -> list[Document]:
         """Documents for joins get the time of their arrival, if they say none."""
-        dated = run.copy()
+        dated = list(run)
         if undated := [at for at in for_joins if is_undated(run[at], self._settings.broker.joins)]:
             first_us = self._arrivals.stamp(to_microseconds(self._tenants.now()), len(undated))
             for time_us, at in enumerate(undated, first_us):
