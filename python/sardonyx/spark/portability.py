@@ -109,10 +109,11 @@ def to_arrow(frame: DataFrame) -> pa.Table:
     def collected(rows: DataFrame) -> list[pa.Table]:
         return [pa.ipc.open_stream(row[0]).read_all() for row in rows.mapInArrow(packed, "stream binary").collect()]
 
-    if tables := collected(frame):
-        return pa.concat_tables(tables)
-    nulls = (sf.lit(None).cast(field.dataType).alias(field.name) for field in frame.schema)
-    return collected(frame.sparkSession.range(0, 1, 1, 1).select(*nulls))[0].slice(0, 0)  # only a row shows the types
+    numbered = frame.toDF(*(f"column{number}" for number in range(len(frame.columns))))  # it misreads names with dots
+    if not (tables := collected(numbered)):  # only a row shows the types
+        nulls = (sf.lit(None).cast(field.dataType).alias(field.name) for field in numbered.schema)
+        tables = [collected(frame.sparkSession.range(0, 1, 1, 1).select(*nulls))[0].slice(0, 0)]
+    return pa.concat_tables(tables).rename_columns(frame.columns)
 
 
 def from_arrow(spark: SparkSession, table: pa.Table, schema: StructType) -> DataFrame:
