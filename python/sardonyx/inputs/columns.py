@@ -12,7 +12,7 @@ import pyarrow.compute as pc
 
 from sardonyx.model import Document, from_microseconds
 
-__all__ = ["DocumentColumns", "ids_in", "payload_bytes", "streams_of"]
+__all__ = ["DocumentColumns", "ids_in", "ids_of", "payload_bytes", "streams_of"]
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -53,6 +53,13 @@ class DocumentColumns(Sequence[Document]):
     def sizes(self) -> pa.Array:
         """The bytes of each payload."""
         return pc.binary_length(self.payloads)
+
+
+def ids_of(documents: Sequence[Document]) -> list[str]:
+    """The id of each document."""
+    if isinstance(documents, DocumentColumns):
+        return list(documents.ids.to_pylist())
+    return [each.document_id for each in documents]
 
 
 def ids_in(documents: Sequence[Document], stream: str | None) -> list[str]:

@@ -8,14 +8,15 @@ from dataclasses import dataclass, field
 from functools import cache
 
 import pyarrow as pa
+import pyarrow.compute as pc
 
 from sardonyx.broker import Broker
 from sardonyx.document_batches import documents_at_once
 from sardonyx.errors import LimitError, SardonyxError
-from sardonyx.inputs.columns import DocumentColumns
+from sardonyx.inputs.columns import DocumentColumns, ids_of
 from sardonyx.inputs.payloads import sorted_matches, subscription_lists
 from sardonyx.model import DeadLetter, Document, Notification
-from sardonyx.reports import PublishReport
+from sardonyx.reports import MatchReport, PublishReport
 from sardonyx.store.columns import MatchColumns
 from sardonyx.store.join_advances import Advance
 from sardonyx.system.memory import release_memory
@@ -26,6 +27,8 @@ _CAREFUL_CALLS = 100
 """After a subscription failed, so many calls use a batch: one by one, each failure would be evaluated twice."""
 _ROW_SIZE = 100
 """What a notification or dead letter counts in `Matches.size`, apart from its text."""
+_COLUMN_BYTES = 4096
+"""What the matches of a document may take on average in `MatchColumns`. These copy each id, and objects share it."""
 
 Select = Callable[[Document, Sequence[str]], Sequence[str]]
 """Given a document and the subscriptions that it satisfies, names those to notify."""
@@ -64,11 +67,11 @@ class Matches:
         Once the matches have the `size` of `size_limit`, the other documents are `postponed`.
         """
         report = broker._batches.match(documents, None, None, None, broker.index.view(), shares, size_limit=size_limit)
-        count, is_plain = report.documents, report.matches["result"].null_count == report.matches.num_rows
-        if isinstance(documents, DocumentColumns) and is_plain and not report.errors.num_rows:
+        count = report.documents
+        if isinstance(documents, DocumentColumns) and _suits_columns(report):
             lists = subscription_lists(sorted_matches(report.matches), count).cast(pa.large_list(pa.large_string()))
             return cls(MatchColumns(documents.ids[:count], lists), postponed=len(documents) - count)
-        names = [document.document_id for document in documents[: report.documents]]
+        names = ids_of(documents[:count])
         ids: dict[str, Sequence[str]] = dict(zip(names, report.ids(), strict=True))
         results = dict(zip(names, report.results(), strict=True))
         return cls(ids, results, letters=report.dead_letters(names), postponed=len(documents) - len(names))
@@ -120,6 +123,16 @@ class Matches:
                 own = getattr(self, name)
                 setattr(self, name, own := own if isinstance(own, list) else list(own))
                 own += more
+
+
+def _suits_columns(report: MatchReport) -> bool:
+    """Whether a report has neither errors nor results, and its ids fit `_COLUMN_BYTES`."""
+    matches = report.matches
+    if report.errors.num_rows or matches["result"].null_count < matches.num_rows:
+        return False
+    lengths = (pc.binary_length(each.dictionary).take(each.indices) for each in matches["subscription_id"].chunks)
+    size = 8 * matches.num_rows + sum(pc.sum(each).as_py() or 0 for each in lengths)
+    return bool(size <= _COLUMN_BYTES * report.documents)
 
 
 Matcher = Callable[[Sequence[Document]], Matches]

@@ -178,12 +178,14 @@ def append_columns(connection: sa.Connection, backlog: Backlog, columns: FanOutC
     """As `append`, for fan-outs alone."""
     if not (count := columns.notifications):
         return
-    characters = joined_bytes(columns.document_ids).size + joined_bytes(columns.subscription_ids.flatten()).size
+    counts = pc.list_value_length(columns.subscription_ids)
+    characters = joined_bytes(columns.subscription_ids.flatten()).size
+    characters += pc.sum(pc.multiply(pc.binary_length(columns.document_ids), counts)).as_py()  # as COPY repeats them
     if characters > _TEXT_CHARACTERS and (half := len(columns) // 2):
         append_columns(connection, backlog, columns[:half])
         append_columns(connection, Backlog.read(connection), columns[half:])
         return
-    is_queuing = backlog.has_batches or pc.greater(pc.list_value_length(columns.subscription_ids), MANY).true_count
+    is_queuing = backlog.has_batches or pc.greater(counts, MANY).true_count
     if is_queuing or backlog.has_held or not _insert_columns(connection, columns, count):
         fan_outs = [FanOut(number, name, ids) for number, name, ids in columns if ids]
         append(connection, backlog, (), fan_outs)

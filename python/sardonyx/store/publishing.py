@@ -97,6 +97,8 @@ class Transaction(NamedTuple):
         numbers, duplicates, conflicts = write_documents(self.connection, storable)
         for letter in conflicts:
             refused[str(letter.document_id)] = letter
+        if len(numbers) < len(storable) and storable is run:
+            run = storable = list(run)  # columns would make their objects twice
         new = storable if len(numbers) == len(storable) else [each for each in storable if each.document_id in numbers]
         published: dict[str, Published] = {}
         columns: list[FanOutColumns] = []
@@ -108,12 +110,9 @@ class Transaction(NamedTuple):
             if isinstance(new, DocumentColumns) and (part := self._record_columns(new[:count], numbers, matches)):
                 columns.append(part)
             else:
-                own = (
-                    numbers
-                    if count == len(numbers)
-                    else {it.document_id: numbers[it.document_id] for it in new[:count]}
-                )
-                self._record(new[:count], own, matches, published, refused)
+                some = list(new[:count])
+                own = numbers if count == len(numbers) else {it.document_id: numbers[it.document_id] for it in some}
+                self._record(some, own, matches, published, refused)
             if not (new := new[count:]):
                 break
             del matches  # before the next ones are made
@@ -160,6 +159,8 @@ class Transaction(NamedTuple):
         policy, lists = self.policy, MatchColumns.subscriptions(matches.ids)
         has_rules = any(each is not None for each in (policy.select, policy.keys_of, policy.backlog_of))
         if lists is None or has_rules or matches.results or matches.notifications or matches.letters or matches.derived:
+            return None
+        if len(lists) < len(new):  # a join came or went meanwhile, and documents that met it have no `Matches.ids`
             return None
         own = list(map(numbers.__getitem__, new.ids.to_pylist()))
         fan_outs = FanOutColumns(pa.array(own, pa.int64()), new.ids, lists)

@@ -79,3 +79,4 @@ def test_columns_have_the_documents_of_the_lines_or_leave_them_alone() -> None:
     assert read_columns(b'{"payload": "<a/>"}\n' * 3, "s", 2) is None
     assert read_columns(b'{"payload": "<a/>", "payload": "<b/>"}', "s", 2) is None
     assert read_columns(b"""{"payload": "<?xml version='1.0' encoding='latin1'?><a/>"}""", "s", 2) is None
+    assert read_columns(json.dumps({"payload": "<a/>", "document_id": "x" * 2**21}).encode(), "s", 2) is None

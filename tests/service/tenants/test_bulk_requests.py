@@ -3,22 +3,26 @@
 import json
 import re
 
+import pyarrow as pa
 import pytest
 import sqlalchemy as sa
 
-from sardonyx import Document
+from sardonyx import Broker, Document
+from sardonyx.inputs.columns import DocumentColumns
 from sardonyx.service.api import uploads
+from sardonyx.service.api.lines import read_columns
 from sardonyx.store import documents, notifications, tables
+from sardonyx.store.matching import Matches
 from sardonyx.store.records import Published
 from tests.service.clock import SimulatedClock
 from tests.service.conftest import stop_jobs
-from tests.service.tenants.conftest import Site, on_both
+from tests.service.tenants.conftest import JOIN, Site, on_both
 from tests.support.containers import zipped
 from tests.support.databases import empty_database
 
 PATH, LINES = "/v1/streams/shop/documents", {"Content-Type": "application/x-ndjson"}
 FILTERS = {"z": "/o", 'é "\\,\n': "/o[@n mod 2 = 0]", "10": "/o[@n mod 3 = 0]", "9": "/o[@n = 7]", "\\.": "/o[@n > 5]"}
-FILTERS |= {f"many{at}": "/o[@n = 3]" for at in range(110)}
+FILTERS |= {f"many{at}": "/o[@n = 3]" for at in range(110)} | {"a\n\\.\nb\r": "/o[@n = 8]"}
 
 
 def lines(first, count, **changes):
@@ -158,3 +162,41 @@ def test_a_large_fan_out_is_queued_and_not_overtaken(site, monkeypatch):
     operator.publish_many("shop", {str(n): f"<o n='{n}'/>" for n in range(100, 200)})
     site.settle()
     assert (operator.told("z"), operator.told("many109")) == (list(map(str, range(200))), ["3"])
+
+
+@on_both
+def test_a_join_that_comes_between_two_parts_of_a_request(site, monkeypatch):
+    operator = site.start(streams={"shop": {}})
+    user = site.tenant("acme")
+    user.subscribe("first", "/o[@n < 8]")
+    own = Matches.of_batch
+
+    def of_batch(broker, some, *others):
+        found = own(broker, some, *others)
+        if isinstance(some, DocumentColumns):  # as another thread does after it has stored the join
+            broker.register("join", JOIN, language="xscl")
+        return found
+
+    monkeypatch.setattr(Matches, "of_batch", of_batch)
+    answers = operator.publish_many("shop", {str(n): f"<o n='{n}'/>" for n in range(100)})
+    assert [each["notifications"] for each in answers] == [1] * 8 + [0] * 92
+    assert user.told("first") == list(map(str, range(8)))
+
+
+def test_a_rule_for_single_documents_makes_few_objects(site, made):
+    operator = site.start(streams={"shop": {}})
+    operator.subscribe("copy", "<r>{/o}</r>", language="xquery")
+    for times in (1, 2):  # new documents, and then duplicates
+        made.clear()
+        operator.ok("POST", PATH, lines(0, 100), headers=LINES)
+        assert sum(isinstance(each, Document) for each in made) < 100 * times + 20
+
+
+def test_large_fan_outs_share_the_ids_of_their_subscriptions():
+    broker, names = Broker(), [f"{n:0100}" for n in range(500)]
+    broker.register_many({"subscription_id": name, "query": "/o"} for name in names)
+    columns = read_columns(lines(0, 100).encode(), "shop", 100)
+    before = pa.total_allocated_bytes()
+    matches = Matches.of_batch(broker, columns)
+    assert pa.total_allocated_bytes() - before < 1_000_000
+    assert list(matches.ids.values()) == [names] * 100

@@ -269,7 +269,7 @@ class Reader:
 
 def letter_times(documents: Sequence[Document], published: Sequence[Published]) -> dict[int, datetime]:
     """By the number of its dead letter, the event time of each refused document that has one."""
-    if isinstance(published, PublishedColumns):
+    if isinstance(published, PublishedColumns) or all(each.dead_letter is None for each in published):
         return {}
     return {
         each.dead_letter: moment

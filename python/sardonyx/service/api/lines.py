@@ -62,6 +62,8 @@ def read_columns(body: bytes, stream: str, most_lines: int) -> DocumentColumns |
     is_usual = pc.and_(pc.match_substring_regex(payloads, _USUAL_START), pc.less(pc.binary_length(texts), _LONG_BYTES))
     if is_usual.true_count < len(texts) or (times_us := parse_timestamps(moments)) is None:
         return None
+    if pc.greater(pc.binary_length(ids), _LONG_BYTES).true_count:
+        return None
     if (is_unnamed := pc.equal(pc.binary_length(ids).fill_null(0), 0)).true_count:
         ids = pc.replace_with_mask(ids, is_unnamed, content_ids(payloads.filter(is_unnamed)).cast(pa.large_string()))
     return DocumentColumns(ids, payloads, times_us, stream)

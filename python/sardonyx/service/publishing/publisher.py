@@ -370,7 +370,7 @@ class Publisher:
         if matches.notifications:
             matches.mark_earlier(self._population.broker, documents)
         if self._with_lookups:
-            self._with_lookups.add_to(matches, documents, self._store.notification_ids, self._fair_lookups)
+            self._with_lookups.add_to(matches, list(documents), self._store.notification_ids, self._fair_lookups)
         if joined is not None:
             matches.extend(joined)
         return reports.logged_with(matches)
