@@ -154,6 +154,20 @@ def test_warnings_that_change_together_notify(tmp_path):
     assert len(news(tmp_path, feed("Minor"), feed("Extreme"))) == 40
 
 
+@pytest.mark.parametrize(
+    ("count", "days", "expected"), [(9, 2, (9, [])), (10, 2, (0, ["source-loss common edit"])), (3, 8, (0, []))]
+)
+def test_an_edit_of_recent_entries_is_never_withheld_silently(tmp_path, count, days, expected):
+    async def go():
+        async with serving() as site, following(tmp_path, feed=f"{site.url}/feed") as (service, reader):
+            for level in ("yellow", "red"):
+                site.put("/feed", rss(*(post(f"river{n}", days + n / 100, level) for n in range(count))))
+                await reader.look()
+            return len(await told(service)), reported(service)
+
+    assert asyncio.run(go()) == expected
+
+
 def test_only_what_was_there_before_the_first_poll_is_old_at_the_end_of_a_feed(tmp_path):
     first = [post("a", 0.1), post("b", 0.2)]
     assert news(tmp_path, first, [*first, post("c", 0.3), post("d", None), post("e", 2)]) == ["c", "d"]

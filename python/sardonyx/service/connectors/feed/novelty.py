@@ -65,17 +65,22 @@ class Comparison:
                     edits[key] = own.words - earlier.words
             elif earlier.name is None and self._is_older(own.updated or own.date, _DAY) and not may_be_warning(key):
                 edits[key] = None  # the mark of an earlier release does not tell the edit
-        is_settled = {key: self._is_older(self._entries[key].date, _DAY) for key in edits}
-        settled = Counter(edit for key, edit in edits.items() if is_settled[key] and not may_be_warning(key))
+        evidence = [key for key in edits if self._is_older(self._entries[key].date, _DAY) and not may_be_warning(key)]
+        settled = Counter(edits[key] for key in evidence)
+        old = Counter(edits[key] for key in evidence if self._is_older(self._entries[key].date, _WEEK))
         every, known = Counter(edits.values()), len(self._entries) - len(self._new) + len(self._earlier)
 
         def is_common(edit: int | None) -> bool:
             alike = {edit * a // b for a in _FIELDS for b in _FIELDS if edit * a % b == 0} if edit else {edit}
-            count = sum(settled[each] for each in alike)
-            return count >= _MANY or (count >= _FEWEST and 2 * sum(every[each] for each in alike) > known)
+            of_settled, of_old, of_all = (sum(own[each] for each in alike) for own in (settled, old, every))
+            return of_settled >= _MANY or (of_old >= _FEWEST and 2 * of_all > known)
 
         common = set(filter(is_common, every))
         return {key for key, edit in edits.items() if edit in common}
+
+    def are_recent(self, keys: Iterable[str]) -> bool:
+        """Whether so few of some entries are a week old that their common edit may be the update of warnings."""
+        return sum(self._is_older(self._entries[key].date, _WEEK) for key in keys) < _FEWEST
 
     def beyond_the_end(self, first_poll: datetime | None) -> set[str]:
         """Old entries that come into view behind all known entries, as when a feed gets longer.

@@ -77,7 +77,9 @@ class Sorter:
         if withholds and not backlog:
             backlog = pending | comparison.beyond_the_end(memory.first_polled_at)
             if not self._has_links:
-                backlog |= comparison.with_common_edit(lambda key: may_be_warning(*entries[key]), rebuilt)
+                edited = comparison.with_common_edit(lambda key: may_be_warning(*entries[key]), rebuilt)
+                self._report_recent(len(edited) if comparison.are_recent(edited) else 0)
+                backlog |= edited
         if is_first and resumed_since is not None:
             earlier = comparison.before(resumed_since, takes_edits=not self._has_links)
             self._report_undated(comparison.undecided(earlier), resumed_since)
@@ -112,6 +114,14 @@ class Sorter:
                 "%s old entries of %s have changed only in ids, addresses, markup or times of update, and are not "
                 "published again (notify_backlog: false). This is logged once", count, self._memory.source_id,
             )  # fmt: skip
+
+    def _report_recent(self, count: int) -> None:
+        if count:
+            text = (
+                f"recent entries have all got the same edit, as by a footer, and were stored without notifying: "
+                f"{count:,}. Read them in the console; for a feed of warnings, set notify_backlog: true"
+            )
+            self._context.reporter.event("source-loss", text, cause="common edit")
 
     def _report_undated(self, count: int, since: datetime) -> None:
         if count:
