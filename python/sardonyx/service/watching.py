@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import shutil
+import threading
 from collections.abc import Mapping
 from datetime import timedelta
 
@@ -43,6 +44,8 @@ class Watch:
         self._last_letter: int | None = None
         """None until the first look."""
         self._rewinds = 0
+        self._saving, self._is_closed = threading.Lock(), False
+        """The thread of a cancelled look may outlast `close`."""
 
     async def look(self) -> None:
         """Report what is wrong now, and end what is over."""
@@ -61,8 +64,16 @@ class Watch:
 
     def close(self) -> None:
         """Record that the service stops in order. It blocks."""
-        if self._last_letter is not None:
-            watched.save(self._store, watched.Watched(self._last_letter, is_running=False))
+        with self._saving:
+            self._is_closed = True
+            if self._last_letter is not None:
+                watched.save(self._store, watched.Watched(self._last_letter, is_running=False))
+
+    def _save(self, last_letter: int) -> None:
+        with self._saving:
+            if not self._is_closed:
+                watched.save(self._store, watched.Watched(last_letter, is_running=True))
+                self._last_letter = last_letter
 
     def _look_at_store(self, known: Mapping[Key, Condition]) -> None:
         self._disk()
@@ -120,20 +131,19 @@ class Watch:
     def _letters(self) -> None:
         if self._last_letter is None:
             before = watched.load(self._store)
-            watched.save(self._store, before._replace(is_running=True))
-            self._last_letter = before.last_letter
+            self._save(before.last_letter)
             if before.is_running:
                 self._service.event("service-interrupted", _CRASHED, logs=False)
-        while found := watched.letters_after(self._store, self._last_letter):
+        while not self._is_closed and (found := watched.letters_after(self._store, self._last_letter or 0)):
             for prefix, kind, count, _, stream, message in found:
                 # The operator's own ids may look like those of a tenant.
                 owner = prefix if self._stages.tenants.get(tenant_of(prefix)) else ""
                 where = f"in the stream {stream.removeprefix(owner)}: " if stream else ""
                 text = f"{where}{message[:500]}. The console's page Dead letters has the details"
                 self._conditions.about(owner).event("dead-letters", text, cause=kind, count=count, logs=False)
-            self._last_letter = max(each.last for each in found)
+            self._last_letter = max(each.last for each in found)  # they are counted, even if saving fails
             self._conditions.save()
-            watched.save(self._store, watched.Watched(self._last_letter, is_running=True))
+            self._save(self._last_letter)
 
     def _reporter(self, key: Key) -> Reporter:
         return self._conditions.about(key.subject, key.stream)

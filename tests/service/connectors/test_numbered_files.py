@@ -98,6 +98,22 @@ def test_without_a_state_a_gap_is_passed_and_a_standstill_is_reported(tmp_path, 
     asyncio.run(test())
 
 
+def test_a_standstill_ends_when_the_source_gets_a_state(tmp_path):
+    async def test():
+        clock = SimulatedClock()
+        async with serving() as site:
+            site.put("/7", file(7))
+            site.put("/state", "7")
+            for options, expected in (({}, ["source-stuck gap"]), ({"state": f"{site.url}/state"}, [])):
+                async with following(tmp_path, site.url + "/{n}", clock, first=7, **options) as (poll, service):
+                    await poll()
+                    clock.move(timedelta(days=8))
+                    await poll()
+                    assert reported(service) == expected
+
+    asyncio.run(test())
+
+
 def test_files_that_are_missing_together_share_the_wait_and_a_later_file_gets_its_own(tmp_path):
     async def test():
         clock = SimulatedClock()

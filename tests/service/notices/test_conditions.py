@@ -11,7 +11,9 @@ from sardonyx.service import watching
 from sardonyx.service.contracts.sources import Batch, Source
 from sardonyx.service.publishing.conditions import Conditions
 from sardonyx.service.sources import health, runner
+from sardonyx.service.sources.records import note_records
 from sardonyx.store import Delivery
+from sardonyx.store.service import watched
 from tests.service.deadlines.conftest import on_both, order
 from tests.service.deadlines.inputs import Depot, start_with
 from tests.service.scripted_sources import Given
@@ -259,6 +261,31 @@ def test_only_a_service_that_was_killed_is_told_so(rig, monkeypatch):
         patch.setattr(watching.Watch, "close", lambda _: None)
         rig.restart()
     assert rig.wait(minutes=1) == ["service-interrupted"]
+
+
+def test_a_look_that_outlasts_the_shutdown_is_no_sign_of_a_crash(rig):
+    watch = rig.start()._maintenance._watch
+    watch.close()
+    rig.run(watch.look())
+    assert not watched.load(rig.service.store).is_running
+
+
+def test_a_feed_that_is_replaced_at_each_issue_is_told_once(rig):
+    rig.start()
+    told = []
+    for days in (1, 1, 3, 7):
+        reporter(rig).event("source-loss", "all entries changed", cause="replaced")
+        told += rig.wait(minutes=1) + rig.wait(days=days)
+    assert (told, rig.wait(days=1)) == (["source-loss"], ["source-loss-ended"])
+
+
+def test_a_record_that_is_no_longer_set_ends_its_warning(rig):
+    rig.start()
+    note_records(reporter(rig, "topic"), "item", has_records=False)
+    assert rig.wait(hours=1) == ["source-warning"]
+    rig.stop()
+    pushing(rig)
+    assert rig.wait(minutes=10) == ["source-warning-ended"]
 
 
 def test_delivery_that_waits_for_a_transaction_is_told(rig, monkeypatch):

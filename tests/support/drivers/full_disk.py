@@ -29,7 +29,7 @@ async def main(folder, left_bytes):
         os.posix_fallocate(file.fileno(), 0, shutil.disk_usage(folder).free - left_bytes)
     clock.move(timedelta(days=2))
     async with asyncio.timeout(120):
-        while service.documents(limit=1):
+        while service.documents(stream="s", limit=1):  # the notice of the full disk stays
             await asyncio.sleep(0.05)
     service.store.checkpoint()
     assert (await service.publish(Document("new", payload, "s"))).refused is None

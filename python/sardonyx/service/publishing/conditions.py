@@ -29,6 +29,9 @@ _CALM_AFTER_RETURN = timedelta(days=1)
 """As `_CALM` for a state that has ended before, so that a source that comes and goes causes few notices."""
 _WEEK = timedelta(days=7)
 """So long a condition is remembered after its end."""
+_PERIODIC = ("formatting", "moved", "no record", "replaced")
+"""The causes of events that may come with each issue of a daily or weekly feed or dump."""
+_CALM_OF_PERIODIC = timedelta(days=8)
 _HOUR = timedelta(hours=1)
 _PER_HOUR = 3
 """Notices of one kind for one owner. What is due beyond these waits, and then shares one notice."""
@@ -289,7 +292,9 @@ class Reporter:
 
 
 def _calm(key: Key, condition: Condition) -> timedelta:
-    return KINDS[key.kind].quiet if condition.events else _CALM_AFTER_RETURN if condition.has_returned else _CALM
+    if condition.events:
+        return _CALM_OF_PERIODIC if key.cause in _PERIODIC else KINDS[key.kind].quiet
+    return _CALM_AFTER_RETURN if condition.has_returned else _CALM
 
 
 def _storable(text: str) -> str:

@@ -21,6 +21,8 @@ def watch(decoder: Decoder, reporter: Reporter) -> None:
     decoder.on_warning = partial(report_skipped, reporter)
     if decoder.reader.record is not None:
         decoder.note_records = partial(note_records, reporter, decoder.reader.record)
+    else:  # the setting may have been removed since it was reported
+        reporter.end("source-warning", cause="no record")
 
 
 def report_skipped(reporter: Reporter, warning: str) -> None:

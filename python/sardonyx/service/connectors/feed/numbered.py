@@ -128,6 +128,8 @@ class NumberedSource(Source):
             if newest is None and number != first:
                 yield Batch(marks=self._waits(has_file=False))
                 self._report_standstill(number)
+            else:  # as after the setting state was added
+                self._context.reporter.end("source-stuck", cause="gap")
             is_untried = self._served_at is None and first in (None, number) and (newest is None or number <= newest)
             if is_untried and not await self._serves(number - 1):
                 name = public_url(self._settings.url_of(number))
