@@ -1,48 +1,17 @@
-"""The matches and the outcome of `DocumentColumns`, in Arrow. Each also behaves as the objects that it stands for."""
+"""The outcome of `DocumentColumns`, in Arrow. It also behaves as the objects that it stands for."""
 
 from __future__ import annotations
 
-from collections import UserDict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
-from functools import cached_property
 from typing import overload
 
-import pyarrow as pa
 import pyarrow.compute as pc
 
-from sardonyx.store.fan_outs import FanOutColumns, id_lists
+from sardonyx.store.fan_outs import FanOutColumns
 from sardonyx.store.records import Published
 
-__all__ = ["MatchColumns", "PublishedColumns", "has_notified", "last_number"]
-
-
-class MatchColumns(UserDict[str, Sequence[str]]):
-    """`Matches.ids` as a list of subscriptions for each document. Its first use as a mapping ends the columns."""
-
-    def __init__(self, document_ids: pa.LargeStringArray, subscriptions: pa.LargeListArray) -> None:
-        self._ids, self._subscriptions = document_ids, subscriptions
-
-    @cached_property
-    def data(self) -> dict[str, Sequence[str]]:  # type: ignore[override]
-        """The mapping, which rules may change."""
-        return dict(zip(self._ids.to_pylist(), id_lists(self._subscriptions), strict=True))
-
-    @staticmethod
-    def subscriptions(ids: object) -> pa.LargeListArray | None:
-        """The column of some `Matches.ids`, if they are still in Arrow."""
-        return ids._subscriptions if isinstance(ids, MatchColumns) and "data" not in vars(ids) else None
-
-    @staticmethod
-    def concatenated(first: object, second: object) -> MatchColumns | None:
-        """The matches of both, if `second` is in Arrow and `first` is too, or is an empty dictionary."""
-        is_empty = isinstance(first, dict) and not first
-        parts = [second] if is_empty else [first, second]
-        own = [each for each in parts if isinstance(each, MatchColumns) and "data" not in vars(each)]
-        if len(own) < len(parts):
-            return None
-        columns = ([each._ids for each in own], [each._subscriptions for each in own])
-        return MatchColumns(*(each[0] if is_empty else pa.concat_arrays(each) for each in columns))
+__all__ = ["PublishedColumns", "has_notified", "last_number"]
 
 
 @dataclass(frozen=True, slots=True, eq=False)

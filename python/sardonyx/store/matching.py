@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import UserDict, defaultdict
 from collections.abc import Callable, MutableMapping, Sequence
 from dataclasses import dataclass, field
-from functools import cache
+from functools import cache, cached_property
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -17,7 +17,7 @@ from sardonyx.inputs.columns import DocumentColumns, ids_of
 from sardonyx.inputs.payloads import sorted_matches, subscription_lists
 from sardonyx.model import DeadLetter, Document, Notification
 from sardonyx.reports import MatchReport, PublishReport
-from sardonyx.store.columns import MatchColumns
+from sardonyx.store.fan_outs import id_lists
 from sardonyx.store.join_advances import Advance
 from sardonyx.system.memory import release_memory
 
@@ -32,6 +32,34 @@ _COLUMN_BYTES = 4096
 
 Select = Callable[[Document, Sequence[str]], Sequence[str]]
 """Given a document and the subscriptions that it satisfies, names those to notify."""
+
+
+class MatchColumns(UserDict[str, Sequence[str]]):
+    """`Matches.ids` as a list of subscriptions for each document. Its first use as a mapping ends the columns."""
+
+    def __init__(self, document_ids: pa.LargeStringArray, subscriptions: pa.LargeListArray) -> None:
+        self._ids, self._subscriptions = document_ids, subscriptions
+
+    @cached_property
+    def data(self) -> dict[str, Sequence[str]]:  # type: ignore[override]
+        """The mapping, which rules may change."""
+        return dict(zip(self._ids.to_pylist(), id_lists(self._subscriptions), strict=True))
+
+    @staticmethod
+    def subscriptions(ids: object) -> pa.LargeListArray | None:
+        """The column of some `Matches.ids`, if they are still in Arrow."""
+        return ids._subscriptions if isinstance(ids, MatchColumns) and "data" not in vars(ids) else None
+
+    @staticmethod
+    def concatenated(first: object, second: object) -> MatchColumns | None:
+        """The matches of both, if `second` is in Arrow and `first` is too, or is an empty dictionary."""
+        is_empty = isinstance(first, dict) and not first
+        parts = [second] if is_empty else [first, second]
+        own = [each for each in parts if isinstance(each, MatchColumns) and "data" not in vars(each)]
+        if len(own) < len(parts):
+            return None
+        columns = ([each._ids for each in own], [each._subscriptions for each in own])
+        return MatchColumns(*(each[0] if is_empty else pa.concat_arrays(each) for each in columns))
 
 
 @dataclass(slots=True)

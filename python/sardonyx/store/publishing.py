@@ -13,13 +13,13 @@ from sardonyx import errors
 from sardonyx.inputs.columns import DocumentColumns
 from sardonyx.model import DeadLetter, Document, Notification
 from sardonyx.store import join_advances, notifications, tables, withholding
-from sardonyx.store.columns import MatchColumns, PublishedColumns
+from sardonyx.store.columns import PublishedColumns
 from sardonyx.store.contents import Allowance, share_results, write_derived
 from sardonyx.store.db.database import has_details
 from sardonyx.store.details import Details, plain_details
 from sardonyx.store.documents import are_storable, id_conflict, quarantine, refusal, write_documents, write_letters
 from sardonyx.store.fan_outs import FanOutColumns
-from sardonyx.store.matching import Matcher, Matches, Select
+from sardonyx.store.matching import MatchColumns, Matcher, Matches, Select
 from sardonyx.store.notifications import Backlog, FanOut, Row, with_details
 from sardonyx.store.once import KeysOf, Ledger, without_repeats
 from sardonyx.store.records import Published
