@@ -104,6 +104,17 @@ def test_a_digest_has_the_fields_and_a_transformation_only_its_result(operator, 
     ]
 
 
+def test_an_absence_that_constructs_a_result_element_shows_only_that(operator, mailbox):
+    query = "SELECT <result><remind>{string($a)}</remind></result> FROM inbox/Invoice[ID->a] "
+    query += "NOT FOLLOWED BY{a = b, 1 s} inbox/paid[@id->b]"
+    operator.subscribe("unpaid", query, language="xscl", ignore_namespaces=True, endpoint="ana")
+    operator.ok("PUT", "/v1/streams/inbox/documents/d?timestamp=2025-01-01T00:00:00Z", MACHINE)
+    operator.ok("PUT", "/v1/streams/inbox/documents/later?timestamp=2025-01-02T00:00:00Z", "<other/>")
+    until(lambda: mailbox.mails)
+    (mail,) = mailbox.mails
+    assert ("remind: 2026-0815" in mail.text, "Lathe" in mail.text + mail.html) == (True, False)
+
+
 def test_a_short_message_loses_fields_before_text_and_says_so():
     article = Item("Ferry", "It leaves at noon.", fields=(("Feed", "Port News of the Northern Isles"),), alert_link="x")
     assert compose([article], Layout(200, 50))[0].body == "Feed: Port News of the Northern Isles\n\nIt leaves at noon."

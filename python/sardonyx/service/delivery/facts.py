@@ -74,6 +74,15 @@ class FactsReader:
         owner = self._tenants.get(tenant)
         return None if owner is None else Queries(self._store, scope=owner.scope).subscription(subscription_id)
 
+    def _is_chosen(self, tenant: str | None, notification: StoredNotification) -> bool:
+        """Whether its result is all that its recipient is to see, as opposed to the default result of a timed join."""
+        if (result := notification.result) is None:
+            return False
+        if notification.details is None or not result.startswith("<result>"):
+            return True
+        known = self._subscription(tenant, notification.subscription_id)
+        return known is None or "<result" in known.subscription.query  # `SELECT` may construct that element too
+
     def name_of(self, tenant: str | None, subscription_id: str) -> str | None:
         """The display name of a subscription, if it has one."""
         known = self._subscription(tenant, subscription_id)
@@ -111,7 +120,7 @@ class FactsReader:
         )
         is_unknown = profile is None and not has_feeds
         if is_unknown and (
-            _is_chosen(notification) or queries.document_size(notification.document) > _RECOGNISED_BYTES
+            self._is_chosen(tenant, notification) or queries.document_size(notification.document) > _RECOGNISED_BYTES
         ):
             return None
         payload = notification.payload  # what a join published has no number
@@ -131,7 +140,7 @@ class FactsReader:
         Its headline takes the place of its title, unless a query has chosen what the recipient may see.
         """
         facts = self._facts_of(tenant, notification)
-        if _is_chosen(notification):
+        if self._is_chosen(tenant, notification):
             facts = replace(facts, fields=(), headline=None)
         return _labelled(replace(facts, title=facts.headline or facts.title))
 
@@ -212,12 +221,6 @@ class FactsReader:
             link=next((each.link for each in found if each.link), None),
             end=None if None in ends else max(filter(None, ends)),
         )
-
-
-def _is_chosen(notification: StoredNotification) -> bool:
-    """Whether its result is all that its recipient is to see, as opposed to the default result of a timed join."""
-    result = notification.result
-    return result is not None and not (notification.details is not None and result.startswith("<result>"))
 
 
 def _recognised(payload: bytes) -> Profile | None:
