@@ -67,8 +67,8 @@ def rename(database: Database, subscription_id: str, display_name: str) -> None:
         connection.execute(renamed.values(display_name=display_name or None))
 
 
-def write(connection: sa.Connection, table: pa.Table, now: datetime) -> None:
-    """Apply the `STATUS` of rows that have just been registered in this transaction."""
+def write(connection: sa.Connection, table: pa.Table, version: int, now: datetime) -> None:
+    """Apply the `STATUS` of rows that this transaction has just registered, as the change `version`."""
     update = sa.update(tables.subscription).where(_subscription.subscription_id == sa.bindparam("name"))
     ids = table["subscription_id"]
     is_named = pc.is_valid(table["display_name"])
@@ -84,7 +84,8 @@ def write(connection: sa.Connection, table: pa.Table, now: datetime) -> None:
         pause = pause.values(suspended_at=now, suspended_reason=PAUSED)
         connection.execute(pause, [{"name": name} for name in paused])
     if resumed := ids.filter(pc.invert(table["paused"])).to_pylist():
-        resumed = set(connection.scalars(sa.select(_subscription.subscription_id).where(IS_PAUSED))) & set(resumed)
+        kept = sa.select(_subscription.subscription_id).where(IS_PAUSED, _subscription.version == version)
+        resumed = set(connection.scalars(kept)) & set(resumed)
     if resumed:
         resume = update.values(suspended_at=None, suspended_reason=None, resumed_at=now)
         connection.execute(resume, [{"name": name} for name in resumed])

@@ -25,7 +25,7 @@ from sardonyx.errors import InvalidFieldError, SardonyxError, SettingsError, Sub
 from sardonyx.joins.restarts import meanings
 from sardonyx.model import FILTER_LANGUAGES, DeadLetter, Namespaces
 from sardonyx.reports import RegisterReport
-from sardonyx.store import notifications, status, tables
+from sardonyx.store import chained_pauses, notifications, status, tables
 from sardonyx.store.changes import ROWS, as_tables
 from sardonyx.store.db import bulk
 from sardonyx.store.db.database import Database, has_former_areas, has_once_per, has_tenants, is_in_force
@@ -363,7 +363,7 @@ class Registration:
         with _change(self._database) as (connection, incoming, version):
             references = [self._unknown_endpoints, _delayed_joins, self._cycles, self._not_admitted]
             references = references if self._policy.checks_references else []
-            checks = (self._wrong_once_per, *references, self._unfit_for_lookups)
+            checks = (self._wrong_once_per, *references, self._unfit_for_lookups, _chained_pauses)
             shown = self._policy.scope.shown
             if self._policy.checks_references and _missing_endpoints(connection, [self._options["endpoint"]]):
                 raise InvalidFieldError(f"there is no endpoint {shown(self._options['endpoint'])!r}")
@@ -377,7 +377,7 @@ class Registration:
                 restarted = _upsert(connection, incoming, table, version, self._options, self._policy.judge)
                 self._restarted += map(shown, restarted)
                 self._write_sizes(connection, table)
-                status.write(connection, table, self._status.at)
+                status.write(connection, table, version, self._status.at)
                 if self._policy.stream_warning:
                     self._note_streams(table)
                 for subscription_id in table["subscription_id"].to_pylist() if cleared else ():
@@ -492,6 +492,13 @@ def _invalid(is_wrong: Any, message: str) -> Iterator[tuple[int, SardonyxError]]
 def _delayed_joins(_connection: sa.Connection, table: pa.Table) -> Iterator[tuple[int, SardonyxError]]:
     is_wrong = pc.and_(pc.is_valid(table["delay_seconds"]), pc.equal(table["language"], "xscl"))
     return _invalid(is_wrong, "a join cannot have a delay; clear the stored one with an empty delay_seconds")
+
+
+def _chained_pauses(connection: sa.Connection, table: pa.Table) -> Iterator[tuple[int, SardonyxError]]:
+    numbers = pc.indices_nonzero(pc.equal(table["language"], "xscl").combine_chunks())
+    if len(numbers) and has_tenants(connection):
+        joins = table.select([*FIELDS, "paused"]).take(numbers).to_pylist()
+        yield from ((numbers[at].as_py(), error) for at, error in chained_pauses.refusals(connection, joins))
 
 
 def _check_once_per(

@@ -9,7 +9,7 @@ from typing import NamedTuple
 import sqlalchemy as sa
 from sqlalchemy.dialects import postgresql
 
-from sardonyx.store import tables
+from sardonyx.store import chained_pauses, tables
 from sardonyx.store.db import engines
 from sardonyx.store.db.database import Database
 from sardonyx.store.db.namespace import Lock
@@ -47,10 +47,16 @@ def suspend(connection: sa.Connection, reasons: Mapping[str, str], now: datetime
 
 
 def pause(database: Database, subscription_id: str, now: datetime) -> None:
-    """Stop matching a subscription, if it exists. Documents that wait for its delay are still matched with it."""
+    """Stop matching a subscription, if it exists. Documents that wait for its delay are still matched with it.
+
+    Raises `InvalidFieldError` for a join whose stream a running join reads.
+    """
     is_it = (_subscription.subscription_id == subscription_id) & ~IS_PAUSED
     with database.writing() as connection:
         version = next_version(connection)
+        if joins := [row | {"paused": True} for row in chained_pauses.stored_joins(connection, is_it)]:
+            for _, error in chained_pauses.refusals(connection, joins):
+                raise error
         keep_delayed(connection, version, is_it)
         paused = sa.update(tables.subscription).where(is_it)
         connection.execute(paused.values(version=version, suspended_at=now, suspended_reason=PAUSED))

@@ -1,10 +1,13 @@
 """Resuming a join reports nothing of its pause: no false absence, and no flood."""
 
+import json
+
 import pytest
 
 from sardonyx import Document
+from sardonyx.errors import InvalidFieldError
 from sardonyx.service.accounts import editing
-from tests.service.deadlines.conftest import GRACE, SPENT, for_both_owners, order, payment, ship
+from tests.service.deadlines.conftest import GRACE, SPENT, for_both_owners, on_both, order, payment, ship
 
 
 @for_both_owners
@@ -60,3 +63,37 @@ def test_a_name_and_an_endpoint_change_no_deadline(rig):
     rig.account.register(known.subscription, display_name="Late orders")
     rig.idle(61 + GRACE)
     assert (rig.absent(), rig.account.subscription("watch").shown_name) == (["o1"], "Late orders")
+
+
+@on_both
+def test_no_join_runs_while_the_join_that_feeds_it_is_paused(rig, tmp_path):
+    def load(**paused):
+        rows = [{"id": name, "query": queries[name], "language": "xscl", "paused": paused[name]} for name in paused]
+        (tmp_path / "joins.jsonl").write_text("\n".join(map(json.dumps, rows)))
+        return {each.subscription_id for each in rig.account.register_many(tmp_path / "joins.jsonl").refused}
+
+    queries = {
+        "clean": "SELECT <sent>{$o}</sent> FROM depot/ship[order->o] PUBLISH shipped",
+        "relay": "SELECT <sent>{$o}</sent> FROM shipped/sent[order->o] PUBLISH relayed",
+        "watch": "shop/order[id->a] NOT FOLLOWED BY{a = b, 1 min} relayed/sent[order->b]",
+    }
+    rig.start()
+    for tenant in ("acme", None):  # the tenant's paused joins are nothing to the operator's
+        rig.become(tenant)
+        for name, query in queries.items():
+            rig.subscribe(query, name)
+        with pytest.raises(InvalidFieldError, match="the join 'watch' reads its stream 'relayed'"):
+            editing.pause(rig.account, "relay")
+        assert load(clean=True, relay=True) == {"clean", "relay"}
+        rig.publish(order(tenant, start := 0 if tenant else 1000), ship(tenant, start + 5), order(start, start + 6))
+        rig.idle(67 + GRACE)
+        assert rig.absent() == [f"o{start}"]
+        editing.pause(rig.account, "watch")
+        assert not load(clean=True, relay=True)
+        with pytest.raises(InvalidFieldError, match="the paused join 'relay'; resume that join first"):
+            editing.resume(rig.account, "watch")
+        with pytest.raises(InvalidFieldError, match="the paused join 'relay'"):
+            rig.subscribe(queries["watch"], "second")
+        assert load(watch=False, relay=False) == {"watch", "relay"}
+        assert not load(watch=False, relay=False, clean=False)
+        assert not load(watch=True, relay=True, clean=True)

@@ -34,14 +34,15 @@ def losses_by_pause(account: Account, known: StoredSubscription) -> list[str]:
         losses.append(f"{count} dropped, and never reported")
     with suppress(SubscriptionError):  # the limits may have been lowered since
         if stream := alone(account, join).index.published_stream(join.subscription_id):
-            losses.append(f"the stream {stream} gets nothing from it; pause the joins that await documents there too")
+            losses.append(f"the stream {stream} gets nothing from it")
     return losses
 
 
 def pause(account: Account, subscription_id: str) -> Registered:
     """Match no further documents with a subscription; what it has matched is still delivered.
 
-    The warnings are those of `losses_by_pause`. It blocks. Raises `UnknownSubscriptionError`.
+    The warnings are those of `losses_by_pause`. It blocks. Raises `UnknownSubscriptionError`, and `InvalidFieldError`
+    for a join whose stream a running join reads.
     """
     known, publishing = require(account, subscription_id), account.stages.publishing
     warnings = losses_by_pause(account, known)

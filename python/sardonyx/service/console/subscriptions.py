@@ -164,9 +164,12 @@ def router(service: Service, pages: Pages) -> APIRouter:
         return RedirectResponse(place("subscriptions", subscription_id), 303)
 
     @routes.post("/pause-subscription/{subscription_id:text}")
-    def pause(account: Caller, subscription_id: str) -> Response:
+    def pause(account: Caller, request: Request, subscription_id: str) -> Response:
         _known(account, subscription_id)
-        editing.pause(account, subscription_id)
+        try:
+            editing.pause(account, subscription_id)
+        except SardonyxError as error:
+            return one(account, request, subscription_id, error=f"Not paused: {error}")
         return RedirectResponse(place("subscriptions", subscription_id), 303)
 
     @routes.post("/rename-subscription/{subscription_id:text}")
