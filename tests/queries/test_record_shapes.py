@@ -22,6 +22,11 @@ SPELLINGS = [
     RecordShape(query, language, query)
     for language, query in (
         ("xpath", "//order[sum(preceding-sibling::order/total) > 9000]"),
+        ("xpath", "//order[sum((preceding-sibling::order | .)/total) > 9000]"),
+        ("xpath", "//order[sum(total | preceding-sibling::order/total) > 9000]"),
+        ("xquery", "for $o in //order return round(sum(($o/preceding-sibling::order | $o)/total))"),
+        ("xquery", "for $o in //order return round(sum(($o/preceding-sibling::order, $o)/total))"),
+        ("xquery", "for $o in //order return round(sum(($o/preceding-sibling::order/total, $o/total)))"),
         ("xpath", "//order[not(following-sibling::refund)]"),
         ("xpath", "//order[concat('c', buyer) = //customer/@id]"),
         ("xpath", "//order[total * 1.1 > ../order/total]"),
@@ -100,6 +105,7 @@ _LOOPS = (
     "count({all}[position() > $i - 50 and position() <= $i]/k[. = $a/k])",
 )
 _SEQUENCES = ("//l", "$all", "reverse($all)", "$a/../l", "$a/preceding-sibling::l", "$a/following::l[@n > 1]")
+_SEQUENCES += ("$a/preceding-sibling::l[@n > 2] | $a",)
 
 
 def loop(chance: random.Random) -> tuple[str, str]:
@@ -113,7 +119,7 @@ def loop(chance: random.Random) -> tuple[str, str]:
         "total": chance.choice(("sum", "min", "max", "count")),
     }
     around = "let $all := //l for $a at $i in $all[position() mod 3 = 0] let $i := 3 * $i return ({}, '|')"
-    shared, scanned = (around.format(form.format(all=f"({it})", **parts)) for it in (items, f"{items}, $i[0]"))
+    shared, scanned = (around.format(form.format(all=f"({it})", **parts)) for it in (items, f"tail(($i, {items}))"))
     return shared, scanned
 
 
@@ -154,3 +160,13 @@ def test_paths_among_many_siblings_agree_with_libxml2(count: int) -> None:
         expected = " ".join(",".join(node.xpath("string()") for node in nodes) for nodes in found)
         query = f"for $l in //l let $v := $l/@n return string-join($l/{path}, ',')"
         assert engine.evaluate(query, payload).text == expected, (path, payload)
+
+
+@pytest.mark.parametrize("before", ["$a/preceding-sibling::l", "$a/preceding-sibling::l[@n > 2]", "$a/preceding::k"])
+@pytest.mark.parametrize("own", ["$a", "$a/k", "$a[@n > 4]", "$a/following-sibling::l[1]", "$a/preceding::l[1]"])
+@pytest.mark.parametrize("form", ["{0} | {1}", "{1} | {0}", "{0}, {1}", "(), {0}, {1}, {1}", "{1}, {0}"])
+def test_earlier_records_with_further_nodes_are_those_of_a_scan(before: str, own: str, form: str) -> None:
+    payload = records(random.Random(SEED))
+    query = "for $a in //l let $all := ({}) return (count($all), sum($all/@n), $all[last()]/string(), sum($all//@n))"
+    shared, scanned = (query.format(form.format(each, own)) for each in (before, f"tail(($a, {before}))"))
+    assert engine.evaluate(shared, payload) == engine.evaluate(scanned, payload)

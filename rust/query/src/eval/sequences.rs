@@ -57,12 +57,19 @@ impl<'d> Evaluation<'_, 'd> {
         let value = match self.query.expr(expr) {
             Expr::Literal(kind, slot) => literal(kind, self.constant(slot)).map(single),
             Expr::Sequence(members) => {
-                let mut all = Sequence::new();
+                let mut all = Items::Own(Sequence::new());
                 for member in self.query.list(members) {
-                    let value = self.sequence(member, context)?;
-                    self.append(&mut all, value)?;
+                    let more = self.items(member, context)?;
+                    all = if let Some(both) = all.followed_by(&more) {
+                        self.charge(1)?;
+                        both
+                    } else {
+                        let (mut own, more) = (self.owned(all)?, self.owned(more)?);
+                        self.append(&mut own, more)?;
+                        Items::Own(own)
+                    };
                 }
-                Ok(all)
+                return Ok(all);
             }
             Expr::ContextItem => Ok(Sequence::from_buf([self.context_item(context)])),
             Expr::Variable(slot) => {

@@ -190,6 +190,9 @@ impl<'d> Evaluation<'_, 'd> {
                 if first.is_empty() || second.is_empty() {
                     return Ok(if first.is_empty() { second } else { first });
                 }
+                if let Some(both) = first.followed_by(&second).or_else(|| second.followed_by(&first)) {
+                    return Ok(both);
+                }
                 let mut nodes = first.into_own();
                 nodes.extend_from_slice(&second);
                 self.charge(nodes.len() as u64)?;

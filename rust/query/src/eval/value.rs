@@ -207,6 +207,14 @@ impl<'r> Nodes<'r> {
         }
     }
 
+    /// A part with the few nodes that follow it in the whole, as in `preceding-sibling::l | .`; `None` for other nodes.
+    #[inline]
+    pub(super) fn followed_by(&self, more: &[NodeRef]) -> Option<Nodes<'r>> {
+        let Nodes::Part(closed, own) = self else { return None };
+        let is_next = more.len() < LONG && closed.nodes[own.end..].starts_with(more);
+        is_next.then(|| Nodes::Part(closed.clone(), own.start..own.end + more.len()))
+    }
+
     /// Itself, if it is long and shared.
     #[inline]
     pub(super) fn whole(&self) -> Option<Whole<'_, 'r>> {
@@ -293,6 +301,17 @@ impl<'d> Items<'d> {
             Items::Shared(shared) => Items::Part(shared.clone(), places),
             Items::Part(shared, own) => Items::Part(shared.clone(), own.start + places.start..own.start + places.end),
         }
+    }
+
+    /// As [`Nodes::followed_by`]. Any part may follow an empty sequence.
+    #[inline]
+    pub(super) fn followed_by(&self, more: &Items<'d>) -> Option<Items<'d>> {
+        let Items::Part(shared, own) = self else {
+            return (self.is_empty() && matches!(more, Items::Part(..))).then(|| more.clone());
+        };
+        let next = shared.items[own.end..].get(..more.len()).filter(|next| next.len() < LONG)?;
+        let is_same = |pair| matches!(pair, (&Item::Node(a), &Item::Node(b)) if a == b);
+        next.iter().zip(more.iter()).all(is_same).then(|| Items::Part(shared.clone(), own.start..own.end + more.len()))
     }
 
     /// Itself, if it is long and shared.
