@@ -177,3 +177,9 @@ def test_a_deep_malformed_record_says_that_its_parts_are_not_read():
     letter, last = read_documents(b"<all>" + deep + b"\n" + order(1) + b"</all>", record="order")
     assert "the records inside it, up to line 1, are not read" in letter.message
     assert last.payload == order(1)
+
+
+def test_text_that_looks_like_a_start_tag_costs_only_its_record():
+    bad = b"<order n='1'><note>size <order limit</note></order>"
+    dump = b"<all>" + (bad + order(2)) * 3 + b"</all>"
+    assert [each.payload for each in read_documents(dump, record="order")] == [bad, order(2)] * 3

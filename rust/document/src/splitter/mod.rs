@@ -434,10 +434,9 @@ impl<R: Read> Splitter<R> {
         if raw_name(tag, 1 + usize::from(is_end_tag)) == record.name.as_bytes() {
             if is_end_tag {
                 is_closed = record.is_closed_by_end_tag();
-            } else {
-                // A start tag that is broken has an end tag too, which must not be taken for that of the record.
+            } else if is_whole {
                 record.deepest = record.deepest.max(record.depth + 1);
-                record.depth += usize::from(!is_whole || !closes(tag));
+                record.depth += usize::from(!closes(tag));
             }
         }
         self.take(end);
