@@ -107,24 +107,23 @@ pub fn process_first_documents<W, T: Send>(
     let taken = if size_limit.is_some() { 1 } else { CHUNK };
     let threads = threads.clamp(1, documents.len().div_ceil(CHUNK).max(1));
     let expected = if size_limit.is_some() { 0 } else { documents.len() / threads };
-    let read =
-        |parser: &mut Parser| {
-            let mut own = worker();
-            // The outcomes, and where among the documents each run of them starts.
-            let (mut done, mut starts) = (Vec::with_capacity(expected), Vec::new());
-            while size_limit.is_none_or(|own| own.size() < own.limit) {
-                let start = next.fetch_add(taken, Ordering::Relaxed);
-                if start >= documents.len() {
-                    break;
-                }
-                starts.push(start);
-                done.extend(documents[start..].iter().take(taken).map(|input| {
-                    with_tree(parser, input, limits, |document| process(&mut own, document, input.stream))
-                }));
+    let read = |parser: &mut Parser| {
+        let mut own = worker();
+        // The outcomes, and where among the documents each run of them starts.
+        let (mut done, mut starts) = (Vec::with_capacity(expected), Vec::new());
+        while size_limit.is_none_or(|own| own.size() < own.limit) {
+            let start = next.fetch_add(taken, Ordering::Relaxed);
+            if start >= documents.len() {
+                break;
             }
-            give_back(own);
-            (done, starts)
-        };
+            starts.push(start);
+            for input in documents[start..].iter().take(taken) {
+                done.push(with_tree(parser, input, limits, |document| process(&mut own, document, input.stream)));
+            }
+        }
+        give_back(own);
+        (done, starts)
+    };
     let work = || Parser::with_cached(limits, read);
     if threads == 1 {
         return work().0;
