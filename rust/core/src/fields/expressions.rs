@@ -1,6 +1,5 @@
 //! The values of a few expressions on one document. The expressions are the filters of a small index.
 
-use super::paths::Children;
 use sardonyx_document::{Document, NodeId};
 use sardonyx_index::Snapshot;
 use sardonyx_index::budget::Budget;
@@ -64,7 +63,6 @@ impl Workers {
             snapshot: Arc::downgrade(snapshot),
             names: snapshot.segments.iter().map(|_| Default::default()).collect(),
             items: Vec::new(),
-            children: Children::default(),
             cells: 0,
             text_bytes: 0,
         })
@@ -83,7 +81,6 @@ pub struct Worker {
     pub(super) names: Vec<(SymbolCache, DocumentSymbols)>,
     /// Room for the items of values.
     pub(super) items: Vec<Selected>,
-    pub(super) children: Children,
     /// The room for cells and for texts that the next record begins with.
     pub(super) cells: usize,
     pub(super) text_bytes: usize,
@@ -92,7 +89,6 @@ pub struct Worker {
 impl Worker {
     /// Looks up the names of the next document.
     pub(super) fn begin(&mut self, snapshot: &Snapshot, document: &Document) {
-        self.children.clear();
         for (part, (cache, symbols)) in snapshot.segments.iter().zip(&mut self.names) {
             symbols.fill_cached(document, part.segment.symbols(), cache);
         }

@@ -10,8 +10,6 @@ use sardonyx_query::ir::symbols::{DocumentSymbols, Symbol};
 
 /// A longer path is left to the evaluator, which bounds the recursion here.
 const MOST_STEPS: usize = 32;
-/// A worker keeps room for so many children of each element.
-const KEPT_CHILDREN: usize = 1024;
 
 /// The kind of the children or attributes that a step selects, and their name test.
 type Step = (NodeKind, Option<Symbol>);
@@ -71,88 +69,23 @@ impl Path {
         document: &Document,
         names: &DocumentSymbols,
         from: NodeId,
-        children: &mut Children,
         out: &mut Vec<Selected>,
     ) -> u64 {
-        1 + descend(&self.steps, document, names, from, &mut children.0, out)
+        1 + descend(&self.steps, document, names, from, out)
     }
 }
 
-/// For the first steps of paths, the element from which that step was last taken. The fields of a struct look among the
-/// same children, and a list of their names is read faster than the tree.
-#[derive(Debug, Default)]
-pub(super) struct Children([Listed; 4]);
-
-#[derive(Debug, Default)]
-struct Listed {
-    parent: Option<NodeId>,
-    /// The child elements with their names, and the number of all children. They are listed at the second look.
-    elements: Vec<(u32, NodeId)>,
-    visits: Option<u64>,
-}
-
-impl Children {
-    /// Forgets the last document.
-    pub(super) fn clear(&mut self) {
-        for listed in &mut self.0 {
-            listed.parent = None;
-            listed.elements.clear();
-            listed.elements.shrink_to(KEPT_CHILDREN);
-        }
-    }
-}
-
-impl Listed {
-    /// The child elements and the number of all children; `None` at the first look.
-    #[inline]
-    fn of(&mut self, document: &Document, parent: NodeId) -> Option<(&[(u32, NodeId)], u64)> {
-        if self.parent.replace(parent) != Some(parent) {
-            self.visits = None;
-            return None;
-        }
-        let visits = *self.visits.get_or_insert_with(|| {
-            self.elements.clear();
-            let (last, mut id, mut visits) = (document.node(parent).last, parent + 1, 0);
-            while id <= last {
-                let node = document.node(id);
-                if node.kind == NodeKind::Element {
-                    self.elements.push((node.name, id));
-                }
-                (id, visits) = (node.last + 1, visits + 1);
-            }
-            visits
-        });
-        Some((&self.elements, visits))
-    }
-}
-
-fn descend(
-    steps: &[Step],
-    document: &Document,
-    names: &DocumentSymbols,
-    from: NodeId,
-    lists: &mut [Listed],
-    out: &mut Vec<Selected>,
-) -> u64 {
+fn descend(steps: &[Step], document: &Document, names: &DocumentSymbols, from: NodeId, out: &mut Vec<Selected>) -> u64 {
     let Some((&(kind, symbol), further)) = steps.split_first() else {
         out.push(Selected::Node(NodeRef::tree(from)));
         return 0;
     };
-    let (own, lists) = lists.split_at_mut(lists.len().min(1));
-    if let (NodeKind::Element, Some(symbol), [own]) = (kind, symbol, own)
-        && let Some((elements, mut visits)) = own.of(document, from)
-    {
-        for &(_, id) in elements.iter().filter(|(name, _)| names.passes(*name, symbol)) {
-            visits += descend(further, document, names, id, lists, out);
-        }
-        return visits;
-    }
     let (last, mut id, mut visits) = (document.node(from).last, from + 1, 0);
     while id <= last {
         let node = document.node(id);
         if node.kind == kind {
             if symbol.is_none_or(|symbol| names.passes(node.name, symbol)) {
-                visits += descend(further, document, names, id, lists, out);
+                visits += descend(further, document, names, id, out);
             }
         } else if kind == NodeKind::Attribute {
             break;

@@ -2,7 +2,6 @@
 
 use super::cast::Reason;
 use super::expressions::{Context, Evaluation, Selected, Worker, within_budget};
-use super::paths::Children;
 use super::{Cell, FieldError, Fields, Kind, Notation, Record, Scalar, nodes};
 use sardonyx_document::{Document, NodeId};
 use sardonyx_query::eval::EvaluateError;
@@ -38,7 +37,6 @@ struct Reading<'d> {
     fields: &'d Fields,
     document: &'d Document,
     names: &'d [(SymbolCache, DocumentSymbols)],
-    children: &'d mut Children,
     record: Record,
     /// The items of the fields that are being read, the innermost last.
     items: Vec<Selected>,
@@ -60,7 +58,6 @@ pub(super) fn read(fields: &Fields, worker: &mut Worker, document: &Document, li
         fields,
         document,
         names: &worker.names,
-        children: &mut worker.children,
         record: Record { cells, text, errors: Vec::new() },
         items: std::mem::take(&mut worker.items),
         kept: Vec::new(),
@@ -153,7 +150,7 @@ impl<'d> Reading<'d> {
         if let Some(path) = &expression.path {
             self.charge(1)?;
             if let Some(from) = path.anchor.node(document, context.node) {
-                let visits = path.follow(document, names, from, self.children, &mut self.items);
+                let visits = path.follow(document, names, from, &mut self.items);
                 self.charge(visits)?;
             }
             return Ok(None);
