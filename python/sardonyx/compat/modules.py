@@ -114,6 +114,8 @@ MOVED = {
     "service.trying": "service.accounts.backtesting",
     "service.webhooks": "service.connectors.webhook.transport",
     "service.worker": "service.delivery.worker",
+    "spark.broadcast": "spark.jvm.broadcast",
+    "spark.column.slot": "spark.jvm.slot",
     "spark.column_task": "spark.column.task",
     "spark.column_udf": "spark.column.udf",
     "spark.columns": "spark.column.functions",

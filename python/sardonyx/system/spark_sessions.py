@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any
 
 __all__ = ["is_connect", "keeping_active_session"]
@@ -22,4 +22,5 @@ def keeping_active_session(spark: Any) -> Iterator[None]:
         yield
     finally:
         if active is not spark:
-            active.createDataFrame([], "activating int")  # PySpark has no other public way
+            with suppress(Exception):  # Spark has stopped, and the block's own error says why
+                active.createDataFrame([], "activating int")  # PySpark has no other public way
