@@ -76,6 +76,13 @@ def test_every_test_makes_a_query_that_is_read_back():
     assert list(map(rule_in, others)) == [None] * len(others)
 
 
+def test_a_text_is_found_across_a_line_break():
+    broker = Broker()
+    for test in ("contains", "lacks"):
+        broker.register(test, Rule("filter", Selection("r", None, (Condition("note", test, "past due"),))).query)
+    assert [each.subscription_id for each in broker.publish("<r><note>It is Past\n  due.</note></r>")] == ["contains"]
+
+
 def test_a_filter_means_what_was_picked(site):  # noqa: F811
     user = site.start()
     documents = {

@@ -52,8 +52,8 @@ class Check(NamedTuple):
 TESTS = {
     "is": Check("is", "normalize-space() = {text}", is_exclusive=True),
     "is_not": Check("is not", "normalize-space() = {text}", is_negated=True),
-    "contains": Check("contains", "contains(lower-case(.), {text})"),
-    "lacks": Check("does not contain", "contains(lower-case(.), {text})", is_negated=True),
+    "contains": Check("contains", "contains(lower-case(normalize-space()), {text})"),
+    "lacks": Check("does not contain", "contains(lower-case(normalize-space()), {text})", is_negated=True),
     "starts": Check("starts with", "starts-with(normalize-space(), {text})", is_exclusive=True),
     "above": Check("is above", "{node} > {number}"),
     "at_least": Check("is at least", "{node} >= {number}"),
