@@ -18,7 +18,7 @@ That file also lists `kind` and `due`, once a batch has had subscriptions with d
 layout by outcome, notifications and dead letters share the column `kind`.
 
 Spark's readers skip that folder when they read the directory, but can be given the file in it. They never open
-`_SARDONYX_FIELDS`, where release 0.3.0 has the same content.
+`_SARDONYX_FIELDS`, which has the same content for readers of release 0.3.0.
 """
 
 from __future__ import annotations
@@ -97,12 +97,11 @@ def _recorded_fields(content: bytes, path: str) -> StructType:
 
 def store_fields(directory: HadoopPath, fields: StructType) -> None:
     """Record the typed columns, because JSON has no types, and the files of a stream may have different columns."""
-    if fields.names:
-        directory.write(_FIELDS, fields.json())
-    elif directory.exists(_FIELDS):
-        directory.delete(posixpath.dirname(_FIELDS))
-    if directory.exists(_OLD_FIELDS):
-        directory.delete(_OLD_FIELDS)
+    for name, own in ((_FIELDS, posixpath.dirname(_FIELDS)), (_OLD_FIELDS, _OLD_FIELDS)):
+        if fields.names:
+            directory.write(name, fields.json())
+        elif directory.exists(name):
+            directory.delete(own)
 
 
 def outcome_rows(results: DataFrame, generation: int) -> DataFrame:
