@@ -73,7 +73,7 @@ def refusals(connection: sa.Connection, rows: Sequence[Mapping[str, Any]]) -> It
     if not any(each.may_starve for each in (*stored.values(), *changed.values())):
         return
     for owner in owners:
-        is_own = _subscription.is_isolated.is_(None)
+        is_own: sa.ColumnElement[bool] = _subscription.is_isolated.is_(None)
         if owner:
             is_own = _subscription.is_isolated.is_not(None) & is_prefixed(_subscription.subscription_id, owner)
         running = stored_joins(connection, is_own, _subscription.suspended_at.is_(None))
@@ -92,7 +92,7 @@ def refusals(connection: sa.Connection, rows: Sequence[Mapping[str, Any]]) -> It
     # A refused row leaves the stored join as it is, which can rule out further rows.
     while True:
         joins, errors = (stored | changed).values(), dict[str, str]()
-        starved = {stream: each for each in joins if each.may_starve and (stream := streams_of(each)[1])}
+        starved = {own: each for each in joins if each.may_starve and (own := streams_of(each)[1])}
         for reader in (each for each in joins if not each.is_paused and any(each.may_read(it) for _, it in starved)):
             for owner, stream in sorted(streams_of(reader)[0] & starved.keys()):
                 source, name = starved[owner, stream].subscription_id, reader.subscription_id

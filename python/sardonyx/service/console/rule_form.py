@@ -65,10 +65,10 @@ class Side:
     @classmethod
     def of(cls, given: ImmutableMultiDict[str, Any], prefix: str) -> Side:
         """Rows without a field and a value are left out."""
-        texts = (_text(given.get(prefix + name)) for name in ("stream", "document", "pasted", "root", "key"))
+        texts = {name: _text(given.get(prefix + name)) for name in ("stream", "document", "pasted", "root", "key")}
         columns = (map(_text, given.getlist(prefix + name)) for name in Condition._fields)
         rows = [Condition(*row) for row in zip_longest(*columns, fillvalue="") if row[0] or row[2]]
-        return cls(prefix, *texts, rows=rows[: MOST_CONDITIONS + 1])  # type: ignore[misc]
+        return cls(prefix, **texts, rows=rows[: MOST_CONDITIONS + 1])
 
     @classmethod
     def saved(cls, selection: Selection | None, prefix: str) -> Side:

@@ -201,9 +201,10 @@ class Describer:
         for each, join, arrival, since in opened:
             lost: Iterable[Outage | None]
             lost = (_doubt(it, each.subscription_id, join) for it in missed if it.refused_at >= since)
-            if (at := resumed.get(each.subscription_id)) and each.due and join.paused.opened(each.due) < at:
+            resumed_at = resumed.get(each.subscription_id)
+            if resumed_at and each.due and join.paused.opened(each.due) < resumed_at:
                 # A late request, whose reply may have come while the subscription was paused.
-                lost = chain(lost, [Outage("rebuilt", at, at)])
+                lost = chain(lost, [Outage("rebuilt", resumed_at, resumed_at)])
             during = islice(self._during(each, join, arrival), _OUTAGES)
             doubts = chain(islice(filter(None, lost), 1), retried.get(each.notification_id, ()), during)
             if outages := tuple(dict.fromkeys((*doubts, *said[each.notification_id].outages)))[:_OUTAGES]:
