@@ -2,7 +2,7 @@
 
 The paper aggregates once for each root's tree. Here one table serves all trees: a query has the set of roots whose
 documents somebody at or below this site wants for it. Each tree is acyclic, so a withdrawn query disappears everywhere,
-also where links form cycles.
+also where links form cycles. A separate table for each neighbour would cost the square of their number.
 """
 
 from __future__ import annotations

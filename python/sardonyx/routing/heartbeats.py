@@ -57,7 +57,9 @@ class Heartbeat:
     on_spark: bool = False
     """Whether the site runs on Spark, so that its consumer group has no members."""
     outdated: tuple[str, ...] | None = None
-    """On each path, the first site that runs a version before 0.4. None if the sender does, or is a worker."""
+    """On each path, the first site that runs a version before 0.4. None if the sender does, or is a worker.
+
+    It is not in the announcements, since a downgraded site would not replace its own."""
 
     def to_bytes(self) -> bytes:
         """As a record's value."""

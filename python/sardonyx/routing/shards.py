@@ -5,6 +5,7 @@
 2. Each shard writes the notifications of its subscriptions (`match_handed`).
 3. What concerns the document as a whole, such as its record in `matched`, must be written once. So a document for
    several shards gets a *ticket*, each shard writes a *verdict* on it, and `Tickets` drops the duplicates.
+   Passing a document from shard to shard instead would reorder documents.
 
 The topic of such a record ends in `LANE` and the number of the input partition, within which the order is kept.
 """

@@ -1,7 +1,7 @@
 """Notifications that may wait: many documents are matched at once, some time after they came.
 
 A document is matched once, for all delays, when the shortest is over. The notifications of a longer delay are held
-until the oldest of them is due.
+until the oldest of them is due. Matching once for each delay would let subscribers multiply the work.
 """
 
 from __future__ import annotations

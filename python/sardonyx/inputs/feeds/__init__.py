@@ -1,4 +1,7 @@
-"""RSS and Atom as publishers send them: decode, repair, and split into one document per entry."""
+"""RSS and Atom as publishers send them: decode, repair, and split into one document per entry.
+
+The library feedparser is not used, because it does not keep entries as XML.
+"""
 
 from sardonyx.inputs.feeds.content import EntryContent, entry_content
 from sardonyx.inputs.feeds.entries import Entry

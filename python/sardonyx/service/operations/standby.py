@@ -1,4 +1,8 @@
-"""Standing by: waiting for the lock of a store, and answering 503 meanwhile."""
+"""Standing by: waiting for the lock of a store, and answering 503 meanwhile.
+
+The lock is taken before the store is opened, so a newer standby does not migrate the schema under the active process.
+A standby with loaded caches would take over sooner, but every cache would need invalidation.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,8 @@
 """Unpacking files and splitting them into records, in the workers and in flat memory.
 
 Spark lists the files (once, in a stream's checkpoint) and hands their paths to this task; the payloads never pass
-through the driver, and a file is read as a stream whose batches are bounded in bytes.
+through the driver, and a file is read as a stream whose batches are bounded in bytes. A Python data source would need
+a durable log of its own, and the column `content` of `binaryFile` holds a whole file in memory.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Streams that follow changing subscriptions: the generation of the index is pinned to each batch."""
+"""Streams that follow changing subscriptions: the generation of the index is pinned to each batch.
+
+A stream-static join would freeze the subscriptions.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Tells the service up to which moment the prefilter has handed over its source, so that joins wait for the rest."""
+"""Tells the service up to which moment the prefilter has handed over its source, so that joins wait for the rest.
+
+The report is the offset of a consumer group, which needs no topic, and which earlier releases ignore.
+"""
 
 from __future__ import annotations
 
