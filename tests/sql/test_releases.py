@@ -63,7 +63,7 @@ NEW_COLUMNS = {
     "notification": 1,
     "source": 3,
     "store": 2,
-    "subscription": 6,
+    "subscription": 8,
 }
 
 
