@@ -268,3 +268,25 @@ def test_a_draft_reads_every_value_of_its_samples(name: str) -> None:
     assert [count(row | {"root": None}) for row in report.fields.to_pylist()] == [
         etree.parse(file).xpath(values) for file in files
     ]
+
+
+def test_beside_decimal_commas_a_point_may_separate_thousands() -> None:
+    sample = "<i><b>20.000</b><c>0.125</c><d>7</d>{}</i>"
+    assert draft(sample.format(""))["fields"]["b"] == {"path": "/i/b", "type": "decimal(18,3)"}
+    assert draft(sample.format("<a>1.022,04</a>"))["fields"] == {
+        "b": "/i/b",
+        "c": {"path": "/i/c", "type": "decimal(18,3)"},
+        "d": {"path": "/i/d", "type": "bigint"},
+        "a": "/i/a",
+    }
+    Path("de.xml").write_text(sample.format("<a>22,04</a>"))
+    assert run("fields", "de.xml").stdout.count("as a number, it needs a decimal_mark") == 2
+
+
+def test_documents_without_any_of_the_fields_are_counted() -> None:
+    documents = ["<i><a>1</a><b>1</b><c>1</c></i>", "<i><b>2</b></i>", "<i><a>x</a></i>", "<torn", "<k/>", "<k/>"]
+    for number, each in enumerate(documents):
+        Path(f"mixed{number}.xml").write_text(each)
+    fields = ("-f", "a:int=/i/a", "-f", "b=/i/b", "-f", "c=/i/c")
+    assert "2 documents have none of the fields" in run("match", *fields, "-o", "all.csv", "mixed*.xml").stderr
+    assert "none of the fields" not in run("match", *fields, "-o", "some.csv", "mixed[0-3].xml").stderr

@@ -8,6 +8,7 @@ from __future__ import annotations
 import os
 import warnings
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from functools import reduce
 from typing import Any, Literal, TypeAlias
 
 import pyarrow as pa
@@ -24,6 +25,8 @@ from sardonyx.subscriptions import typography
 
 __all__ = ["FieldSpec", "FieldTally", "Fields", "GivenFields", "given_fields"]
 
+_TELLING_FIELDS = 3
+"""Fewer fields may all be optional."""
 _TELLING_DOCUMENTS = 20
 """Fewer documents than these may well lack an optional value."""
 
@@ -148,9 +151,13 @@ class FieldTally:
         self.unseen = list(each_field(self._columns))
         """The fields and members that have had no value, no error and no warning so far."""
         self._options, self._documents, self._has_values = options, 0, False
+        self._blank = 0
+        """Parsed documents without any value or error."""
 
     def add(self, values: Any, errors: Any, field_errors: Any) -> None:
         """Count documents by the Arrow tables that `MatchReport` calls `fields`, `errors` and `field_errors`."""
+        if len(self._columns) >= _TELLING_FIELDS and all(each.null_count for each in values.columns):
+            self._blank += _blank_documents(values, errors, field_errors)
         if self.unseen:
             seen = set(_with_values(self._columns, values.columns))
             seen.update(field_errors.column("field").unique().to_pylist() if len(field_errors) else ())
@@ -175,7 +182,17 @@ class FieldTally:
             if names[:-1] not in unseen:  # that a struct is missing explains its members
                 start = f"which starts from {paths[names[:-1]]}, " if len(names) > 1 else ""
                 messages.append(f"field {each.full_name!r} is in {where}; check its path, {start}and {self._options}")
+        if is_complete and self._blank and self._has_values:
+            count = f"{self._blank:,} documents have" if self._blank > 1 else "1 document has"
+            messages.append(f"{count} none of the fields, as documents of another format would")
         return messages
+
+
+def _blank_documents(values: Any, errors: Any, field_errors: Any) -> int:
+    failed = errors.column("document").filter(errors.column("subscription_id").is_null())
+    explained = {*failed.to_pylist(), *field_errors.column("document").unique().to_pylist()}
+    is_blank = reduce(pc.and_, (each.is_null() for each in values.columns))
+    return len(set(pc.indices_nonzero(is_blank).to_pylist()) - explained)
 
 
 def _with_values(fields: Sequence[Field], columns: Sequence[Any]) -> Iterator[str]:

@@ -76,6 +76,7 @@ class Draft:
         self._root_steps: set[str] = set()
         self._prefixes = {_XML: "xml"}
         self._used: set[str] = set()
+        self._commas: set[str] = set()
         self.documents = 0
         """How many were added."""
         self.is_cut_short = False
@@ -106,7 +107,7 @@ class Draft:
 
     def _child(self, parent: _Node, step: str) -> _Node | None:
         if step not in parent.children and self._nodes < _MOST_NODES:
-            parent.children[step], self._nodes = _Node(step, TypeGuess(_word(step))), self._nodes + 1
+            parent.children[step], self._nodes = _Node(step, TypeGuess(_word(step), self._commas)), self._nodes + 1
         self.is_cut_short |= step not in parent.children
         return parent.children.get(step)
 
@@ -249,6 +250,7 @@ def _lines(fields: list[_Drafted], indent: str) -> Iterator[str]:
         shown = "".join(filter(str.isprintable, example[:_SHOWN_CHARACTERS])) + "..." * (
             len(example) > _SHOWN_CHARACTERS
         )
+        shown += "; as a number, it needs a decimal_mark" * each.node.values.needs_decimal_mark
         yield f"{start} {spec}  # {shown}" if shown else f"{start} {spec}"
 
 

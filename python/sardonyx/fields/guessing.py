@@ -11,6 +11,8 @@ from sardonyx.model import parse_time
 __all__ = ["TypeGuess"]
 
 _NUMBER = re.compile(r"-?(0|[1-9][0-9]*)(?:\.([0-9]+))?([eE][+-]?[0-9]{1,2})?")
+_WITH_COMMA = re.compile(r"-?[0-9][0-9.]*,[0-9]+")
+_MAY_BE_GROUPED = re.compile(r"-?[1-9][0-9]{0,2}\.[0-9]{3}")
 _DATE = re.compile(r"([0-9]{4}-[0-9]{2}-[0-9]{2})(?:Z|[+-][0-9]{2}:[0-9]{2})?")
 _ISO_TIME = re.compile(
     r"[0-9]{4}-[0-9]{2}-[0-9]{2}[T ][0-9]{2}:[0-9]{2}(?::[0-9]{2}(?:\.[0-9]{1,6}0*)?)?(Z|[+-][0-9:]+)?"
@@ -34,8 +36,11 @@ class TypeGuess:
     (None, 'string')
     """
 
-    def __init__(self, name: str) -> None:
-        """`name` is in snake case."""
+    def __init__(self, name: str, commas: set[str] | None = None) -> None:
+        """`name` is in snake case. The guesses for the same samples share `commas`: the names with a decimal comma."""
+        self._name, self._commas = name, set() if commas is None else commas
+        self._has_decimal_point = False
+        """Whether some value has a point that cannot separate thousands."""
         self._is_code, self._is_date = _CODE.search(name) is not None, "date" in name.split("_")
         self._kinds: set[str] = set()
         self._digits = self._scale = 0
@@ -46,6 +51,8 @@ class TypeGuess:
         """Count a value."""
         if text := text.strip(" \t\r\n"):
             self.example = self.example or text
+            if "," in text and _WITH_COMMA.fullmatch(text):
+                self._commas.add(self._name)
             if "string" not in self._kinds:
                 self._kinds.add(self._kind(text))
 
@@ -63,10 +70,19 @@ class TypeGuess:
         if self._is_code or (number := _NUMBER.fullmatch(text)) is None:
             return "string"
         self._digits, self._scale = max(self._digits, len(number[1])), max(self._scale, len(number[2] or ""))
+        self._has_decimal_point |= bool(number[2]) and not _MAY_BE_GROUPED.fullmatch(text)
         return "double" if number[3] else "number"
+
+    @property
+    def needs_decimal_mark(self) -> bool:
+        """Whether it has a decimal comma, or has only points as in `20.000` beside another value with a comma."""
+        is_ambiguous = self._kinds == {"number"} and self._scale > 0 and not self._has_decimal_point
+        return bool(self._commas) if is_ambiguous else _WITH_COMMA.fullmatch(self.example or "") is not None
 
     def type(self) -> str:
         """Spark's name of a type that holds all values so far, with room for larger ones."""
+        if self.needs_decimal_mark:
+            return "string"
         if self._kinds - {"number"} == {"double"}:
             return "double" if self._digits <= _BIGINT_DIGITS else "string"
         if self._kinds != {"number"}:
