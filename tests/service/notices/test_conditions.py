@@ -11,7 +11,7 @@ from sardonyx.service import watching
 from sardonyx.service.contracts.sources import Batch, Source
 from sardonyx.service.publishing.conditions import Conditions
 from sardonyx.service.sources import health, runner
-from sardonyx.service.sources.records import note_records
+from sardonyx.service.sources.record_notices import note_records
 from sardonyx.store import Delivery
 from sardonyx.store.service import watched
 from tests.service.deadlines.conftest import on_both, order

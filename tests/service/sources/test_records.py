@@ -160,10 +160,10 @@ DOCTYPE = b"<!DOCTYPE payload [<!ATTLIST situation n CDATA #REQUIRED>]>"
 @pytest.mark.parametrize("kind", KINDS)
 def test_records_that_are_stored_with_their_whole_doctype_do_not_notify_again(tmp_path, kind, monkeypatch):
     def payloads():
-        items = FileReader.items
+        runs = FileReader.runs
         with monkeypatch.context() as patch:  # as version 0.3 reads
             patch.setattr(
-                FileReader, "items", lambda reader, *given, **more: items(replace(reader, trims=False), *given, **more)
+                FileReader, "runs", lambda reader, *given, **more: runs(replace(reader, trims=False), *given, **more)
             )
             yield DOCTYPE + snapshot(0, ONE, TWO)
         yield DOCTYPE + snapshot(1, ONE, THREE, TWO)

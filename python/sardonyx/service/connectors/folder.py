@@ -32,7 +32,7 @@ from sardonyx.service.connectors.records import IgnoreFormatting, SeenRecords
 from sardonyx.service.contracts.backoff import Backoff
 from sardonyx.service.contracts.sources import Batch, Source, SourceError, SourceSettings
 from sardonyx.service.sources.context import Context
-from sardonyx.service.sources.records import report_skipped
+from sardonyx.service.sources.record_notices import report_skipped
 from sardonyx.system.folders import below
 from sardonyx.system.locations import local_path
 

@@ -29,7 +29,7 @@ from sardonyx.service.sources.health import Health, printable
 from sardonyx.service.sources.masking import Masker
 from sardonyx.service.sources.memory import Memory
 from sardonyx.service.sources.pipelines import PipelineSource
-from sardonyx.service.sources.records import watch
+from sardonyx.service.sources.record_notices import watch
 from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.details import Outage
 from sardonyx.store.pipelines import Pipeline

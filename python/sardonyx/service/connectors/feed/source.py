@@ -36,7 +36,7 @@ from sardonyx.service.contracts.sources import Batch, Source, SourceError
 from sardonyx.service.sources.context import Context
 from sardonyx.service.sources.fetching import ACCEPT_XML, REQUESTS_PER_HOST, FeedPool, FetchError, Response
 from sardonyx.service.sources.links import Downloader
-from sardonyx.service.sources.records import note_records, watch
+from sardonyx.service.sources.record_notices import note_records, watch
 
 __all__ = ["FeedSettings", "FeedSource"]
 
