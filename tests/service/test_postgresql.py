@@ -232,7 +232,9 @@ def test_a_new_event_stream_has_no_gap(opened: Open, database: str) -> None:
 
     async def run() -> None:
         async with opened(store=database) as service:
-            after, gap, deleted = await notifications._start(service, None)
+            after, gap, deleted = await notifications._start(
+                service, notifications.filter_of(service.scope, None), None
+            )
             follower = service.log.follow(after=after, deleted=deleted)
             assert (await follower.take(waits=False), gap, follower.gap) == ([], None, None)
 
