@@ -212,7 +212,7 @@ rust-lint: ## formatting and lints of Rust alone
 types: install ## strict types of the package, and the stub of the core against the built core
 	$(call timed,mypy) $(BIN)/mypy
 	$(call timed,stubtest) MYPYPATH=python $(BIN)/python -m mypy.stubtest sardonyx._core --mypy-config-file pyproject.toml \
-		--allowlist tests/unit/stubtest-allowlist.txt
+		--allowlist tests/library/stubtest-allowlist.txt
 
 # Tests that read ../shared are marked as ignored, so that a run without it reports them.
 WITH_DATA := $(SDX_TEST_STRICT)$(wildcard ../shared/data)

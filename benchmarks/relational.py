@@ -176,7 +176,7 @@ def _bytes(store: Store) -> int:
 
 def _in_little_memory(file: Path, title: str) -> Figure:
     """How many times larger the store is than what a new process needs to match with it."""
-    command = [sys.executable, "-m", "tests.sql.little_memory", str(file), "", "", "100000"]
+    command = [sys.executable, "-m", "tests.relational.little_memory", str(file), "", "", "100000"]
     done = subprocess.run(command, check=True, capture_output=True, text=True)
     grown = json.loads(done.stdout)["grown"]
     return Figure(title, "sqlite, size of the store against memory", file.stat().st_size / grown, "times", 4.0, True)

@@ -1,4 +1,4 @@
-"""What all tests share: the profiles of Hypothesis, the place of the repository, and PostgreSQL.
+"""What all tests share: the profiles of Hypothesis, the place of the repository, PostgreSQL, and empty stores.
 
 Profiles: `quick` (`make quick`), `ci` (the default, `make test`), `soak` (`make soak`) and `long` (`make endurance`).
 """
@@ -51,6 +51,28 @@ def database(server: str) -> Iterator[str]:
 
     with postgresql_in_use(server) as url:
         yield url
+
+
+@pytest.fixture
+def postgresql_store(database: str) -> Iterator[Any]:
+    """An empty store in PostgreSQL."""
+    from sardonyx.store import Store
+
+    with Store(database) as store:
+        yield store
+
+
+@pytest.fixture(params=["sqlite", "postgresql"])
+def store(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Any]:
+    """An empty store of each kind."""
+    from sardonyx.store import Store
+    from tests.support.databases import sqlite_in_use
+
+    if request.param == "postgresql":
+        yield request.getfixturevalue("postgresql_store")
+    else:
+        with sqlite_in_use(tmp_path / "store.db") as path, Store(path) as made:
+            yield made
 
 
 def pytest_configure(config: pytest.Config) -> None:

@@ -12,17 +12,17 @@ from tests.support import manual
 
 ELSEWHERE = {
     ("reference/api.md",): "made from docstrings, which run as doctests",
-    ("guides/relational.md", "Follow notifications"): "tests/sql/test_page.py",
+    ("guides/relational.md", "Follow notifications"): "tests/relational/test_page.py",
     ("guides/routing.md", "Publish and subscribe at a site"): "tests/routing/kafka/test_sites.py",
     ("guides/delivery.md", "Receive notifications by webhook"): "tests/service/test_page.py",
-    ("guides/service-operations.md", "Publish from your own Spark job"): "tests/spark/test_spark_publishing.py",
+    ("guides/service-operations.md", "Publish from your own Spark job"): "tests/spark/publishing/test_publishing.py",
     ("guides/connectors.md",): "tests/service/connectors/test_example.py",
     ("guides/joins.md", "Get notified when a value changes"): "tests/docs/test_time_pages.py",
     ("guides/joins.md", "Get notified when a sender falls silent"): "tests/docs/test_time_pages.py",
     ("guides/joins.md", "Get notified when a count or sum is too high"): "tests/docs/test_time_pages.py",
     ("guides/public-alerts.md",): "tests/console/test_forms.py",
 }
-"""Pages and sections whose examples other tests run. tests/spark/test_spark_pages.py runs the pages that use Spark."""
+"""Pages and sections whose examples other tests run. tests/spark/test_pages.py runs the pages that use Spark."""
 
 
 def text_of(page: str) -> str:

@@ -7,7 +7,7 @@ import pytest
 
 
 def imported_tests(code: str) -> list[str]:
-    """The test files, and tests, that this code imports. Those in `tests/spark/` have no package."""
+    """The test files, and tests, that this code imports."""
     names = []
     for node in ast.walk(ast.parse(code)):
         if isinstance(node, ast.Import):

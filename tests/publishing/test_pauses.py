@@ -7,7 +7,7 @@ import pytest
 from sardonyx import Document
 from sardonyx.relational import install
 from sardonyx.service.accounts import editing
-from tests.sql.documents import insert
+from tests.support.stored_documents import insert
 
 
 @pytest.mark.parametrize("way", ["executor", "SQL"])

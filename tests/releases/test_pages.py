@@ -21,12 +21,12 @@ from tests.releases.pages import FIXTURES, blocks, frozen, has_changed, label, w
 from tests.support.shared_data import DATA, needs_data
 
 ELSEWHERE = {
-    "relational.md": "tests/sql/test_release_page.py",
+    "relational.md": "tests/relational/test_release_page.py",
     "service.md": "tests/service/test_release_page.py",
     "public-alerts.md": "tests/console/test_forms.py",
     "routing.md": "here, and its Kafka client in tests/routing/kafka/test_sites.py",
-    "spark.md": "tests/spark/test_release_pages.py, as are all that import PySpark",
-    "relational-listening.md": "tests/sql/test_release_page.py",
+    "spark.md": "tests/spark/releases/test_release_pages.py, as are all that import PySpark",
+    "relational-listening.md": "tests/relational/test_release_page.py",
     "routing-publishing.md": "tests/routing/kafka/test_sites.py",
     **{f"over-time-{name}.md": "here, with real documents" for name in ("changes", "silence", "totals")},
 }

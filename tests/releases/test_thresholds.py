@@ -95,7 +95,7 @@ def test_buckets_go_on(folder: Path, least: tuple[int, int]) -> None:
 def test_the_driver_goes_on(folder: Path, repeated: int, monkeypatch: pytest.MonkeyPatch) -> None:
     """Its state is rebuilt from logged batches, whose witnesses number a pattern node for each threshold."""
     pytest.importorskip("pyspark")
-    from tests.spark.join_support import Driver
+    from tests.spark.joins.join_support import Driver
 
     subscriptions, documents = scenario(folder / "scenario.json")
     batches = [documents[start:][:BATCH] for start in range(0, len(documents), BATCH)]

@@ -6,13 +6,17 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+
 from tests.support.shared_data import ABSENT, SHARED, unavailable
+
+_WITHOUT_JVM = ("pipeline/test_parse_once.py", "pipeline/test_prefilter.py")
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """The tests here run in `make spark-test`, except those of `_WITHOUT_JVM`."""
     here = Path(__file__).parent
     for item in items:
-        if here in item.path.parents:
+        if here in item.path.parents and item.path.relative_to(here).as_posix() not in _WITHOUT_JVM:
             item.add_marker(pytest.mark.spark)
 
 

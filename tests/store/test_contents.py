@@ -11,9 +11,9 @@ from sardonyx import Broker, BrokerSettings, Document
 from sardonyx.notification_ids import notification_id
 from sardonyx.relational import Matcher, install, listen
 from sardonyx.store import Store, tables
-from tests.sql.documents import insert
 from tests.store.conftest import SOON, ServiceWay, Start, Way
 from tests.support.cases.notification_ids import DOCUMENTS, EXPECTED
+from tests.support.stored_documents import insert
 
 
 def ids(found: Any) -> list[str]:

@@ -10,9 +10,9 @@ from sardonyx import Document, Notification
 from sardonyx.document_batches import Batches
 from sardonyx.relational import install
 from sardonyx.store import Store, match_waiting, notifications, tables
-from tests.sql.documents import insert
 from tests.store.conftest import DAY, SOON, Start, Way
 from tests.support.databases import sql
+from tests.support.stored_documents import insert
 
 CROWD = [(f"crowd{number}", "/alert") for number in range(9)]
 

@@ -4,20 +4,20 @@ from pathlib import Path
 
 import pytest
 
-_VERSIONS = "tests/spark/test_spark_versions.py::test_other_versions"
+_VERSIONS = "tests/spark/test_versions.py::test_other_versions"
 _ON_SPARK = "tests/simulation/test_spark.py::"
 
 PARTS = {
-    "core": [""],
+    "core": ["", "tests/relational/joins/"],
     "properties": ["tests/property/"],
     "joins": ["tests/property/test_join"],
-    "sql": ["tests/sql/"],
+    "sql": ["tests/relational/"],
     "spark": ["tests/spark/", "tests/releases/test_page_commands.py::test_command_on_spark"],
-    "spark-kills": ["tests/spark/test_spark_exactly_once.py"],
+    "spark-kills": ["tests/spark/streams/test_exactly_once.py"],
     "spark-3.5": [f"{_VERSIONS}[3.5]"],
     "spark-4.0": [f"{_VERSIONS}[4.0]"],
     "spark-newest": [f"{_VERSIONS}[newest]"],
-    "wheel": ["tests/spark/test_spark_submit.py", "tests/extras/"],
+    "wheel": ["tests/spark/test_submit.py", "tests/extras/"],
     "service": ["tests/service/"],
     "service-kills": [
         "tests/service/operations/test_crashes.py",

@@ -49,7 +49,7 @@ def record_batch(documents: list[Document]) -> pa.RecordBatch:
 def main(path: Path, target: Path) -> None:
     """Write the fixture into a new folder."""
     sys.path.insert(0, ".")
-    from tests.spark.join_support import Driver
+    from tests.spark.joins.join_support import Driver
     from tests.support.drivers.join_buckets import Cluster
 
     subscriptions, documents = scenario(path)

@@ -3,8 +3,8 @@
 from sardonyx.service.delivery.digests import Rest
 from sardonyx.store import Store
 from sardonyx.store.service.delivery import endpoints
+from tests.relational.released import unpacked
 from tests.releases.writers.sql_schema import SCHEMA
-from tests.sql.released import unpacked
 from tests.support.databases import empty_database, sql
 
 

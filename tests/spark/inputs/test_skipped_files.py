@@ -1,0 +1,250 @@
+"""A pipeline reads files of any age, and names those that Spark skips."""
+
+from __future__ import annotations
+
+import logging
+import os
+import re
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+pytest.importorskip("pyspark")
+from sardonyx.cli.places import check_source
+from sardonyx.spark import PipelineSettings, match_each_batch, read_results, run_pipeline, skipped_files
+from sardonyx.spark.pipeline.advice import lossy_options
+from sardonyx.spark.pipeline.location import source_files
+from sardonyx.spark.pipeline.settings import SourceSettings
+from sardonyx.spark.streams import own_readers, skipped
+from tests.spark.spark_support import configured, drop, wait_until
+from tests.support.storage import mount
+
+DAY_S = 86_400
+
+
+def dated(folder, name, days_ago, content="<order/>"):
+    drop(folder, name, content)
+    os.utime(folder / name, (time.time() - days_ago * DAY_S - 60,) * 2)
+
+
+def pipeline(folder, source, **changes) -> PipelineSettings:
+    dated(folder, "s.txt", 0, "/order\n")
+    places = {"subscriptions": f"{folder}/s.txt", "sink": f"{folder}/out", "checkpoint": f"{folder}/state"}
+    return PipelineSettings(source=source, **places | changes)
+
+
+def notified(spark, folder) -> list[str]:
+    return sorted(row.document_id for row in read_results(spark, folder / "out").where("error IS NULL").collect())
+
+
+def told(caplog) -> dict[str, list[str]]:
+    """The names in the warnings since the last call, by reason."""
+    found: dict[str, list[str]] = {}
+    for reason, text in skipped._REASONS.items():
+        for message in (each for each in caplog.messages if each.endswith(text)):
+            found.setdefault(reason, []).extend(re.findall("'(.*?)'", message.removesuffix(text)))
+    caplog.clear()
+    return found
+
+
+def test_a_stream_that_ignored_old_files_takes_them_up_and_repeats_nothing(spark, tmp_path, caplog):
+    inbox = tmp_path / "in"
+    as_before = pipeline(tmp_path, {"path": str(inbox), "options": {"maxFileAge": "7d", "maxFilesPerTrigger": 2}})
+    dated(inbox, "read, then forgotten.xml", 100)
+    dated(inbox, "reused.xml", 99)
+    dated(inbox, "today.xml", 0)
+    with configured(spark, {"spark.sql.streaming.fileSource.log.compactInterval": "2"}):
+        run_pipeline(as_before, spark=spark)
+    dated(inbox, "8 days.xml", 8)
+    dated(inbox, "1970.xml", time.time() // DAY_S - 1)
+    dated(inbox, "reused.xml", 1)  # Spark has forgotten the name, and reads the new file
+    run_pipeline(as_before, spark=spark)
+    assert told(caplog) == {"old": ["1970.xml", "8 days.xml"]}
+    run_pipeline(pipeline(tmp_path, str(inbox)), spark=spark)
+    assert notified(spark, tmp_path) == sorted([*os.listdir(inbox), "reused.xml"])
+    assert told(caplog) == {}
+
+
+@pytest.mark.parametrize("options", [{}, {"MaxFileAge": "7d"}])
+def test_a_stream_of_the_user_is_warned_of_the_default_age(spark, tmp_path, caplog, options):
+    for name in ("a.xml", "_b.xml"):
+        dated(tmp_path / "in", name, 0)
+    dated(tmp_path, "s.txt", 0, "/order\n")
+    each = match_each_batch(
+        tmp_path / "s.txt", tmp_path / "state", lambda *_: None, payload="value", document_id="value"
+    )
+    each.attach(spark.readStream.options(**options).text(f"{tmp_path}/in")).trigger(
+        availableNow=True
+    ).start().awaitTermination()
+    assert caplog.text.count(f"{tmp_path}/in that are seven days older") == (not options)
+    assert told(caplog) == {"hidden": [f"{tmp_path}/in/_b.xml"]}
+
+
+def test_the_files_that_a_reader_of_the_user_skips(spark, tmp_path):
+    for name, content in (("a.xml", "<order/>"), (".b.xml", "<order/>"), ("empty.xml", "")):
+        dated(tmp_path, name, 0, content)
+    dated(tmp_path / "deep", "c.xml", 0)
+    expected = {f"{tmp_path}/{name}" for name in (".b.xml", "empty.xml", "deep/c.xml")}
+    batch = spark.read.format("binaryFile").load(str(tmp_path))
+    stream = spark.readStream.format("binaryFile").schema(batch.schema).load(str(tmp_path))
+    assert set(skipped_files(batch.select("content"))) == set(skipped_files(stream)) == expected
+    assert list(skipped_files(spark.read.text(str(tmp_path), recursiveFileLookup=True))) == [f"{tmp_path}/.b.xml"]
+    assert skipped_files(spark.range(1)) == {}
+
+
+def test_a_file_that_is_replaced_under_the_same_time_is_reported_once(spark, tmp_path, caplog):
+    inbox = tmp_path / "in"
+
+    def replace(name: str) -> None:
+        before = (inbox / name).stat()
+        drop(inbox, name, "<Order/>")
+        os.utime(inbox / name, ns=(before.st_atime_ns, before.st_mtime_ns))
+
+    for name in ("during.xml", "after.xml", "kept.xml"):
+        dated(inbox, name, 1)
+    settings = pipeline(tmp_path, str(inbox))
+    run_pipeline(settings, lambda _: replace("during.xml"), spark)
+    assert told(caplog) == {"replaced": ["during.xml"]}
+    replace("after.xml")
+    run_pipeline(settings, spark=spark)
+    assert told(caplog) == {"replaced": ["after.xml"]}
+
+
+def test_a_remote_file_that_is_replaced_under_the_same_time_is_reported_by_its_size(spark, tmp_path, caplog):
+    inbox = tmp_path / "in"
+    for name in ("replaced.xml", "kept.xml"):
+        dated(inbox, name, 1)
+    uri, options = mount(tmp_path)
+    settings = pipeline(tmp_path, {"path": f"{uri}/in", "options": options})
+    run_pipeline(settings, spark=spark)
+    assert told(caplog) == {}
+    before = (inbox / "replaced.xml").stat()
+    drop(inbox, "replaced.xml", "<order>new</order>")
+    os.utime(inbox / "replaced.xml", ns=(before.st_atime_ns, before.st_mtime_ns))
+    run_pipeline(settings, spark=spark)
+    assert told(caplog) == {"replaced": ["replaced.xml"]}
+
+
+@pytest.mark.parametrize("is_stream", [False, True])
+def test_skipped_names_are_reported(spark, tmp_path, caplog, is_stream):
+    inbox = tmp_path / "in [2024]"
+    for name in ("a.xml", "_4711.xml", ".b.xml", "c.xml._COPYING_", "_SUCCESS", "_notes.txt"):
+        dated(inbox, name, 0)
+    dated(inbox / "_staging", "d.xml", 0)
+    dated(inbox / "deep", "é 100%.xml", 0, "")
+    dated(tmp_path / "in 2", "what the name matches as a pattern.xml", 0)
+    (inbox / "link.xml").symlink_to("nothing")
+    source = {"path": str(inbox), "options": {"pathGlobFilter": "*.{xml,gz}"}}
+    check_source(f"{inbox}/*.xml", is_stream)
+    run_pipeline(pipeline(tmp_path, source, **({} if is_stream else {"checkpoint": None})), spark=spark)
+    assert notified(spark, tmp_path) == ["a.xml"]
+    assert told(caplog) == {
+        "hidden": [".b.xml", "_4711.xml", "_staging", "c.xml._COPYING_"],
+        "empty": ["deep/é 100%.xml"],
+        "unreadable": ["link.xml"],
+    }
+
+
+@pytest.mark.parametrize(
+    ("names", "pattern", "expected"),
+    [
+        (["a.json", "2024/b.json"], "", {"nested": ["2024/b.json"]}),
+        (["a.json", "day=1/b.json"], "", {"nested": ["a.json"]}),
+        (["x/a.json", "x/_b.json", "x/y/c.json"], "/*", {"hidden": ["x/_b.json"], "nested": ["x/y/c.json"]}),
+    ],
+)
+def test_the_report_is_what_spark_leaves_out_of_a_remote_table(spark, tmp_path, caplog, names, pattern, expected):
+    for name in names:
+        drop((tmp_path / name).parent, os.path.basename(name), f'{{"name": "{name}"}}')
+    uri, options = mount(tmp_path)
+    files = source_files(spark, SourceSettings(path=uri + pattern, format="json", options=options))
+    skipped.SkippedFiles(spark, "json", files).check()
+    assert told(caplog) == expected
+    read = spark.read.options(**options).json(uri + pattern, "name string").collect()
+    assert set(names) - {row.name for row in read} == {name for each in expected.values() for name in each}
+
+
+def test_a_running_stream_reports_a_replaced_file_but_not_a_slowly_written_one(spark, tmp_path, caplog, monkeypatch):
+    monkeypatch.setattr(skipped, "CHECK_INTERVAL_S", 0.0)
+    monkeypatch.setattr(skipped, "_PAUSE_FACTOR", 0)
+    inbox, reports = tmp_path / "in", []
+    for name in ("1 report.xml", "2 deleted.xml"):
+        dated(inbox, name, 3 - int(name[0]))
+    source = {"path": str(inbox), "options": {"maxFilesPerTrigger": 1}}
+
+    def write_on_after_the_listing() -> None:
+        with open(inbox / "slow.xml", "w") as file:
+            while not (tmp_path / "state" / "offsets" / "2").exists():
+                print(" ", file=file, flush=True)
+                time.sleep(0.1)
+            file.write("<order/>")
+
+    def on_batch(report) -> None:
+        reports.append(report)
+        if report.batch_id == 0:
+            (inbox / "2 deleted.xml").unlink()  # Spark has listed it
+
+    writer = threading.Thread(target=write_on_after_the_listing, daemon=True)
+    writer.start()
+    wait_until(lambda: (inbox / "slow.xml").exists(), 10, "the slow file")
+    run_pipeline(pipeline(tmp_path, source), on_batch, spark)
+    assert notified(spark, tmp_path) == ["1 report.xml", "slow.xml"]
+    assert told(caplog) == {"gone": ["2 deleted.xml"]}
+
+    with ThreadPoolExecutor(1) as executor:
+        running = executor.submit(run_pipeline, pipeline(tmp_path, source, trigger=0.5), on_batch, spark)
+        wait_until(lambda: bool(spark.streams.active) or running.done(), 200, "the stream")
+        try:
+            drop(inbox, "1 report.xml", "<order new=''/>")
+            wait_until(lambda: "Spark skips" in caplog.text, 200, "the warning")
+        finally:
+            spark.streams.active[0].stop()
+        running.result()
+    assert told(caplog) == {"changed": ["1 report.xml"]}
+    assert len(reports) == 3
+
+
+def test_what_tasks_skip_is_logged_on_the_driver(spark, tmp_path, caplog):
+    dated(tmp_path / "in", "orders.xml", 0, "<all><order/></all>")
+    dated(tmp_path / "in", "other.xml", 0, "<all><Order/></all>")
+    run_pipeline(pipeline(tmp_path, {"path": f"{tmp_path}/in", "record": "order"}, checkpoint=None), spark=spark)
+    warnings = [each.message for each in caplog.records if (each.name, each.levelno) == ("sardonyx", logging.WARNING)]
+    assert warnings == [f"'{tmp_path}/in/other.xml' is skipped: it has no element 'order'"]
+
+
+def test_output_inside_the_source_is_named(spark, tmp_path):
+    def said(path, sink, checkpoint=None, **options) -> list[str]:
+        source = {"path": f"{tmp_path}/{path}", "options": options}
+        places = {"sink": f"{tmp_path}/{sink}", "checkpoint": checkpoint and f"{tmp_path}/{checkpoint}"}
+        settings = PipelineSettings(source=source, subscriptions="s.txt", **places)
+        return [each.split()[1] for each in lossy_options(spark, settings, is_new_stream=False)]
+
+    assert said("in", "in/out", "in/a/state") == ["sink", "checkpoint"]
+    assert said("in/", "in/../in/out", "state") == ["sink"]
+    assert said("in", "input") == said("in", "in/_out", "in/.state") == said("in/*.xml", "in/out") == []
+    assert said("in", "in/out", pathGlobFilter="*.xml") == said("in", "in/out", recursiveFileLookup=False) == []
+
+
+def test_options_that_lose_documents_are_named(spark):
+    def said(is_new_stream=True, **source) -> str:
+        settings = PipelineSettings(source=source, subscriptions="s.txt")
+        return " ".join(lossy_options(spark, settings, is_new_stream=is_new_stream))
+
+    assert "starts at the end of its topics" in said(format="kafka")
+    assert (
+        said(format="kafka", is_new_stream=False) == said(format="kafka", options={"startingOffsets": "latest"}) == ""
+    )
+    assert "failOnDataLoss is false" in said(format="kafka", options={"failondataloss": False})
+    with configured(spark, {"spark.sql.files.ignoreCorruptFiles": "true"}):
+        assert "spark.sql.files.ignoreCorruptFiles is true" in said(format="parquet")
+        assert said(format="parquet", options={"ignoreCorruptFiles": False}) == ""
+
+
+def test_spark_connect_says_once_that_it_cannot_tell(monkeypatch, caplog):
+    monkeypatch.setattr(own_readers, "is_connect", lambda _: True)
+    readers = own_readers.OwnReaders(None)
+    for _ in range(2):
+        readers.check(None, has_ticks=False)
+    assert ["files that Spark skips are not reported" in each for each in caplog.messages] == [True]

@@ -1,0 +1,66 @@
+"""Which event time the joins of a pipeline use, and what the pipeline says if that time makes them miss pairs."""
+
+from __future__ import annotations
+
+import json
+import os
+
+import pytest
+
+pytest.importorskip("pyspark")
+from sardonyx.spark import PipelineSettings, read_results, run_pipeline
+from sardonyx.spark.pipeline.advice import JoinAdvice
+from sardonyx.spark.pipeline.reading import source_documents
+from tests.spark.spark_support import drop
+
+JOIN = {"id": "j", "language": "xscl", "query": "//order->o[sku->a] FOLLOWED BY{a = b, 1 h} //ship->s[sku->b]"}
+ORDER = "<order at='2014-04-01T08:00:00Z'><sku>K</sku></order>"
+SHIP = "<ship at='2014-04-01T08:20:00Z'><sku>K</sku></ship>"
+DECLARED = {"timestamps": {"shop": "/*/@at"}}
+
+
+def run(spark, folder, source, **changes) -> list[tuple]:
+    drop(folder, "s.jsonl", json.dumps(JOIN))
+    places = {"subscriptions": f"{folder}/s.jsonl", "sink": f"{folder}/out"}
+    run_pipeline(PipelineSettings(source={"path": f"{folder}/in", **source}, **places, **changes), spark=spark)
+    return [(row.document_ids, row.error and row.error.kind) for row in read_results(spark, folder / "out").collect()]
+
+
+@pytest.mark.parametrize("joins", [DECLARED, {}])
+def test_records_join_by_their_own_time_or_a_warning_says_why_not(spark, tmp_path, caplog, joins):
+    drop(tmp_path / "in", "dump.xml", f"<all>{ORDER}{SHIP}</all>")
+    rows = run(spark, tmp_path, {"record": "order|ship", "stream": "shop"}, joins=joins)
+    assert rows == ([(["dump.xml#0", "dump.xml#1"], None)] if joins else [])
+    assert ("share the modification time" in caplog.text) == (not joins)
+
+
+def test_late_files_are_explained(spark, tmp_path, caplog):
+    for modified_s, (name, content) in enumerate([("ship.xml", SHIP), ("order.xml", ORDER)], 1):
+        drop(tmp_path / "in", name, content)
+        os.utime(tmp_path / "in" / name, (modified_s, modified_s))
+        rows = run(spark, tmp_path, {"stream": "shop"}, joins=DECLARED, checkpoint=f"{tmp_path}/state")
+    assert rows == [(None, "late_document")]
+    (warning,) = [each.message for each in caplog.records if each.name == "sardonyx"]
+    assert warning.startswith("batch 1: 1 late document joins nothing")
+    assert "repeats an earlier one, nothing is lost" in warning
+    assert "joins.lateness" in warning
+
+
+@pytest.mark.parametrize(("timestamp", "undated"), [(None, {"shop"}), ("timestamp_seconds(length)", set())])
+def test_a_declared_xpath_replaces_only_the_time_of_the_file_and_only_in_its_stream(
+    spark, tmp_path, timestamp, undated
+):
+    for name in ("shop", "other"):
+        drop(tmp_path, name, ORDER)
+    source = {"path": str(tmp_path), "stream_column": "element_at(split(path, '/'), -1)", "timestamp": timestamp}
+    rows = source_documents(spark, PipelineSettings(source=source, subscriptions="", joins=DECLARED)).collect()
+    assert len(rows) == 2
+    assert {row.stream for row in rows if row.timestamp is None} == undated
+
+
+def test_an_xpath_that_no_document_uses_is_reported_once(caplog):
+    advice = JoinAdvice(PipelineSettings(source="in", subscriptions="", joins=DECLARED))
+    for batch_id in (0, 1):
+        advice.check(batch_id, shares_times=False, late_documents=0)
+    (warning,) = caplog.messages
+    assert "it names 'shop', but the documents have no stream" in warning

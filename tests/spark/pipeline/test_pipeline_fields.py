@@ -1,0 +1,177 @@
+"""The typed columns of a pipeline, in each sink and layout."""
+
+from __future__ import annotations
+
+import json
+from datetime import UTC, date, datetime
+from decimal import Decimal
+
+import pytest
+import yaml
+
+pytest.importorskip("pyspark")
+from sardonyx.cli.run import read_yaml
+from sardonyx.errors import SettingsError
+from sardonyx.spark import PipelineSettings, read_results, run_pipeline
+from sardonyx.spark.pipeline.messages import as_messages
+from sardonyx.spark.portability import to_arrow
+from tests.spark.spark_support import configured, drop
+
+FIELDS = {
+    "the.value": "/s:order/s:name",
+    "total": {"path": "/s:order/@total", "type": "decimal(12,2)"},
+    "sent": ["/s:order/@sent", "timestamp"],
+    "days": ["//s:day", "array<date>"],
+}
+ORDER = """<order xmlns="urn:shop" total="{}" sent="2026-05-01T12:00:00.123456Z">
+<name>Zoë</name><day>0001-01-01</day></order>"""
+SENT = datetime(2026, 5, 1, 12, 0, 0, 123456, UTC)
+
+
+def settings(folder, sink=None, **more) -> PipelineSettings:
+    base = {"source": str(folder / "in"), "subscriptions": str(folder / "s.jsonl"), "fields": FIELDS}
+    options = {"namespaces": {"s": "urn:shop"}}
+    return PipelineSettings(**base | more, field_options=options, sink={"path": str(folder / "out"), **(sink or {})})
+
+
+def stored(spark, folder, *columns) -> list[tuple]:
+    rows = read_results(spark, folder / "out").select("document_id", "subscription_id", "error.kind", *columns)
+    return sorted((tuple(row.values()) for row in to_arrow(rows).to_pylist()), key=lambda row: str(row[:3]))
+
+
+@pytest.mark.parametrize("sink", [{"format": "json"}, {"by_outcome": True}])
+def test_values_keep_their_types_and_failed_casts_are_reported(spark, tmp_path, sink):
+    for name, text in {"good": ORDER.format("9.5"), "odd": ORDER.format("plenty"), "torn": "<order"}.items():
+        drop(tmp_path / "in", name, text)
+    drop(tmp_path, "s.jsonl", '{"id": "all", "query": "/*"}\n')
+    reports = []
+    run_pipeline(settings(tmp_path, sink), reports.append, spark)
+    others = ("Zoë", SENT, [date(1, 1, 1)])
+    assert stored(spark, tmp_path, "total", "`the.value`", "sent", "days") == [
+        ("good", "all", None, Decimal("9.50"), *others),
+        ("odd", "all", None, None, *others),
+        ("odd", None, "cast", None, *others),
+        ("torn", None, "not_well_formed", None, None, None, None),
+    ]
+    assert reports[0].counts["field_errors"] == 1
+
+
+def test_a_row_for_each_element_and_one_for_each_fault(spark, tmp_path, caplog):
+    drop(tmp_path / "in", "a", "<o n='1'><b k='K'><l><q>2</q><t>x</t></l><l><q>many</q></l></b></o>")
+    drop(tmp_path / "in", "b", "<o n='2'/>")
+    drop(tmp_path, "s.jsonl", '{"id": "all", "query": "/*"}\n')
+    lines = {"each": "l", "fields": {"the.q": ["q", "int"], "tags": ["t", "array<string>"], "lost": "z"}}
+    fields = {"body": {"path": "/o/b", "fields": {"k": "@k", "lines": lines}}, "n": "/o/@n"}
+    run_pipeline(settings(tmp_path, {"format": "json"}, fields=fields, explode="body.lines"), spark=spark)
+    assert read_results(spark, tmp_path / "out").columns[-5:] == ["k", "the.q", "tags", "lost", "n"]
+    assert sorted(stored(spark, tmp_path, "k", "`the.q`", "tags", "n"), key=str) == [
+        ("a", "all", None, "K", 2, ["x"], "1"),
+        ("a", "all", None, "K", None, None, "1"),
+        ("a", None, "cast", "K", None, None, "1"),
+        ("b", "all", None, None, None, None, "2"),
+    ]
+    assert [each.split()[1] for each in caplog.messages if each.startswith("field")] == ["'body.lines.lost'"]
+
+
+def test_only_the_first_fault_of_a_document_repeats_its_arrays(spark, tmp_path):
+    drop(tmp_path / "in", "a", f"<o n='1'><b k='K'>{'<l>many</l>' * 50}</b></o>")
+    drop(tmp_path / "in", "torn", "<o")
+    drop(tmp_path, "s.jsonl", '{"id": "all", "query": "/*"}\n')
+    body = {"path": "/o/b", "fields": {"the.k": "@k", "lines": {"each": "l", "fields": {"q": [".", "int"]}}}}
+    fields = {"body": body, "results": ["//l", "array<string>"], "fields": "/o/@n"}
+    run_pipeline(settings(tmp_path, fields=fields), spark=spark)
+    whole, brief = ("K", [{"q": None}] * 50, ["many"] * 50, "1"), ("K", None, None, "1")
+    assert sorted(stored(spark, tmp_path, "body.`the.k`", "body.lines", "results", "fields"), key=str) == [
+        ("a", "all", None, *whole),
+        *[("a", None, "cast", *brief)] * 49,
+        ("a", None, "cast", *whole),
+        ("torn", None, "not_well_formed", None, None, None, None),
+    ]
+
+
+def test_a_wrong_explode_is_refused_before_spark_starts(tmp_path):
+    fields = {"lines": {"each": "/o/l", "fields": {"result": "r"}}, "tags": ["//t", "array<string>"]}
+    with pytest.raises(SettingsError, match=r"field 'lines\.result': the results have a column"):
+        settings(tmp_path, fields=fields, explode="lines")
+    kafka = {"format": "kafka", "options": {"topic": "t"}}
+    with pytest.raises(SettingsError, match="explode is for tables and files"):
+        PipelineSettings(source="in", subscriptions="s.txt", fields=fields, explode="tags", sink=kafka)
+
+
+def test_a_stream_with_joins_can_gain_a_field_but_not_change_a_type(spark, tmp_path):
+    join = {"id": "j", "language": "xscl", "query": "//b->x"}
+    drop(tmp_path, "s.jsonl", f'{{"id": "all", "query": "/*"}}\n{json.dumps(join)}\n')
+
+    def run(name, fields):
+        drop(tmp_path / "in", name, f"<{name} n='7'/>")
+        run_pipeline(settings(tmp_path, fields=fields, checkpoint=str(tmp_path / "state")), spark=spark)
+
+    run("a", {"name": "name(/*)"})
+    run("b", {"n": ["/*/@n", "int"]})
+    assert stored(spark, tmp_path, "name", "n") == [
+        ("a", "all", None, "a", None),
+        ("b", "all", None, None, 7),
+        ("b", "j", None, None, None),
+    ]
+    with pytest.raises(SettingsError, match="holds the field 'n' of the type int"):
+        run("c", {"n": "/*/@n"})
+
+
+@pytest.mark.parametrize("is_stream", [False, True])
+def test_a_field_that_no_document_has_gets_a_warning(spark, tmp_path, caplog, is_stream):
+    drop(tmp_path / "in", "with", ORDER.format("plenty"))
+    drop(tmp_path / "in", "without", "<other/>")
+    drop(tmp_path, "s.jsonl", '{"id": "all", "query": "/*"}\n')
+    more, reports = {"checkpoint": str(tmp_path / "state")} if is_stream else {}, []
+    run_pipeline(settings(tmp_path, fields=FIELDS | {"lost": "/order/name"}, **more), reports.append, spark)
+    assert [message for message in caplog.messages if message.startswith("field")] == [
+        "field 'lost' is in no document; check its path, and namespaces or ignore_namespaces under field_options"
+    ]
+    assert not [name for name in reports[0].counts if name.startswith("sardonyx")]
+
+
+def test_a_misleading_field_and_transformation_get_one_warning_each(spark, tmp_path):
+    drop(tmp_path / "in", "one", "<order><paid>true</paid></order>")
+    drop(tmp_path, "s.jsonl", '{"id": "t", "language": "xquery", "query": "/order[paid = true]"}\n')
+    with pytest.warns(UserWarning, match="paid = 'true'") as told:
+        run_pipeline(settings(tmp_path, fields={"paid": "/order/paid = true()"}), None, spark)
+    assert len([each for each in told if "paid = 'true'" in str(each.message)]) == 2
+
+
+def test_a_field_that_is_named_twice_gets_a_warning(tmp_path, capsys):
+    drop(tmp_path, "p.yaml", "fields:\n  a: {path: /a}\n  b: {path: /b}\n  a: /c\n")
+    assert read_yaml(tmp_path / "p.yaml")["fields"]["a"] == "/c"
+    assert capsys.readouterr().err.endswith("p.yaml:4: 'a' occurs twice, and only this last one counts\n")
+
+
+def test_times_as_text_are_exact_in_any_zone_of_the_session(spark):
+    row = "SELECT 'd' document_id, 's' subscription_id, 'n' notification_id, timestamp'1800-01-01 00:00:00Z' sent"
+    with configured(spark, {"spark.sql.session.timeZone": "America/New_York"}):
+        (record,) = as_messages(spark.sql(row), {}).collect()
+    assert json.loads(record.value)["sent"] == "1800-01-01T00:00:00.000000Z"
+
+
+def test_fields_are_in_the_value_of_a_kafka_record(spark):
+    row = "SELECT 'd' document_id, 's' subscription_id, 'n' notification_id, 'mine' key, 7 value"
+    (record,) = as_messages(spark.sql(row), {}).collect()
+    assert (record.key, json.loads(record.value)["key"], json.loads(record.value)["value"]) == ("n", "mine", 7)
+
+
+@pytest.mark.parametrize(
+    ("fields", "message"),
+    [
+        ({"Result": "/a"}, "field 'Result': the results have a column of this name"),
+        ({"a": "/x:a"}, "field 'a': .*prefix"),
+        ({"a": ["/a", "money"]}, "field 'a': 'money' is no type"),
+        (yaml.safe_load("a: {path: /a, type: decimal(12,2)}"), "field 'a': .*put a text with a comma in quotes"),
+        (yaml.safe_load("no: /a"), "field False: .*in quotes"),
+    ],
+)
+def test_a_wrong_field_is_refused_before_spark_starts(tmp_path, fields, message):
+    with pytest.raises(SettingsError, match=message):
+        settings(tmp_path, fields=fields)
+
+
+def test_paths_use_the_prefixes_of_the_profile(tmp_path):
+    given = settings(tmp_path, source={"path": "in", "profile": "voevent"}, fields={"role": "/voe:VOEvent/@role"})
+    assert given.typed_fields().names == ("role",)

@@ -1,0 +1,82 @@
+"""`publish_each_batch` publishes a stream of the user's into the store of a running service."""
+
+from __future__ import annotations
+
+import json
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any
+
+import httpx2
+import pytest
+
+from sardonyx.errors import SettingsError
+from tests.service.process import serving
+from tests.support import manual
+from tests.support.kafka_admin import until
+
+pytest.importorskip("pyspark")
+
+from sardonyx.spark import publish_each_batch
+
+PASSWORD = "n0t-for-plans"
+
+
+def test_the_job_of_the_manual(spark: Any, database: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def get(path: str) -> Any:
+        return client.get(path).raise_for_status().json()
+
+    def told() -> list[str]:
+        assert not running.done(), running.result()
+        return sorted(f"{each['subscription_id']}:{each['document_id']}" for each in get("/notifications"))
+
+    monkeypatch.chdir(tmp_path)
+    (inbox := tmp_path / "inbox").mkdir()
+    rows = {"o1": "<order total='250'><id>1</id></order>", "o2": "<order><id>2</id></order>", "x": "<x/>"}
+    rows["s1"] = "<?xml version='1.0' encoding='iso-8859-1'?><ship to='é'><id>1</id></ship>"
+    (inbox / "0.json").write_text("\n".join(json.dumps({"id": name, "xml": xml}) for name, xml in rows.items()))
+    settings = {
+        "store": database.replace("postgres@", f"postgres:{PASSWORD}@"),
+        "streams": {"shop": {"sources": [{"pipeline": "orders"}]}},
+        "broker": {"joins": {"grace": "0 s"}},
+    }
+    subscriptions = {
+        "big": {"query": "/order[@total > 100] | /ship[@to = 'é']"},
+        "unshipped": {"query": "/order[id->a] NOT FOLLOWED BY{a = b, 2 s} /ship[id->b]", "language": "xscl"},
+    }
+    (code,) = manual.code(manual.read("guides/service-operations.md", "Publish from your own Spark job"), "python")
+    names = {"orders": spark.readStream.schema("id string, xml string").json(str(inbox))}
+    with (
+        serving(tmp_path, **settings) as service,
+        httpx2.Client(base_url=f"{service.url}/v1", headers=service.headers, timeout=60) as client,
+        ThreadPoolExecutor(1) as thread,
+    ):
+        for name, fields in subscriptions.items():
+            client.put(f"/subscriptions/{name}", json=fields).raise_for_status()
+        until(lambda: bool(get("/sources")[0]["pipeline"]), "the grant")
+        with pytest.raises(SettingsError, match=r"the service has no source \{pipeline: other\}"):
+            publish_each_batch("service.yaml", "other", payload="xml", document_id="id")
+        spark.conf.set(idle := "spark.sql.streaming.noDataProgressEventInterval", "500ms")
+        running = thread.submit(exec, code.replace('"state"', repr(str(tmp_path / "state"))), names)
+        try:
+            until(lambda: len(told()) == 3, "the notifications")
+            names["each"](spark.read.json(str(inbox)), 0)
+            until(lambda: get("/sources")[0]["pipeline"]["duplicates"] == 3, "the repeated batch")
+            assert told() == ["big:o1", "big:s1", "unshipped:o2"]
+        finally:
+            spark.conf.unset(idle)
+            for query in spark.streams.active:
+                query.stop()
+        running.result()
+
+    executions = spark._jsparkSession.sharedState().statusStore().executionsList()
+    plans = [executions.apply(at).physicalPlanDescription() for at in range(executions.size())]
+    assert any("MapInArrow" in each for each in plans)
+    files = [each.read_bytes() for each in (*(tmp_path / "state").rglob("*"), tmp_path / "errors") if each.is_file()]
+    assert PASSWORD not in repr([plans, files, names["each"]._driver.target(None)])
+
+
+def test_sqlite_is_refused(tmp_path: Path) -> None:
+    (file := tmp_path / "service.yaml").write_text("{}")
+    with pytest.raises(SettingsError, match="PostgreSQL"):
+        publish_each_batch(file, "orders", payload="xml", document_id="id")

@@ -1,0 +1,1 @@
+"""The programs and checkpoints of releases, on Spark."""

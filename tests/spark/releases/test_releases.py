@@ -1,0 +1,106 @@
+"""Checkpoints and results that the releases wrote: streams resume without loss or duplicates."""
+
+from __future__ import annotations
+
+import json
+import shutil
+from collections import Counter
+from datetime import UTC, datetime
+from pathlib import Path
+
+import pytest
+
+pytest.importorskip("pyspark")
+from sardonyx import Document
+from sardonyx.broker import open_broker
+from sardonyx.errors import SettingsError
+from sardonyx.spark import PipelineSettings, read_results, run_pipeline
+from sardonyx.spark.portability import SPARK
+from tests.releases.archives import extract
+from tests.releases.writers import spark_deadlines
+from tests.releases.writers.spark import DOCUMENTS, ROOT, START_S, SUBSCRIPTIONS, files_with_paths, put
+from tests.spark.spark_support import contents
+
+FIXTURES = Path(__file__).parents[2] / "releases" / "fixtures"
+LATER = [f"<{name}><sku>{sku}</sku></{name}>" for name in ("ship", "bill") for sku in "BCD"]
+COLUMNS = ("document_id", "subscription_id", "notification_id", "result")
+
+
+STATE_STORE = pytest.mark.skipif(SPARK < (4, 1), reason="an older Spark cannot read the state store")
+BUCKETS = pytest.param("9a070ee/buckets", marks=STATE_STORE)
+
+
+@pytest.fixture(params=["3cc8c1a/spark", "f61aa92/spark", "9a070ee/driver", BUCKETS])
+def folder(request, tmp_path):
+    if (archive := FIXTURES / request.param / "run.tar.xz").exists():
+        extract(archive, tmp_path)
+    else:
+        shutil.copytree(FIXTURES / request.param, tmp_path, dirs_exist_ok=True)
+    for file in files_with_paths(tmp_path):
+        file.write_text(file.read_text().replace(ROOT, str(tmp_path)))
+    (tmp_path / "subscriptions.jsonl").write_text(SUBSCRIPTIONS)
+    for number, text in list(enumerate(DOCUMENTS + LATER))[6:]:  # the files of committed batches are gone
+        put(tmp_path / "in", number, text)
+    return tmp_path
+
+
+def settings(folder, checkpoint="checkpoint") -> PipelineSettings:
+    names = {"source": "in", "subscriptions": "subscriptions.jsonl", "sink": "out", "checkpoint": checkpoint}
+    return PipelineSettings(**{setting: str(folder / name) for setting, name in names.items()})
+
+
+def published(broker, texts, first=0) -> Counter:
+    report = broker.publish_many(
+        Document(f"{number:02}.xml", text, timestamp=datetime.fromtimestamp(START_S + number, UTC))
+        for number, text in enumerate(texts, first)
+    )
+    return rows_of(report)
+
+
+def rows_of(items) -> Counter:
+    return Counter(tuple(getattr(item, name) for name in COLUMNS) for item in items)
+
+
+def stored(spark, path) -> Counter:
+    rows = read_results(spark, path).where("document_id IS NOT NULL").collect()
+    assert [(row.document_id, row.error.kind) for row in rows if row.error] == [("03.xml", "not_well_formed")]
+    return rows_of(row for row in rows if row.error is None)
+
+
+def test_a_stream_resumes_with_its_open_joins_and_its_uncommitted_batch(spark, folder):
+    broker, _ = open_broker(folder / "subscriptions.jsonl")
+    expected = published(broker, DOCUMENTS)
+    assert stored(spark, folder / "out") == stored(spark, folder / "once") == expected
+    committed = [contents(folder / "out" / f"batch_id={number}") for number in range(3)]
+
+    # The uncommitted batch is pinned, so a new subscription applies from the batch after it.
+    (folder / "subscriptions.jsonl").write_text(SUBSCRIPTIONS + '{"subscription_id": "new", "query": "/*"}\n')
+    broker.register("new", "/*")
+    expected += published(broker, LATER, len(DOCUMENTS))
+    reports = []
+    run_pipeline(settings(folder), reports.append, spark)
+    assert [(report.batch_id, report.counts["joined"]) for report in reports] == [(3, 1), (4, 6)]
+    assert stored(spark, folder / "out") == expected
+    assert [contents(folder / "out" / f"batch_id={number}") for number in range(3)] == committed
+
+    # Another restart, now from logs of two versions; and readers that use Spark alone see old and new rows.
+    put(folder / "in", 20, LATER[1])
+    run_pipeline(settings(folder), spark=spark)
+    plain = spark.read.option("basePath", str(folder / "out")).parquet(f"{folder}/out/batch_id=*")
+    assert rows_of(plain.where("notification_id IS NOT NULL").collect()) == expected + published(broker, LATER[1:2], 20)
+
+
+def test_a_new_checkpoint_does_not_overwrite_the_results(spark, folder):
+    before = contents(folder / "out")
+    with pytest.raises(SettingsError, match="results of another run"):
+        run_pipeline(settings(folder, "new"), spark=spark)
+    assert contents(folder / "out") == before
+
+
+@pytest.mark.parametrize("joins_on", ["driver", pytest.param("executors", marks=STATE_STORE)])
+def test_open_deadlines_and_totals_fire_under_the_ids_of_the_release(spark, tmp_path, joins_on):
+    """First by a tick, then by documents. The results have typed fields."""
+    fixture = FIXTURES / "65502f1" / "spark"
+    extract(fixture / f"{joins_on}.tar.xz", tmp_path)
+    spark_deadlines.relocate(tmp_path, ROOT, tmp_path)
+    assert spark_deadlines.resume(spark, tmp_path) == json.loads((fixture / "expected.json").read_text())["results"]

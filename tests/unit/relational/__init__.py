@@ -1,1 +1,0 @@
-"""Tests of `sardonyx.relational` that need no store."""

@@ -1,1 +1,0 @@
-"""Tests of `sardonyx.spark` that need no JVM."""
