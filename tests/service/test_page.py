@@ -126,10 +126,9 @@ def test_the_metrics_and_settings_that_the_pages_name_exist(tmp_path: Path) -> N
     shown = r"^(?:# TYPE (?=sardonyx_pipeline_lag_))?(sardonyx_\w+)"
     assert named <= set(re.findall(shown, asyncio.run(scrape()), re.MULTILINE))
 
-    in_the_service = manual.read("reference/limits.md", "Deadlines in the service", "The service")
-    elsewhere = manual.read("reference/limits.md", "Every way to run", "Deadlines on Spark", "Spark", "Sites")
-    settings = set(re.findall(r"`((?:broker|limits|webhooks)\.[\w.]+)`", in_the_service))
-    settings |= {f"broker.{name}" for name in re.findall(r"`((?:joins|limits)\.[\w.]+)`", elsewhere)}
+    limits = manual.read("reference/limits.md") + manual.read("guides/delivery.md")
+    settings = set(re.findall(r"`((?:broker|webhooks)\.[\w.]+)`", limits))
+    settings |= {f"broker.{name}" for name in re.findall(r"`((?:joins|limits)\.[\w.]+)`", limits)}
     assert len(settings) > 5
     for name in settings:
         value: Any = ServiceSettings()

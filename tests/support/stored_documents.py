@@ -35,7 +35,7 @@ def letters(store: Store) -> list[tuple[str, ...]]:
 
 
 def plain(text: str) -> str:
-    """A document without that to which libxml2 gives other answers, as docs/reference/limits.md lists it."""
+    """A document without that to which libxml2 gives other answers, as docs/guides/relational.md lists it."""
     text = DECLARATION.sub("", text)
     # Comparing an element with a text, it takes what a comment says for text if only one character is before it.
     text = re.sub(r"<!--.*?-->", "<!---->", text, flags=re.DOTALL)
