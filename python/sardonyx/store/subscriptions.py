@@ -63,6 +63,8 @@ _AREA_WARNINGS = {
 }
 _RESTARTED = "it replaces a different join, so the documents published before no longer join"
 _STAYS_PAUSED = "it is paused, and matches nothing until it is resumed"
+_FEW_IDS = 1000
+"""So many ids are looked up one by one; for more, a scan costs less."""
 _CHECKED_STREAMS = 100
 """Streams of one registration that may get a warning; each check can cost a query."""
 
@@ -119,6 +121,8 @@ class RegistrationPolicy:
     """What filters may read with `sx:lookup`."""
     warns_of_unindexed: bool = True
     """Whether to report queries that are tried one by one. A caller with an index of all subscriptions asks that."""
+    before_commit: Callable[[sa.Connection], None] | None = None
+    """Writes what must change in the same transaction as the rows. It is also called if they are all refused."""
 
 
 class Registration:
@@ -149,6 +153,7 @@ class Registration:
         self._cautions = Cautions()
         self._restarted: list[str] = []
         self._paused: list[str] = []
+        self._publishers: set[str] | None = None
         self._cleared: Counter[str] = Counter()
         self._first_cleared: dict[str, str] = {}
         self._streams: dict[tuple[str | None, bool], str] = {}
@@ -358,12 +363,27 @@ class Registration:
                 if name in missing:
                     yield row, InvalidFieldError(f"there is no endpoint {self._policy.scope.shown(name)!r}")
 
+    def _orphaning(self, connection: sa.Connection, table: pa.Table) -> Iterator[tuple[int, SardonyxError]]:
+        if not has_tenants(connection):
+            return
+        ids = table["subscription_id"]
+        if len(ids) <= _FEW_IDS:
+            sources = chained_pauses.publishers(connection, ids.to_pylist())
+        else:  # one scan for a whole import
+            self._publishers = chained_pauses.publishers(connection) if self._publishers is None else self._publishers
+            sources = set(ids.filter(pc.is_in(ids, pa.array(self._publishers, pa.string()))).to_pylist())
+        if sources:
+            rows = table.select([*FIELDS, "paused"]).to_pylist()
+            changes = {row["subscription_id"]: row if row["language"] == "xscl" else None for row in rows}
+            errors = chained_pauses.orphaning(connection, sources, changes)
+            yield from ((at, errors[name]) for at, name in enumerate(changes) if name in errors)
+
     def _write(self, parts: Iterable[pa.RecordBatch]) -> int:
         """Write staged rows in one transaction; returns the new version."""
         with _change(self._database) as (connection, incoming, version):
             references = [self._unknown_endpoints, _delayed_joins, self._cycles, self._not_admitted]
             references = references if self._policy.checks_references else []
-            checks = (self._wrong_once_per, *references, self._unfit_for_lookups, _chained_pauses)
+            checks = (self._wrong_once_per, *references, self._unfit_for_lookups, _chained_pauses, self._orphaning)
             shown = self._policy.scope.shown
             if self._policy.checks_references and _missing_endpoints(connection, [self._options["endpoint"]]):
                 raise InvalidFieldError(f"there is no endpoint {shown(self._options['endpoint'])!r}")
@@ -387,6 +407,8 @@ class Registration:
             if has_tenants(connection):
                 paused = sa.select(_subscription.subscription_id).where(IS_PAUSED, _subscription.version == version)
                 self._paused += map(shown, connection.scalars(paused))
+            if self._policy.before_commit is not None:
+                self._policy.before_commit(connection)
         return version
 
     def _note_streams(self, table: pa.Table) -> None:
@@ -451,11 +473,19 @@ def _stored(connection: sa.Connection, ids: Sequence[str], fields: Iterable[str]
         yield from connection.execute(query, {"ids": ids[start : start + 1000]}).all()
 
 
-def unregister(database: Database, names: Sequence[str]) -> list[str]:
-    """Remove subscriptions in one transaction; returns the ids that were not there."""
+def unregister(database: Database, names: Sequence[str], *, spares_readers: bool = True) -> list[str]:
+    """Remove subscriptions in one transaction; returns the ids that were not there.
+
+    If it `spares_readers`, it raises `InvalidFieldError` for a join on whose stream an absence or a total depends.
+    """
     storable = list(dict.fromkeys(filter(is_storable, names)))
     known, gone = tables.subscription.c, tables.unregistered
     with _change(database) as (connection, incoming, version):
+        if spares_readers and has_tenants(connection):
+            sources = chained_pauses.publishers(connection, storable if len(storable) <= _FEW_IDS else None)
+            if sources := sources.intersection(storable):
+                for error in chained_pauses.orphaning(connection, sources, dict.fromkeys(storable)).values():
+                    raise error
         given = pa.table({"subscription_id": pa.array(storable, pa.string())})
         bulk.append(connection.connection.driver_connection, incoming.name, given, incoming.schema)
         found = sa.select(sa.literal(version, sa.BigInteger), known.number, known.subscription_id).where(

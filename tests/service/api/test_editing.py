@@ -1,10 +1,13 @@
 """Pausing, renaming and editing a subscription, through the API and the console."""
 
+import errno
 import json
 import time
 
 import pytest
 
+from sardonyx.service.accounts import editing
+from sardonyx.store.service.delivery.redirecting import redirect
 from tests.service.channels.conftest import mailbox as mailbox
 from tests.service.tenants.conftest import on_both
 from tests.service.tenants.conftest import only_settle as only_settle
@@ -135,6 +138,31 @@ def test_waiting_matches_follow_a_new_endpoint_unless_it_is_put(site):
     assert {each.subscription_id: each.endpoint for each in log} == {"made": "new", "slow": "new", "put": "old"}
     (after,) = user.get("/v1/notifications?subscription_id=made")
     assert after == before | {"number": after["number"]}
+
+
+@on_both
+@pytest.mark.usefixtures("only_settle")
+def test_an_endpoint_changes_together_with_its_waiting_matches_or_not_at_all(site, monkeypatch):
+    def fail(connection, **names):
+        redirect(connection, **names)
+        raise OSError(errno.ENOSPC, "the disk is full")
+
+    def endpoints():
+        return [site.service.subscription("s").endpoint, *(each.endpoint for each in site.service.notifications())]
+
+    operator = site.start()
+    for name in ("old", "new"):
+        operator.ok("PUT", f"/v1/endpoints/{name}", {"url": "http://127.0.0.1:9/"})
+        operator.ok("POST", f"/v1/endpoints/{name}/pause")
+    operator.subscribe("s", "/a", endpoint="old")
+    operator.publish("shop", "d", "<a/>")
+    operator.refused(422, "PATCH", "/v1/subscriptions/s", {"endpoint": "new", "query": "/a["})
+    with monkeypatch.context() as patch:
+        patch.setattr(editing, "redirect", fail)
+        operator.refused(507, "PATCH", "/v1/subscriptions/s", {"endpoint": "new"})
+    assert endpoints() == ["old", "old"]
+    operator.ok("PATCH", "/v1/subscriptions/s", {"endpoint": "new"})
+    assert endpoints() == ["new", "new"]
 
 
 def test_correcting_an_endpoint_on_its_page_ends_the_pause_that_failures_caused(site, mailbox):

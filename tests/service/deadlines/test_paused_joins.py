@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from sardonyx import Document
-from sardonyx.errors import InvalidFieldError
+from sardonyx import Document, Subscription
+from sardonyx.errors import InvalidFieldError, SardonyxError
 from sardonyx.service.accounts import editing
 from tests.service.deadlines.conftest import GRACE, SPENT, for_both_owners, on_both, order, payment, ship
 
@@ -97,3 +97,27 @@ def test_no_join_runs_while_the_join_that_feeds_it_is_paused(rig, tmp_path):
         assert load(watch=False, relay=False) == {"watch", "relay"}
         assert not load(watch=False, relay=False, clean=False)
         assert not load(watch=True, relay=True, clean=True)
+
+
+@on_both
+def test_the_join_that_feeds_an_absence_is_neither_removed_nor_turned_elsewhere(rig):
+    clean = "SELECT <sent>{$o}</sent> FROM depot/ship[order->o] PUBLISH shipped"
+    rig.start()
+    for tenant, start in (("acme", 0), (None, 1000)):
+        rig.become(tenant)
+        rig.subscribe(clean, "clean")
+        rig.subscribe("SELECT <sent>{$o}</sent> FROM shipped/sent[order->o] PUBLISH relayed", "relay")
+        rig.subscribe("shop/order[id->a] NOT FOLLOWED BY{a = b, 1 min} relayed/sent[order->b]")
+        with pytest.raises(InvalidFieldError, match="the join 'relay' reads the stream 'shipped', which only 'clean'"):
+            rig.account.unregister("clean")
+        with pytest.raises(InvalidFieldError, match="the join 'watch' reads the stream 'relayed'"):
+            rig.account.register(Subscription("relay", "/sent", stream="shop"))
+        with pytest.raises(SardonyxError, match="the join 'relay' reads"):
+            rig.subscribe(clean.replace("shipped", "elsewhere"), "clean")
+        rig.subscribe(clean, "successor")
+        rig.account.unregister("clean")
+        rig.publish(order(tenant, start), ship(tenant, start + 5), order(start, start + 6))
+        rig.idle(67 + GRACE)
+        assert rig.absent() == [f"o{start}"]
+        rig.account.unregister("watch")
+        rig.account.unregister("successor")  # a plain join only finds less

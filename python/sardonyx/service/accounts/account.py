@@ -247,6 +247,7 @@ class Account(Queries):
         may_publish: bool = True,
         display_name: str | None = None,
         paused: bool | None = None,
+        before_commit: Callable[[Any], None] | None = None,
     ) -> Registered:
         """Register a subscription, or replace the one of its id; documents published from now on are matched with it.
 
@@ -254,10 +255,11 @@ class Account(Queries):
         or a join's block that no stored document matches. A join with `PUBLISH` is refused unless `may_publish`, and
         always if it names the stream `notices`. None keeps the `display_name` and whether it is `paused`, except
         that a search which is named after its words gets the name of its new words. An empty name is none.
+        `before_commit` gets the connection, to write what must change together with the subscription.
         """
         status = Status(display_name, paused, self.clock.now())
         with self.metered():
-            return self._register(self.complete(subscription), wishes, delay, may_publish, status)
+            return self._register(self.complete(subscription), wishes, delay, may_publish, status, before_commit)
 
     def _register(
         self,
@@ -266,6 +268,7 @@ class Account(Queries):
         delay: timedelta | None,
         may_publish: bool,
         status: Status,
+        before_commit: Callable[[Any], None] | None,
     ) -> Registered:
         name = subscription.subscription_id
         known = self.subscription(name)
@@ -280,7 +283,7 @@ class Account(Queries):
             raise exceeded("cost_limit", self.quotas.cost_limit, f"it costs too much on {documents} recent documents")
         if known is not None and known.delay_seconds is not None and delay is None:
             self._publishing.delayed.catch_up()  # or the next publisher would wait for that
-        report = self._registration(wishes, delay, may_publish, status).run([subscription])
+        report = self._registration(wishes, delay, may_publish, status, before_commit).run([subscription])
         for letter in report.refused:
             raise _error(self._hinted(letter, subscription))
         self.stages.tenants.strikes.forgive(self.scope.stored(name))
@@ -365,8 +368,9 @@ class Account(Queries):
         return [reason for _, reason in self._publishing.population.unindexed(ids, self.scope)]
 
     def _registration(
-        self, wishes: Wishes | None, delay: timedelta | None, may_publish: bool, status: Status
-    ) -> Registration:
+        self, wishes: Wishes | None, delay: timedelta | None, may_publish: bool, status: Status,
+        before_commit: Callable[[Any], None] | None = None,
+    ) -> Registration:  # fmt: skip
         def publish_refusal(stream: str) -> str | None:
             is_tenants = self.tenant_id is None and self.stages.tenants.owner_of(stream).tenant_id is not None
             if stream == NOTICES or is_tenants:
@@ -389,6 +393,7 @@ class Account(Queries):
             screen=self._screen(),
             measure=admission.measure,
             lookups=self.store.lookups,
+            before_commit=before_commit,
         )
         return Registration(self.store, policy, wishes, delay, status)
 
@@ -400,7 +405,7 @@ class Account(Queries):
         return mistyped or (area_warning(streams, shown) if has_area else None)
 
     def unregister(self, subscription_id: str) -> None:
-        """Remove a subscription. Raises `UnknownSubscriptionError`."""
+        """Remove a subscription. Raises `UnknownSubscriptionError`, and `InvalidFieldError` as `Store.unregister`."""
         name = self.scope.stored(subscription_id)
         if self.store.unregister(name):
             raise UnknownSubscriptionError("no such subscription is registered", subscription_id=subscription_id)

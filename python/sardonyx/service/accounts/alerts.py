@@ -11,7 +11,6 @@ from collections.abc import Iterator
 from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass, replace
 from datetime import timedelta
-from functools import partial
 from itertools import count, product
 from typing import Any
 
@@ -109,8 +108,8 @@ async def save(
     wishes = _wishes(account, alert, endpoint, known)
     if not replaces:
         name = await asyncio.to_thread(_name_for, account, alert, wishes, target.delay, name)
-    register = partial(account.register, display_name=display_name, paused=None if replaces else False)
-    async with editing.redirecting(account, name), AsyncExitStack() as undo:
+    status = {"display_name": display_name, "paused": None if replaces else False}
+    async with AsyncExitStack() as undo:
         state = None
         if endpoint is not None and settings is not None:
             former = await asyncio.to_thread(account.endpoint, endpoint)
@@ -119,7 +118,7 @@ async def save(
                 undo.push_async_callback(endpoints.remove, account, endpoint)
             else:
                 undo.push_async_callback(endpoints.put, account, endpoint, **_settings_of(former), ask=False)
-        await asyncio.to_thread(register, alert.subscription(account, name), wishes, target.delay)
+        await editing.edit(account, alert.subscription(account, name), wishes, target.delay, **status)
         undo.pop_all()
     if known is not None and known.endpoint not in (None, endpoint):
         await _remove_if_useless(account, known.endpoint or "")

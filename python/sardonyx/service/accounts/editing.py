@@ -3,17 +3,20 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, suppress
+from contextlib import suppress
+from datetime import timedelta
+from functools import partial
+from typing import Any
 
 from sardonyx.errors import SubscriptionError, UnknownSubscriptionError
+from sardonyx.model import Subscription
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.backtesting import alone
-from sardonyx.store import status, suspension
+from sardonyx.store import Delivery, Store, status, suspension
 from sardonyx.store.records import Registered, StoredSubscription
 from sardonyx.store.service.delivery.redirecting import redirect
 
-__all__ = ["losses_by_pause", "pause", "redirecting", "rename", "require", "resume"]
+__all__ = ["edit", "losses_by_pause", "pause", "rename", "require", "resume"]
 
 
 def require(account: Account, subscription_id: str) -> StoredSubscription:
@@ -68,18 +71,24 @@ def rename(account: Account, subscription_id: str, name: str) -> None:
     status.rename(account.store, account.scope.stored(subscription_id), "" if name == subscription_id else name)
 
 
-@asynccontextmanager
-async def redirecting(account: Account, subscription_id: str) -> AsyncIterator[None]:
-    """If the block gives a subscription another endpoint, that one gets what has not reached the former endpoint."""
-    before = await asyncio.to_thread(account.subscription, subscription_id)
-    yield
-    if before is None or before.endpoint is None:
-        return
-    after = await asyncio.to_thread(account.subscription, subscription_id)
-    if after is not None and after.endpoint not in (None, before.endpoint):
-        stored = account.scope.stored
-        # Only with its worker stopped is the cursor of the former endpoint final.
-        await account.stages.delivery.change(
-            stored(before.endpoint), redirect, subscription_id=stored(subscription_id), to=stored(after.endpoint)
-        )
-        account.stages.log.look()
+async def edit(
+    account: Account, subscription: Subscription, wishes: Delivery, delay: timedelta | None, **options: Any
+) -> Registered:
+    """As `Account.register`. In the same transaction, a new endpoint gets what has not reached the former one."""
+    register = partial(account.register, subscription, wishes, delay, **options)
+    known = await asyncio.to_thread(account.subscription, subscription.subscription_id)
+    if known is None or known.endpoint is None or wishes.endpoint in (None, known.endpoint):
+        return await asyncio.to_thread(register)
+    name, former = account.scope.stored(subscription.subscription_id), account.scope.stored(known.endpoint)
+    move, registered = partial(redirect, subscription_id=name, endpoint_id=former), list[Registered]()
+
+    def write(store: Store, _: str) -> None:
+        registered.append(register(before_commit=move))
+        if account.settings.is_postgresql:  # a publishing transaction may have run beside that one
+            with store.writing() as connection:
+                move(connection)
+
+    # Only with its worker stopped is the cursor of the former endpoint final.
+    await account.stages.delivery.change(former, write)
+    account.stages.log.look()
+    return registered[0]

@@ -10,7 +10,6 @@ from fastapi import APIRouter, Path, Query, Request, Response
 from sardonyx.service.access.responses import json_list
 from sardonyx.service.access.rules import Caller
 from sardonyx.service.accounts import editing
-from sardonyx.service.accounts.account import Account
 from sardonyx.service.api.models import (
     DeadlinesState,
     Number,
@@ -21,16 +20,10 @@ from sardonyx.service.api.models import (
     TimedSubscriptionState,
 )
 from sardonyx.service.problems import Problem, documented
-from sardonyx.store.records import Registered
 
 __all__ = ["router"]
 
 Name = Annotated[str, Path(min_length=1, max_length=1000, description="The id of the subscription.")]
-
-
-def _register(account: Account, subscription_id: str, fields: SubscriptionFields, request: Request) -> Registered:
-    subscription, may_publish = fields.subscription(subscription_id), request.state.key.allows("publish")
-    return account.register(subscription, fields.wishes(), fields.delay, may_publish=may_publish, **fields.status())
 
 
 def router() -> APIRouter:
@@ -50,7 +43,8 @@ def router() -> APIRouter:
         Documents that are published after the response are matched with it. An invalid query gets an error with line
         and column. `warnings` says if no stored document would have matched. It ends a suspension, but no pause.
         """
-        made = _register(account, subscription_id, fields, request)
+        subscription, may_publish = fields.subscription(subscription_id), request.state.key.allows("publish")
+        made = account.register(subscription, fields.wishes(), fields.delay, may_publish=may_publish, **fields.status())
         response.status_code = 201 if made.is_new else 200
         return made
 
@@ -60,9 +54,14 @@ def router() -> APIRouter:
 
         Unlike after a PUT, a new `endpoint` also gets the notifications that have not reached the former one.
         """
-        async with editing.redirecting(account, subscription_id):
-            known = await asyncio.to_thread(editing.require, account, subscription_id)
-            return await asyncio.to_thread(_register, account, subscription_id, changes.applied_to(known), request)
+
+        def read_changes() -> tuple[Any, ...]:
+            fields = changes.applied_to(editing.require(account, subscription_id))
+            return fields.subscription(subscription_id), fields.wishes(), fields.delay, fields.status()
+
+        subscription, wishes, delay, status = await asyncio.to_thread(read_changes)
+        may_publish = request.state.key.allows("publish")
+        return await editing.edit(account, subscription, wishes, delay, may_publish=may_publish, **status)
 
     @routes.post(
         "/subscriptions/{subscription_id:text}/pause", response_model=RegisteredState, responses=documented(404)

@@ -34,7 +34,7 @@ from sardonyx.service.access.rules import Caller
 from sardonyx.service.access.stored import turn
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.backtesting import alone, cautions
-from sardonyx.service.accounts.editing import redirecting
+from sardonyx.service.accounts.editing import edit
 from sardonyx.service.console.clauses import essential
 from sardonyx.service.console.conditions import Condition, conditions_of, marks, with_condition
 from sardonyx.service.console.drawing import Drawing, drawn
@@ -156,8 +156,7 @@ def router(pages: Pages) -> APIRouter:
         if button == "save":
             if not request.state.key.allows("subscribe"):
                 raise HTTPException(403, "saving a subscription needs the scope 'subscribe'")
-            async with redirecting(account, fields.changes):
-                return await asyncio.to_thread(trial.save, request, fields)
+            return await trial.save(request, fields)
         if button == "search":
             fields = await asyncio.to_thread(trial.as_search, fields)
         if isinstance(value, str):
@@ -256,37 +255,42 @@ class Trial:
             changes=subscription_id,
         )
 
-    def save(self, request: Request, fields: Fields) -> Response:
+    async def save(self, request: Request, fields: Fields) -> Response:
         """Register what was typed, and show the subscription."""
         try:
-            name = fields.subscription_id.strip()
-            if not name:
-                raise InvalidFieldError("the subscription needs a name")
-            if name != fields.changes and self._account.subscription(name) is not None:
-                raise InvalidFieldError(
-                    f"there is a subscription {name!r} already; change that one, or choose another name"
-                )
-            area = as_geojson(fields.area) if fields.area.strip() else None
-            known = self._changed(fields)
-            wishes = replace(Delivery() if known is None else known.wishes, endpoint=fields.endpoint or None, area=area)
-            if fields.once_per is not None:
-                key = fields.once_per.strip() or None
-                window = _delay(fields.once_per_seconds or "", "the time of a key") if key else None
-                wishes = replace(
-                    wishes, once_per=key, once_per_seconds=None if window is None else window.total_seconds()
-                )
-            kept = None if known is None else known.delay_seconds
-            delay = _delay(str(kept or "") if fields.delay is None else fields.delay)
-            draft = self._draft(fields)
-            if known is not None and not fields.drop_state:
-                with self._account.metered():
-                    loss = loss_by(self._account, draft)
-                if loss is not None:
-                    return self.page(request, fields, loss=loss)
-            self._account.register(draft, wishes, delay, may_publish=request.state.key.allows("publish"))
+            checked = await asyncio.to_thread(self._checked, request, fields)
+            if isinstance(checked, Response):
+                return checked
+            await edit(self._account, *checked, may_publish=request.state.key.allows("publish"))
         except SardonyxError as error:
-            return self.page(request, fields, error)
+            return await asyncio.to_thread(self.page, request, fields, error)
         return RedirectResponse(place("subscriptions", fields.subscription_id.strip()), 303)
+
+    def _checked(self, request: Request, fields: Fields) -> tuple[Subscription, Delivery, timedelta | None] | Response:
+        """What to register, or the page that asks first."""
+        name = fields.subscription_id.strip()
+        if not name:
+            raise InvalidFieldError("the subscription needs a name")
+        if name != fields.changes and self._account.subscription(name) is not None:
+            raise InvalidFieldError(
+                f"there is a subscription {name!r} already; change that one, or choose another name"
+            )
+        area = as_geojson(fields.area) if fields.area.strip() else None
+        known = self._changed(fields)
+        wishes = replace(Delivery() if known is None else known.wishes, endpoint=fields.endpoint or None, area=area)
+        if fields.once_per is not None:
+            key = fields.once_per.strip() or None
+            window = _delay(fields.once_per_seconds or "", "the time of a key") if key else None
+            wishes = replace(wishes, once_per=key, once_per_seconds=None if window is None else window.total_seconds())
+        kept = None if known is None else known.delay_seconds
+        delay = _delay(str(kept or "") if fields.delay is None else fields.delay)
+        draft = self._draft(fields)
+        if known is not None and not fields.drop_state:
+            with self._account.metered():
+                loss = loss_by(self._account, draft)
+            if loss is not None:
+                return self.page(request, fields, loss=loss)
+        return draft, wishes, delay
 
     def with_condition(self, fields: Fields) -> Fields:
         """The fields with the chosen condition in the query."""
