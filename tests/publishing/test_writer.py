@@ -20,6 +20,7 @@ from sardonyx.store.once import key_paths
 from sardonyx.store.service.maintenance import retention
 from tests.publishing.conftest import Rig
 from tests.support.databases import sql
+from tests.support.feeds import reported
 from tests.support.formats import FAR, HERE, NEAR, SEVERE, THERE, alert, cancel, edxl, invoice, refer
 
 CANCELS = "/cap:alert[cap:msgType = 'Cancel']"
@@ -139,6 +140,35 @@ def test_an_outline_ends_its_key_or_gives_a_dead_letter(make_rig, kind, is_regis
     letters = [(it.kind, it.subscription_id, it.can_retry) for it in rig.service.dead_letters()]
     expected = (["a", "end", "news"], []) if is_registered_first else (["a", "end"], [("once_per", "s", False)])
     assert (rig.received("s"), letters) == expected
+
+
+@pytest.mark.parametrize("kind", ["Cancel", "Update"])
+def test_ending_an_alert_that_a_prefilter_has_left_out_gives_a_dead_letter(make_rig, kind):
+    rig = make_rig(None)
+    rig.subscribe("s", SEVERE, once_per="//cap:circle")
+    rig.send(alert("a", NEAR), alert("direct", FAR, kind=kind, references=refer("unknown")))
+    rig.service.intake.references.streams.filtered.add("cap")
+    for name, ended in {"known": refer("a"), "later": "x,y,2999-01-01T00:00:00+00:00", "end": refer("minor")}.items():
+        rig.send(alert(name, FAR, kind=kind, references=ended))
+    assert [(it.kind, it.document_id, "'minor'" in it.message) for it in rig.service.dead_letters()] == [
+        ("once_per", "end", True)
+    ]
+
+
+def test_a_notice_tells_of_documents_that_were_stored_without_once_per(make_rig):
+    def look():
+        rig.run(rig.service.stages.publishing.look_for_bypasses())
+        return reported(rig.service)
+
+    rig = make_rig(None)
+    rig.subscribe("s", "/a", "shop", once_per="/a/@k")
+    look()
+    rig.send("<a k='1'/>", stream="shop")
+    store = rig.service.store
+    store.publish([Document("other", "<a k='1'/>", "other")], store.broker())
+    assert look() == []
+    store.publish([Document("repeat", "<a k='1'/>", "shop")], store.broker())
+    assert look() == ["stream-warning bypassed"]
 
 
 def test_an_unwanted_document_holds_its_id_against_uploads(rig, make_rig):

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
+from datetime import datetime, timedelta
 from operator import attrgetter
 from typing import Any
 
@@ -30,6 +31,8 @@ __all__ = ["KeyReader", "Rules"]
 _BYTES_PER_COST = 32
 """Each evaluation checks the document's encoding, which its cost limit does not count."""
 _NO_KEYS = Keys()
+_LAG = timedelta(minutes=1)
+"""A prefilter or a site learns of a subscription a little later than the store."""
 
 
 class Rules:
@@ -100,10 +103,12 @@ class KeyReader:
         if not any(each.is_cancellation for each in messages):
             own = self._keys(document, rules, status)
             # A warning that is lowered and raised again is news, although it has had that key before.
-            updated = list(self._updated(document)) if any(each.references for each in messages) else []
+            is_update = any(each.references for each in messages)
+            updated = list(self._updated(document)) if is_update else []
             before = {key for each in updated for key in self._keys(each, rules, status).digests}
             outdated = list(before.difference(own.digests)) if before else ()
-            return own._replace(ended=outdated, letters=_letters(updated, rules))
+            letters = self._letters(document, updated, rules) if is_update else ()
+            return own._replace(ended=outdated, letters=letters)
         # What is issued after a cancellation is news again.
         parents = list(
             {each.number: each for each in (*references.of(document), *references.late(document, 0))}.values()
@@ -111,7 +116,7 @@ class KeyReader:
         stored = [(None, document), *parents, *references.ancestors(parents)]
         cancelled = [each for number, own in stored for each in (own, *references.outlined(own, number))]
         ended = [key for each in cancelled for key in self._keys(each, rules, status).digests]
-        return Keys(ended=ended, letters=_letters(cancelled, rules))
+        return Keys(ended=ended, letters=self._letters(document, cancelled, rules))
 
     def is_cancellation(self, document: Document) -> bool:
         """Whether a document cancels others, or is an envelope with one that does."""
@@ -188,14 +193,21 @@ class KeyReader:
             return None
         return None if key is None else digest_of(status + key)
 
-
-def _letters(ended: Sequence[Document], rules: Sequence[tuple[str, Rule]]) -> list[DeadLetter]:
-    """A dead letter for each subscription whose expression is newer than the outline of an ended alert."""
-    letters: dict[str, str] = {}
-    for alert in (each for each in ended if isinstance(each, Outline)):
+    def _letters(
+        self, document: Document, ended: Sequence[Document], rules: Sequence[tuple[str, Rule]]
+    ) -> list[DeadLetter]:
+        """A dead letter for each subscription whose expression is newer than an ended alert that was not stored."""
+        unknown: dict[str, str] = {}
+        for alert_id, sent in self._references.left_out(document):
+            unknown |= {name: alert_id for name, rule in rules if _may_precede(sent, rule)}
+        for alert in (each for each in ended if isinstance(each, Outline)):
+            unknown |= {name: alert.document_id for name, rule in rules if rule.path.name not in alert.keys}
         message = (
-            f"this document ends the alert {alert.document_id!r}, which came before this once_per and was not stored. "
-            "If that alert had the key of a notified one, later alerts with the key stay suppressed until it expires"
+            "this document ends the alert {!r}, which came before this once_per and was not stored. If that alert had "
+            "the key of a notified one, later alerts with the key stay suppressed until it expires"
         )
-        letters |= {name: message for name, rule in rules if rule.path.name not in alert.keys}
-    return [DeadLetter("once_per", message, subscription_id=name) for name, message in letters.items()]
+        return [DeadLetter("once_per", message.format(it), subscription_id=name) for name, it in unknown.items()]
+
+
+def _may_precede(sent: datetime | None, rule: Rule) -> bool:
+    return sent is None or rule.changed_at is None or sent <= rule.changed_at + _LAG

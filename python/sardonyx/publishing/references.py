@@ -58,6 +58,8 @@ class Streams(NamedTuple):
     """The streams to which feeds were added at run time. It only grows."""
     listeners: list[Callable[[Document, str, str, str | None], None]]
     """They get each call of `warn`: the document, the topic, the message and the subscription."""
+    filtered: set[str | None]
+    """The streams that have got documents from a prefilter or a site, which leave out unwanted ones. It only grows."""
 
     @property
     def known(self) -> dict[str, StreamRules]:
@@ -81,6 +83,7 @@ class Streams(NamedTuple):
             EnvelopeFacts(),
             {},
             [],
+            set(),
         )
 
     def warn(
@@ -156,6 +159,18 @@ class References:
         """As `of`, for the unwanted alerts that are not stored."""
         named = (each for found in self._resolve(document, number, with_outlines=True) for each, _ in found)
         return [each.document for each in named if isinstance(each.document, Outline)]
+
+    def left_out(self, document: Document) -> list[tuple[str, datetime | None]]:
+        """The id and time of each alert that it ends, and of which a prefilter or site may have passed on nothing.
+
+        An alert that a known one has updated was ended by that update.
+        """
+        if document.stream not in self.streams.filtered:
+            return []
+        known = [each.document for found in self._resolve(document, None, with_outlines=True) for each, _ in found]
+        covered = {name for each in known for names in self.stated_ids(each) for name in names}
+        named = [each for own in self._messages(document) for each in own.references][-_REFERENCES:]
+        return [(name, sent) for sender, name, sent in named if (sender, name) not in covered]
 
     def ancestors(self, parents: Sequence[Found]) -> Iterator[Found]:
         """The documents that some documents refer to, directly or not, nearest first."""

@@ -61,6 +61,7 @@ class Watch:
             else:
                 self._service.end("delivery-held")
             await asyncio.to_thread(self._look_at_store, known)
+            await self._stages.publishing.look_for_bypasses()
 
     def close(self) -> None:
         """Record that the service stops in order. It blocks."""

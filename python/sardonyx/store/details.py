@@ -13,7 +13,7 @@ from sardonyx.model import DeadLetter, Notification
 
 __all__ = ["Details", "Outage", "OutageCause", "plain_details"]
 
-OutageCause = Literal["down", "failing", "paused", "backlog", "bypassed", "refused", "rebuilt", "lost"]
+OutageCause = Literal["down", "failing", "paused", "backlog", "bypassed", "refused", "rebuilt", "lost", "overtaken"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,7 +24,7 @@ class Outage:
     """`down` for the service itself; a source is `failing` or `paused`, or has a `backlog`.
 
     An absence also names when a document `bypassed` the service or was `refused`, when a source has `lost` documents,
-    and when its state was `rebuilt`."""
+    when its state was `rebuilt`, and when its reply may have `overtaken` its request."""
     since: datetime
     """The last time at which all was known to be well."""
     until: datetime | None = None
@@ -48,6 +48,8 @@ class Outage:
             return f"A document{of_stream} could not be joined at {since} UTC, and became a dead letter."
         if self.cause == "rebuilt":
             return f"The state of the join was rebuilt at {since} UTC, without some of the earlier documents."
+        if self.cause == "overtaken":
+            return f"A reply arrived shortly before its request, which has no timestamp and arrived at {since} UTC."
         who = "A source" if self.source is None else f"The source {self.source}"
         who = "The service" if self.cause == "down" else f"{who} of the stream {self.stream}" if self.stream else who
         if self.cause == "lost":

@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from datetime import datetime
 from itertools import takewhile
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 
@@ -128,6 +128,7 @@ _MISSED = (
     .where(_IS_REFUSED | _letter.kind.in_((*UNTIMED, "join_state")), _letter.refused_at >= sa.bindparam("since"))
     .group_by(*_ABOUT)
 )
+_IS_SHARED = _document.stream.not_like(TENANT_NOTICES)
 _NO_BOUND = 2**63 - 1
 _REPEAT = "="
 """Begins the aliases that are repeat keys."""
@@ -213,7 +214,7 @@ class Lookup:
 
         They end with `number`, or else at the time `until`. Returns None if there are more than `most`.
         """
-        is_wanted = _document.stream.not_like(TENANT_NOTICES)
+        is_wanted: sa.ColumnElement[bool] = _IS_SHARED
         if streams is not None:  # through the index, the documents of several streams would all be sorted
             is_wanted = (_document.stream if len(streams) == 1 else _document.stream + "").in_(streams)
         asked = sa.select(_document.number, _document.received_at).where(is_wanted).limit(most + 1)
@@ -224,6 +225,27 @@ class Lookup:
                 rows = connection.execute(asked.where(_document.number > number).order_by(_document.number)).all()
                 found += (row.number for row in takewhile(lambda row: row.received_at <= until, rows))
         return found if len(found) <= most else None
+
+    def before(
+        self, streams: Collection[str] | None, number: int, since: datetime, most: int, most_bytes: int
+    ) -> tuple[dict[int, datetime], bool]:
+        """The arrivals of the documents of some streams, or of all, from a number back to a time, the newest first.
+
+        They end early at `most` documents or `most_bytes`; the second result says whether they are complete.
+        """
+        size, found = sa.func.coalesce(sa.func.length(_document.payload), 0), dict[int, datetime]()
+        asked = sa.select(_document.number, _document.received_at, size).order_by(_document.number.desc())
+        with self._connection() as connection:
+            rows: list[Any] = []
+            for is_wanted in [_IS_SHARED] if streams is None else [_document.stream == each for each in streams]:
+                rows += connection.execute(asked.where(is_wanted, _document.number <= number).limit(most + 1))
+        for own, received_at, own_bytes in sorted(rows, reverse=True):
+            if received_at < since:
+                break
+            if len(found) == most or (most_bytes := most_bytes - own_bytes) < 0:
+                return found, False
+            found[own] = received_at
+        return found, True
 
     def documents(self, numbers: Sequence[int], most_bytes: int) -> list[Found] | None:
         """Those of some documents that are stored; None if they are larger together than a size."""

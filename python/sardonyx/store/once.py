@@ -115,14 +115,16 @@ class Rule(NamedTuple):
     """Marks its keys, which thus count until the subscription is removed, or gets another `once_per` or area."""
     delay_ms: int
     stream: str | None
+    changed_at: datetime | None = None
+    """When the subscription was last registered; None for a former one."""
 
     @classmethod
-    def of(cls, number: int, row: Any) -> Rule:
+    def of(cls, number: int, row: Any, changed_at: datetime | None = None) -> Rule:
         """The rule in a row of `subscription` or `former_subscription`."""
         path = KeyPath.of(row.once_per, row.namespaces, row.ignore_namespaces)
         tag = digest_of(f"{number}\0{row.once_per}\0{row.area or ''}")
         window, delay = row.once_per_seconds or DEFAULT_SECONDS, row.delay_seconds or 0
-        return cls(number, path, round(1000 * window), tag, round(1000 * delay), row.stream)
+        return cls(number, path, round(1000 * window), tag, round(1000 * delay), row.stream, changed_at)
 
 
 class Keys(NamedTuple):
@@ -154,13 +156,13 @@ def digest_of(key: str) -> int:
 
 def read_rules(connection: sa.Connection, since: int | None = None, name: str | None = None) -> dict[str, Rule]:
     """By id, the rules of all subscriptions, of those that were registered after a version, or of one."""
-    asked = sa.select(_known.subscription_id, _known.number, *_known[_TERMS]).where(
+    asked = sa.select(_known.subscription_id, _known.number, _known.changed_at, *_known[_TERMS]).where(
         _known.once_per.is_not(None),
         _known.language != "xscl",
         sa.true() if since is None else _known.version > since,
         sa.true() if name is None else _known.subscription_id == name,
     )
-    return {row.subscription_id: Rule.of(row.number, row) for row in connection.execute(asked)}
+    return {row.subscription_id: Rule.of(row.number, row, row.changed_at) for row in connection.execute(asked)}
 
 
 def key_paths(connection: sa.Connection) -> dict[str | None, set[KeyPath]]:

@@ -82,10 +82,12 @@ def test_deadlines_wait_for_the_offset_of_a_report_and_until_it_is_gone(tmp_path
     with client_of(service):
         until(lambda: not has_taken_up(None), "a topic without a report to be read")
         report(0, None)
+        assert (filtered := service.intake.references.streams.filtered) == set()
         for name, millisecond in (("o9", 5000), ("o1", 0), ("o2", 0)):
             send(admin, topic, name, millisecond, **{HEADER: ""})
         report(3, stopped := datetime(2026, 1, 1, tzinfo=UTC))
         until(lambda: has_taken_up(stopped) and service.deadlines().open == 3, "the first report")
+        assert filtered == {"shop"}
         time.sleep(2)
         report(4, datetime.now(UTC))
         time.sleep(2)

@@ -13,6 +13,7 @@ from tests.service.deadlines.conftest import GRACE, UNSHIPPED, for_both_owners, 
 from tests.service.deadlines.inputs import SHIPPED, send
 from tests.service.receiver import receiving
 from tests.service.tenants.conftest import site as site
+from tests.support.feeds import reported
 
 
 @pytest.mark.parametrize("is_retried", [False, True])
@@ -34,6 +35,38 @@ def test_an_absence_whose_reply_was_not_later_than_its_request_is_uncertain(past
     assert timed.heading(told["o1"], "").startswith("Uncertain: No ship")
     assert "-10 s TO 1 h" in timed.doubts(told["o1"])[0]
     assert bounded == ["o2"]
+
+
+@pytest.mark.parametrize(("rig", "tenant"), [("sqlite", "acme"), ("postgresql", None)], indirect=["rig"])
+def test_an_absence_is_uncertain_if_a_reply_to_no_other_request_came_shortly_before(past, tenant):
+    def step(seconds, *documents):
+        send(past, *(replace(each, stream="shop", document_id=f"{each.document_id}-{seconds}") for each in documents))
+        past.idle(seconds)
+
+    past.start()
+    past.become(tenant)
+    past.subscribe(UNSHIPPED.replace("depot/", "shop/"))
+    past.subscribe("shop/order[id->a] NOT FOLLOWED BY{a = b, 1 min} shop/order[id->b]", "heartbeat")
+    step(620, ship("old", 0))
+    step(9, order("again"))
+    step(300, ship("again", 0), ship("early", 0))
+    step(72 + GRACE, order("old"), order("early"), order("again"), order("alone"))
+    causes = {each.document_id.split("-")[0]: [it.cause for it in each.details.outages] for each in past.told()}
+    assert causes == {"oold": [], "oearly": ["overtaken"], "oagain": [], "oalone": []}
+    assert [each.details.is_uncertain for each in past.told("heartbeat")] == [False] * 5
+    assert reported(past.service) == []
+
+
+def test_a_notice_says_that_a_stream_is_too_busy_to_look_for_earlier_replies(past, monkeypatch):
+    monkeypatch.setattr("sardonyx.service.publishing.overtaking._DOCUMENTS", 2)
+    past.start()
+    past.subscribe()
+    send(past, ship(1, 0), ship(2, 0))
+    past.idle(18)
+    send(past, order(2))
+    past.idle(72 + GRACE)
+    assert [[it.cause for it in each.details.outages] for each in past.told()] == [["overtaken"]]
+    assert reported(past.service) == ["subscription-warning overtaking"]
 
 
 @on_both

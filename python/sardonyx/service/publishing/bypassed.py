@@ -1,15 +1,22 @@
-"""`Bypassed`: notices documents that another program has stored, which the running joins do not get."""
+"""`Bypassed`: notices documents that another program has stored, which the service's stages do not get."""
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable
 
+from sardonyx.model import Document
+from sardonyx.publishing.subscriptions import LiveSubscriptions
 from sardonyx.store import Store
 from sardonyx.store.reading import history
 from sardonyx.store.records import Published
 
-__all__ = ["Bypassed"]
+__all__ = ["Bypassed", "Unselected"]
+
+_UNSELECTED = (
+    "documents were stored by SQL or Store.publish, where once_per and areas do not apply, so subscriptions may have "
+    "got repeats, or documents about other places"
+)
 
 
 class Bypassed:
@@ -38,3 +45,32 @@ class Bypassed:
             stored, self._last = history.count_after(self._store, self._last)
         own, self._own = self._own, Counter()
         return list(stored - own)
+
+
+class Unselected(Bypassed):
+    """Reports the documents from elsewhere to which `once_per` or an area should have applied."""
+
+    def __init__(self, population: LiveSubscriptions) -> None:
+        super().__init__(population.store)
+        self._population = population
+
+    @property
+    def is_needed(self) -> bool:
+        """Whether `look` has anything to do. Thread-safe."""
+        return self._last is not None or self._has_options
+
+    @property
+    def _has_options(self) -> bool:
+        return bool(self._population.once.by_id or self._population.areas.shapes)
+
+    def look(self) -> None:
+        """Report the documents since the last call. The service itself matches subscriptions with a delay."""
+        population = self._population
+        for stream in self.streams():
+            profile, rules = population.profile(stream), list(population.once.by_id.values())
+            has_areas = population.areas.shapes and profile and (profile.document.area or profile.document.geocode)
+            if has_areas or any(each.stream in (None, stream) and not each.delay_ms for each in rules):
+                about = Document("", None, stream or None)
+                population.streams.warn(about, "bypassed", _UNSELECTED, "publish through the service")
+        if not self._has_options:
+            self.rest()

@@ -59,6 +59,7 @@ KINDS: Mapping[str, Kind] = {
     "source-repeat": Kind("source", "{} may have repeated documents", "{} has had no further repeats"),
     "stream-warning": Kind("stream", "{} has a warning", "{} no longer has a warning", _WEEK),
     "subscription-repeat": Kind("subscription", "{} cannot apply once_per", "{} applies once_per again", _WEEK),
+    "subscription-warning": Kind("subscription", "{} has a warning", "{} no longer has a warning", _WEEK),
     "endpoint-unreachable": Kind("endpoint", "{} gets no notifications", "{} no longer fails"),
     "endpoint-repeat": Kind("endpoint", "{} may have got a message twice", "{} has had no further repeats"),
     "deadlines-held": Kind("", "Deadlines wait for a source", "Deadlines no longer wait for a source"),

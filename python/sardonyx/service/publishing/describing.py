@@ -19,7 +19,7 @@ from sardonyx.publishing.recipients import Recipients
 from sardonyx.service.clock import Clock
 from sardonyx.service.publishing.deadlines import Deadlines
 from sardonyx.service.publishing.outages import seen_by
-from sardonyx.service.publishing.overtaking import downtime_before, overtaken
+from sardonyx.service.publishing.overtaking import Overtaking, downtime_before, overtaken
 from sardonyx.service.publishing.pauses import Window
 from sardonyx.service.publishing.timekeeper import Timekeeper
 from sardonyx.service.publishing.totals import may_affect, may_rest_on_a_lack
@@ -66,11 +66,11 @@ class Describer:
 
     def __init__(
         self, deadlines: Deadlines, timekeeper: Timekeeper, lookup: Lookup, recipients: Callable[[], Recipients] | None,
-        clock: Clock, settings: JoinSettings,
+        clock: Clock, settings: JoinSettings, overtaking: Overtaking,
     ) -> None:  # fmt: skip
         """`recipients` is None if no subscription has an area."""
         self._deadlines, self._timekeeper, self._lookup, self._recipients = deadlines, timekeeper, lookup, recipients
-        self._clock, self._settings = clock, settings
+        self._clock, self._settings, self._overtaking = clock, settings, overtaking
         self._joins: dict[str, _Join | None] = {}
         self._is_quiet = cache(deadlines.is_quiet)
         self.count = 0
@@ -227,15 +227,22 @@ class Describer:
     def _retried(
         self, absences: Sequence[tuple[Notification, _Join, datetime | None]], said: Mapping[str, Details]
     ) -> dict[str, list[Outage]]:
-        """By notification id, the downtime because of which a request may have arrived after its reply."""
+        """By notification id, why a request may have arrived after its reply: downtime, or else a reply just before."""
         dated, found = set(self._timekeeper.pauses.dated), dict[str, list[Outage]]()
         suspects: dict[tuple[str, Outage], dict[int, list[str]]] = {}
+        others: dict[str, list[tuple[str, int, datetime]]] = {}
         for each, join, arrival in absences:
             details = said[each.notification_id]
-            is_stamped = (details.stream or "") not in dated
-            if is_stamped and arrival and details.document and (downtime := downtime_before(join.outages, arrival)):
+            if (details.stream or "") in dated or not arrival or not details.document:
+                continue
+            if downtime := downtime_before(join.outages, arrival):
                 requests = suspects.setdefault((each.subscription_id, downtime), {})
                 requests.setdefault(details.document, []).append(each.notification_id)
+            elif not each.uncertainty:
+                others.setdefault(each.subscription_id, []).append((each.notification_id, details.document, arrival))
+        for name, own_requests in others.items():
+            early = self._overtaken(name, {number: at for _, number, at in own_requests})
+            found |= {each: [Outage("overtaken", at, at)] for each, number, at in own_requests if number in early}
         for (name, downtime), requests in suspects.items():
             numbers: Collection[int] = requests
             own, broker = self._joins[name], self._deadlines.find(name)
@@ -244,6 +251,18 @@ class Describer:
                 numbers = overtaken(self._lookup, broker[1], name, requests, own.awaited, downtime, is_dated=is_dated)
             found |= {each: [downtime] for number in numbers for each in requests[number]}
         return found
+
+    def _overtaken(self, subscription_id: str, requests: Mapping[int, datetime]) -> Collection[int]:
+        """Derived documents are not stored, and a join without a key cannot tell whose reply a document is."""
+        join, running = self._joins[subscription_id], self._deadlines.find(subscription_id)
+        if not (join and running) or len(join.outline.operators) > 1 or join.outline.reads_derived:
+            return ()
+        if not (join.outline.keys and join.outline.window_us):
+            return ()
+        streams, window_us = self._deadlines.streams_of(subscription_id), join.outline.window_us
+        return self._overtaking.find(
+            self._lookup, running[1], subscription_id, requests, streams, window_us, join.wording
+        )
 
     def _missed(self, since: datetime, letters: Sequence[DeadLetter]) -> list[Missed]:
         """As `Lookup.missed`, with some dead letters that are not written yet; the newest first."""

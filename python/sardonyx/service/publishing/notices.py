@@ -41,7 +41,7 @@ _ABOUT_ENDPOINTS = {
     "endpoint-failing": "Its notifications wait, and are tried again",
     "endpoint-paused": "Its notifications wait. Correct its address on the page Endpoints, and resume it",
 }
-_OF_STREAMS = ("area", "references", "results", "skipped", "unrecognised", "unwrapped", "whole")
+_OF_STREAMS = ("area", "bypassed", "references", "results", "skipped", "unrecognised", "unwrapped", "whole")
 """The topics of `Streams.warn` that have no dead letter, and concern no single subscription."""
 
 _ABOUT_JOINS = {
@@ -71,7 +71,8 @@ class Notices:
         text = f"{document.document_id[:200]!r}: {remark}" if document.document_id else remark
         if subscription_id is not None:
             text = text.replace(subscription_id, self._tenants.owner_of(subscription_id).scope.shown(subscription_id))
-            self.conditions.about(subscription_id).event("subscription-repeat", text, cause=topic, logs=False)
+            kind = "subscription-repeat" if topic == "once_per" else "subscription-warning"
+            self.conditions.about(subscription_id).event(kind, text, cause=topic, logs=False)
         elif topic in _OF_STREAMS:
             self.conditions.about("", document.stream or "").event("stream-warning", text, cause=topic, logs=False)
 

@@ -25,9 +25,11 @@ from sardonyx.publishing.subscriptions import LiveSubscriptions
 from sardonyx.publishing.tenants.budgets import FairMatcher
 from sardonyx.publishing.transactions import UNWRITTEN_SIZE, Transactions
 from sardonyx.service.clock import Clock
+from sardonyx.service.publishing.bypassed import Unselected
 from sardonyx.service.publishing.deadlines import Deadlines, Due
 from sardonyx.service.publishing.describing import Describer
 from sardonyx.service.publishing.inputs import Arrivals, Read
+from sardonyx.service.publishing.overtaking import Overtaking
 from sardonyx.service.publishing.tenant_joins import TenantJoins
 from sardonyx.service.publishing.timekeeper import Timekeeper
 from sardonyx.service.tenants.registry import Tenants
@@ -105,6 +107,8 @@ class Publisher:
         self._suspender, self._with_lookups = transactions.suspender, population.with_lookups
         self._fair = FairMatcher(population.broker, tenants, self._suspender.withhold)
         self._fair_notices, self._fair_lookups = transactions.match_filters, transactions.match_lookups
+        self.unselected = Unselected(population)
+        self._overtaking = Overtaking(population.streams)
         self._last_advance = 0
         self._ahead: tuple[int, Matches] | None = None
         """How many of the postponed documents the shared index has matched already, and their matches."""
@@ -288,6 +292,7 @@ class Publisher:
             published = self._transactions.publish(transaction, prepared, match, also)
         self.timekeeper.pauses.unsaved.clear()
         self.timekeeper.bypassed.note(published)
+        self.unselected.note(published)
         self._committed(last_number(published))
         return published
 
@@ -323,9 +328,8 @@ class Publisher:
             return Recipients(References(population.streams, lookup), population.areas, self._transactions.parts)
 
         located = recipients if population.areas.shapes else None
-        return Describer(
-            self.deadlines, self.timekeeper, lookup, located, self._clock, population.broker.settings.joins
-        )
+        settings = population.broker.settings.joins
+        return Describer(self.deadlines, self.timekeeper, lookup, located, self._clock, settings, self._overtaking)
 
     def _committed(self, last_document: int) -> None:
         if self.deadlines.has_fired:

@@ -111,6 +111,11 @@ class Publishing:
                 raise
             await self.notices.about_stalled_sources(self._stalled)
 
+    async def look_for_bypasses(self) -> None:
+        """Report documents that another program has stored without `once_per` and areas. Call it every few seconds."""
+        if (unselected := self._publisher.unselected).is_needed:
+            await asyncio.to_thread(self._publisher.between, unselected.look)
+
     def _step(self, now: datetime, progress: Sequence[Progress], on_fired: Callable[[], object]) -> None:
         """Count the time, and write one transaction of what is due."""
         self.check_room()

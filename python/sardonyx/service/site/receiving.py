@@ -56,6 +56,9 @@ class Receiver(TopicSource):
         batch = super()._batch([each for each in records if not self._has_expired(each)])
         return replace(batch, before_commit=partial(outbox.note_received, self._store))
 
+    def _is_filtered(self, _record: Received, /) -> bool:
+        return True
+
     def _message(self, record: Received) -> Message:
         # Unless a service has published a document, a site may have made its id of a key that names a sensor.
         is_of_service = header(record, "source").startswith(SERVICE.encode())

@@ -6,7 +6,8 @@ import asyncio
 from collections.abc import AsyncGenerator, Mapping, Sequence
 from dataclasses import replace
 
-from sardonyx.inputs.messages import Message, MessageReader
+from sardonyx.inputs.messages import NAME, Message, MessageReader
+from sardonyx.kafka import completion
 from sardonyx.kafka.cluster import Cluster
 from sardonyx.kafka.connection import Connection
 from sardonyx.kafka.reader import Reader
@@ -20,6 +21,8 @@ from sardonyx.store.pipelines import Key, Options
 from sardonyx.store.service import kafka_offsets, outbox, pipelines
 
 __all__ = ["KafkaLink", "SparkTopicSource", "TopicSource"]
+
+_OF_PREFILTER = (NAME, completion.HEADER)
 
 
 class KafkaLink(Source):
@@ -61,7 +64,7 @@ class TopicSource(KafkaLink):
         self._messages = context.shared.intake.message_reader(MessageReader(), self._stream)
         self._topic, self._group, self._skips_history_as = topic, group, skips_history_as
         self._saved: tuple[str, dict[int, int]] | None = None
-        self._events = context.shared.intake.events
+        self._events, self._filtered = context.shared.intake.events, context.shared.intake.references.streams.filtered
         self._fetched: dict[str, dict[int, int]] = {}
         """By topic id and partition, the offset before which a record may have been published already."""
         self._reader = Reader(self._connection, topic, group)
@@ -118,8 +121,15 @@ class TopicSource(KafkaLink):
         messages = self._without_blame_for_rereads(list(map(self._message, records)), records)
         if self.partitions:
             messages = [each._replace(partition=its.partition) for each, its in zip(messages, records, strict=True)]
+        self._filtered.update(
+            each.stream or self._stream for each, its in zip(messages, records, strict=True) if self._is_filtered(its)
+        )
         marks, self.other_streams = self._named.note(messages), self._named.names
         return Batch(messages, marks=marks)
+
+    def _is_filtered(self, record: Received, /) -> bool:
+        """Whether the producer of a record leaves out the documents that no subscription wants."""
+        return any(name in _OF_PREFILTER for name, _ in record.headers or ())
 
     def _message(self, record: Received) -> Message:
         return read_record(self._messages, record, self._topic).message
