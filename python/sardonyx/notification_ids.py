@@ -5,6 +5,9 @@
 
 The id of a join's notification is made by the core, covers the streams already, and is the same under both rules.
 While no rule is chosen, the service hashes it with the stream again, unless it has waited for time to pass.
+
+The defaults differ because unifying them would change ids that receivers have already seen. The library gives a
+document without an id a random id, since with a hash of its content, joins would skip the second of two equal messages.
 """
 
 from __future__ import annotations

@@ -17,9 +17,6 @@ ELSEWHERE = {
     ("guides/delivery.md", "Receive notifications by webhook"): "tests/service/test_page.py",
     ("guides/service-operations.md", "Publish from your own Spark job"): "tests/spark/publishing/test_publishing.py",
     ("guides/connectors.md",): "tests/service/connectors/test_example.py",
-    ("guides/joins.md", "Get notified when a value changes"): "tests/docs/test_time_pages.py",
-    ("guides/joins.md", "Get notified when a sender falls silent"): "tests/docs/test_time_pages.py",
-    ("guides/joins.md", "Get notified when a count or sum is too high"): "tests/docs/test_time_pages.py",
     ("guides/public-alerts.md",): "tests/console/test_forms.py",
 }
 """Pages and sections whose examples other tests run. tests/spark/test_pages.py runs the pages that use Spark."""

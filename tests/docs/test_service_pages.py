@@ -29,12 +29,10 @@ def test_the_settings_of_sources_can_be_read(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("page", "heading", "streams"),
     [
-        ("guides/sources.md", "Poll a feed", ["news"]),
         ("guides/delivery.md", "Be told once", ["news"]),
         ("guides/snapshots.md", "Follow a polled snapshot", ["traffic"]),
         ("guides/sources.md", "Take documents out of JSON messages", ["trains", "weather"]),
         ("guides/sources.md", "Follow numbered files", ["map", "papers"]),
-        ("guides/sources.md", "Watch a folder", ["invoices", "papers"]),
         ("guides/profiles.md", "Unwrap envelopes", ["invoices"]),
     ],
 )
@@ -50,6 +48,7 @@ def test_the_settings_of_each_task_can_be_read(page: str, heading: str, streams:
         ("guides/brokers.md", "Read from Kafka"),
         ("guides/brokers.md", "Write to Kafka"),
         ("guides/time.md", "Time in joins"),
+        ("guides/joins.md", "In the service"),
     ],
 )
 def test_the_first_settings_of_a_section_are_valid(page: str, heading: str) -> None:

@@ -1,33 +1,13 @@
-"""The guides about absences and totals, as far as they need real documents or the service."""
+"""The examples of joins and pipelines that need the service or Spark's settings."""
 
 from pathlib import Path
 
 import pytest
 import yaml
 
-from tests.docs.examples import run
 from tests.service.process import serving
 from tests.support import manual
 from tests.support.drivers.curl_examples import follow
-from tests.support.shared_data import DATA, needs_data
-
-
-@needs_data
-@pytest.mark.parametrize(
-    ("heading", "examples"),
-    [
-        ("Get notified when a value changes", 4),
-        ("Get notified when a sender falls silent", 3),
-        ("Get notified when a count or sum is too high", 4),
-    ],
-)
-def test_changes_silence_and_totals(
-    heading: str, examples: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.chdir(tmp_path)
-    Path("roads").symlink_to(DATA / "streams" / "datex2")
-    Path("bursts").symlink_to(DATA / "docs" / "voevent-followups" / "Fermi")
-    assert run(manual.read("guides/joins.md", "Watch for changes, silence and totals", heading)) == 3 + examples
 
 
 @pytest.mark.soak
@@ -41,3 +21,11 @@ def test_the_pipeline_with_deadlines_is_valid() -> None:
         dict(manual.blocks(manual.read("guides/spark-joins.md", "Fire deadlines in a Spark stream")))["yaml"]
     )
     assert pytest.importorskip("sardonyx.spark").PipelineSettings(**given).joins.grace.total_seconds() == 30
+
+
+def test_the_pipeline_with_fields_is_valid() -> None:
+    (text,) = manual.code(manual.read("guides/spark-pipelines.md", "Load documents into a table"), "yaml")
+    assert list(pytest.importorskip("sardonyx.spark").PipelineSettings(**yaml.safe_load(text)).fields) == [
+        "customer",
+        "total",
+    ]

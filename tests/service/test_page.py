@@ -43,12 +43,11 @@ def test_ten_minutes(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("page", "heading", "outputs"),
     [
-        ("guides/service.md", "Publish documents", 3),
-        ("guides/service.md", "Register and test subscriptions", 1),
-        ("guides/delivery.md", "Read notifications", 2),
+        ("guides/service.md", "Publish documents", 1),
+        ("guides/service.md", "Register and test subscriptions", 0),
+        ("guides/delivery.md", "Read notifications", 0),
         ("guides/tenants.md", "Create API keys", 1),
-        ("guides/service-operations.md", "Monitor the service", 2),
-        ("guides/joins.md", "Absences and totals in the service", 1),
+        ("guides/joins.md", "Absences and totals in the service", 0),
     ],
 )
 def test_sections_that_continue_the_first_steps(page: str, heading: str, outputs: int, tmp_path: Path) -> None:

@@ -1,4 +1,10 @@
-"""The SQL of matching: one text for each step, written once and translated for each database."""
+"""The SQL of matching: one text for each step, written once and translated for each database.
+
+SQL decides only that a path exists, has a value, or has a number within a range. Two alternatives are several times
+slower: checking by SQL joins that conditions hold below the same element, and one generic table with a row for each
+condition. Matching inside PostgreSQL has separate functions, because arrays and `xpath()` are faster there than
+temporary tables.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,9 @@
 
 A site's `Watermark` travels outwards with its routing queries, on the paths by which documents come to it.
 Acknowledgements travel back on the same paths, in `Heartbeat.lagging`.
+
+Heartbeats go to the topic `interests`, where each is read only after the queries that it declares current. A counter
+would need no synchronised clocks, but looks current to a site that reads a backlog of old heartbeats.
 """
 
 from __future__ import annotations

@@ -3,6 +3,9 @@
 Each site is the end of one path, so a document reaches it once, even while sites disagree about the links. A site
 follows a path if it has a link to the next hop, and otherwise replaces it by its own shortest path. Routing tables are
 made for the spanning trees, so a record on any other path, a *detour*, is forwarded without asking them.
+
+With destinations but no paths, two sites that disagree about one link could send a document back and forth. Routing
+around a failed link automatically would reorder and repeat documents at each short outage.
 """
 
 from __future__ import annotations

@@ -5,6 +5,9 @@ Two kinds of notification are committed before they are in the log, and nothing 
 - A large fan-out, whose rows would block other publishers for seconds, is queued as batches that `flush` writes soon
   after. Later notifications queue behind these or, if a batch cannot express them, write them first.
 - Those of a delayed subscription are held until they are due, or until the subscription gets a later one.
+
+The log is ordered by its own numbers, since ordering it by transaction id would make readers wait for every transaction
+on the server. One row for each document would still need an index by subscription.
 """
 
 from __future__ import annotations

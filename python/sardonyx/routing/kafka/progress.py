@@ -2,6 +2,10 @@
 
 A transaction of Kafka covers one cluster. So what was read from a neighbour is written down here, in the metadata of
 the offsets that the group of this site commits for its topic `links`: together with all that came of it, or not at all.
+
+Kafka rejects that commit if the worker has lost its partitions. A separate topic for positions would need its own
+protocol to fence a replaced worker, and Spark's checkpoint cannot cope with expired records, re-created topics or new
+neighbours.
 """
 
 from __future__ import annotations

@@ -1,6 +1,9 @@
 """The console: what the service does, in the browser.
 
 Pages are made on the server and can be read without JavaScript. With it they answer while somebody types.
+
+Jinja2 and htmx need no build step, whereas a JavaScript application would be a second project. `htmx.min.js` and
+`hx-sse.min.js` are vendored from `htmx.org` 4.0.1 (Zero-Clause BSD).
 """
 
 from __future__ import annotations

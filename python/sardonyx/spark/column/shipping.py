@@ -1,4 +1,8 @@
-"""Bringing a saved index to Spark's workers by Spark's own means, classic or Connect: no folder has to be shared."""
+"""Bringing a saved index to Spark's workers by Spark's own means, classic or Connect: no folder has to be shared.
+
+A fixed index travels as a session artifact, which also works on Spark Connect. Artifacts cannot be deleted, so a
+stream's indexes are broadcasts. Workers that looked up the current generation could disagree within one batch.
+"""
 
 from __future__ import annotations
 

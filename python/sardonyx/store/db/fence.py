@@ -2,6 +2,9 @@
 
 Each write transaction begins by taking an advisory lock in shared mode and then reading the fencing token. A takeover
 replaces the token under the same lock in exclusive mode. So a write either ends before the takeover, or is refused.
+
+A process can lose the service's lock without noticing, and TCP keepalives do not detect a frozen process. `SELECT … FOR
+SHARE` on the token would write to its row in every transaction.
 """
 
 from __future__ import annotations

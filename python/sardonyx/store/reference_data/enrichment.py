@@ -1,4 +1,15 @@
-"""A private copy of a document with looked-up values: the enriched message of Tian et al., section 3.1."""
+"""A private copy of a document with looked-up values: the enriched message of Tian et al., section 3.1.
+
+For a filter such as `/order[sx:lookup('tier', customer) = 'gold']`, the values are fetched before matching, and added
+to a copy of the document as attributes. The call becomes a path to these attributes, so the core knows nothing of
+databases, and the comparison is indexed.
+
+The attributes have random names, which wildcards skip, so a document cannot forge values. A look-up's SQL is declared
+in the settings, so write access to the store does not allow running SQL.
+
+Substituting values into each filter would compile it for every document. Cached values would not
+show the table as it is when the document is published.
+"""
 
 from __future__ import annotations
 

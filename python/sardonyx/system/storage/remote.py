@@ -4,6 +4,9 @@ Each write creates a new file `<name>.v<version>-<size>-<hash>`, and then delete
 if it has the size in its name, so a listing alone tells an interrupted write; reading checks the hash. A file with a
 plain name is version 0, so a local folder can be copied here. Listings must show completed writes, as those of HDFS,
 S3, GCS and ADLS do.
+
+A marker file would cost another request. Spark's `CheckpointFileManager` is internal, and relies on
+renaming. fsspec and `pyarrow.fs` would need credentials of their own.
 """
 
 from __future__ import annotations
