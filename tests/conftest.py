@@ -4,6 +4,7 @@ Profiles: `quick` (`make quick`), `ci` (the default, `make test`), `soak` (`make
 """
 
 import os
+import socket
 from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
@@ -73,6 +74,14 @@ def store(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Any]:
     else:
         with sqlite_in_use(tmp_path / "store.db") as path, Store(path) as made:
             yield made
+
+
+@pytest.fixture
+def refusing_address() -> Iterator[str]:
+    """An address that refuses connections: the test holds the port, and does not listen."""
+    with socket.socket() as held:
+        held.bind(("127.0.0.1", 0))
+        yield f"127.0.0.1:{held.getsockname()[1]}"
 
 
 def pytest_configure(config: pytest.Config) -> None:
