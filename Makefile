@@ -165,7 +165,7 @@ SOAK_MARKED := $(addprefix soak-,core properties joins sql spark spark-kills spa
 	service service-kills service-memory brokers broker-kills routing sites sites-spark sites-releases prefilter \
 	growing growing-kills simulation simulation-service simulation-driver simulation-executors simulation-prefilter \
 	simulation-grown simulation-site)
-SOAK_PARTS := $(SOAK_MARKED) soak-volume soak-parser
+SOAK_PARTS := $(SOAK_MARKED) soak-volume soak-parser soak-rust
 .PHONY: $(SOAK_PARTS)
 
 soak: ## the long runs: killed processes, large random comparisons, other Spark versions (hours); soak-NAME runs one part
@@ -188,6 +188,9 @@ soak-volume: install
 
 soak-parser:
 	SDX_TEST_MUTATIONS=10000000 $(CARGO) test --package sardonyx-document --locked --profile quick --lib mutated_documents_agree
+
+soak-rust:
+	PROPTEST_RNG_SEED=$$RANDOM $(CARGO) test --workspace --exclude sardonyx-py --locked --profile quick
 
 endurance: install ## soak-service-memory for an hour, and soak-volume at 30 to 70 times its size (many hours)
 	$(PYTEST) -m soak --soak-part service-memory

@@ -5,8 +5,6 @@ use sardonyx_document::timestamps::{MOMENTS, parse_timestamp};
 use sardonyx_join::time::written;
 
 proptest! {
-    #![proptest_config(ProptestConfig { rng_seed: proptest::test_runner::RngSeed::Fixed(1), ..Default::default() })]
-
     #[test]
     fn what_is_written_is_read_again(time in MOMENTS) {
         prop_assert_eq!(parse_timestamp(&written(time)), Ok(time));

@@ -130,11 +130,12 @@ impl Draws {
             text.push_str(&format!(" order by string({inner}/@k)"));
         }
         let content: String = (0..self.below(3)).map(|_| format!("{{{inner}{}}}", self.path())).collect();
-        text.push_str(&match self.below(4) {
-            0 => format!(" return {inner}{}}}</r>", self.path()),
-            _ => format!(" return <i>{content}</i>}}</r>"),
-        });
-        (text, may_fail)
+        let result = match self.below(4) {
+            0 => format!("{inner}{}", self.path()),
+            _ => format!("<i>{content}</i>"),
+        };
+        // An element must not get two attributes of one name.
+        (format!("{text} return {result}}}</r>"), may_fail || result.contains("/@k"))
     }
 }
 

@@ -12,8 +12,6 @@ fn the_first_and_the_last_moment_are_read() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { rng_seed: proptest::test_runner::RngSeed::Fixed(1), ..Default::default() })]
-
     #[test]
     fn no_text_panics(text in "([0-9]{1,9}|[-+:.,/ TWZéhms(]|May|Mon|GMT|PM){0,12}") {
         prop_assert!(parse_timestamp(&text).map_or(true, |time| MOMENTS.contains(&time)));
