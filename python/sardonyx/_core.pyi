@@ -172,6 +172,8 @@ class Parser:
     def __new__(cls, limits: Mapping[str, int | str] | None) -> Parser: ...
     def parse(self, payload: bytes | str) -> Tree | None:
         """None for a payload of more than 4 MiB, and if all trees of the process would take more than 64 MiB."""
+    def parse_batch(self, payloads: Any) -> list[Tree | None]:
+        """As `parse`, for each payload."""
 
 def parse_count() -> int:
     """How many times this process has parsed a document, well-formed or not."""
@@ -343,6 +345,8 @@ class Index:
 
         There are none for transformations and values that are no node-sets.
         """
+    def first_nodes_batch(self, payloads: Any, trees: Sequence[Tree | None]) -> list[tuple[str, Any, Any]]:
+        """As `first_nodes`, with columns of large strings. The rows of a document that would raise are null."""
     def first_nodes(self, payload: bytes | str) -> list[tuple[str, str, str]]:
         """For each filter that selects a node, sorted: its id, and the first node's unprefixed step and string-value.
 

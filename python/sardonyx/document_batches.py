@@ -8,7 +8,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from itertools import islice
-from typing import Any
+from typing import Any, Protocol
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -46,6 +46,17 @@ def documents_at_once(shares: int) -> int:
     return max(1, min(shares // 3, 32))
 
 
+class Routing(Protocol):
+    """Further filters, which are decided in the parse that serves matching."""
+
+    @property
+    def index(self) -> _core.Index:
+        """Filters that lead to targets, see `Index.route_batch`."""
+
+    def add(self, matches: Any, wanted_by: Any, documents: int, /) -> None:
+        """Note the core's tables for the next documents."""
+
+
 @dataclass(frozen=True, slots=True)
 class Routes:
     """What `Broker.publish_many` finds out for a router while it has the documents at hand."""
@@ -57,7 +68,7 @@ class Routes:
     matched: set[int] = field(default_factory=set)
     """The documents that satisfy a filter, by their number from 0; transformations do not count."""
 
-    def _add(self, matches: Any, wanted_by: Any, documents: int) -> None:
+    def add(self, matches: Any, wanted_by: Any, documents: int) -> None:
         """Add the core's tables for the next documents."""
         found = pa.record_batch(matches)
         rows = found["document"]
@@ -119,7 +130,7 @@ class Batches:
         threads: int | None,
         view: _core.View,
         shares: int = 1,
-        routes: Routes | None = None,
+        routes: Routing | None = None,
         fields: Fields | None = None,
         size_limit: int | None = None,
         search: Search | None = None,
@@ -147,7 +158,7 @@ class Batches:
             if fields is not None:
                 records.append((part.start, others[-2:]))
             if routes is not None:
-                routes._add(matches, others[0], len(part.payloads))
+                routes.add(matches, others[0], len(part.payloads))
             if size_limit is not None and (size_limit := size_limit - size) <= 0:
                 count = part.start + matched
                 break
@@ -234,7 +245,7 @@ class Batches:
         matching = Matching(self._matcher, shares, None if routes is None else routes.index)
         output = self._engine.join(arrived, together, self._workers(threads), matching)
         if routes is not None:
-            routes._add(output.matched[0], output.matched[2], len(arrived.payloads))
+            routes.add(output.matched[0], output.matched[2], len(arrived.payloads))
         return output
 
     def _match_derived(

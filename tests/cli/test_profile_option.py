@@ -3,10 +3,12 @@
 import json
 from pathlib import Path
 
+import pyarrow as pa
+import pyarrow.parquet
 import pytest
 from click.testing import CliRunner
 
-from sardonyx import _core
+from sardonyx import Document, _core
 from sardonyx.cli import codes, main
 from tests.support.formats import alert, atom, edxl, invoice
 
@@ -37,6 +39,24 @@ def test_match_parses_each_document_and_envelope_once():
     result = run("match", "--nodes", "bare.xml", "other.xml", "two.xml")
     assert [json.loads(line)["document_id"] for line in result.stdout.splitlines()] == ["bare.xml", "two.xml#1"]
     assert _core.parse_count() - before == 1 + 1 + 3
+
+
+@pytest.mark.parametrize(
+    ("file", "name"), [("dump.xml", "dump.xml#{}".format), ("rows.parquet", "rows.parquet:{}".format)]
+)
+def test_records_stay_in_arrow_beside_envelopes_and_other_formats(file, name, monkeypatch):
+    odd = {100: edxl(alert("a"), alert("b")), 200: invoice(), 300: alert("b")}
+    records = [odd.get(n) or alert(f"n{n}") for n in range(400)]
+    Path("dump.xml").write_text(f"<all>{''.join(records)}</all>")
+    pyarrow.parquet.write_table(pa.table({"payload": records}), "rows.parquet")
+    made, own, first = [], Document.__init__, int(file != "dump.xml")
+    monkeypatch.setattr(Document, "__init__", lambda *a, **k: (made.append(a[0]), own(*a, **k))[1])
+    result = run("match", "--record", "/all/*", file)
+    found = [json.loads(line)["document_id"] for line in result.stdout.splitlines()]
+    assert found == [f"{name(100 + first)}#1", name(300 + first)]
+    assert result.stderr.count("does not recognise") == 1
+    assert f"{name(200 + first)}: the profile cap does not recognise <Invoice>" in result.stderr
+    assert len(made) < 20
 
 
 def test_a_join_reads_its_time_with_the_prefixes():

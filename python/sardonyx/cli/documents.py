@@ -17,7 +17,9 @@ import click
 
 from sardonyx.cli import common, tables
 from sardonyx.errors import from_core
+from sardonyx.inputs.columns import stretches
 from sardonyx.inputs.documents import FileReader
+from sardonyx.inputs.envelopes import envelope_rows
 from sardonyx.inputs.items import Dump, each_document
 from sardonyx.inputs.parsed import parsed
 from sardonyx.model import DeadLetter, Document
@@ -79,6 +81,22 @@ def unwrapped(
         else:
             document = replace(each, payload=parsed(each.payload, reader.limits)) if each.payload else each
             yield from profile.documents(document, limits=reader.limits, on_warning=common.warn)
+
+
+def unwrapped_runs(runs: Iterable[Run], profile: Profile, reader: FileReader) -> Iterator[Run]:
+    """As `unwrapped`, without the warnings. Records and rows stay in Arrow, except those around an envelope."""
+    for run in runs:
+        if isinstance(run, Document) and run.payload:
+            yield from profile._contents(replace(run, payload=parsed(run.payload, reader.limits)), reader.limits)
+        elif isinstance(run, Document | DeadLetter):
+            yield run
+        elif isinstance(run, tables.Rows) and not run.are_documents():
+            yield from unwrapped_runs(run.documents(), profile, reader)
+        else:
+            payloads = run.records.payloads if isinstance(run, Dump) else run.columns["payload"]
+            for rows, is_long in stretches(len(payloads), envelope_rows(payloads, profile.envelopes)):
+                part = run.slice(rows.start, rows.stop - rows.start)
+                yield from [part] if is_long else unwrapped_runs(part.documents(), profile, reader)
 
 
 class _StoppableFile(io.BufferedReader):

@@ -15,7 +15,7 @@ from typing import get_args
 import click
 
 from sardonyx.cli import codes, common
-from sardonyx.cli.documents import EXTRACT, PROFILE, RECORD, load_profile, read_runs, unwrapped
+from sardonyx.cli.documents import EXTRACT, PROFILE, RECORD, load_profile, read_runs, unwrapped_runs
 from sardonyx.cli.fields import (
     EXPLODE,
     FIELD,
@@ -36,7 +36,6 @@ from sardonyx.cli.matched import BatchMatcher, Matched
 from sardonyx.document_batches import processors
 from sardonyx.explanation import printable
 from sardonyx.inputs.documents import FileReader
-from sardonyx.inputs.items import each_document
 from sardonyx.joins.output import Joined
 from sardonyx.model import DeadLetter
 from sardonyx.settings import MatcherName
@@ -185,7 +184,7 @@ def match(
             common.warn("--until has no effect, because no subscription has NOT FOLLOWED BY, NEXT or GROUP")
         output.refused(list(population.report.refused))
         now = arrival or datetime.now(UTC)
-        matching = BatchMatcher(population.broker, reader, fields, nodes, now)
+        matching = BatchMatcher(population.broker, reader, fields, nodes, now, profile)
         unreadable, tally = matching.unreadable, matching.tally
         streams, causes = StreamTally("--stream"), LikelyCauses()
         done = found = letters = parsed = 0
@@ -204,12 +203,12 @@ def match(
             output.add_joined(failed, joined.notifications)
             found, letters = found + len(joined.notifications), letters + len(failed)
             if joined.derived:
-                report(matching.match(ListBatch(list(joined.derived))))
+                report(matching.match(ListBatch(list(joined.derived)), is_derived=True))
 
         stop = threading.Event()
         runs = read_runs(names, stream, reader, stop)
-        # A profile reads each document as an object. The lines of joins follow their batch, so its size must not vary.
-        runs = unwrapped(each_document(runs), profile, reader) if profile else runs
+        runs = unwrapped_runs(runs, profile, reader) if profile else runs
+        # The lines of joins follow their batch, so its size must not vary.
         given = batches(runs, are_even=joiner is not None)
         if (settings.threads or processors()) > 1 and not nodes and not any(map(_may_block, documents)):
             given = files.enter_context(closing(read_ahead(given, stop)))

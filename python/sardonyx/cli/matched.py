@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime
 from functools import cached_property
-from typing import Any
+from typing import TYPE_CHECKING, Any, cast
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -26,6 +26,9 @@ from sardonyx.inputs.payloads import sorted_matches, subscription_lists
 from sardonyx.model import DeadLetter, Document
 from sardonyx.reports import MatchReport, MatchResult, omitted_nodes
 from sardonyx.subscriptions.unreadable import UnreadableTally
+
+if TYPE_CHECKING:
+    from sardonyx.profiles import Profile
 
 __all__ = ["BatchMatcher", "Matched"]
 
@@ -115,8 +118,21 @@ class Matched:
 class BatchMatcher:
     """Matches batches, and counts the fields and values that could not be read. Not thread-safe."""
 
-    def __init__(self, broker: Broker, reader: FileReader, fields: Fields | None, nodes: bool, now: datetime) -> None:
+    def __init__(
+        self,
+        broker: Broker,
+        reader: FileReader,
+        fields: Fields | None,
+        nodes: bool,
+        now: datetime,
+        profile: Profile | None = None,
+    ) -> None:
         """With `nodes`, it also finds what each filter selects. `now` is the arrival of all documents."""
+        self._formats = None
+        if profile is not None:
+            from sardonyx.profiles.columns import FormatCheck  # most commands start without profiles
+
+            self._formats = FormatCheck(profile)
         self._broker, self._reader, self._fields, self._nodes, self._now = broker, reader, fields, nodes, now
         self.unreadable = UnreadableTally(broker.index)
         options = "--namespace or --ignore-namespaces"
@@ -130,13 +146,16 @@ class BatchMatcher:
         """Match a batch in parts, which have more than `DOCUMENTS` rows only if their output is sure to be small."""
         return (self.match(batch.slice(start, self._rows)) for start in range(0, len(batch), self._rows))
 
-    def match(self, batch: Batch) -> Matched:
-        """Match all documents of a batch at once."""
-        documents, streams = batch.for_matching()
+    def match(self, batch: Batch, *, is_derived: bool = False) -> Matched:
+        """Match all documents of a batch at once, and warn of those in another format, unless joins have made them."""
+        (documents, streams), formats = batch.for_matching(), None if is_derived else self._formats
         view, search = self._broker.index.view(), self.unreadable.search(batch.name)
         report = self._broker._batches.match(
-            documents, streams, self._now, None, view, fields=self._fields, search=search
+            documents, streams, self._now, None, view, routes=formats, fields=self._fields, search=search
         )
+        if formats is not None:
+            for row in formats.take_others(report.errors).to_pylist():
+                common.warn(formats.warning(batch.name(row), cast("Document", batch[row]).payload or b""))
         if self.tally is not None:
             self.tally.add(report.fields, report.errors, report.field_errors)
         matched, unread = Matched(batch, report), batch.unread()

@@ -11,6 +11,8 @@ import re
 from collections.abc import Sequence
 from fnmatch import fnmatchcase
 
+import pyarrow as pa
+import pyarrow.compute as pc
 from pydantic import Field
 
 from sardonyx._core import is_json
@@ -19,13 +21,15 @@ from sardonyx.inputs.splitting import split
 from sardonyx.model import Subscription
 from sardonyx.settings import Limits, Settings
 
-__all__ = ["Envelope", "reaches_any_namespace", "root_name", "unwrap"]
+__all__ = ["Envelope", "envelope_rows", "reaches_any_namespace", "root_name", "unwrap"]
 
 _PROLOG_BYTES = 16_384
 _MARKUP = re.compile(r"<!--.*?(?:-->|\Z)|<\?.*?(?:\?>|\Z)|<([^\s!/<>]+)", re.DOTALL)
 _PLAIN_START = re.compile(rb"(?:<\?[^<>?]*\?>)?\s*<(?:[\w.-]++:)?([\w.-]++)[ \t\r\n/>]")
 """How most documents begin; it is found without decoding them."""
 _PLAIN_TEXT_START = re.compile(_PLAIN_START.pattern.decode(), re.ASCII)
+_BEFORE_LOCAL_NAME = rb"^(?:\xef\xbb\xbf)?(?:[ \t\r\n]|<\?[^<>?]*\?>|<!--(?:-?[^-])*-->)*<(?:[\w.-]+:)?"
+"""As `_PLAIN_START`, with comments, for Arrow's regular expressions."""
 _WITHOUT_NAMESPACE = re.compile(
     r"""name\( | \*:                                        # a name in any namespace
     | (?:^|\bin\s) \s* /\* (?: / | \s*\[\s*(?:\./)?\* )     # a child of any root
@@ -80,6 +84,23 @@ def unwrap(payload: bytes | str, envelopes: Sequence[Envelope], limits: Limits |
         if envelope.root == root and (documents := _contents(payload, envelope, limits)):
             return documents
     return []
+
+
+def envelope_rows(payloads: pa.Array, envelopes: Sequence[Envelope]) -> list[int]:
+    """The rows of which `unwrap` may make anything, and the rows that begin unusually. Nothing is parsed.
+
+    >>> parcel = Envelope(root="parcel", documents="/parcel/order")
+    >>> envelope_rows(pa.array(["<order/>", "<!-- a --><p:parcel/>", "<!-- <parcel> --><order/>", "{}"]), [parcel])
+    [1, 3]
+    """
+    if not envelopes:
+        return []
+    payloads, roots = payloads.cast(pa.large_binary()), "|".join(re.escape(each.root) for each in envelopes).encode()
+    is_usual, is_envelope = (
+        pc.match_substring_regex(payloads, rb"%s(?:%s)[ \t\r\n/>]" % (_BEFORE_LOCAL_NAME, name))
+        for name in (rb"[\w.-]+", roots)
+    )
+    return list(pc.indices_nonzero(pc.or_(pc.invert(is_usual), is_envelope).fill_null(True)).to_pylist())
 
 
 def _contents(payload: bytes | str, envelope: Envelope, limits: Limits | None) -> list[bytes]:

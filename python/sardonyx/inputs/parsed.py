@@ -8,13 +8,16 @@ tree wherever it would give the same result by parsing, and parses otherwise.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
 from sardonyx import _core
 from sardonyx.inputs.trimmed import Trimmed
 from sardonyx.settings import Limits
 
-__all__ = ["PARSED", "parsed", "trees_of", "with_tree"]
+if TYPE_CHECKING:
+    import pyarrow as pa
+
+__all__ = ["PARSED", "parse_batch", "parsed", "trees_of", "with_tree"]
 
 _Payload = TypeVar("_Payload", bound=bytes | str)
 Contents = tuple[object, list[bytes]]
@@ -69,6 +72,11 @@ def parsed(payload: _Payload, limits: Limits | None = None) -> _Payload:
         return with_tree(payload, _parser(limits).parse(payload))
     except TypeError:  # text with a lone surrogate
         return payload
+
+
+def parse_batch(payloads: pa.Array, limits: Limits) -> list[_core.Tree | None]:
+    """The trees that `parsed` would give to some payloads."""
+    return _parser(limits).parse_batch(payloads)
 
 
 def with_tree(payload: _Payload, tree: _core.Tree | None) -> _Payload:

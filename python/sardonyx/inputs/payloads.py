@@ -163,7 +163,8 @@ def many(
     """
     if isinstance(documents, DocumentColumns):
         streams = [documents.stream] * len(documents) if streams is None else streams
-        documents, arrival = documents.payloads, documents.arrival or arrival
+        batch = many(documents.payloads, streams, documents.arrival or arrival)
+        return replace(batch, parts=tuple(replace(each, trees=documents.trees) for each in batch.parts))
     now = arrival if isinstance(arrival, datetime) else datetime.now(UTC)
     moments = None if arrival is None or isinstance(arrival, datetime) else _moments(arrival)
     streams = None if streams is None else _names(streams)

@@ -2,19 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
 
+from sardonyx.inputs.columns import DocumentColumns
 from sardonyx.model import Document
 from sardonyx.publishing.identity import Incoming, ProfileOf, causal_order, disambiguate, incoming
+from sardonyx.publishing.intake.columns import undisputed_parts
 from sardonyx.publishing.recipients import Recipients
 from sardonyx.publishing.references import References
 from sardonyx.settings import Limits
+from sardonyx.store.columns import concatenated
 from sardonyx.store.db.failures import ConflictError
 from sardonyx.store.documents import arrived, runs
 from sardonyx.store.lookup import Found, Lookup
-from sardonyx.store.matching import Matches
+from sardonyx.store.matching import Matcher, Matches
 from sardonyx.store.publishing import Transaction
 from sardonyx.store.records import Published
 
@@ -28,33 +31,45 @@ class Batch:
         """`limits` are the broker's, which then needs no parse of its own."""
         self._profile_of = profile_of
         now = datetime.now(UTC)
-        self.documents = arrived([incoming(each, profile_of(each.stream), limits, now) for each in documents], now)
+        if not isinstance(documents, DocumentColumns) or documents.facts is None:
+            documents = [incoming(each, profile_of(each.stream), limits, now) for each in documents]
+        self.documents = arrived(documents, now)
 
     def publish(
-        self,
-        transaction: Transaction,
-        match: Callable[[Sequence[Document]], Matches],
-        references: References,
-        recipients: Recipients,
-    ) -> list[Published]:
+        self, transaction: Transaction, match: Matcher, references: References, recipients: Recipients
+    ) -> Sequence[Published]:
         """Publish them, each after those that it refers to; the results are in the original order."""
-        lookup, order = references.lookup, causal_order(self.documents)
-        documents = disambiguate([self.documents[position] for position in order], self._profile_of, references.holders)
+        if not isinstance(self.documents, DocumentColumns):
+            return self._publish_objects(self.documents, transaction, match, references, recipients)
+        results = []
+        for part in undisputed_parts(self.documents, references):
+            if isinstance(part, DocumentColumns):  # their ids are distinct and final, and they refer to nothing
+                results.append(_with_undecided(transaction.publish(part, match), recipients))
+                recipients.forward()
+            else:
+                results.append(self._publish_objects(part, transaction, match, references, recipients))
+        return concatenated(results)
+
+    def _publish_objects(
+        self, given: Sequence[Document], transaction: Transaction, match: Matcher, references: References,
+        recipients: Recipients,
+    ) -> list[Published]:  # fmt: skip
+        lookup, order = references.lookup, causal_order(given)
+        documents = disambiguate([given[position] for position in order], self._profile_of, references.holders)
         published: list[Published] = []
         if lookup.has_rivals:
             documents = _with_ids_of_repeated(documents, lookup)
             recipients.watch(documents)
         for run in independent_runs(documents, references):
-            results = list(transaction.publish(run, lambda new: _with_envelope_results(match(new), new)))
-            for position, each in enumerate(results if recipients.undecided else ()):
-                if letters := recipients.undecided.get((each.stream, each.document_id)):
-                    results[position] = replace(each, undecided=(*each.undecided, *letters))
-            published += self._finish(run, results, references)
+            results = transaction.publish(run, lambda new: _with_envelope_results(match(new), new))
+            published += self._finish(run, list(_with_undecided(results, recipients)), references)
             recipients.forward()
         return [each for _, each in sorted(zip(order, published, strict=True))]
 
     def settle(self, published: Sequence[Published], lookup: Lookup, recipients: Recipients) -> None:
         """Just before the commit, consider what rivals have committed since `publish`. Raises `ConflictError`."""
+        if isinstance(self.documents, DocumentColumns):  # they have neither references nor repeat keys
+            return
         pairs = zip(self.documents, published, strict=True)
         new = {each.number: document for document, each in pairs if each.number and not each.is_duplicate}
         if keys := list(filter(None, map(_repeat_key, new.values()))):
@@ -102,6 +117,13 @@ def independent_runs(documents: Sequence[Document], references: References) -> I
                 start, stated = position, set()
             stated.update(each.document_id for each in messages)
     yield from runs(documents[start:])
+
+
+def _with_undecided(results: Sequence[Published], recipients: Recipients) -> Sequence[Published]:
+    """Add the dead letters of the subscriptions whose areas stayed undecided."""
+    if not (letters := recipients.undecided):
+        return results
+    return [replace(it, undecided=(*it.undecided, *letters.get((it.stream, it.document_id), ()))) for it in results]
 
 
 def _repeat_key(document: Document) -> str | None:

@@ -19,6 +19,7 @@ from sardonyx.store.documents import LONGEST_NAME, as_bytes
 from sardonyx.store.withholding import SourceKey
 
 __all__ = [
+    "LONGEST_STEM",
     "Holders",
     "Incoming",
     "ProfileOf",
@@ -35,6 +36,9 @@ __all__ = [
     "shortened",
     "was_wrapped",
 ]
+
+LONGEST_STEM = LONGEST_NAME - 40
+"""A stated id with more bytes is hashed before it is lengthened."""
 
 ProfileOf = Callable[[str | None], Profile | None]
 """Gives the profile of a stream."""
@@ -173,7 +177,7 @@ def has_content_of(known: Document, document: Document) -> bool:
 
 
 def _stem(name: str) -> str:
-    return name if len(name.encode()) <= LONGEST_NAME - 40 else fingerprint(name)
+    return name if len(name.encode()) <= LONGEST_STEM else fingerprint(name)
 
 
 def _unique_id(

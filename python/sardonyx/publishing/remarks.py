@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Sequence
 from typing import NamedTuple
 
 from sardonyx.model import Document
 from sardonyx.publishing.references import Streams
-from sardonyx.store.columns import PublishedColumns
+from sardonyx.store.columns import objects_of
 from sardonyx.store.records import Published
 
 __all__ = ["Remarks", "Unrecognised"]
@@ -28,9 +28,9 @@ class Remarks:
         self.unrecognised: dict[str | None, Unrecognised] = {}
         """By stream, since the service started."""
 
-    def note(self, published: Iterable[Published]) -> None:
+    def note(self, published: Sequence[Published]) -> None:
         """Count and log new unrecognised documents, and documents with undecided subscriptions."""
-        for each in () if isinstance(published, PublishedColumns) else published:
+        for each in objects_of(published):
             if each.undecided and (undecided := [letter for letter in each.undecided if letter.subscription_id]):
                 first = undecided[0]
                 remark = (

@@ -8,9 +8,11 @@ the quarantine, references, quotas. A transaction with several runs may still me
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from functools import partial
+
+import pyarrow as pa
 
 from sardonyx.inputs.columns import DocumentColumns, streams_of
 from sardonyx.inputs.parsed import parsed
@@ -28,6 +30,7 @@ from sardonyx.publishing.tenants.budgets import FairMatcher
 from sardonyx.publishing.tenants.owners import Owner, Owners
 from sardonyx.publishing.tenants.storage import StorageQuota
 from sardonyx.publishing.tenants.suspending import Isolated, Suspender
+from sardonyx.store.columns import concatenated
 from sardonyx.store.documents import arrived, runs
 from sardonyx.store.lookup import Lookup
 from sardonyx.store.matching import Matcher, Matches, Select
@@ -44,7 +47,7 @@ _log = logging.getLogger("sardonyx")
 
 
 class Transactions:
-    """For one thread: `repair`, `prepare` documents, `publish` them once within `begin`, and then call `committed`."""
+    """For one thread: `repair`, `prepare` documents, `publish` them within `begin`, and then call `committed`."""
 
     def __init__(
         self, population: LiveSubscriptions, tenants: Owners[Owner], delayed: DelayedMatching,
@@ -56,8 +59,8 @@ class Transactions:
         self.match_lookups = FairMatcher(population.with_lookups.broker, tenants, self._withhold, only_filters=True)
         self.parts = PartSelector(population.find, tenants.budget, population.broker)
         self._caught_up = -1
-        self._settle: Callable[[], None] | None = None
-        """The last step of the open transaction, during which others wait."""
+        self._settle: list[Callable[[], None]] = []
+        """The last steps of the open transaction, during which others wait."""
 
     def prepare(self, documents: Sequence[Document]) -> Batch | Sequence[Document]:
         """Do what needs no lock: read documents with their profiles, and let those that wait for a delay go first."""
@@ -88,10 +91,11 @@ class Transactions:
                     document_bytes=broker.settings.limits.document_bytes,
                     allowance=quota,
                     keys_of=keys_of,
+                    has_rule=partial(self._has_rule, rules),
                 )
                 yield Transaction(connection, policy, version, broker.generation)
-                if self._settle is not None:
-                    self._settle()
+                for settle in self._settle:
+                    settle()
                 if tenants.strikes.has_unshared:
                     tenants.strikes.share(connection, version)
                 self.suspender.write(connection)
@@ -102,7 +106,7 @@ class Transactions:
                 quota.meter.refund()
             raise
         finally:
-            self._settle = None
+            self._settle = []
 
     def publish(
         self, transaction: Transaction, prepared: Batch | Sequence[Document], match: Matcher,
@@ -113,16 +117,15 @@ class Transactions:
         if isinstance(prepared, Batch):  # only a profile tells the references and the areas of a document
             references = References(population.streams, Lookup(transaction))
             recipients = Recipients(references, population.areas, self.parts, transaction.policy.keys_of)
-            select = self._select(recipients.select, prepared.documents, also)
-            policy = transaction.policy._replace(select=select, backlog_of=backlog_of)
+            policy = transaction.policy._replace(select=recipients.select, backlog_of=backlog_of)
+            policy = self._for_notices(policy, prepared.documents, also)
             published = prepared.publish(transaction._replace(policy=policy), match, references, recipients)
             if references.lookup.has_rivals:
-                self._settle = partial(prepared.settle, published, references.lookup, recipients)
+                self._settle.append(partial(prepared.settle, published, references.lookup, recipients))
             return published
-        if (select := self._select(None, prepared, also)) is not None:
-            transaction = transaction._replace(policy=transaction.policy._replace(select=select))
-        parts = [transaction.publish(run, match) for run in runs(prepared)]
-        return parts[0] if len(parts) == 1 else [each for part in parts for each in part]
+        if (policy := self._for_notices(transaction.policy, prepared, also)) is not transaction.policy:
+            transaction = transaction._replace(policy=policy)
+        return concatenated([transaction.publish(run, match) for run in runs(prepared)])
 
     def joined(
         self, transaction: Transaction, documents: Sequence[Document], numbers: Sequence[int], matches: Matches
@@ -157,12 +160,22 @@ class Transactions:
             self._population.refresh()
             self.suspender.release()
 
-    def _select(
-        self, select: Select | None, documents: Sequence[Document], also: Mapping[str, Sequence[str]] | None
-    ) -> Select | None:
+    def _has_rule(self, once_per: Collection[str], subscription_ids: pa.Array) -> bool:
+        """Whether one of some subscriptions has `once_per` or an area."""
+        areas = self._population.areas.shapes
+        names = subscription_ids.unique().to_pylist() if once_per or areas else ()
+        return any(name in once_per or name in areas for name in names)
+
+    def _for_notices(
+        self, policy: PublishPolicy, documents: Sequence[Document], also: Mapping[str, Sequence[str]] | None
+    ) -> PublishPolicy:
+        """A policy that also selects the recipients of notices, if there may be any among some documents."""
+        select = policy.select
         if self._tenants and any(map(tenant_of, streams_of(documents))):
             select = self._tenants.confined(select or _select_all)
-        return partial(self._select_for_notices, select or _select_all, also) if also else select
+        if also:
+            select = partial(self._select_for_notices, select or _select_all, also)
+        return policy if select is policy.select else policy._replace(select=select, has_rule=lambda _: True)
 
     def _select_for_notices(
         self, select: Select, also: Mapping[str, Sequence[str]], document: Document, matched: Sequence[str]
@@ -171,9 +184,11 @@ class Transactions:
         extra = [name for name in also.get(document.document_id, ()) if name not in ids]
         return [*ids, *extra] if extra else ids
 
-    def _with_trees(self, documents: Sequence[Document]) -> list[Document]:
+    def _with_trees(self, documents: Sequence[Document]) -> Sequence[Document]:
         """Documents whose one parse serves matching and `once_per`."""
         limits = self._population.broker.settings.limits
+        if isinstance(documents, DocumentColumns):
+            return documents.with_trees(limits)
         return [
             Document(
                 it.document_id, it.payload and parsed(it.payload, limits), it.stream, it.timestamp, arrival=it.arrival

@@ -6,7 +6,7 @@ import logging
 import threading
 from collections import Counter as Tally
 from collections import deque
-from collections.abc import Callable, Container, Iterable, Iterator, Mapping
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import cache
@@ -20,7 +20,7 @@ from sardonyx.model import DeadLetter
 from sardonyx.service.delivery.attempts import Attempt
 from sardonyx.service.delivery.stalls import Stalls
 from sardonyx.service.sources.runner import Runner
-from sardonyx.store.columns import PublishedColumns
+from sardonyx.store.columns import PublishedColumns, parts_of
 from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.reading.queries import MANY, Queries
 from sardonyx.store.records import Published
@@ -98,13 +98,14 @@ class Metrics(Collector):
         self.registry.register(_Sources(runners))
         self.registry.register(_Pipelines(runners))
 
-    def published(self, published: Iterable[Published], seconds: float) -> None:
+    def published(self, published: Sequence[Published], seconds: float) -> None:
         """Count the documents of one transaction."""
-        rows: list[_Outcome]
-        if isinstance(published, PublishedColumns):
-            rows = [(published.stream, False, None, published.fan_outs.notifications, None, len(published))]
-        else:
-            rows = [(it.stream, it.is_duplicate, it.refused, len(it.subscriptions), it.warning, 1) for it in published]
+        rows: list[_Outcome] = []
+        for part in parts_of(published):
+            if isinstance(part, PublishedColumns):
+                rows.append((part.stream, False, None, part.fan_outs.notifications, None, len(part)))
+            else:
+                rows += [(it.stream, it.is_duplicate, it.refused, len(it.subscriptions), it.warning, 1) for it in part]
         self._uncounted.append((rows, seconds))
         if len(self._uncounted) >= _UNCOUNTED or len(rows) >= _UNCOUNTED:
             self._count()

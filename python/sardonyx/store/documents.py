@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
 from functools import lru_cache
+from itertools import pairwise
 from typing import NamedTuple
 
 import pyarrow as pa
@@ -13,7 +14,7 @@ import pyarrow.compute as pc
 import sqlalchemy as sa
 
 from sardonyx._core import concatenated, json_texts
-from sardonyx.inputs.columns import DocumentColumns
+from sardonyx.inputs.columns import FEW_DOCUMENTS, DocumentColumns, ids_of, without
 from sardonyx.inputs.encoding import as_bytes as as_bytes
 from sardonyx.inputs.items import joined_bytes, json_array
 from sardonyx.inputs.messages import LONGEST_NAME as LONGEST_NAME
@@ -86,12 +87,15 @@ def refusal(document: Document) -> DeadLetter | None:
     return None
 
 
-def are_storable(documents: DocumentColumns, document_bytes: int | None) -> bool:
-    """Whether none of some documents has a `refusal`, or more than so many bytes."""
-    ids, is_bounded = documents.ids, document_bytes is not None
+def maybe_refused(documents: Sequence[Document], document_bytes: int | None) -> Sequence[Document]:
+    """Some documents, or at least those among them that have a `refusal` or more than so many bytes."""
+    if not isinstance(documents, DocumentColumns) or not is_storable(documents.stream or ""):
+        return documents
+    ids = documents.ids
     is_refused = pc.or_(pc.greater(pc.binary_length(ids), LONGEST_NAME), pc.match_substring(ids, "\0"))
-    is_too_large = is_bounded and pc.greater(documents.sizes(), document_bytes).true_count
-    return is_storable(documents.stream or "") and not (is_refused.true_count or is_too_large)
+    if document_bytes is not None:
+        is_refused = pc.or_(is_refused, pc.greater(documents.sizes(), document_bytes))
+    return documents.filter(is_refused) if is_refused.true_count else ()
 
 
 def arrived(documents: Sequence[Document], now: datetime | None = None) -> Sequence[Document]:
@@ -113,14 +117,14 @@ def runs(documents: Sequence[Document]) -> Iterator[Sequence[Document]]:
     if isinstance(documents, DocumentColumns) and 0 < len(documents) == len(documents.ids.unique()):
         yield documents
         return
-    run: dict[str, Document] = {}
-    for document in documents:
-        if document.document_id in run:
-            yield list(run.values())
-            run = {}
-        run[document.document_id] = document
-    if run:
-        yield list(run.values())
+    starts, seen = [0], set[str]()
+    for position, name in enumerate(ids_of(documents)):
+        if name in seen:
+            starts.append(position)
+            seen.clear()
+        seen.add(name)
+    for start, end in pairwise([*starts, len(documents)] if documents else ()):
+        yield documents[start:end] if end - start >= FEW_DOCUMENTS else list(documents[start:end])
 
 
 def key(document: Document) -> tuple[str, str]:
@@ -152,14 +156,13 @@ def write_documents(
     else:
         numbers = _write_objects(connection, documents)
     repeated, differing = {}, []
-    for document in documents if len(numbers) < len(documents) else ():
-        if (name := document.document_id) not in numbers:
-            known = {"stream": document.stream or "", "id": name}
-            same = (connection.scalar(_SAME, {**known, "payload": each}) for each in forms(as_bytes(document.payload)))
-            if number := next(filter(None, same), None):
-                repeated[name] = number
-            else:
-                differing.append(id_conflict(name))
+    for document in without(documents, numbers) if len(numbers) < len(documents) else ():
+        known = {"stream": document.stream or "", "id": (name := document.document_id)}
+        same = (connection.scalar(_SAME, {**known, "payload": each}) for each in forms(as_bytes(document.payload)))
+        if number := next(filter(None, same), None):
+            repeated[name] = number
+        else:
+            differing.append(id_conflict(name))
     return numbers, repeated, differing
 
 

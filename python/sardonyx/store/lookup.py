@@ -173,13 +173,18 @@ class Lookup:
     def __init__(self, source: Database | Transaction | sa.Connection) -> None:
         self._source = source.connection if isinstance(source, Transaction) else source
 
-    def by_ids(self, stream: str | None, ids: Iterable[str]) -> dict[str, Found]:
+    def known_ids(self, stream: str | None, ids: Iterable[str]) -> list[str]:
         """Those of some document ids that a stream has."""
-        if names := list(filter(is_storable, ids)):  # most ids that are asked for are free
-            with self._connection() as connection:
-                known = _KNOWN_IDS[connection.dialect.name]
-                found = engines.execute(connection, known, stream or "", json.dumps(names, ensure_ascii=False))
-                names = list({name for (name,) in found.fetchall()})
+        if not (names := list(filter(is_storable, ids))):
+            return []
+        with self._connection() as connection:
+            known = _KNOWN_IDS[connection.dialect.name]
+            found = engines.execute(connection, known, stream or "", json.dumps(names, ensure_ascii=False))
+            return list({name for (name,) in found.fetchall()})
+
+    def by_ids(self, stream: str | None, ids: Iterable[str]) -> dict[str, Found]:
+        """The documents of a stream that have some ids."""
+        names = self.known_ids(stream, ids)  # most ids that are asked for are free
         return {
             each.document.document_id: each
             for start in range(0, len(names), _IDS)

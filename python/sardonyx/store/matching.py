@@ -2,22 +2,21 @@
 
 from __future__ import annotations
 
-from collections import UserDict, defaultdict
-from collections.abc import Callable, MutableMapping, Sequence
+from collections import defaultdict
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from functools import cache, cached_property
+from functools import cache
 
-import pyarrow as pa
 import pyarrow.compute as pc
 
 from sardonyx.broker import Broker
 from sardonyx.document_batches import documents_at_once
 from sardonyx.errors import LimitError, SardonyxError
 from sardonyx.inputs.columns import DocumentColumns, ids_of
-from sardonyx.inputs.payloads import sorted_matches, subscription_lists
+from sardonyx.inputs.payloads import sorted_matches
 from sardonyx.model import DeadLetter, Document, Notification
 from sardonyx.reports import MatchReport, PublishReport
-from sardonyx.store.fan_outs import id_lists
+from sardonyx.store.fan_outs import FanOutColumns, text_lists
 from sardonyx.store.join_advances import Advance
 from sardonyx.system.memory import release_memory
 
@@ -28,48 +27,18 @@ _CAREFUL_CALLS = 100
 _ROW_SIZE = 100
 """What a notification or dead letter counts in `Matches.size`, apart from its text."""
 _COLUMN_BYTES = 4096
-"""What the matches of a document may take on average in `MatchColumns`. These copy each id, and objects share it."""
+"""What the matches of a document may take on average in Arrow, which copies the ids and results that objects share."""
 
 Select = Callable[[Document, Sequence[str]], Sequence[str]]
 """Given a document and the subscriptions that it satisfies, names those to notify."""
-
-
-class MatchColumns(UserDict[str, Sequence[str]]):
-    """`Matches.ids` as a list of subscriptions for each document. Its first use as a mapping ends the columns."""
-
-    def __init__(self, document_ids: pa.LargeStringArray, subscriptions: pa.LargeListArray) -> None:
-        self._ids, self._subscriptions = document_ids, subscriptions
-
-    @cached_property
-    def data(self) -> dict[str, Sequence[str]]:  # type: ignore[override]
-        """The mapping, which rules may change."""
-        return dict(zip(self._ids.to_pylist(), id_lists(self._subscriptions), strict=True))
-
-    @staticmethod
-    def subscriptions(ids: object) -> pa.LargeListArray | None:
-        """The column of some `Matches.ids`, if they are still in Arrow."""
-        return ids._subscriptions if isinstance(ids, MatchColumns) and "data" not in vars(ids) else None
-
-    @staticmethod
-    def concatenated(first: object, second: object) -> MatchColumns | None:
-        """The matches of both, if `second` is in Arrow and `first` is too, or is an empty dictionary."""
-        is_empty = isinstance(first, dict) and not first
-        parts = [second] if is_empty else [first, second]
-        own = [each for each in parts if isinstance(each, MatchColumns) and "data" not in vars(each)]
-        if len(own) < len(parts):
-            return None
-        columns = ([each._ids for each in own], [each._subscriptions for each in own])
-        return MatchColumns(*(each[0] if is_empty else pa.concat_arrays(each) for each in columns))
 
 
 @dataclass(slots=True)
 class Matches:
     """What documents with distinct ids satisfy."""
 
-    ids: MutableMapping[str, Sequence[str]] = field(default_factory=dict)
-    """Subscriptions by document id. Their notification ids are computed when somebody reads them."""
-    results: dict[str, dict[str, str]] = field(default_factory=lambda: defaultdict(dict))
-    """By document id, what the transformations among `ids` made."""
+    _ids: dict[str, Sequence[str]] = field(default_factory=dict)
+    _results: dict[str, dict[str, str]] = field(default_factory=lambda: defaultdict(dict))
     notifications: Sequence[Notification] = ()
     """Complete notifications, of other subscriptions than `ids`."""
     letters: Sequence[DeadLetter] = ()
@@ -80,6 +49,29 @@ class Matches:
     """So many of the last documents are not matched yet, because the results of the others must be written first."""
     advances: Sequence[Advance] = ()
     """The advances that made these matches, before any of the documents."""
+    columns: FanOutColumns | None = None
+    """Holds `ids` and `results` in Arrow, until either is used."""
+
+    @property
+    def ids(self) -> dict[str, Sequence[str]]:
+        """Subscriptions by document id. Their notification ids are computed when somebody reads them."""
+        if self.columns is not None:
+            self._leave_arrow(self.columns)
+        return self._ids
+
+    @property
+    def results(self) -> dict[str, dict[str, str]]:
+        """By document id, what the transformations among `ids` made."""
+        if self.columns is not None:
+            self._leave_arrow(self.columns)
+        return self._results
+
+    def _leave_arrow(self, columns: FanOutColumns) -> None:
+        self.columns = None
+        self._ids = dict(zip(columns.document_ids.to_pylist(), text_lists(columns.subscription_ids), strict=True))
+        if columns.has_results:
+            for (name, ids), texts in zip(self._ids.items(), text_lists(columns.results), strict=True):
+                self._results[name] = {who: text for who, text in zip(ids, texts, strict=True) if text is not None}
 
     @classmethod
     def of(cls, report: PublishReport) -> Matches:
@@ -97,8 +89,9 @@ class Matches:
         report = broker._batches.match(documents, None, None, None, broker.index.view(), shares, size_limit=size_limit)
         count = report.documents
         if isinstance(documents, DocumentColumns) and _suits_columns(report):
-            lists = subscription_lists(sorted_matches(report.matches), count).cast(pa.large_list(pa.large_string()))
-            return cls(MatchColumns(documents.ids[:count], lists), postponed=len(documents) - count)
+            columns = FanOutColumns.of(documents.ids[:count], sorted_matches(report.matches))
+            letters = report.dead_letters(ids_of(documents[:count])) if report.errors.num_rows else ()
+            return cls(letters=letters, postponed=len(documents) - count, columns=columns)
         names = ids_of(documents[:count])
         ids: dict[str, Sequence[str]] = dict(zip(names, report.ids(), strict=True))
         results = dict(zip(names, report.results(), strict=True))
@@ -125,10 +118,10 @@ class Matches:
 
     def size(self) -> int:
         """Roughly the characters that they hold."""
-        lists = MatchColumns.subscriptions(self.ids)
-        pairs = sum(map(len, self.ids.values())) if lists is None else len(lists.flatten())
-        size = _ROW_SIZE * (pairs + len(self.notifications))
-        for results in self.results.values():
+        size = _ROW_SIZE * (sum(map(len, self._ids.values())) + len(self.notifications))
+        if self.columns is not None:
+            size += _ROW_SIZE * self.columns.notifications + self.columns.result_bytes()
+        for results in self._results.values():
             size += sum(map(len, results.values()))
         if self.notifications or self.letters or self.derived:
             size += sum(len(each.result or "") for each in self.notifications)
@@ -139,11 +132,12 @@ class Matches:
     def extend(self, other: Matches) -> None:
         """Add the matches of other documents, or the complete notifications of other subscriptions."""
         self.earlier |= other.earlier
-        if (both := MatchColumns.concatenated(self.ids, other.ids)) is not None:
-            self.ids = both
-        elif other.ids:
+        if other.columns is not None and not self._ids:
+            parts = [other.columns] if self.columns is None else [self.columns, other.columns]
+            self.columns = FanOutColumns.concatenated(parts)
+        elif other.ids or other.results:
             self.ids.update(other.ids)
-        self.results.update(other.results)
+            self.results.update(other.results)
         if not (other.notifications or other.letters or other.derived or other.advances):
             return
         for name in ("notifications", "letters", "derived", "advances"):
@@ -154,12 +148,11 @@ class Matches:
 
 
 def _suits_columns(report: MatchReport) -> bool:
-    """Whether a report has neither errors nor results, and its ids fit `_COLUMN_BYTES`."""
+    """Whether the ids and results of a report fit `_COLUMN_BYTES`."""
     matches = report.matches
-    if report.errors.num_rows or matches["result"].null_count < matches.num_rows:
-        return False
-    lengths = (pc.binary_length(each.dictionary).take(each.indices) for each in matches["subscription_id"].chunks)
-    size = 8 * matches.num_rows + sum(pc.sum(each).as_py() or 0 for each in lengths)
+    texts = [each for each in (*matches["subscription_id"].chunks, *matches["result"].chunks) if len(each.dictionary)]
+    lengths = (pc.binary_length(each.dictionary).take(each.indices) for each in texts)
+    size = 16 * matches.num_rows + sum(pc.sum(each).as_py() or 0 for each in lengths)
     return bool(size <= _COLUMN_BYTES * report.documents)
 
 

@@ -178,20 +178,24 @@ def append(connection: sa.Connection, backlog: Backlog, rows: Sequence[Row], fan
 
 
 def append_columns(connection: sa.Connection, backlog: Backlog, columns: FanOutColumns) -> None:
-    """As `append`, for fan-outs alone."""
+    """As `append`."""
     if not (count := columns.notifications):
         return
     counts = pc.list_value_length(columns.subscription_ids)
-    characters = joined_bytes(columns.subscription_ids.flatten()).size
+    characters = joined_bytes(columns.subscription_ids.flatten()).size + columns.result_bytes()
     characters += pc.sum(pc.multiply(pc.binary_length(columns.document_ids), counts)).as_py()  # as COPY repeats them
     if characters > _TEXT_CHARACTERS and (half := len(columns) // 2):
         append_columns(connection, backlog, columns[:half])
         append_columns(connection, Backlog.read(connection), columns[half:])
         return
     is_queuing = backlog.has_batches or pc.greater(counts, MANY).true_count
-    if is_queuing or backlog.has_held or not _insert_columns(connection, columns, count):
-        fan_outs = [FanOut(number, name, ids) for number, name, ids in columns if ids]
-        append(connection, backlog, (), fan_outs)
+    if not (is_queuing or backlog.has_held) and _insert_columns(connection, columns, count):
+        return
+    if columns.has_results:
+        values = zip(*(each.to_pylist() for each in columns.pairs().columns), strict=True)
+        append(connection, backlog, [(number, name, who, result, None) for number, name, who, result in values], ())
+    else:
+        append(connection, backlog, (), [FanOut(number, name, ids) for number, name, ids in columns if ids])
 
 
 def release(connection: sa.Connection, subscription_ids: Collection[str], later: Sequence[Any] = ()) -> list[Any]:
@@ -249,11 +253,13 @@ def _insert_fan_outs(connection: sa.Connection, fan_outs: Sequence[FanOut]) -> N
 
 
 def _insert_columns(connection: sa.Connection, columns: FanOutColumns, count: int) -> bool:
-    """As `_insert_fan_outs`, for so many notifications; False if PostgreSQL's COPY cannot be used or does not pay."""
+    """As `_insert`, for so many notifications; False if PostgreSQL's COPY cannot be used or does not pay."""
     if connection.dialect.name == "sqlite":
-        number, name, ids = map(json_texts, (columns.documents, columns.document_ids, columns.subscription_ids))
-        fan_outs = json_array(concatenated(["[", number, ",", name, ",", ids, "]"]))
-        engines.execute(connection, _INSERT_FAN_OUTS, fan_outs.decode())
+        statement, values = _INSERT_FAN_OUTS, [columns.documents, columns.document_ids, columns.subscription_ids]
+        if columns.has_results:
+            statement, values = _INSERT_NOTIFICATIONS["sqlite"].format("", ""), columns.pairs().columns
+        parts = [part for each in values for part in (",", json_texts(each))]
+        engines.execute(connection, statement, json_array(concatenated(["[", *parts[1:], "]"])).decode())
         return True
     if count < _COPIED_FROM:
         return False

@@ -2,24 +2,26 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from itertools import groupby
 from typing import NamedTuple
 
 import pyarrow as pa
+import pyarrow.compute as pc
 import sqlalchemy as sa
 
 from sardonyx import errors
-from sardonyx.inputs.columns import DocumentColumns
+from sardonyx.inputs.columns import DocumentColumns, among, ids_of, stretches, without
 from sardonyx.model import DeadLetter, Document, Notification
 from sardonyx.store import join_advances, notifications, tables, withholding
-from sardonyx.store.columns import PublishedColumns
+from sardonyx.store.columns import PublishedColumns, concatenated
 from sardonyx.store.contents import Allowance, share_results, write_derived
 from sardonyx.store.db.database import has_details
 from sardonyx.store.details import Details, plain_details
-from sardonyx.store.documents import are_storable, id_conflict, quarantine, refusal, write_documents, write_letters
+from sardonyx.store.documents import id_conflict, maybe_refused, quarantine, refusal, write_documents, write_letters
 from sardonyx.store.fan_outs import FanOutColumns
-from sardonyx.store.matching import MatchColumns, Matcher, Matches, Select
+from sardonyx.store.matching import Matcher, Matches, Select
 from sardonyx.store.notifications import Backlog, FanOut, Row, with_details
 from sardonyx.store.once import KeysOf, Ledger, without_repeats
 from sardonyx.store.records import Published
@@ -67,6 +69,8 @@ class PublishPolicy(NamedTuple):
     written. It also gets the ids of the new documents, and may add dead letters."""
     keys_of: KeysOf | None = None
     """Without it, `once_per` suppresses nothing."""
+    has_rule: Callable[[pa.Array], bool] = lambda _subscription_ids: True
+    """False if neither `select` nor `keys_of` changes anything for `DocumentColumns` with these recipients."""
     backlog_of: Callable[[Document], withholding.SourceKey | None] | None = None
     """The source of a document that is stored without notifying. Joins get such a document all the same."""
     displaced: Callable[[Sequence[Document]], Iterable[Document]] | None = None
@@ -91,15 +95,10 @@ class Transaction(NamedTuple):
         `DocumentColumns` stay in Arrow unless a rule needs single documents.
         """
         storable, refused = self._storable(run)
-        if self.policy.displaced is not None and (displaced := list(self.policy.displaced(storable))):
-            refused |= {each.document_id: id_conflict(each.document_id) for each in displaced}
-            storable = [each for each in storable if each.document_id not in refused]
         numbers, duplicates, conflicts = write_documents(self.connection, storable)
         for letter in conflicts:
             refused[str(letter.document_id)] = letter
-        if len(numbers) < len(storable) and storable is run:
-            run = storable = list(run)  # columns would make their objects twice
-        new = storable if len(numbers) == len(storable) else [each for each in storable if each.document_id in numbers]
+        new = storable if len(numbers) == len(storable) else among(storable, numbers)
         published: dict[str, Published] = {}
         columns: list[FanOutColumns] = []
         while True:
@@ -107,23 +106,30 @@ class Transaction(NamedTuple):
             count = len(new) - matches.postponed
             if matches.advances:
                 join_advances.write(self.connection, matches.advances, numbers[new[0].document_id])
-            if isinstance(new, DocumentColumns) and (part := self._record_columns(new[:count], numbers, matches)):
-                columns.append(part)
-            else:
-                some = list(new[:count])
-                own = numbers if count == len(numbers) else {it.document_id: numbers[it.document_id] for it in some}
-                self._record(some, own, matches, published, refused)
+            own = numbers if count == len(numbers) else {name: numbers[name] for name in ids_of(new[:count])}
+            if fan_outs := self._record(new[:count], own, matches, published, refused):
+                columns.append(fan_outs)
             if not (new := new[count:]):
                 break
             del matches  # before the next ones are made
         if len(published) == len(run):
             return list(published.values())
-        if columns:
-            in_arrow = PublishedColumns(FanOutColumns.concatenated(columns), run[0].stream, self.generation)
-            if len(in_arrow) == len(run):
-                return in_arrow
-            published.update((each.document_id, each) for each in in_arrow)
-        return [published.get(each.document_id) or self._not_new(each, refused, duplicates) for each in run]
+
+        def answers(documents: Sequence[Document]) -> list[Published]:
+            return [published.get(each.document_id) or self._not_new(each, refused, duplicates) for each in documents]
+
+        if not (columns and isinstance(run, DocumentColumns)):
+            return answers(run)
+        in_arrow = PublishedColumns(FanOutColumns.concatenated(columns), run.stream, self.generation)
+        if len(in_arrow) == len(run):
+            return in_arrow
+        others = pc.indices_nonzero(run.have_ids([*published, *refused, *duplicates])).to_pylist()
+        parts: list[Sequence[Published]] = []
+        for rows, is_long in stretches(len(run), others):
+            part = in_arrow[rows.start - bisect_left(others, rows.start) : rows.stop - bisect_left(others, rows.stop)]
+            published.update(() if is_long else ((each.document_id, each) for each in part))
+            parts.append(part if is_long else answers(run[rows]))
+        return concatenated(parts)
 
     def advance(self, matches: Matches) -> None:
         """Write what deadlines have fired without a document, and log the advances."""
@@ -141,55 +147,35 @@ class Transaction(NamedTuple):
 
     def _storable(self, run: Sequence[Document]) -> tuple[Sequence[Document], dict[str, DeadLetter]]:
         """The documents that the store can hold, and by id the dead letters of the others."""
-        if isinstance(run, DocumentColumns) and are_storable(run, self.policy.document_bytes):
-            return run, {}
-        refused: dict[str, DeadLetter] = {}
-        storable = []
-        for document in run:
-            if (letter := self._refusal(document)) is None:
-                storable.append(document)
-            else:
-                refused[document.document_id] = letter
+        doubtful = maybe_refused(run, self.policy.document_bytes)
+        refused = {each.document_id: letter for each in doubtful if (letter := self._refusal(each)) is not None}
+        storable = without(run, refused) if refused else run
+        if self.policy.displaced is not None and (displaced := list(self.policy.displaced(storable))):
+            refused |= {each.document_id: id_conflict(each.document_id) for each in displaced}
+            storable = without(run, refused)
         return storable, refused
-
-    def _record_columns(
-        self, new: DocumentColumns, numbers: Mapping[str, int], matches: Matches
-    ) -> FanOutColumns | None:
-        """As `_record`, if all that matched are notified and nothing else has happened; otherwise it does nothing."""
-        policy, lists = self.policy, MatchColumns.subscriptions(matches.ids)
-        has_rules = any(each is not None for each in (policy.select, policy.keys_of, policy.backlog_of))
-        if lists is None or has_rules or matches.results or matches.notifications or matches.letters or matches.derived:
-            return None
-        if len(lists) < len(new):  # a join came or went meanwhile, and documents that met it have no `Matches.ids`
-            return None
-        own = list(map(numbers.__getitem__, new.ids.to_pylist()))
-        fan_outs = FanOutColumns(pa.array(own, pa.int64()), new.ids, lists)
-        if policy.allowance is not None and not policy.allowance.admit_all(self.connection, new.stream, fan_outs):
-            return None
-        backlog = Backlog.read(self.connection)
-        notifications.append_columns(self.connection, backlog, fan_outs)
-        let_wait(self.connection, own, self.version, backlog.shortest_delay)
-        return fan_outs
 
     def _record(
         self, new: Sequence[Document], numbers: dict[str, int], matches: Matches, published: dict[str, Published],
         refused: dict[str, DeadLetter], *, is_new: bool = True,
-    ) -> None:  # fmt: skip
-        """Write what some documents have caused, and add each document to `published` or to `refused`."""
+    ) -> FanOutColumns | None:  # fmt: skip
+        """Write what some documents have caused. Each is added to `published` or `refused`, or is in the result."""
         connection, allowance = self.connection, self.policy.allowance
         letters: list[DeadLetter] = []
         if matches.letters:
             if self.policy.quarantines and is_new:
                 refused.update(self._withdraw_unreadable(numbers, matches))
-                new = [each for each in new if each.document_id in numbers]
+                new = among(new, numbers)
             letters = [each for each in matches.letters if each.document_id not in refused]
             letters = letters if allowance is None else allowance.admit_letters(connection, letters)
-        backlog, notifying = Backlog.read(connection), new
+        backlog = Backlog.read(connection)
         waiting: Collection[int] = numbers.values() if is_new else ()
-        if self.policy.backlog_of is not None and any(map(self.policy.backlog_of, new)):
-            notifying = self._withhold(new, numbers, matches, self.policy.backlog_of)
-            waiting = [numbers[each.document_id] for each in notifying]
-        notified = self._notify(notifying, numbers, matches, backlog, letters)
+        if (fan_outs := self._notify_columns(new, numbers, matches, backlog)) is None:
+            notifying = new = list(new)
+            if self.policy.backlog_of is not None and any(map(self.policy.backlog_of, new)):
+                notifying = self._withhold(new, numbers, matches, self.policy.backlog_of)
+                waiting = [numbers[each.document_id] for each in notifying]
+            notified = self._notify(notifying, numbers, matches, backlog, letters)
         undecided: dict[str, list[DeadLetter]] = {}
         if letters:
             for letter in letters:
@@ -197,10 +183,39 @@ class Transaction(NamedTuple):
             numbered = [(numbers.get(name), each) for name, own in undecided.items() for each in own]
             write_letters(connection, numbered, with_ids=True)
         let_wait(connection, waiting, self.version, backlog.shortest_delay)
+        if fan_outs is not None:
+            if not undecided:
+                return fan_outs
+            has_letters = pc.is_in(fan_outs.document_ids, pa.array(list(undecided), pa.large_string()))
+            notified = {name: tuple(ids) for _, name, ids in fan_outs.filter(has_letters)}
+            new, fan_outs = among(new, notified), fan_outs.filter(pc.invert(has_letters))
         for document in new:
             name = document.document_id
             about = (name, document.stream, self.generation, numbers[name], notified.get(name, ()))
             published[name] = Published(*about, undecided=tuple(undecided.get(name, ())))
+        return fan_outs
+
+    def _notify_columns(
+        self, new: Sequence[Document], numbers: Mapping[str, int], found: Matches, backlog: Backlog
+    ) -> FanOutColumns | None:
+        """As `_notify`, if the matches are in Arrow and all are written as they are; otherwise it does nothing."""
+        policy, fan_outs = self.policy, found.columns
+        if fan_outs is None or not isinstance(new, DocumentColumns) or found.notifications or found.derived:
+            return None
+        if found.letters:  # unreadable documents are withdrawn
+            fan_outs = fan_outs.filter(pc.is_in(fan_outs.document_ids, new.ids))
+        if not fan_outs.document_ids.equals(new.ids):  # a join came or went, and the documents that met it are missing
+            return None
+        may_select = policy.select is not None or policy.keys_of is not None
+        if may_select and policy.has_rule(fan_outs.subscription_ids.flatten()):
+            return None
+        fan_outs = fan_outs.numbered(list(map(numbers.__getitem__, new.ids.to_pylist())))
+        if fan_outs.may_share(policy.result_copies_bytes) or (
+            policy.allowance is not None and not policy.allowance.admit_all(self.connection, new.stream, fan_outs)
+        ):
+            return None
+        notifications.append_columns(self.connection, backlog, fan_outs)
+        return fan_outs
 
     def _withhold(
         self, new: Sequence[Document], numbers: Mapping[str, int], matches: Matches,

@@ -3,6 +3,7 @@
 mod batch;
 pub(crate) mod conversion_errors;
 mod explanations;
+mod first_nodes;
 mod matching;
 pub(crate) mod parts;
 mod statistics;
@@ -10,6 +11,7 @@ mod statistics;
 pub(crate) use self::matching::{Also, ROW_SIZE};
 
 use self::batch::Batch;
+use self::first_nodes::FirstNodeColumns;
 use self::matching::Named;
 use crate::arrivals::Arrivals;
 use crate::arrow::{Batches, Chunks, strings, to_pyarrow};
@@ -473,6 +475,11 @@ impl Index {
                 found.map_err(|failure| matching::failed(&snapshot, &failure))
             })
         })
+    }
+
+    fn first_nodes_batch(&self, py: Python<'_>, payloads: Chunks, trees: Trees) -> PyResult<Vec<FirstNodeColumns>> {
+        let batch = Batch::new(payloads, None, None, Some(trees));
+        work(py, || batch.read(|rows| Ok(self.first_node_columns(rows))))
     }
 
     fn view(&self) -> View {

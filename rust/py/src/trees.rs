@@ -1,6 +1,6 @@
 //! `Parser` and `Tree`: one parse of a document, which Python keeps with the payload.
 
-use crate::arrow::Row;
+use crate::arrow::{Chunks, Row, rows};
 use crate::errors::{brief_work, work};
 use crate::settings::{AllLimits, Payload};
 use pyo3::exceptions::PyValueError;
@@ -39,6 +39,14 @@ impl Parser {
         let parse = || Ok(Parsed::new(payload.content(), &self.limits));
         let parsed = if payload.len() < BRIEF_BYTES { brief_work(py, parse) } else { work(py, parse) }?;
         Ok(parsed.map(|parsed| Tree(Arc::new(parsed))))
+    }
+
+    fn parse_batch(&self, py: Python<'_>, payloads: Chunks) -> PyResult<Vec<Option<Tree>>> {
+        let parse = |row: &Row<'_>| match row {
+            Row::Present(input) => Parsed::new(input.content, &self.limits).map(|parsed| Tree(Arc::new(parsed))),
+            Row::Missing | Row::NotUtf8(_) => None,
+        };
+        work(py, || Ok(rows(&payloads.0, &[])?.iter().map(parse).collect()))
     }
 }
 

@@ -11,6 +11,7 @@ import pytest
 from sardonyx import Document
 from sardonyx.inputs.encoding import as_bytes
 from sardonyx.publishing.identity import content_id
+from sardonyx.publishing.intake.columns import identified
 from sardonyx.service.api.lines import count_lines, read_columns, read_lines
 from sardonyx.service.problems import Problem
 
@@ -73,6 +74,7 @@ def test_columns_have_the_documents_of_the_lines_or_leave_them_alone() -> None:
         body = f'{{"payload": "<b/>"}}\r\n \n{line}'.encode()
         if (columns := read_columns(body, "s", 10)) is not None:
             lines = [replace(each, payload=as_bytes(each.payload)) for each in read_lines(body, "s", 1000)]
+            columns = identified(columns, are_events=False, retry_key=None)
             assert list(columns) == [replace(it, document_id=it.document_id or content_id(it.payload)) for it in lines]
             taken += 1
     assert 1200 < taken < 2200

@@ -1,5 +1,6 @@
 """Many lines or records stay in Arrow, and are answered, stored and charged as documents that are objects."""
 
+import asyncio
 import json
 import re
 
@@ -7,8 +8,9 @@ import pyarrow as pa
 import pytest
 import sqlalchemy as sa
 
-from sardonyx import Broker, Document
+from sardonyx import Broker, Document, _core
 from sardonyx.inputs.columns import DocumentColumns
+from sardonyx.publishing.intake.columns import identified
 from sardonyx.service.api import uploads
 from sardonyx.service.api.lines import read_columns
 from sardonyx.store import documents, notifications, tables
@@ -19,6 +21,7 @@ from tests.service.conftest import stop_jobs
 from tests.service.tenants.conftest import JOIN, Site, on_both
 from tests.support.containers import zipped
 from tests.support.databases import empty_database
+from tests.support.formats import invoice, sbdh
 
 PATH, LINES = "/v1/streams/shop/documents", {"Content-Type": "application/x-ndjson"}
 FILTERS = {"z": "/o", 'é "\\,\n': "/o[@n mod 2 = 0]", "10": "/o[@n mod 3 = 0]", "9": "/o[@n = 7]", "\\.": "/o[@n > 5]"}
@@ -61,14 +64,16 @@ def unusual(operator):
         {"payload": f"<o>{'x' * 50_000}</o>"},
     ]
     bodies = [lines(1000 * at, 70, **{f"n{1000 * at + 9}": each}) for at, each in enumerate(changes, 1)]
+    bodies.append(lines(6000, 500, **{f"n{6000 + 70 * at}": each for at, each in enumerate(changes[:4], 1)}))
     found = [
         operator.ok("POST", PATH, body, headers=LINES)
         for body in (*bodies, lines(690, 70), "\n".join([lines(9000, 40)] * 2))
     ]
     found.append(operator.ok("POST", f"{PATH}?record=o", dump(0, 100)))
     operator.subscribe("copy", "<r>{/o[@n mod 9 = 0]}</r>", language="xquery")
+    operator.subscribe("fails", "/o[@n = 10005][xs:integer(.) = 1]", language="xpath3")
     operator.subscribe("later", "/o", delay_seconds=3600)
-    found.append(operator.ok("POST", PATH, lines(10_000, 70), headers=LINES))
+    found.append(operator.ok("POST", PATH, lines(10_000, 170), headers=LINES))
     operator.ok("DELETE", "/v1/subscriptions/copy")
     return [*found, operator.ok("POST", PATH, lines(11_000, 70), headers=LINES)]
 
@@ -78,11 +83,12 @@ def stored(site):
     wanted = {
         tables.document: ("number", "document_id", "stream", "timestamp", "payload"),
         tables.notification: ("document", "document_id", "subscription_id", "endpoint", "result", "notification_id"),
+        tables.shared_result: ("document", "notifications", "result"),
         tables.dead_letter: ("document_id", "subscription_id", "kind", "message"),
     }
     with site.service.store.reading() as connection:
         rows = [
-            connection.execute(sa.select(*(table.c[name] for name in names)).order_by(table.c.number)).all()
+            connection.execute(sa.select(*(table.c[name] for name in names)).order_by(*table.primary_key)).all()
             for table, names in wanted.items()
         ]
         rows.append(sorted(connection.scalars(sa.select(tables.waiting_document.c.document))))
@@ -133,7 +139,7 @@ def test_columns_are_answered_and_stored_as_objects_are(site, request, monkeypat
         2 + 2 * has_tenants,
         3 + 3 * has_tenants,
     ]
-    monkeypatch.setattr(uploads, "_FEW_DOCUMENTS", 10_000)
+    monkeypatch.setattr(uploads, "FEW_DOCUMENTS", 10_000)
     other = Site(site.folder / "other", site.store and empty_database(request.getfixturevalue("server")))
     with other.running:
         objects, as_objects = run(other)
@@ -183,19 +189,145 @@ def test_a_join_that_comes_between_two_parts_of_a_request(site, monkeypatch):
     assert user.told("first") == list(map(str, range(8)))
 
 
-def test_a_rule_for_single_documents_makes_few_objects(site, made):
-    operator = site.start(streams={"shop": {}})
-    operator.subscribe("copy", "<r>{/o}</r>", language="xquery")
-    for times in (1, 2):  # new documents, and then duplicates
+def on_both_paths(site, request, monkeypatch, run):
+    """What `run` gives in Arrow, after it was compared with what it gives with objects on another service."""
+
+    def outcome(site):
+        answers = run(site)
+        for each in (each for answer in answers if isinstance(answer, list) for each in answer):
+            each.pop("generation", None)
+        return answers, stored(site)
+
+    in_arrow = outcome(site)
+    monkeypatch.setattr(uploads, "FEW_DOCUMENTS", 10_000)
+    other = Site(site.folder / "other", site.store and empty_database(request.getfixturevalue("server")))
+    with other.running:
+        assert outcome(other) == in_arrow
+    return in_arrow[0]
+
+
+def post(user, rows, stream="shop", **headers):
+    body = "\n".join(json.dumps(each if isinstance(each, dict) else {"payload": each}) for each in rows)
+    return user.ok("POST", f"/v1/streams/{stream}/documents", body, headers=LINES | headers)
+
+
+def invoices(first, count, **changes):
+    return [changes.get(f"n{n}") or invoice(f" No.\n {n}\u00a0", f"mill {n % 3}") for n in range(first, first + count)]
+
+
+@on_both
+def test_ids_that_a_profile_reads(site, request, monkeypatch, made):
+    costs = []
+
+    def run(site):
+        limits = {"limits": {"document_bytes": 900_000}}
+        operator = site.start(SimulatedClock(), streams={"shop": {"profile": "ubl"}}, broker=limits)
+        operator.subscribe("all", "/*")
+        operator.subscribe("rare", "/*[*:Note = 'late']", language="xpath3", once_per="//*[local-name() = 'Party']")
         made.clear()
-        operator.ok("POST", PATH, lines(0, 100), headers=LINES)
-        assert sum(isinstance(each, Document) for each in made) < 100 * times + 20
+        before = _core.parse_count()
+        answers = [post(operator, invoices(0, 200))]
+        answers.append(operator.ok("POST", f"{PATH}?record=/all/*", f"<all>{''.join(invoices(200, 100))}</all>"))
+        costs.append((len(made), _core.parse_count() - before))
+        odd = [
+            invoice("No. 5", "another"),  # its id belongs to another sender
+            invoices(6, 1)[0],  # a duplicate
+            invoice("No. 7", "mill 1", "CreditNote"),
+            invoice("No. 8", "mill 2", note="other content"),
+            invoices(1003, 1)[0],  # twice in the request
+            invoice("No. 1004", "another"),
+            "<order/>",
+            "<Invoice>",
+            invoice(""),
+            invoice("x" * 990),
+            invoice("x" * 1001),
+            invoice("large", note="x" * 900_000),
+            {"document_id": "own", "payload": invoice("No. 9")},
+            {"document_id": "No. 1990", "payload": invoice("No. 10")},
+        ]
+        spread = {f"n{1070 + 70 * at}": each for at, each in enumerate(odd)}
+        answers += [post(operator, invoices(1000, 1100, **spread)) for _ in range(2)]
+        late = {f"n{n}": invoice(str(n), note="late") for n in (3010, 3090)}
+        answers.append(post(operator, invoices(3000, 100, **late)))
+        return [*answers, post(operator, invoices(4000, 100, n4050=sbdh(invoice("wrapped"))))]
+
+    ordinary, records, dirty, again, repeats, _ = on_both_paths(site, request, monkeypatch, run)
+    assert [each["document_id"] for each in ordinary + records] == [f"No. {n}" for n in range(300)]
+    assert dirty[70]["document_id"].startswith("No. 5~")
+    assert "does not recognise <order>" in dirty[490]["warning"]
+    assert all(each["duplicate"] for each in again if "status" not in each)
+    assert (repeats[10]["subscriptions"], repeats[90]["subscriptions"]) == (["all", "rare"], ["all"])
+    (objects, parses), (as_objects, parses_of_objects) = costs
+    assert objects < 20 < 600 <= as_objects
+    assert parses == parses_of_objects
+
+
+@on_both
+def test_events_and_a_tenant_that_publishes(site, request, monkeypatch, made):
+    objects = []
+
+    def run(site):
+        operator = site.start(SimulatedClock(), streams={"shop": {"events": True}}, result_copies_bytes=1000)
+        user, other = site.tenant("acme", publish_streams=["shop"]), site.tenant("acme2")
+        for each in (operator, user, other):
+            each.subscribe("odd", "/o[@n mod 2 = 1]")
+            each.subscribe("copy", "<r>{/o[@n mod 3 = 0]}</r>", language="xquery")
+            each.subscribe("same", "<r>{/o[@n mod 3 = 0]}</r>", language="xquery")
+        rows = [{"document_id": "own", "payload": "<o/>"}, *(f"<o n='{n % 6}'>é,\"\n</o>" for n in range(99))]
+        made.clear()
+        answers = [post(user, rows, **{"Idempotency-Key": "first"})]
+        objects.append(len(made))
+        answers.append(post(user, rows, **{"Idempotency-Key": "first"}))
+        answers.append(post(user, [f"<o n='3'>{'x' * 1500}</o>", *rows[1:]], **{"Idempotency-Key": "shared"}))
+        return [*answers, user.get("/v1/tenant")["usage"]["notification_bytes_per_day"]]
+
+    first, again, _, _ = on_both_paths(site, request, monkeypatch, run)
+    assert [each["subscriptions"] for each in first[2:5]] == [["odd"], [], ["copy", "odd", "same"]]
+    assert [(it["document_id"], it["duplicate"]) for it in again] == [(it["document_id"], True) for it in first]
+    assert objects[0] < 20 < 200 < objects[1]
+
+
+def test_events_without_a_key_are_never_duplicates(site):
+    operator = site.start(streams={"shop": {"events": True}})
+    ids = [each["document_id"] for _ in range(2) for each in post(operator, ["<o/>"] * 70)]
+    assert len(set(ids)) == 140
+    assert all(re.fullmatch("[0-9a-f]{32}", each) for each in ids)
+
+
+def test_a_few_bad_or_repeated_documents_leave_the_others_in_arrow(site, made):
+    operator = site.start(streams={"shop": {}})
+    operator.subscribe("all", "/o")
+    post(operator, ["<o n='700'/>"])
+    made.clear()
+    answers = post(operator, ["<o>" if n == 300 else f"<o n='{n}'/>" for n in range(1000)])
+    assert [n for n, each in enumerate(answers) if "status" in each or each["duplicate"]] == [300, 700]
+    assert len(made) < 20
+
+
+@on_both
+def test_requests_that_share_a_commit(site, made):
+    operator = site.start(streams={"shop": {}, "bills": {"profile": "ubl"}})
+    operator.subscribe("all", "/*")
+    intake = site.service.stages.intake
+    columns = [intake.read_columns(read_columns(lines(n, 100).encode(), "shop", 100), None) for n in (0, 100)]
+    single = [[Document(name, invoice(name), "bills")] for name in "abc"]
+    requests = [single[0], columns[0], single[1], single[2], columns[1]]
+
+    async def together():
+        return await asyncio.gather(*map(intake.accept, requests))
+
+    made.clear()
+    answers = site.client.portal.call(together)
+    assert len(made) < 30
+    ids = [[each.document_id for each in own] for own in requests]
+    assert [[each.document_id for each in own] for own in answers] == ids
+    assert operator.told("all") == [name for own in ids for name in own]
 
 
 def test_large_fan_outs_share_the_ids_of_their_subscriptions():
     broker, names = Broker(), [f"{n:0100}" for n in range(500)]
     broker.register_many({"subscription_id": name, "query": "/o"} for name in names)
-    columns = read_columns(lines(0, 100).encode(), "shop", 100)
+    columns = identified(read_columns(lines(0, 100).encode(), "shop", 100), are_events=False, retry_key=None)
     before = pa.total_allocated_bytes()
     matches = Matches.of_batch(broker, columns)
     assert pa.total_allocated_bytes() - before < 1_000_000

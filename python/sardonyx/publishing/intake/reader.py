@@ -12,8 +12,10 @@ from typing import NamedTuple
 import sqlalchemy as sa
 
 from sardonyx.errors import DocumentError, InvalidFieldError
+from sardonyx.inputs.columns import DocumentColumns
 from sardonyx.inputs.documents import FileReader
 from sardonyx.inputs.encoding import as_bytes
+from sardonyx.inputs.envelopes import envelope_rows
 from sardonyx.inputs.feeds import Entry
 from sardonyx.inputs.messages import Message, MessageReader
 from sardonyx.inputs.parsed import parsed
@@ -23,6 +25,7 @@ from sardonyx.model import DeadLetter, Document
 from sardonyx.profiles import Profile
 from sardonyx.profiles.naming import Content, Handling, contents_of, handling_of
 from sardonyx.publishing.identity import Incoming, causal_order, content_id, fingerprint, shortened, was_wrapped
+from sardonyx.publishing.intake.columns import identified, with_stated_ids
 from sardonyx.publishing.intake.decoding import Decoder
 from sardonyx.publishing.intake.deduplication import new_documents, not_published_whole
 from sardonyx.publishing.intake.envelopes import EnvelopeMatcher
@@ -34,7 +37,7 @@ from sardonyx.publishing.references import References
 from sardonyx.publishing.subscriptions import LiveSubscriptions
 from sardonyx.publishing.tenants.owners import Owner, Owners
 from sardonyx.settings import Limits
-from sardonyx.store.columns import PublishedColumns
+from sardonyx.store.columns import PublishedColumns, objects_of, parts_of
 from sardonyx.store.documents import LONGEST_NAME, Origin, is_storable, quarantine, refusal, storable_time
 from sardonyx.store.lookup import Lookup
 from sardonyx.store.records import Published
@@ -109,8 +112,17 @@ class Reader:
             return [whole(message, message.stream or stream, policy)]
 
     def takes_columns(self, stream: str) -> bool:
-        """Whether an upload's ids are those given, or else `content_ids`, and no join needs objects. Does not block."""
-        return self.profile(stream) is None and stream not in self.events.streams and not self._joins.has_joins
+        """Whether uploads may stay in Arrow. Joins and references need single documents. Does not block."""
+        profile = self.profile(stream)
+        return not self._joins.has_joins and (profile is None or not profile.document.references)
+
+    def read_columns(self, documents: DocumentColumns, retry_key: str | None) -> DocumentColumns | None:
+        """As `read` under `UPLOADS`, for a stream that `takes_columns`; None if there may be an envelope."""
+        profile, are_events = self.profile(documents.stream), documents.stream in self.events.streams
+        if profile and (profile.document.references or envelope_rows(documents.payloads, profile.envelopes)):
+            return None
+        named = identified(documents, are_events=are_events, retry_key=retry_key)
+        return named if profile is None else with_stated_ids(named, documents.ids.is_null(), profile, self._limits)
 
     def may_be_envelope(self, stream: str, payload: bytes | str) -> bool:
         """Whether the first element has the name of an envelope that the stream may unwrap. Does not block."""
@@ -269,13 +281,17 @@ class Reader:
 
 def letter_times(documents: Sequence[Document], published: Sequence[Published]) -> dict[int, datetime]:
     """By the number of its dead letter, the event time of each refused document that has one."""
-    if isinstance(published, PublishedColumns) or all(each.dead_letter is None for each in published):
+    if all(each.dead_letter is None for each in objects_of(published)):
         return {}
-    return {
-        each.dead_letter: moment
-        for document, each in zip(documents, published, strict=True)
-        if each.dead_letter is not None and (moment := storable_time(document.timestamp))
-    }
+    times, end = {}, 0
+    for part in parts_of(published):
+        start, end = end, end + len(part)
+        if isinstance(part, PublishedColumns):
+            continue
+        for document, each in zip(documents[start:end], part, strict=True):
+            if each.dead_letter is not None and (moment := storable_time(document.timestamp)):
+                times[each.dead_letter] = moment
+    return times
 
 
 def _name(message: Message) -> str:

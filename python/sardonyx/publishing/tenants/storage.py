@@ -39,12 +39,13 @@ def row_bytes(row: Row) -> int:
 
 
 def _bytes_by_prefix(rows: pa.RecordBatch) -> dict[str, int]:
-    """The sums of `row_bytes` for the tenants among `FanOutColumns.pairs`."""
+    """The sums of `row_bytes` and results for the tenants among `FanOutColumns.pairs`."""
     rows = rows.filter(pc.starts_with(rows["subscription_id"], "@"))
     names, ids = pc.dictionary_encode(rows["subscription_id"]), rows["document_id"]
     prefixes = pc.dictionary_encode(pc.extract_regex(names.dictionary, "^(?P<prefix>@[^:]*:|)").flatten()[0])
     owners = prefixes.indices.take(names.indices)
     sizes = pc.add(pc.add(pc.utf8_length(ids), pc.multiply(pc.utf8_length(rows["subscription_id"]), 3)), _ROW_BYTES)
+    sizes = pc.add(sizes, pc.binary_length(rows["result"]).fill_null(0))
     order = pc.sort_indices(owners)
     ends = pc.subtract(pc.run_end_encode(owners.take(order)).run_ends, 1)
     totals = pairwise([0, *pc.cumulative_sum(sizes.take(order)).take(ends).to_pylist()])
@@ -114,7 +115,7 @@ class StorageQuota:
 
     def admit_all(self, connection: Any, stream: str | None, fan_outs: FanOutColumns) -> bool:
         """Charge all notifications of some documents, if no tenant is short of room or has a suspension."""
-        if self.suspended or (stream or "").endswith(NOTICES):
+        if self.suspended or (stream or "").endswith(NOTICES) or fan_outs.may_share(self._own_copies_bytes):
             return False
         sizes = _bytes_by_prefix(fan_outs.pairs()).items()
         return self.meter.take_all(connection, [(self._tenants.owner_of(prefix), size) for prefix, size in sizes])

@@ -57,6 +57,7 @@ from sardonyx.service.tenants.registry import Owner
 from sardonyx.service.tenants.sizes import too_long_to_explain
 from sardonyx.service.wiring import Stages
 from sardonyx.store import Delivery as Wishes
+from sardonyx.store.columns import PublishedColumns, concatenated, parts_of
 from sardonyx.store.lookup import Lookup
 from sardonyx.store.reading.queries import Queries
 from sardonyx.store.records import Backtest, Published, Registered, SourceState
@@ -163,7 +164,12 @@ class Account(Queries):
         for stream in streams_of(documents):
             self.require_publishing(stream)
         published = await self.stages.intake.accept(documents)
-        return published if self.scope.tenant is None else list(map(self._own, published))
+        return published if self.scope.tenant is None else concatenated(map(self._own_part, parts_of(published)))
+
+    def _own_part(self, published: Sequence[Published]) -> Sequence[Published]:
+        if isinstance(published, PublishedColumns):
+            return replace(published, fan_outs=published.fan_outs.within(self.scope.prefix))
+        return list(map(self._own, published))
 
     def _own(self, published: Published) -> Published:
         """Without other tenants' subscriptions. The dead letter of a refused document is the operator's."""

@@ -26,7 +26,7 @@ from sardonyx.service.api.pages import story_response
 from sardonyx.service.api.uploads import Upload
 from sardonyx.service.problems import Problem, documented, of_letter
 from sardonyx.service.service import Service
-from sardonyx.store.columns import PublishedColumns
+from sardonyx.store.columns import PublishedColumns, parts_of
 from sardonyx.store.records import Published
 
 __all__ = ["publish_upload", "router"]
@@ -103,6 +103,14 @@ async def publish_upload(account: Account, upload: Upload) -> Response:
 
 def _results_json(published: Sequence[Published], members: pa.Array | None) -> bytes:
     """The list of `_result` for lines, or for records with their `members`."""
+    lists, end = [], 0
+    for part in parts_of(published):
+        start, end = end, end + len(part)
+        lists.append(_part_json(part, None if members is None else members[start:end]))
+    return lists[0] if len(lists) == 1 else b"[%s]" % b",".join(each[1:-1] for each in lists)
+
+
+def _part_json(published: Sequence[Published], members: pa.Array | None) -> bytes:
     if not isinstance(published, PublishedColumns):
         results = list(map(_result, published))
         for result, member in zip(results, () if members is None else members.to_pylist(), strict=False):

@@ -13,7 +13,7 @@ import pyarrow.compute as pc
 from pydantic import TypeAdapter, ValidationError
 from pydantic_core import SchemaValidator, core_schema, from_json
 
-from sardonyx._core import content_ids, json_lines, parse_timestamps
+from sardonyx._core import json_lines, parse_timestamps
 from sardonyx.inputs.columns import DocumentColumns
 from sardonyx.inputs.encoding import PLAIN_UTF8
 from sardonyx.model import Document, parse_time
@@ -54,7 +54,7 @@ def count_lines(body: bytes, limit: int) -> int:
 
 
 def read_columns(body: bytes, stream: str, most_lines: int) -> DocumentColumns | None:
-    """The documents of `read_lines` in Arrow, with hashes for missing ids; None if a line is unusual or wrong."""
+    """The documents of `read_lines` in Arrow, with nulls for missing ids; None if a line is unusual or wrong."""
     if (found := json_lines(body, ("payload", "document_id", "timestamp"), most_lines)) is None:
         return None
     texts, ids, moments = found
@@ -64,9 +64,7 @@ def read_columns(body: bytes, stream: str, most_lines: int) -> DocumentColumns |
         return None
     if pc.greater(pc.binary_length(ids), _LONG_BYTES).true_count:
         return None
-    if (is_unnamed := pc.equal(pc.binary_length(ids).fill_null(0), 0)).true_count:
-        ids = pc.replace_with_mask(ids, is_unnamed, content_ids(payloads.filter(is_unnamed)).cast(pa.large_string()))
-    return DocumentColumns(ids, payloads, times_us, stream)
+    return DocumentColumns(pc.if_else(pc.equal(ids, ""), None, ids), payloads, times_us, stream)
 
 
 def read_lines(body: bytes, stream: str, document_bytes: int) -> Iterator[Document]:

@@ -15,10 +15,10 @@ from typing import cast
 import pyarrow as pa
 from starlette.requests import ClientDisconnect, Request
 
-from sardonyx._core import concatenated, content_ids
+from sardonyx._core import concatenated
 from sardonyx.errors import DocumentError, LimitError
 from sardonyx.inputs.bodies import content_runs, decoded, is_packed
-from sardonyx.inputs.columns import DocumentColumns
+from sardonyx.inputs.columns import FEW_DOCUMENTS, DocumentColumns
 from sardonyx.inputs.documents import check_record
 from sardonyx.inputs.encoding import as_bytes
 from sardonyx.inputs.items import Item, Records, each_item, joined_bytes
@@ -39,8 +39,6 @@ from sardonyx.system.memory import release_memory
 __all__ = ["Upload"]
 
 _DOCUMENT_OVERHEAD_BYTES = 2048
-_FEW_DOCUMENTS = 64
-"""Fewer documents do not repay the fixed costs of Arrow."""
 _LOWERED_BY = {"unpacked_bytes": "broker.limits.document_bytes", "archive_members": "limits.request_documents"}
 
 
@@ -150,12 +148,10 @@ class Upload:
         takes_columns = self._service.intake.takes_columns(self.stream)
         if not (self._record or is_packed(body)):
             body, most = self._decoded(body), self._service.settings.limits.request_documents
-            may_be_columns = self.is_lines and takes_columns and not self._has_dtd
-            columns = lines.read_columns(body, self.stream, most) if may_be_columns else None
-            if columns is None or len(columns) < _FEW_DOCUMENTS:
+            is_long = self.is_lines and lines.count_lines(body, FEW_DOCUMENTS) >= FEW_DOCUMENTS
+            may_be_columns = is_long and takes_columns and not self._has_dtd
+            if not (may_be_columns and self._take(lines.read_columns(body, self.stream, most))):
                 yield body
-            else:
-                self._take(columns)
             return
         runs = self._unpacked(body)
         for item in each_item(self._without_columns(runs) if self._record and takes_columns else runs):
@@ -171,19 +167,23 @@ class Upload:
                 return chain(kept, [run], runs)
             kept.append(run)
             self._check_count(count := count + len(run.payloads))
-        if count < _FEW_DOCUMENTS:
+        if count < FEW_DOCUMENTS:
             return kept
         payloads = pa.concat_arrays([each.payloads.cast(pa.large_binary()) for each in kept])
         time_us = pa.scalar(self._timestamp and to_microseconds(self._timestamp), pa.int64())
-        ids = content_ids(payloads).cast(pa.large_string())
-        self._take(DocumentColumns(ids, payloads, pa.repeat(time_us, count), self.stream))
+        ids = pa.nulls(count, pa.large_string())
+        if not self._take(DocumentColumns(ids, payloads, pa.repeat(time_us, count), self.stream)):
+            return kept
         members = [concatenated([f"{_member(it.member)}#", it.numbers().cast(pa.large_string())]) for it in kept]
         self.member_column = pa.concat_arrays(members)
         return ()
 
-    def _take(self, columns: DocumentColumns) -> None:
-        self._request.state.memory.add(len(columns) * _DOCUMENT_OVERHEAD_BYTES)
-        self.columns = columns
+    def _take(self, columns: DocumentColumns | None) -> bool:
+        """Set `columns`, unless intake needs single documents."""
+        self.columns = None if columns is None else self._service.intake.read_columns(columns, self._retry_key())
+        if self.columns is not None:
+            self._request.state.memory.add(len(self.columns) * _DOCUMENT_OVERHEAD_BYTES)
+        return self.columns is not None
 
     def _check_count(self, count: int) -> None:
         limit = self._service.settings.limits.request_documents
@@ -264,7 +264,9 @@ class Upload:
         intake, payload = self._service.intake, document.payload or b""
         if self._is_final(document.document_id, payload):
             return [document]
-        name = event_name(payload, self._retry_key()) if self.stream in intake.events.streams else ""
+        name = ""
+        if self.stream in intake.events.streams:
+            name = event_name(payload, (key := self._retry_key()) and f"{key}\n{len(self.items)}")
         message = Message(payload, name, document.document_id, document.timestamp)
         try:
             found = intake.read(message, self.stream, UPLOADS, self._limits)
@@ -277,11 +279,11 @@ class Upload:
         return found
 
     def _retry_key(self) -> str | None:
-        """What the next item has in common with the same item in a retry of the request, if that can be known."""
+        """What the request has in common with its retries, if that can be known."""
         state = self._request.scope["state"]
         if not (key := state["idempotency_key"]):
             return None
-        return f"{state['account'].scope.prefix}\n{key}\n{len(self.items)}"
+        return f"{state['account'].scope.prefix}\n{key}"
 
     def _is_final(self, document_id: str | None, payload: bytes | str) -> bool:
         """Whether intake has nothing to decide, because the publisher gave the id and there is no envelope."""

@@ -13,6 +13,7 @@ from itertools import accumulate, chain, islice
 from types import MappingProxyType
 from typing import NamedTuple
 
+from sardonyx.inputs.columns import DocumentColumns, streams_of
 from sardonyx.joins.engine import JoinEngine, StreamSet
 from sardonyx.joins.progress import Backlog, Holds, InputProgress
 from sardonyx.model import Document, to_microseconds
@@ -55,8 +56,11 @@ class Arrivals(NamedTuple):
         """Of some requests, in their order. It parses no document."""
         streams, times, largest_us = set[str | None](), list[int](), dict[Input, int]()
         for documents, read in requests:
-            streams.update(each.stream for each in documents)
-            own = [to_microseconds(each.timestamp) for each in documents if each.timestamp is not None]
+            streams |= streams_of(documents)
+            if isinstance(documents, DocumentColumns):
+                own = documents.times_us.drop_null().to_pylist()
+            else:
+                own = [to_microseconds(each.timestamp) for each in documents if each.timestamp is not None]
             if read is not None:
                 times += read.declared_us
                 largest_us.update(read.largest_us)

@@ -14,7 +14,7 @@ from operator import attrgetter
 from typing import Any
 
 from sardonyx.document_batches import documents_at_once
-from sardonyx.inputs.columns import payload_bytes, streams_of
+from sardonyx.inputs.columns import in_parts, payload_bytes, streams_of
 from sardonyx.joins.extraction import with_tree_for_time
 from sardonyx.joins.output import Joined
 from sardonyx.model import Document, Notification
@@ -34,7 +34,7 @@ from sardonyx.service.publishing.tenant_joins import TenantJoins
 from sardonyx.service.publishing.timekeeper import Timekeeper
 from sardonyx.service.tenants.registry import Tenants
 from sardonyx.store import join_advances, uptime
-from sardonyx.store.columns import last_number
+from sardonyx.store.columns import concatenated, last_number
 from sardonyx.store.db.failures import is_disconnect, retried
 from sardonyx.store.db.fence import fence_of
 from sardonyx.store.documents import runs
@@ -272,24 +272,24 @@ class Publisher:
         return retried(partial(self._write_once, group))
 
     def _write_once(self, group: Sequence[_Request]) -> Sequence[Published]:
-        documents = group[0][0] if len(group) == 1 else [each for own, *_ in group for each in own]
+        parts = in_parts([own for own, *_ in group])
         also: dict[str, Sequence[str]] = {}
         is_dated: dict[str, bool] = {}
         for _, further, dating, _ in group:
             also |= further or {}
             is_dated |= {name: each and is_dated.get(name, True) for name, each in dating.items()}
         if self.deadlines.is_crowded:
-            documents = [with_tree_for_time(self._population.broker.settings, each) for each in documents]
-        if not documents:
+            parts = [[with_tree_for_time(self._population.broker.settings, it) for it in each] for each in parts]
+        if not parts:
             return []
-        prepared = self._transactions.prepare(documents)
+        prepared = list(map(self._transactions.prepare, parts))
         self.repair()
         self.timekeeper.pauses.note_documents(is_dated)
         self._catch_up_pauses(is_dated.keys())
         match = partial(self._match, self._reports(group))
         with self._undoing(), self._transaction() as transaction:
             uptime.save_dated(transaction.connection, self.timekeeper.pauses.unsaved)
-            published = self._transactions.publish(transaction, prepared, match, also)
+            published = concatenated([self._transactions.publish(transaction, it, match, also) for it in prepared])
         self.timekeeper.pauses.unsaved.clear()
         self.timekeeper.bypassed.note(published)
         self.unselected.note(published)

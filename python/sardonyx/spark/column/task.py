@@ -87,9 +87,9 @@ class MatchTask:
         """Match all batches of one task."""
         index, check = self.index.index(), None
         if self.profile is not None:
-            from sardonyx.spark.column.formats import FormatCheck  # most workers start without profiles
+            from sardonyx.spark.column.formats import FormatTally  # most workers start without profiles
 
-            check = FormatCheck(self.profile)
+            check = FormatTally(self.profile)
 
         reader, members = None if self.fields is None else self.fields._reader, list(arrow_type(self.kind))
         tally = FieldTally(self.fields) if self.fields is not None and self.tallies_fields else None

@@ -7,8 +7,12 @@ from functools import partial
 from typing import Any
 
 import pyarrow as pa
+import pyarrow.compute as pc
 from pyspark.sql import DataFrame
 
+from sardonyx.inputs.columns import stretches
+from sardonyx.inputs.envelopes import envelope_rows
+from sardonyx.inputs.items import numbers
 from sardonyx.model import Document
 from sardonyx.profiles import Profile
 from sardonyx.settings import Limits
@@ -36,30 +40,35 @@ def _unwrap(
 ) -> Iterator[pa.RecordBatch]:
     reduce_task_overhead()
     profile, limits = Profile(**profile_fields), Limits(**limit_fields)
-    for batch, given_payloads in _contents(batches, limit_fields):
-        rows, ids, payloads = [], [], []
-        for row, name in enumerate(batch["document_id"].to_pylist()):
-            given = Document(name or "", given_payloads[row])
-            for each in profile._contents(given, limits):
-                rows.append(row)
-                ids.append(None if name is None else each.document_id)
-                payloads.append(each.payload)
-        new = {"document_id": ids, "payload": payloads}
-        indices = pa.array(rows, pa.int64())
-        columns = [
-            pa.array(new[field.name], field.type) if field.name in new else batch[field.name].take(indices)
-            for field in batch.schema
-        ]
-        yield pa.record_batch(columns, schema=batch.schema)
-
-
-def _contents(batches: Iterable[pa.RecordBatch], limits: dict[str, Any]) -> Iterator[tuple[pa.RecordBatch, list[Any]]]:
-    """Rows with their unpacked payloads. One that cannot be unpacked stays, so that matching reports it."""
     for batch in batches:
         start = 0
-        for part, failed in unpacked(batch, limits):
-            rows, payloads = batch.slice(start, part.num_rows), part["payload"].to_pylist()
-            for row in failed:
-                payloads[row] = rows["payload"][row].as_py()
-            yield rows, payloads
-            start += part.num_rows
+        for part, failed in unpacked(batch, limit_fields):
+            given, start = batch.slice(start, part.num_rows), start + part.num_rows
+            payloads = part["payload"].cast(given["payload"].type)
+            if failed:  # they stay packed, so that matching reports them
+                has_failed = pc.is_in(numbers(0, len(given)), pa.array(list(failed), pa.int64()))
+                payloads = pc.if_else(has_failed, given["payload"], payloads)
+            given = _with_columns(given, {"payload": payloads})
+            for rows, is_long in stretches(len(given), envelope_rows(payloads, profile.envelopes)):
+                yield given[rows] if is_long else _contents(given[rows], profile, limits)
+
+
+def _contents(batch: pa.RecordBatch, profile: Profile, limits: Limits) -> pa.RecordBatch:
+    rows, ids, payloads = [], [], []
+    given = zip(batch["document_id"].to_pylist(), batch["payload"].to_pylist(), strict=True)
+    for row, (name, payload) in enumerate(given):
+        for each in profile._contents(Document(name or "", payload), limits):
+            rows.append(row)
+            ids.append(None if name is None else each.document_id)
+            payloads.append(each.payload)
+    new = {name: pa.array(own, batch[name].type) for name, own in (("document_id", ids), ("payload", payloads))}
+    return _with_columns(batch, new, pa.array(rows, pa.int64()))
+
+
+def _with_columns(batch: pa.RecordBatch, new: dict[str, pa.Array], rows: pa.Array | None = None) -> pa.RecordBatch:
+    """A batch with some new columns, and some `rows` of the other columns."""
+    columns = [
+        new[name] if name in new else column if rows is None else column.take(rows)
+        for name, column in zip(batch.schema.names, batch.columns, strict=True)
+    ]
+    return pa.record_batch(columns, schema=batch.schema)

@@ -1,0 +1,86 @@
+"""The ids of uploaded documents that stay in Arrow. They are those that `Reader.read` gives under `UPLOADS`."""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from sardonyx._core import concatenated, content_ids
+from sardonyx.inputs.columns import DocumentColumns, stretches
+from sardonyx.inputs.items import numbers
+from sardonyx.model import Document
+from sardonyx.profiles import Profile
+from sardonyx.profiles.columns import stated_ids
+from sardonyx.publishing.identity import LONGEST_STEM, Incoming, facts_of, fingerprint
+from sardonyx.publishing.references import References
+from sardonyx.settings import Limits
+
+__all__ = ["identified", "undisputed_parts", "with_stated_ids"]
+
+
+def identified(documents: DocumentColumns, *, are_events: bool, retry_key: str | None) -> DocumentColumns:
+    """Give the documents with null ids their `content_id`, or their `event_name`, whose key ends with the row."""
+    if not (count := documents.ids.null_count):
+        return documents
+    is_unnamed = documents.ids.is_null()
+    if are_events and retry_key is None:
+        digits = pa.py_buffer(secrets.token_hex(16 * count).encode())
+        names = pa.Array.from_buffers(pa.binary(32), count, [None, digits]).cast(pa.large_binary())
+    else:
+        names = content_ids(documents.payloads.filter(is_unnamed))
+        if are_events:
+            rows = numbers(0, len(documents)).filter(is_unnamed).cast(pa.large_string())
+            keys = concatenated([f"{retry_key}\n", rows, "\n", names.cast(pa.large_string())])
+            names = content_ids(keys.view(pa.large_binary()))
+    return replace(documents, ids=pc.replace_with_mask(documents.ids, is_unnamed, names.cast(pa.large_string())))
+
+
+def with_stated_ids(
+    documents: DocumentColumns, is_unnamed: pa.BooleanArray, profile: Profile, limits: Limits
+) -> DocumentColumns:
+    """`identified` documents with their trees and `facts`. The unnamed documents get the ids that they state."""
+    documents = documents.with_trees(limits)
+    stated = stated_ids(profile, documents.payloads, documents.trees or ())
+    is_read = pc.and_(is_unnamed, pc.less_equal(documents.sizes(), limits.document_bytes))
+    has_stated_id = pc.and_(is_read, stated.ids.is_valid())
+    ids, origins = pc.if_else(has_stated_id, stated.ids, documents.ids), pc.dictionary_encode(stated.origins)
+    suffixes = pa.array(map(fingerprint, origins.dictionary.to_pylist()), pa.large_string()).take(origins.indices)
+    facts = {
+        "former_id": pc.if_else(has_stated_id, documents.ids, None),
+        "longer_id": pc.if_else(has_stated_id, concatenated([ids, "~", suffixes]), None),
+        "is_recognised": stated.is_recognised,
+    }
+    return replace(documents, ids=ids, facts=pa.record_batch(facts))
+
+
+def undisputed_parts(documents: DocumentColumns, references: References) -> Iterator[Sequence[Document]]:
+    """Documents `with_stated_ids` in parts. Those that `disambiguate` may rename or that get warnings are objects."""
+    assert documents.facts is not None
+    facts, stream = documents.facts, documents.stream
+    has_stated_id = facts["former_id"].is_valid()
+    names = [pc.if_else(has_stated_id, documents.ids, None), facts["former_id"], facts["longer_id"]]
+    counted = pc.value_counts(pa.concat_arrays([documents.ids, *names[1:]]).drop_null())
+    repeated = counted.field("values").filter(pc.greater(counted.field("counts"), 1))
+    asked = pa.concat_arrays(names).drop_null().to_pylist()
+    held = [*references.lookup.known_ids(stream, asked), *references.outlines(stream, asked)]
+    taken = pa.concat_arrays([repeated, pa.array(held, pa.large_string())])
+    is_disputed = pc.or_(pc.invert(facts["is_recognised"]), pc.greater(pc.binary_length(documents.ids), LONGEST_STEM))
+    for each in (documents.ids, *names[1:]):
+        is_disputed = pc.or_(is_disputed, pc.is_in(each, taken))
+    profile = references.streams.profile(stream)
+    for rows, is_long in stretches(len(documents), pc.indices_nonzero(is_disputed).to_pylist()):
+        if is_long:
+            yield documents[rows]
+        else:
+            former_ids = facts["former_id"][rows].to_pylist()
+            yield [_incoming(*each, profile) for each in zip(documents[rows], former_ids, strict=True)]
+
+
+def _incoming(document: Document, former_id: str | None, profile: Profile | None) -> Incoming:
+    given = (document.document_id, document.payload, document.stream, document.timestamp)
+    facts = facts_of(document, profile)
+    return Incoming(*given, facts, former_id is not None, former_id=former_id, arrival=document.arrival)
