@@ -13,7 +13,7 @@ from sardonyx.store.db.database import Database
 from sardonyx.store.once import digest_of
 from sardonyx.store.withholding import SourceKey
 
-__all__ = ["Seen", "copy", "find", "forget", "forget_source", "note"]
+__all__ = ["Seen", "copy", "find", "forget", "forget_source", "keep_latest", "latest", "note"]
 
 _seen = tables.seen.c
 _AT_A_TIME = 500
@@ -58,6 +58,22 @@ def forget(database: Database, source: SourceKey, parts: Collection[str], before
         own = sa.delete(tables.seen).filter_by(source=_number(source), part=sa.bindparam("own"))
         with database.writing() as connection:
             connection.execute(own.where(_seen.seen_s < before_s), [{"own": digest_of(each)} for each in parts])
+
+
+def latest(database: Database, source: SourceKey, before_s: int) -> int | None:
+    """Of the items that were last seen before a time, when the latest was."""
+    asked = sa.select(sa.func.max(_seen.seen_s)).where(_seen.source == _number(source), _seen.seen_s < before_s)
+    with database.reading() as connection:
+        found: int | None = connection.scalar(asked)
+    return found
+
+
+def keep_latest(database: Database, source: SourceKey, count: int) -> None:
+    """Delete the items of a source without parts, but for some that were seen last."""
+    is_own = _seen.source == _number(source)
+    older = sa.select(_seen.digest).where(is_own).order_by(_seen.seen_s.desc()).offset(count).correlate(None)
+    with database.writing() as connection:
+        connection.execute(sa.delete(tables.seen).where(is_own, _seen.digest.in_(older)))
 
 
 def forget_source(connection: sa.Connection, source: SourceKey) -> None:

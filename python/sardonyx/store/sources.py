@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import datetime
+from functools import cache
 from typing import Any
 
 import sqlalchemy as sa
@@ -84,13 +85,17 @@ def carry_over(connection: sa.Connection, old: SourceKey, new: SourceKey) -> Non
     former, key = ({"name": name, "in_stream": stream} for name, stream in (old, new))
     if (row := connection.execute(_SELECT, former).one_or_none()) is None:
         return
-    has_polled = row.error is not None and not row.failures  # with some entries that fail
-    since = row.backlog_since or row.succeeded_at or (row.first_polled_at or row.checked_at if has_polled else None)
-    state = UNPOLLED | {"backlog_since": since, "first_polled_at": row.first_polled_at}
+    state = UNPOLLED | {"backlog_since": _read_until(row), "first_polled_at": row.first_polled_at}
     connection.execute(_INSERT[connection.dialect.name], key)
     connection.execute(_UPDATE, key | state | {"withheld_count": row.withheld_count})
     if old != new and old[1] == new[1]:
         copy_items(connection, old, new)
+
+
+def _read_until(row: Any) -> datetime | None:
+    has_polled = row.error is not None and not row.failures  # with some entries that fail
+    since: datetime | None = row.backlog_since or row.succeeded_at
+    return since or (row.first_polled_at or row.checked_at if has_polled else None)
 
 
 def copy_items(connection: sa.Connection, old: SourceKey, new: SourceKey) -> None:
@@ -102,12 +107,23 @@ def copy_items(connection: sa.Connection, old: SourceKey, new: SourceKey) -> Non
     seen.copy(connection, old, new)
 
 
-def succeed(store: Store, predecessors: Mapping[SourceKey, SourceKey]) -> None:
-    """As `carry_over`, for each key that the store does not know, from the source that it replaces."""
+def succeed(store: Store, predecessors: Mapping[SourceKey, Sequence[SourceKey]]) -> None:
+    """As `carry_over`, for each key that the store does not know, from the first of the sources that it may replace.
+
+    That may be the wrong source, so whatever has appeared since the last success of any of them notifies.
+    """
     with store.writing() as connection:
-        for new, old in predecessors.items():
-            if connection.execute(_SELECT, {"name": new[0], "in_stream": new[1]}).first() is None:
-                carry_over(connection, old, new)
+
+        @cache
+        def read_until(old: SourceKey) -> datetime | None:
+            row = connection.execute(_SELECT, {"name": old[0], "in_stream": old[1]}).one_or_none()
+            return None if row is None else _read_until(row)
+
+        for new, candidates in predecessors.items():
+            key, polled = {"name": new[0], "in_stream": new[1]}, [each for each in candidates if read_until(each)]
+            if polled and connection.execute(_SELECT, key).first() is None:
+                carry_over(connection, polled[0], new)
+                connection.execute(_UPDATE, key | {"backlog_since": min(filter(None, map(read_until, polled)))})
 
 
 def end_backlog(store: Store, source_id: str, stream: str) -> int:

@@ -571,7 +571,7 @@ seen = Table(
     *(Column(name, BigInteger, nullable=False) for name in ("content", "published_s", "seen_s")),
     sqlite_with_rowid=False,
 )
-"""The records of a folder's files, and the dated entries that have long left a feed. Key and `content` are hashes."""
+"""The records of snapshots, and the dated entries that have long left a feed. Key and `content` are hashes."""
 
 feed = Table(
     "sardonyx_feed",

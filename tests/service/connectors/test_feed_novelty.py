@@ -3,20 +3,27 @@
 import asyncio
 import re
 from collections import Counter
+from contextlib import AsyncExitStack, aclosing, nullcontext
 from datetime import UTC, datetime, timedelta
 from email.utils import format_datetime
 from xml.sax.saxutils import escape
 
 import pytest
 
+from sardonyx import Subscription
 from sardonyx.inputs.feeds import Entry, read_feed
 from sardonyx.profiles import Profile
+from sardonyx.service.connectors.feed import sorting
 from sardonyx.service.connectors.feed.articles import Article, may_be_warning
 from sardonyx.service.connectors.feed.novelty import Comparison
 from sardonyx.service.contracts.sources import SourceSettings
-from sardonyx.store import tables
+from sardonyx.service.sources.context import Context, Tenancy
+from sardonyx.service.sources.memory import Memory
+from sardonyx.store import seen, tables
+from sardonyx.store.once import digest_of
 from tests.service.backlogs import LONG_AGO, OLD, following, told
 from tests.service.clock import SimulatedClock
+from tests.service.conftest import make
 from tests.support.feeds import Poller, atom, item, reported, rss, run, serving, stored
 from tests.support.shared_data import DATA, needs_data
 
@@ -116,7 +123,7 @@ def test_a_footer_hides_no_update(tmp_path, is_upgraded):
 @pytest.mark.slow
 def test_a_footer_on_real_feeds_sends_hardly_any_entry():
     counts = Counter()
-    for path in sorted(DATA.glob("*/feeds-blogs/*")):
+    for path in sorted([*DATA.glob("*/feeds-blogs/*"), *DATA.glob("*/feeds-news/Rss20[FJ]*")]):
         if feed := read_feed(path.read_bytes()):
             profile, before = Profile.load(feed.format), list(feed.entries())
             edited = (Entry(f"new{at}", (with_footer(each.payload),)) for at, each in enumerate(before))
@@ -155,7 +162,8 @@ def test_warnings_that_change_together_notify(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("count", "days", "expected"), [(9, 2, (9, [])), (10, 2, (0, ["source-loss common edit"])), (3, 8, (0, []))]
+    ("count", "days", "expected"),
+    [(9, 2, (9, ["source-repeat common edit"])), (10, 2, (0, ["source-loss common edit"])), (3, 8, (0, []))],
 )
 def test_an_edit_of_recent_entries_is_never_withheld_silently(tmp_path, count, days, expected):
     async def go():
@@ -166,6 +174,68 @@ def test_an_edit_of_recent_entries_is_never_withheld_silently(tmp_path, count, d
             return len(await told(service)), reported(service)
 
     assert asyncio.run(go()) == expected
+
+
+def test_a_footer_on_undated_articles_hides_no_news_and_is_reported(tmp_path):
+    async def go():
+        async with serving() as site, following(tmp_path, feed=f"{site.url}/feed") as (service, reader):
+            for footer, new in (("", []), ("Copyright 2027", [post("new", None)])):
+                edited = post("edited", None, f"The level is {len(new)}. {footer}")
+                site.put("/feed", rss(*new, edited, *(post(f"p{n}", None, f"Story {n}. {footer}") for n in range(10))))
+                await reader.look()
+            return sorted(await told(service)), reported(service)
+
+    assert asyncio.run(go()) == (["edited", "new"], ["source-loss common edit"])
+
+
+def test_feeds_that_replace_others_in_the_settings_lose_no_news_and_send_no_backlog(tmp_path):
+    def feed(word, *days):
+        return rss(*(post(str(len(days) - at), old, title=f"{word} {old}") for at, old in enumerate(days)))
+
+    async def run_with(site, days_ago, *paths):
+        sources = [{"feed": site.url + path, "notify_backlog": False} for path in paths]
+        (clock := SimulatedClock()).move(timedelta(days=-days_ago))
+        service = make(tmp_path, clock, streams={"s": {"sources": sources}})
+        async with AsyncExitStack() as stack:
+            stack.push_async_callback(service.close)
+            service.register(Subscription("all", "/*"))
+            service.stages.supervisor.retire_others()
+            async with aclosing(service.stages.supervisor.shared):
+                for each in service.settings.streams["s"].sources:
+                    await Poller(service, "s", each).look()
+            await service.write_batches()
+            return [service.document(each.document).payload for each in service.notifications()]
+
+    async def go():
+        async with serving() as site:
+            site.put("/dead", feed("Moved", 30, 31, 32))
+            site.put("/news/a", feed("Dropped", 40, 41, 42))
+            await run_with(site, 8, "/dead", "/news/a")
+            site.put("/dead", "", 404)
+            await run_with(site, 0, "/dead", "/news/a")
+            site.put("/news/b", feed("Moved", 4, 30, 31, 32))  # its address is more like that of the other feed
+            site.put("/other", feed("Unrelated", 50, 51, 52))
+            return await run_with(site, 0, "/news/b", "/other")
+
+    assert [re.search(rb"<title>(\w+ \d+)<", each)[1] for each in asyncio.run(go())] == [b"Moved 4"]
+
+
+@pytest.mark.parametrize(("tenant", "kept"), [(False, 3), (True, 2)])
+def test_only_some_former_entries_of_a_tenants_feed_are_kept(tmp_path, monkeypatch, tenant, kept):
+    async def test(service, reader, _site):
+        shared = service.stages.supervisor.shared
+        memory = Memory(service.store, service.clock, "feed", "s")
+        context = Context(shared, memory, nullcontext(), Tenancy("@acme:", None) if tenant else None)
+        sorter = sorting.Sorter(context, notify_backlog=False, ignore_counters=True, has_links=False)
+        for name in "abc":
+            service.clock.move(timedelta(hours=1))
+            sorter.remember({name: "entry 1430733600"})
+        assert seen.find(service.store, ("feed", "s"), "", map(digest_of, "abc")).keys() == set(
+            map(digest_of, "abc"[-kept:])
+        )
+
+    monkeypatch.setattr(sorting, "_MOST_OF_A_TENANT", 2)
+    run(tmp_path, test, clock=SimulatedClock())
 
 
 def test_only_what_was_there_before_the_first_poll_is_old_at_the_end_of_a_feed(tmp_path):

@@ -156,6 +156,14 @@ def test_content_that_recurs_is_repeated_rather_than_lost_if_its_acknowledgement
     assert names.uncertain == 1
 
 
+def test_a_redelivery_is_only_assumed_if_its_acknowledgement_was_sent():
+    names = Redeliveries()
+    first = _names(names, "acknowledged", "prefetched")
+    names.acknowledge(first[:1])
+    names.connect()
+    assert (_names(names, "acknowledged", "prefetched", again=True), names.assumed) == (first, 1)
+
+
 def test_an_orderly_end_also_saves_unacknowledged_content_that_recurs():
     names = Redeliveries()
     first = _names(names, "a", "a", "a")

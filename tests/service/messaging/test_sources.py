@@ -22,7 +22,7 @@ from tests.service.messaging.conftest import (
     quick_with,
 )
 from tests.service.records import announcement, shown
-from tests.support.feeds import serving
+from tests.support.feeds import reported, serving
 from tests.support.servers.kafka import Line, free_port
 
 pytestmark = pytest.mark.slow
@@ -141,6 +141,7 @@ def test_a_source_reconnects_and_drops_the_messages_whose_acknowledgements_were_
                 assert await drained(service, queue) == [A, B, C, A]
                 await soon(lambda: service.sources()[0].error is None)
                 assert "failing" not in shown(service)
+                assert "source-warning assumed" in reported(service)
 
     asyncio.run(run())
 

@@ -66,7 +66,7 @@ FORMATTINGS = {
 
 @pytest.mark.parametrize("ignores", [False, True])
 @pytest.mark.parametrize("record", FORMATTINGS)
-@pytest.mark.parametrize("kind", ["feed", "folder"])
+@pytest.mark.parametrize("kind", KINDS)
 def test_a_reformatted_record_is_reported_or_on_request_left_out(tmp_path, kind, record, ignores):
     said, broker = [], {"limits": {"json_documents": True}}
 
@@ -88,6 +88,19 @@ def test_a_record_that_stays_in_a_folder_outlasts_retention(tmp_path, skips):
     payloads = [snapshot(0, ONE, TWO), snapshot(1, THREE, ONE), snapshot(2, TWO, ONE)]
     options = {"record": "situation", "skip_repeated_records": skips, "is_renamed": skips, "after": after}
     assert deliver(tmp_path, "folder", payloads, **options) == ([[ONE, TWO], [THREE], [TWO]], [])
+
+
+@pytest.mark.parametrize("skips", [None, True])
+def test_a_record_that_a_queue_repeats_outlasts_retention_until_deliveries_have_lacked_it(tmp_path, skips, monkeypatch):
+    async def after(service):
+        service.clock.move(timedelta(days=40))
+        await service.tidy()
+        assert stored(service) == []
+
+    monkeypatch.setattr(decoding, "PORTION_BYTES", 1)
+    payloads = [snapshot(0, ONE, TWO), snapshot(1, THREE, ONE), snapshot(2, ONE, THREE), snapshot(3, TWO, ONE)]
+    options = {"record": "situation", "skip_repeated_records": skips, "after": after}
+    assert deliver(tmp_path, "queue", payloads, **options) == ([[ONE, TWO], [THREE], [], [TWO]], [])
 
 
 @pytest.mark.parametrize("kind", KINDS)

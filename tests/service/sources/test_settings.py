@@ -93,7 +93,7 @@ def test_the_released_class_of_channels_has_all_fields_and_can_be_subclassed():
         ({"feed": "https://b", "every_seconds": 0}, "s.sources.0: every_seconds: it must be at least 1"),
         (
             {"folder": "/in", "evry": "s3cret"},
-            "source /in: evry is not .* only record, .* every_seconds and ignore_formatting go with folder$",
+            "source /in: evry is not .* only record, .* ignore_formatting, .* and every_seconds go with folder$",
         ),
         ({"folder": "/in", "proxy": "http://a:s3cret@b"}, "settings such as proxy need feed"),
     ],

@@ -56,6 +56,11 @@ class Decoder:
     """Gets whether a message that `portions` has split had any record."""
     _warned_at: float = float("-inf")
 
+    @property
+    def record_key(self) -> str:
+        """The `idempotency_key` of the records whose repeats are skipped. It is stored."""
+        return f"a record of {self.source}"
+
     def is_needed(self, messages: Sequence[Message | Document]) -> bool:
         """Whether any of the messages may not be a document as it is. Does not block."""
         # Finding the entities that a message uses reads all of it, so that is left to `portions`.
@@ -82,8 +87,8 @@ class Decoder:
             return part._replace(payload=None if item.suffix else whole.payload, fault=DeadLetter.of(item.payload))
         skips = self.skips_repeated_records
         if item.record is not None and (whole.stream not in self.event_streams if skips is None else skips):
-            retry_key = f"a record of {self.source}"
-            return part._replace(payload=item.payload, idempotency_key=retry_key, is_known_by_content=skips is None)
+            key = self.record_key
+            return part._replace(payload=item.payload, idempotency_key=key, is_known_by_content=skips is None)
         return part._replace(payload=item.payload)
 
     def _needs_decoding(self, message: Message | Document) -> bool:

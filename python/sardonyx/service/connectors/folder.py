@@ -28,11 +28,11 @@ from sardonyx.inputs.trimmed import untrimmed
 from sardonyx.model import Document
 from sardonyx.publishing.intake.decoding import size_of
 from sardonyx.publishing.intake.policy import FILES
-from sardonyx.service.connectors.records import IgnoreFormatting, SeenRecords
 from sardonyx.service.contracts.backoff import Backoff
 from sardonyx.service.contracts.sources import Batch, Source, SourceError, SourceSettings
 from sardonyx.service.sources.context import Context
 from sardonyx.service.sources.record_notices import report_skipped
+from sardonyx.service.sources.records import SeenRecords
 from sardonyx.system.folders import below
 from sardonyx.system.locations import local_path
 
@@ -63,7 +63,6 @@ class FolderSettings(SourceSettings, frozen=True):
         description="A folder whose new files are documents."
     )
     every_seconds: float | None = Field(default=None, ge=1, description="The polling interval; by default 1 second.")
-    ignore_formatting: IgnoreFormatting = False
 
     @property
     def name(self) -> str:

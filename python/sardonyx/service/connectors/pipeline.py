@@ -21,6 +21,8 @@ def check_for_spark(source: SourceSettings, service_settings: Any) -> None:
         reason = "Spark stores only what this service wants, so other sites would miss documents; remove `site`"
     elif source.extract is not None:
         reason = "`extract` is not supported on Spark; let the service read this source"
+    elif source.ignore_formatting:
+        reason = "`ignore_formatting` is not supported on Spark; let the service read this source"
     else:
         return
     raise SettingsError(f"source {source.name}: {reason}")

@@ -216,6 +216,11 @@ class SourceSettings(ConnectorSettings, frozen=True):
         description="Whether a record is left out if the source has delivered an equal record before, as snapshots do. "
         "By default it is; a folder then compares only with earlier versions of the same file.",
     )
+    ignore_formatting: bool = Field(
+        default=False,
+        description="Whether a record stays the same when only its unused namespace declarations change, or the white "
+        "space, escapes or key order of its JSON.",
+    )
     extract: str | None = Field(
         default=None,
         description="For JSON messages that hold their documents or link to them: the path of that field, such as "

@@ -83,6 +83,7 @@ class Intake(Reader):
         *,
         before: Callable[[Sequence[Document]], None] | None = None,
         decoder: Decoder | None = None,
+        select: Callable[[Sequence[Message | Document]], list[Message | Document]] | None = None,
         results: list[Published] | None = None,
         is_polled: bool = False,
         mark: Callable[[Sequence[Document]], list[Document]] | None = None,
@@ -98,6 +99,7 @@ class Intake(Reader):
         may block, and replaces the new documents. `inputs`, by `Message.partition`, get the progress; `is_in_order` is
         that of `Batch`. `checked` gets the positions of the decoded messages that were checked for lost events: a retry
         with the same set does not take what the first attempt has stored for a lost event.
+        `select` may block, and leaves out decoded messages, which count as duplicates.
         Raises `OSError` if the disk is nearly full, `BusyError`, and `InvalidFieldError` if only the service may
         publish to `stream`. After an error, the same messages can be published again.
         """
@@ -112,7 +114,8 @@ class Intake(Reader):
         first = 0
         portions, duplicates = decoder.portions(messages), 0
         while portion := await asyncio.to_thread(next, portions, None):
-            duplicates += await self._commit(portion, how, first)
+            kept = portion if select is None else await asyncio.to_thread(select, portion)
+            duplicates += len(portion) - len(kept) + await self._commit(kept, how, first)
             first += len(portion)
         return duplicates
 

@@ -30,6 +30,7 @@ from sardonyx.service.sources.masking import Masker
 from sardonyx.service.sources.memory import Memory
 from sardonyx.service.sources.pipelines import PipelineSource
 from sardonyx.service.sources.record_notices import watch
+from sardonyx.service.sources.records import DeliveredRecords
 from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.details import Outage
 from sardonyx.store.pipelines import Pipeline
@@ -97,6 +98,7 @@ class Runner:
         is_added: bool = False,
         tenancy: Tenancy | None = None,
         masker: Masker | None = None,
+        ignore_formatting: bool = False,
     ) -> None:
         """`name` and `stream` are its key in the store. `peer` and `poll_seconds` are those of `SourceSettings`.
 
@@ -114,6 +116,8 @@ class Runner:
         self._workers, self._decoder = workers or nullcontext(), decoder
         self.extractor, self._masker = extractor, masker or Masker()
         self._source: Source | None = None
+        self._ignore_formatting = ignore_formatting
+        self._records: DeliveredRecords | None = None
         self.notifies_backlog, self._is_added, self._tenancy = notifies_backlog, is_added, tenancy
         self._first_poll: FirstPoll | None = None
         self._threads = OwnThreads(f"source {name}")
@@ -186,8 +190,11 @@ class Runner:
                 if self.notifies_backlog and not self._is_added:  # the setting was removed during that poll
                     await self._end_first_poll()
             context = Context(shared, memory, self._workers, self._tenancy, self._masker, self._inputs[None])
-            if self._decoder is not None:
-                watch(self._decoder, context.reporter)
+            if (decoder := self._decoder) is not None:
+                watch(decoder, context.reporter)
+                if decoder.reader.record is not None and decoder.skips_repeated_records is not False:
+                    ignores = self._ignore_formatting
+                    self._records = DeliveredRecords(context, decoder.record_key, ignore_formatting=ignores)
             self._source = self._make(context)
         except Exception as error:  # noqa: BLE001  it is shown, and must not end the source
             return await self._fail(error)
@@ -403,15 +410,20 @@ class Runner:
         mark = None if first_poll is None or first_poll.is_over else first_poll.mark
         # A fault may last. If such a batch counted as progress, the source's hold would never end.
         inputs = self._inputs if batch.is_in_order or (batch.is_progress and batch.problem is None) else {}
-        checked: set[int] = set()
+        checked, records = set[int](), self._records
         while messages:
             try:
+                if records is not None:
+                    records.discard()
                 async with self._workers:
                     duplicates = await self._shared.intake.publish(
                         messages, self.stream or None, batch.policy, before=batch.before_commit, decoder=self._decoder,
                         is_polled=self.poll_seconds is not None, mark=mark, inputs=inputs,
                         is_in_order=batch.is_in_order, checked=checked,
+                        select=None if records is None else records.without_repeats,
                     )  # fmt: skip
+                    if records is not None:
+                        await _written(records.commit)
             except BusyError:
                 attempts += 1
                 await asyncio.sleep(_BUSY.seconds(attempts))

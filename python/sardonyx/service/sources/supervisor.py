@@ -78,6 +78,7 @@ class Supervisor:
         runner = Runner(
             self.shared, name, stream, make, source.peer, interval, workers, own, extractor,
             notifies_backlog=source.notify_backlog, is_added=is_added, tenancy=tenancy, masker=masker,
+            ignore_formatting=source.ignore_formatting,
         )  # fmt: skip
         self.runners.append(runner)
         if self._group is not None:
@@ -182,13 +183,12 @@ class Supervisor:
             into = f" (stream {stream})" if stream else ""
             _logger.warning("%s%s is no longer followed, since the settings and options do not name it", name, into)
 
-    def _predecessors(self, ended: Collection[SourceKey]) -> dict[SourceKey, SourceKey]:
-        """For each source that would withhold a backlog, the `ended` one that has most likely had its documents."""
+    def _predecessors(self, ended: Collection[SourceKey]) -> dict[SourceKey, list[SourceKey]]:
+        """For each source that would withhold a backlog, the `ended` ones that it may replace, the likeliest first."""
         found = {}
         for new in (each.key for each in self.runners if not each.notifies_backlog):
             alike = (old for old in ended if (old[0] == new[0] or old[1] == new[1]) and isabs(old[0]) == isabs(new[0]))
-            if old := max(alike, key=partial(_likeness, new), default=None):
-                found[new] = old
+            found[new] = sorted(alike, key=partial(_likeness, new), reverse=True)
         return found
 
 

@@ -31,6 +31,8 @@ class Comparison:
         found = ((key, versions.get(name)) for key, each in self._new.items() for name in _names(each))
         self._earlier = self._by_date() | {key: earlier for key, earlier in found if earlier is not None}
         """The earlier version of each new entry that has one."""
+        self.repeated = 0
+        """After `with_common_edit`, how many other articles have got the same edit as several."""
 
     def _by_date(self) -> dict[str, Article]:
         """A mark of release 0.3.0 has no name, so an old date must do that no other entry has."""
@@ -54,6 +56,7 @@ class Comparison:
         """Entries that have kept their titles and dates, and got only the edit that several settled articles got.
 
         That is a change of the site, such as a footer. Fresh entries and warnings are no evidence of such a change.
+        Undated articles are if they have different texts, which the states of gauges or servers seldom have.
         """
         edits: dict[str, int | None] = {}
         for key, earlier in self._earlier.items():
@@ -68,14 +71,20 @@ class Comparison:
         evidence = [key for key in edits if self._is_older(self._entries[key].date, _DAY) and not may_be_warning(key)]
         settled = Counter(edits[key] for key in evidence)
         old = Counter(edits[key] for key in evidence if self._is_older(self._entries[key].date, _WEEK))
+        bare = (key for key in edits if self._entries[key].date is None and not may_be_warning(key))
+        undated = Counter(edit for edit, _ in {(edits[key], self._entries[key].words) for key in bare})
         every, known = Counter(edits.values()), len(self._entries) - len(self._new) + len(self._earlier)
 
         def is_common(edit: int | None) -> bool:
             alike = {edit * a // b for a in _FIELDS for b in _FIELDS if edit * a % b == 0} if edit else {edit}
-            of_settled, of_old, of_all = (sum(own[each] for each in alike) for own in (settled, old, every))
-            return of_settled >= _MANY or (of_old >= _FEWEST and 2 * of_all > known)
+            of_settled, of_old, of_undated, of_all = (
+                sum(own[each] for each in alike) for own in (settled, old, undated, every)
+            )
+            return of_settled >= _MANY or ((of_old >= _FEWEST or of_undated >= _MANY) and 2 * of_all > known)
 
         common = set(filter(is_common, every))
+        others = Counter(edit for key, edit in edits.items() if edit and edit not in common and not may_be_warning(key))
+        self.repeated = sum(count for count in others.values() if count >= _FEWEST)
         return {key for key, edit in edits.items() if edit in common}
 
     def are_recent(self, keys: Iterable[str]) -> bool:
@@ -106,6 +115,8 @@ class Comparison:
         If the feed is mostly as remembered, all unknown entries are new. Otherwise their dates decide. If it
         `takes_edits`, an article with its former title and words is old, whatever its id and link.
         """
+        if self._has_only_namesakes():
+            self._earlier = {}
         shared = len(self._entries) - len(self._new) + len(self._earlier)
         found = set()
         for key, each in self._new.items():
@@ -120,6 +131,11 @@ class Comparison:
             if is_old:
                 found.add(key)
         return found
+
+    def _has_only_namesakes(self) -> bool:
+        """Whether several entries share ids with remembered ones, and nothing else, as those of unrelated feeds can."""
+        is_renamed = (each.name not in (None, self._new[key].name) for key, each in self._earlier.items())
+        return len(self._new) == len(self._entries) and len(self._earlier) >= _FEWEST and all(is_renamed)
 
     def undecided(self, keys: Iterable[str]) -> int:
         """How many of some new entries have neither a date nor an earlier version."""

@@ -22,6 +22,8 @@ PENDING = "backlog"
 """The mark of an entry that a first poll has seen, and that is not stored yet."""
 _KEPT = timedelta(days=365)
 """So long a dated entry is recognised after `Memory` has forgotten it."""
+_MOST_OF_A_TENANT = 10_000
+"""So many such entries are kept of a tenant's feed, so that the quota `feeds` bounds them."""
 
 
 class Sorted(NamedTuple):
@@ -79,6 +81,7 @@ class Sorter:
             if not self._has_links:
                 edited = comparison.with_common_edit(lambda key: may_be_warning(*entries[key]), rebuilt)
                 self._report_recent(len(edited) if comparison.are_recent(edited) else 0)
+                self._report_repeated(0 if is_first else comparison.repeated)
                 backlog |= edited
         if is_first and resumed_since is not None:
             earlier = comparison.before(resumed_since, takes_edits=not self._has_links)
@@ -96,6 +99,8 @@ class Sorter:
             if self._pruned_at is None or abs(now - self._pruned_at) > timedelta(days=1):
                 seen.forget(self._store, self._source, [""], int((now - _KEPT).timestamp()))
                 self._pruned_at = now
+            if self._context.tenancy is not None:
+                seen.keep_latest(self._store, self._source, _MOST_OF_A_TENANT)
 
     def _returned(self, new: Mapping[str, Article]) -> set[str]:
         dated = {digest_of(key): key for key, each in new.items() if each.date is not None}
@@ -118,10 +123,18 @@ class Sorter:
     def _report_recent(self, count: int) -> None:
         if count:
             text = (
-                f"recent entries have all got the same edit, as by a footer, and were stored without notifying: "
-                f"{count:,}. Read them in the console; for a feed of warnings, set notify_backlog: true"
+                "recent or undated entries have all got the same edit, as by a footer, and were stored without "
+                f"notifying: {count:,}. Read them in the console; for a feed of warnings, set notify_backlog: true"
             )
             self._context.reporter.event("source-loss", text, cause="common edit")
+
+    def _report_repeated(self, count: int) -> None:
+        if count:
+            text = (
+                f"entries have all got the same edit, and were published again, since too few old articles show that "
+                f"it is only a footer: {count:,}. With once_per, a subscription does not get an article twice"
+            )
+            self._context.reporter.event("source-repeat", text, cause="common edit")
 
     def _report_undated(self, count: int, since: datetime) -> None:
         if count:

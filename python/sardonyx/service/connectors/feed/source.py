@@ -30,13 +30,13 @@ from sardonyx.service.connectors.feed.losses import Losses, abandoned, failing_m
 from sardonyx.service.connectors.feed.settings import PolledSettings
 from sardonyx.service.connectors.feed.sorting import PENDING, Sorter
 from sardonyx.service.connectors.feed.upgrade import published_before, warn_of_old_prefixes
-from sardonyx.service.connectors.records import IgnoreFormatting, digest_without_formatting, report_reformatted
 from sardonyx.service.contracts.backoff import Backoff, retry_after
 from sardonyx.service.contracts.sources import Batch, Source, SourceError
 from sardonyx.service.sources.context import Context
 from sardonyx.service.sources.fetching import ACCEPT_XML, REQUESTS_PER_HOST, FeedPool, FetchError, Response
 from sardonyx.service.sources.links import Downloader
 from sardonyx.service.sources.record_notices import note_records, watch
+from sardonyx.service.sources.records import digest_without_formatting, report_reformatted
 
 __all__ = ["FeedSettings", "FeedSource"]
 
@@ -66,7 +66,6 @@ class FeedSettings(PolledSettings, frozen=True):
     ignore_counters: bool = Field(
         default=True, description="Whether an entry stays the same when only its views, ratings or comments change."
     )
-    ignore_formatting: IgnoreFormatting = False
 
     @model_validator(mode="after")
     def _check_records(self) -> Self:

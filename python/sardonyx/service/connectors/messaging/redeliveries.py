@@ -45,6 +45,10 @@ class Redeliveries:
         """`saved` is the last result of `to_save` or `to_save_at_end` before a restart."""
         self.uncertain = 0
         """How many messages got a new name although they may be redeliveries. The caller resets the count."""
+        self.assumed = 0
+        """How many were taken for redeliveries although their acknowledgements were sent. The caller resets it."""
+        self._acknowledged: set[str] = set()
+        """The awaited names whose acknowledgements were sent."""
         self._unconfirmed: dict[str, bool] = {}
         """The names given on this connection, and whether their acknowledgements were sent."""
         self._awaited: dict[str, deque[str]] = {}
@@ -63,6 +67,8 @@ class Redeliveries:
             if not (was_acknowledged and self._recurs.get(_hash_in(name))):
                 self._awaited.setdefault(_hash_in(name), deque()).append(name)
         self._awaited = dict(list(self._awaited.items())[-RECENT:])
+        self._acknowledged.update(name for name, was_acknowledged in self._unconfirmed.items() if was_acknowledged)
+        self._acknowledged.intersection_update(chain(*self._awaited.values()))
         self._unconfirmed, self._awaited_until = {}, time.monotonic() + _AWAITED_SECONDS
         self._has_caught_up = False
 
@@ -78,6 +84,7 @@ class Redeliveries:
         is_suspect = not self._has_caught_up if is_redelivered is None else is_redelivered
         if awaited and is_suspect:
             name = awaited.popleft()
+            self.assumed += name in self._acknowledged
             if awaited:
                 self._awaited[content] = awaited
             self._recurs.setdefault(content, False)

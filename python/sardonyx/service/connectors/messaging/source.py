@@ -296,6 +296,13 @@ class BrokerSource(Source):
                 f"the broker has skipped {self._dropped:,} packet ids for good, so it has probably dropped as many "
                 "messages; raise its limit on a client's queue (max_queued_messages on Mosquitto)",
             )
+        if assumed := self._redeliveries.assumed:
+            self._redeliveries.assumed = 0
+            self._report(
+                "assumed",
+                f"{assumed:,} messages without an id equal messages that were acknowledged just before a reconnection, "
+                "and were dropped as redeliveries. If a publisher can send the same bytes twice, give messages ids",
+            )
         if self._redeliveries.uncertain and time.monotonic() >= self._warn_at:
             text = (
                 f"{self._redeliveries.uncertain} messages without an id equal earlier ones, and may be redeliveries. "

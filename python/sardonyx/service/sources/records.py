@@ -1,4 +1,4 @@
-"""The records of a polled snapshot that come again: in another formatting, or after retention has deleted them."""
+"""The records of a snapshot that come again: in another formatting, or after retention has deleted them."""
 
 from __future__ import annotations
 
@@ -6,30 +6,21 @@ import hashlib
 import json
 import re
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from itertools import islice
 from operator import itemgetter
-from typing import Annotated
-
-from pydantic import Field
 
 from sardonyx._core import is_json
 from sardonyx.inputs.encoding import as_bytes
 from sardonyx.inputs.messages import Message
+from sardonyx.model import Document
 from sardonyx.service.sources.context import Context
 from sardonyx.store import seen
 from sardonyx.store.seen import Seen
 
-__all__ = ["IgnoreFormatting", "SeenRecords", "digest_without_formatting", "report_reformatted"]
+__all__ = ["DeliveredRecords", "SeenRecords", "digest_without_formatting", "report_reformatted"]
 
-IgnoreFormatting = Annotated[
-    bool,
-    Field(
-        description="Whether a record stays the same when only its unused namespace declarations change, or the white "
-        "space, escapes or key order of its JSON."
-    ),
-]
 _START_TAG = re.compile(rb"""<[^\s!?/>]++(?:[^"'>]++|"[^"]*+"|'[^']*+')*+>""")
 _ATTRIBUTE = re.compile(rb"""\s++([^\s=]++)\s*+=\s*+("[^"]*+"|'[^']*+')""")
 _DAY = 86_400
@@ -39,7 +30,7 @@ _AT_A_TIME, _BYTES = 500, 4 * 1024 * 1024
 
 
 def digest_without_formatting(payload: bytes | str, salt: str = "") -> int:
-    """A hash of a record that `IgnoreFormatting` describes. It is stored.
+    """A hash of a record that the setting `ignore_formatting` describes. It is stored.
 
     >>> len(set(map(digest_without_formatting, ['{"a": 1, "b": [2]}', '{"b":[2],"a":1}', '{"a": "1", "b": [2]}'])))
     2
@@ -70,7 +61,7 @@ def report_reformatted(context: Context, count: int) -> None:
 
 
 class SeenRecords:
-    """The records that a folder has published. Its methods block; for one thread at a time."""
+    """The records that a source has published. Its methods block; for one thread at a time."""
 
     def __init__(self, context: Context, *, ignore_formatting: bool) -> None:
         self._context, self._store, self._ignores = context, context.shared.store, ignore_formatting
@@ -121,6 +112,37 @@ class SeenRecords:
 
     def _now(self) -> int:
         return int(self._context.shared.clock.now().timestamp())
+
+
+class DeliveredRecords(SeenRecords):
+    """For a source whose messages the runner splits. It cannot tell where a snapshot ends, so it has one part."""
+
+    def __init__(self, context: Context, record_key: str, *, ignore_formatting: bool) -> None:
+        """`record_key` is the `idempotency_key` of the records whose repeats are skipped."""
+        super().__init__(context, ignore_formatting=ignore_formatting)
+        self._record_key = record_key
+        self._pruned_s: int | None = None
+
+    def without_repeats(self, portion: Sequence[Message | Document]) -> list[Message | Document]:
+        """The messages to publish, in their order."""
+        records = {
+            at: (each, each.stream or "")
+            for at, each in enumerate(portion)
+            if isinstance(each, Message) and each.idempotency_key == self._record_key
+        }
+        repeats = {at for at, (_, is_new) in zip(records, self.unseen("", records.values()), strict=True) if not is_new}
+        return [each for at, each in enumerate(portion) if at not in repeats]
+
+    def commit(self) -> None:
+        """Call it when all that `without_repeats` has returned is published.
+
+        A record is forgotten after a week of deliveries without it, so an outage or a monthly snapshot forgets none.
+        """
+        if self._pruned_s is None or abs(self._now() - self._pruned_s) >= _DAY:
+            self._pruned_s = self._now()
+            if (earlier_s := seen.latest(self._store, self._source, self._pruned_s - _DAY)) is not None:
+                seen.forget(self._store, self._source, [""], earlier_s - _KEPT_SECONDS)
+        self.save(())
 
 
 def _chunk(records: Iterator[tuple[Message, str]]) -> Iterator[tuple[Message, str]]:
