@@ -59,6 +59,20 @@ def test_records_stay_in_arrow_beside_envelopes_and_other_formats(file, name, mo
     assert len(made) < 20
 
 
+@pytest.mark.parametrize("has_join", [False, True])
+def test_records_are_parsed_once_for_their_nodes_and_joins(has_join):
+    Path("dump.xml").write_text(f"<all>{alert('a') * 300}</all>")
+    join = "SELECT <again/> FROM //cap:none->a FOLLOWED BY{a = b, 1 d} //cap:none->b"
+    rows = [{"query": "/cap:alert"}, *([{"query": join, "language": "xscl"}] if has_join else ())]
+    Path("j.jsonl").write_text("\n".join(json.dumps({"subscription_id": str(n), **it}) for n, it in enumerate(rows)))
+    before = _core.parse_count()
+    result = run(
+        "match", "--record", "/all/*", *(() if has_join else ("--nodes",)), "dump.xml", subscriptions="j.jsonl"
+    )
+    assert len(result.stdout.splitlines()) == 300
+    assert 300 <= _core.parse_count() - before < 310
+
+
 def test_a_join_reads_its_time_with_the_prefixes():
     Path("later.xml").write_text(alert("c", sent="2026-03-02T09:00:00+01:00"))
     query = "SELECT <again/> FROM //cap:sender->a FOLLOWED BY{a = b, 1 d} //cap:sender->b"

@@ -36,6 +36,7 @@ from sardonyx.cli.matched import BatchMatcher, Matched
 from sardonyx.document_batches import processors
 from sardonyx.explanation import printable
 from sardonyx.inputs.documents import FileReader
+from sardonyx.inputs.items import each_document
 from sardonyx.joins.output import Joined
 from sardonyx.model import DeadLetter
 from sardonyx.settings import MatcherName
@@ -207,7 +208,8 @@ def match(
 
         stop = threading.Event()
         runs = read_runs(names, stream, reader, stop)
-        runs = unwrapped_runs(runs, profile, reader) if profile else runs
+        if profile:  # as objects, documents keep their trees for nodes and joins
+            runs = unwrapped_runs(each_document(runs) if nodes or joiner else runs, profile, reader)
         # The lines of joins follow their batch, so its size must not vary.
         given = batches(runs, are_even=joiner is not None)
         if (settings.threads or processors()) > 1 and not nodes and not any(map(_may_block, documents)):

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
 
 from sardonyx.inputs.columns import DocumentColumns
 from sardonyx.model import Document
-from sardonyx.publishing.identity import Incoming, ProfileOf, causal_order, disambiguate, incoming
+from sardonyx.publishing.identity import Holders, Incoming, ProfileOf, causal_order, disambiguate, incoming
 from sardonyx.publishing.intake.columns import undisputed_parts
 from sardonyx.publishing.recipients import Recipients
 from sardonyx.publishing.references import References
@@ -40,22 +40,31 @@ class Batch:
     ) -> Sequence[Published]:
         """Publish them, each after those that it refers to; the results are in the original order."""
         if not isinstance(self.documents, DocumentColumns):
-            return self._publish_objects(self.documents, transaction, match, references, recipients)
-        results = []
+            return self._publish_objects(self.documents, references.holders, transaction, match, references, recipients)
+        results: list[Sequence[Published]] = []
+        refused: dict[str, Document] = {}
+
+        def holders(stream: str | None, ids: Collection[str]) -> dict[str, Document]:
+            """Within a batch, a refused document holds its id too."""
+            return {name: refused[name] for name in ids if name in refused} | references.holders(stream, ids)
+
         for part in undisputed_parts(self.documents, references):
             if isinstance(part, DocumentColumns):  # their ids are distinct and final, and they refer to nothing
                 results.append(_with_undecided(transaction.publish(part, match), recipients))
                 recipients.forward()
             else:
-                results.append(self._publish_objects(part, transaction, match, references, recipients))
+                results.append(own := self._publish_objects(part, holders, transaction, match, references, recipients))
+                for document, each in zip(part, own, strict=True):
+                    if each.refused is not None:
+                        refused.setdefault(each.document_id, document)
         return concatenated(results)
 
     def _publish_objects(
-        self, given: Sequence[Document], transaction: Transaction, match: Matcher, references: References,
-        recipients: Recipients,
+        self, given: Sequence[Document], holders: Holders, transaction: Transaction, match: Matcher,
+        references: References, recipients: Recipients,
     ) -> list[Published]:  # fmt: skip
         lookup, order = references.lookup, causal_order(given)
-        documents = disambiguate([given[position] for position in order], self._profile_of, references.holders)
+        documents = disambiguate([given[position] for position in order], self._profile_of, holders)
         published: list[Published] = []
         if lookup.has_rivals:
             documents = _with_ids_of_repeated(documents, lookup)

@@ -207,7 +207,7 @@ def on_both_paths(site, request, monkeypatch, run):
 
 
 def post(user, rows, stream="shop", **headers):
-    body = "\n".join(json.dumps(each if isinstance(each, dict) else {"payload": each}) for each in rows)
+    body = "\n".join(json.dumps(it if isinstance(it, dict) else {"payload": it}, ensure_ascii=False) for it in rows)
     return user.ok("POST", f"/v1/streams/{stream}/documents", body, headers=LINES | headers)
 
 
@@ -244,22 +244,38 @@ def test_ids_that_a_profile_reads(site, request, monkeypatch, made):
             invoice("large", note="x" * 900_000),
             {"document_id": "own", "payload": invoice("No. 9")},
             {"document_id": "No. 1990", "payload": invoice("No. 10")},
+            {"document_id": "No. 2199", "payload": "<Invoice>"},  # it is refused, and still lengthens the last id
         ]
         spread = {f"n{1070 + 70 * at}": each for at, each in enumerate(odd)}
-        answers += [post(operator, invoices(1000, 1100, **spread)) for _ in range(2)]
+        answers += [post(operator, invoices(1000, 1200, **spread)) for _ in range(2)]
         late = {f"n{n}": invoice(str(n), note="late") for n in (3010, 3090)}
         answers.append(post(operator, invoices(3000, 100, **late)))
+        answers.append(post(operator, invoices(5000, 70, n5001=invoice("wide", note="é" * 500_000))))
         return [*answers, post(operator, invoices(4000, 100, n4050=sbdh(invoice("wrapped"))))]
 
-    ordinary, records, dirty, again, repeats, _ = on_both_paths(site, request, monkeypatch, run)
+    ordinary, records, dirty, again, repeats, *_ = on_both_paths(site, request, monkeypatch, run)
     assert [each["document_id"] for each in ordinary + records] == [f"No. {n}" for n in range(300)]
     assert dirty[70]["document_id"].startswith("No. 5~")
+    assert dirty[-1]["document_id"].startswith("No. 2199~")
     assert "does not recognise <order>" in dirty[490]["warning"]
     assert all(each["duplicate"] for each in again if "status" not in each)
     assert (repeats[10]["subscriptions"], repeats[90]["subscriptions"]) == (["all", "rare"], ["all"])
     (objects, parses), (as_objects, parses_of_objects) = costs
     assert objects < 20 < 600 <= as_objects
     assert parses == parses_of_objects
+
+
+@pytest.mark.parametrize("is_queued", [False, True])
+def test_a_join_that_comes_after_a_profile_has_read_the_ids(site, monkeypatch, is_queued):
+    operator = site.start(streams={"shop": {"profile": "ubl"}})
+    post(operator, [invoice("No. 5", "another")])
+    stages = site.service.stages
+    if is_queued:  # the request waits while a join gets many deadlines
+        monkeypatch.setattr(type(stages.publishing.deadlines), "is_crowded", True)
+    else:
+        operator.subscribe("join", JOIN, language="xscl")
+        monkeypatch.setattr(stages.intake, "takes_columns", lambda _: True)
+    assert post(operator, invoices(0, 70))[5]["document_id"].startswith("No. 5~")
 
 
 @on_both
@@ -297,11 +313,15 @@ def test_events_without_a_key_are_never_duplicates(site):
 def test_a_few_bad_or_repeated_documents_leave_the_others_in_arrow(site, made):
     operator = site.start(streams={"shop": {}})
     operator.subscribe("all", "/o")
+    operator.subscribe("rare", "/p", once_per="/p")
     post(operator, ["<o n='700'/>"])
+    unselected = site.service.stages.publishing._publisher.unselected
+    unselected.streams()
     made.clear()
     answers = post(operator, ["<o>" if n == 300 else f"<o n='{n}'/>" for n in range(1000)])
     assert [n for n, each in enumerate(answers) if "status" in each or each["duplicate"]] == [300, 700]
     assert len(made) < 20
+    assert unselected.streams() == []
 
 
 @on_both

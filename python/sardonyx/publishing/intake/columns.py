@@ -15,11 +15,11 @@ from sardonyx.inputs.items import numbers
 from sardonyx.model import Document
 from sardonyx.profiles import Profile
 from sardonyx.profiles.columns import stated_ids
-from sardonyx.publishing.identity import LONGEST_STEM, Incoming, facts_of, fingerprint
+from sardonyx.publishing.identity import LONGEST_STEM, Incoming, ProfileOf, facts_of, fingerprint
 from sardonyx.publishing.references import References
 from sardonyx.settings import Limits
 
-__all__ = ["identified", "undisputed_parts", "with_stated_ids"]
+__all__ = ["as_objects", "identified", "undisputed_parts", "with_stated_ids"]
 
 
 def identified(documents: DocumentColumns, *, are_events: bool, retry_key: str | None) -> DocumentColumns:
@@ -71,13 +71,16 @@ def undisputed_parts(documents: DocumentColumns, references: References) -> Iter
     is_disputed = pc.or_(pc.invert(facts["is_recognised"]), pc.greater(pc.binary_length(documents.ids), LONGEST_STEM))
     for each in (documents.ids, *names[1:]):
         is_disputed = pc.or_(is_disputed, pc.is_in(each, taken))
-    profile = references.streams.profile(stream)
     for rows, is_long in stretches(len(documents), pc.indices_nonzero(is_disputed).to_pylist()):
-        if is_long:
-            yield documents[rows]
-        else:
-            former_ids = facts["former_id"][rows].to_pylist()
-            yield [_incoming(*each, profile) for each in zip(documents[rows], former_ids, strict=True)]
+        yield documents[rows] if is_long else as_objects(documents[rows], references.streams.profile)
+
+
+def as_objects(documents: Sequence[Document], profile_of: ProfileOf) -> list[Document]:
+    """Documents as a list. Unlike `list`, it keeps what `disambiguate` needs of the documents `with_stated_ids`."""
+    if not isinstance(documents, DocumentColumns) or documents.facts is None:
+        return list(documents)
+    profile, former_ids = profile_of(documents.stream), documents.facts["former_id"].to_pylist()
+    return [_incoming(*each, profile) for each in zip(documents, former_ids, strict=True)]
 
 
 def _incoming(document: Document, former_id: str | None, profile: Profile | None) -> Incoming:

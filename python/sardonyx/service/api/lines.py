@@ -53,7 +53,9 @@ def count_lines(body: bytes, limit: int) -> int:
     return sum(1 for _ in islice(_spans(body), limit + 1))
 
 
-def read_columns(body: bytes, stream: str, most_lines: int) -> DocumentColumns | None:
+def read_columns(
+    body: bytes, stream: str, most_lines: int, document_bytes: int = _LONG_BYTES
+) -> DocumentColumns | None:
     """The documents of `read_lines` in Arrow, with nulls for missing ids; None if a line is unusual or wrong."""
     if (found := json_lines(body, ("payload", "document_id", "timestamp"), most_lines)) is None:
         return None
@@ -64,6 +66,8 @@ def read_columns(body: bytes, stream: str, most_lines: int) -> DocumentColumns |
         return None
     if pc.greater(pc.binary_length(ids), _LONG_BYTES).true_count:
         return None
+    if pc.string_is_ascii(texts.filter(pc.greater(pc.binary_length(texts), document_bytes))).false_count:
+        return None  # its refusal counts characters
     return DocumentColumns(pc.if_else(pc.equal(ids, ""), None, ids), payloads, times_us, stream)
 
 

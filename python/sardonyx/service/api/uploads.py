@@ -150,7 +150,8 @@ class Upload:
             body, most = self._decoded(body), self._service.settings.limits.request_documents
             is_long = self.is_lines and lines.count_lines(body, FEW_DOCUMENTS) >= FEW_DOCUMENTS
             may_be_columns = is_long and takes_columns and not self._has_dtd
-            if not (may_be_columns and self._take(lines.read_columns(body, self.stream, most))):
+            largest = self._service.settings.broker.limits.document_bytes
+            if not (may_be_columns and self._take(lines.read_columns(body, self.stream, most, largest))):
                 yield body
             return
         runs = self._unpacked(body)

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Sequence
 
 from sardonyx.model import Document
 from sardonyx.publishing.subscriptions import LiveSubscriptions
 from sardonyx.store import Store
+from sardonyx.store.columns import PublishedColumns, parts_of
 from sardonyx.store.reading import history
 from sardonyx.store.records import Published
 
@@ -28,10 +29,13 @@ class Bypassed:
         """The newest document at the last look."""
         self._own: Counter[str] = Counter()
 
-    def note(self, published: Iterable[Published]) -> None:
+    def note(self, published: Sequence[Published]) -> None:
         """Count documents that the service has committed."""
-        if self._last is not None:
-            self._own.update(each.stream or "" for each in published if each.number and not each.is_duplicate)
+        for part in () if self._last is None else parts_of(published):
+            if isinstance(part, PublishedColumns):
+                self._own[part.stream or ""] += len(part)
+            else:
+                self._own.update(each.stream or "" for each in part if each.number and not each.is_duplicate)
 
     def rest(self) -> None:
         """Ignore all documents until the next look. Any thread may call it, but not during a look."""

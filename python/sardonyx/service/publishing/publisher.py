@@ -19,6 +19,7 @@ from sardonyx.joins.extraction import with_tree_for_time
 from sardonyx.joins.output import Joined
 from sardonyx.model import Document, Notification
 from sardonyx.publishing.delayed import DelayedMatching
+from sardonyx.publishing.intake.columns import as_objects
 from sardonyx.publishing.recipients import Recipients
 from sardonyx.publishing.references import References
 from sardonyx.publishing.subscriptions import LiveSubscriptions
@@ -272,16 +273,16 @@ class Publisher:
         return retried(partial(self._write_once, group))
 
     def _write_once(self, group: Sequence[_Request]) -> Sequence[Published]:
-        parts = in_parts([own for own, *_ in group])
+        if not (parts := in_parts([own for own, *_ in group])):
+            return []
         also: dict[str, Sequence[str]] = {}
         is_dated: dict[str, bool] = {}
         for _, further, dating, _ in group:
             also |= further or {}
             is_dated |= {name: each and is_dated.get(name, True) for name, each in dating.items()}
         if self.deadlines.is_crowded:
-            parts = [[with_tree_for_time(self._population.broker.settings, it) for it in each] for each in parts]
-        if not parts:
-            return []
+            settings, profile_of = self._population.broker.settings, self._population.profile
+            parts = [[with_tree_for_time(settings, it) for each in parts for it in as_objects(each, profile_of)]]
         prepared = list(map(self._transactions.prepare, parts))
         self.repair()
         self.timekeeper.pauses.note_documents(is_dated)

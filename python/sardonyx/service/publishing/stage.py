@@ -16,6 +16,7 @@ from sardonyx.joins.output import JoinWarning
 from sardonyx.joins.undated import ArrivalClock, is_undated
 from sardonyx.model import Document, from_microseconds, to_microseconds
 from sardonyx.publishing.delayed import DelayedMatching
+from sardonyx.publishing.intake.columns import as_objects
 from sardonyx.publishing.subscriptions import LiveSubscriptions
 from sardonyx.service.clock import Clock
 from sardonyx.service.publishing.inputs import Read
@@ -203,7 +204,7 @@ class Publishing:
 
         Also returns, by stream, whether all its documents say their time.
         """
-        dated, is_dated, undated = list(documents), dict[str, bool](), list[int]()
+        dated, is_dated, undated = as_objects(documents, self.population.profile), dict[str, bool](), list[int]()
         for place, each in enumerate(dated):
             if each.stream == NOTICES and (held_at := self.timekeeper.time_for_notices()) is not None:
                 # An outage causes notices, and these must not make its backlog late.
