@@ -48,6 +48,7 @@ jobs:
           - simulation-site
           - volume
           - parser
+          - rust
     steps:
       - uses: actions/checkout@v5
         with:
