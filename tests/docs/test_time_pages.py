@@ -1,13 +1,29 @@
-"""The examples of joins and pipelines that need the service or Spark's settings."""
+"""The examples of joins and pipelines that need the service or Spark's settings, or stand in a sentence."""
 
+from datetime import datetime, timedelta
 from pathlib import Path
 
 import pytest
 import yaml
 
+from sardonyx import Broker, Document
 from tests.service.process import serving
 from tests.support import manual
 from tests.support.drivers.curl_examples import follow
+
+
+def test_only_a_bound_parent_notices_changes_to_and_from_null() -> None:
+    parent, condition = "/job->x[@id->a]", "WHERE string(x/status) != string(y/status)"
+    assert all(f"`{part}`" in manual.read("guides/joins.md") for part in (parent, condition))
+    broker = Broker()
+    bound = "/job[@id->a][status->p] NEXT{a = b WHERE p != q, 1 d} /job[@id->b][status->q]"
+    broker.register("bound", bound, language="xscl")
+    broker.register("parent", f"{parent} NEXT{{a = b {condition}, 1 d}} /job->y[@id->b]", language="xscl")
+    start, up = datetime(2026, 5, 4), "<job id='7'><status>up</status></job>"
+    jobs = enumerate([up, "<job id='7'/>", up])
+    report = broker.publish_many(Document(f"m{n}", xml, timestamp=start + timedelta(seconds=n)) for n, xml in jobs)
+    found = [(one.subscription_id, one.document_id) for one in [*report, *broker.advance(start + timedelta(days=2))]]
+    assert found == [("parent", "m1"), ("parent", "m2")]
 
 
 @pytest.mark.soak
