@@ -146,6 +146,20 @@ def test_a_source_reconnects_and_drops_the_messages_whose_acknowledgements_were_
     asyncio.run(run())
 
 
+@pytest.mark.parametrize("queue", [("rabbitmq", "mqtt")], indirect=True)
+def test_equal_messages_in_the_backlog_of_a_later_connection_cause_a_notice(queue, tmp_path):
+    async def run():
+        source = queue.create().source()
+        async with following(tmp_path, source):
+            pass
+        await put(queue, A, A)
+        async with following(tmp_path, source) as service:
+            await soon(lambda: "source-repeat uncertain" in reported(service))
+            assert await drained(service, queue) == [A, A]
+
+    asyncio.run(run())
+
+
 @quick_with("mqtt")
 def test_a_message_whose_link_fails_outlasts_a_restart_and_its_repeat_is_a_duplicate(queue, tmp_path):
     async def run():

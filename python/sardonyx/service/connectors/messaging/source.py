@@ -81,7 +81,8 @@ class BrokerSource(Source):
         self._link_warnings: dict[str, str] = {}
         self._ignored_headers: dict[str, str] = {}
         self._has_lost, self._dropped, self._warn_at = False, 0, 0.0
-        self._has_redeliveries = False
+        self._may_have_redeliveries = False
+        """Whether the broker has flagged one, or an earlier connection may have left messages unacknowledged."""
         if settings.drop_equal:
             self.duplicates_advice = None
 
@@ -116,6 +117,7 @@ class BrokerSource(Source):
         link.on_notice, link.notes, link.start = self._report, self._notes, self._offset.connect()
         is_expected, asked_at = self._sessions.prepare(link) and self._was_subscribed, self._now()
         self._redeliveries.connect()
+        self._may_have_redeliveries |= self._was_subscribed
         if self._sessions.has_changed:
             self._gaps.restart()
         link.gaps = self._gaps
@@ -231,7 +233,7 @@ class BrokerSource(Source):
         elif delivery.tag is None:
             name = new_name(payload)
         else:
-            self._has_redeliveries |= bool(delivery.is_redelivered)
+            self._may_have_redeliveries |= bool(delivery.is_redelivered)
             name = self._redeliveries.name(payload, is_redelivered=delivery.is_redelivered)
         message, _, ignored = self._reader.read(payload, headers, name, place=self._context.memory.source_id)
         for each in ignored:
@@ -308,8 +310,8 @@ class BrokerSource(Source):
                 f"{self._redeliveries.uncertain} messages without an id equal earlier ones, and may be redeliveries. "
                 "They are published, so subscribers may be notified twice; give messages ids, or set drop_equal"
             )
-            if self._has_redeliveries:
+            if self._may_have_redeliveries:
                 self._report("uncertain", text)
-            else:  # any backlog of heartbeats looks like this
+            else:  # the first backlog of heartbeats looks like this
                 _logger.warning("%s (stream %s): %s", self._context.memory.source_id, self._context.stream, text)
             self._redeliveries.uncertain, self._warn_at = 0, time.monotonic() + _WARNING_SECONDS
