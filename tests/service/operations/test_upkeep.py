@@ -197,6 +197,22 @@ def test_backup_and_restore(tmp_path: Path) -> None:
     asyncio.run(run())
 
 
+def test_a_restored_backup_of_a_running_service_reports_no_interruption(tmp_path: Path) -> None:
+    async def run() -> None:
+        copy, restored = tmp_path / "monday.db", ServiceSettings(data=tmp_path / "new")
+        service = Service(settings := ServiceSettings(data=tmp_path / "data"))
+        await service.report_conditions()
+        await asyncio.to_thread(backup, settings, copy)
+        await service.close()
+        restore(restored, copy)
+        again = Service(restored)
+        await again.report_conditions()
+        assert again.stages.publishing.conditions.all() == {}
+        await again.close()
+
+    asyncio.run(run())
+
+
 def test_a_crash_and_a_restore(tmp_path: Path) -> None:
     """The former store loses nothing, the new one has what joins knew, and readers of later numbers miss nothing."""
 

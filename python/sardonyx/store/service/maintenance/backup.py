@@ -42,6 +42,7 @@ def copy_store(source: Path, target: Path, *, skip_numbers: bool = False) -> int
         with _reading(source) as given, closing(sqlite3.connect(aside)) as copy:
             given.backup(copy)
             copy.execute("PRAGMA journal_mode = DELETE")
+            _mark_stopped(copy)
             if skip_numbers:
                 _skip_numbers(copy)
             (state,) = copy.execute("PRAGMA quick_check").fetchone()
@@ -54,6 +55,13 @@ def copy_store(source: Path, target: Path, *, skip_numbers: bool = False) -> int
     finally:
         aside.unlink(missing_ok=True)
     return target.stat().st_size
+
+
+def _mark_stopped(connection: sqlite3.Connection) -> None:
+    """The service that starts on a copy would otherwise report that the one of the original was killed."""
+    if connection.execute("SELECT 1 FROM sqlite_master WHERE name = 'sardonyx_watch'").fetchone():
+        with connection:
+            connection.execute("UPDATE sardonyx_watch SET is_running = 0")
 
 
 def _skip_numbers(connection: sqlite3.Connection) -> None:
