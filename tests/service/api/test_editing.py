@@ -9,7 +9,7 @@ import pytest
 from sardonyx.service.accounts import editing
 from sardonyx.store.service.delivery.redirecting import redirect
 from tests.service.channels.conftest import mailbox as mailbox
-from tests.service.tenants.conftest import on_both
+from tests.service.tenants.conftest import JOIN, on_both
 from tests.service.tenants.conftest import only_settle as only_settle
 from tests.service.tenants.conftest import site as site
 from tests.service.tenants.visitor import Visitor, text_of
@@ -163,6 +163,27 @@ def test_an_endpoint_changes_together_with_its_waiting_matches_or_not_at_all(sit
     assert endpoints() == ["old", "old"]
     operator.ok("PATCH", "/v1/subscriptions/s", {"endpoint": "new"})
     assert endpoints() == ["new", "new"]
+
+
+@on_both
+def test_matches_that_follow_a_new_endpoint_count_once(site):
+    user = site.start()
+    for name in ("old", "new"):
+        user.ok("PUT", f"/v1/endpoints/{name}", {"url": "http://127.0.0.1:9/"})
+        user.ok("POST", f"/v1/endpoints/{name}/pause")
+    user.subscribe("pairs", JOIN, language="xscl", endpoint="old")  # a join keeps its count when it is edited
+
+    def count():
+        until(lambda: site.service.stages.log.end == user.get("/v1/notifications")[-1]["number"])
+        site.client.portal.call(site.service.watch)
+        return user.get("/v1/subscriptions/pairs")["match_count"]
+
+    user.publish("shop", "o", "<order><sku>K</sku></order>")
+    user.publish("shop", "counted", "<ship><sku>K</sku></ship>")
+    assert count() == 1
+    user.publish("shop", "uncounted", "<ship><sku>K</sku><late/></ship>")
+    user.ok("PATCH", "/v1/subscriptions/pairs", {"endpoint": "new"})
+    assert (count(), [each.endpoint for each in site.service.notifications()]) == (2, ["new", "new"])
 
 
 def test_correcting_an_endpoint_on_its_page_ends_the_pause_that_failures_caused(site, mailbox):

@@ -11,6 +11,7 @@ import sqlalchemy as sa
 
 from sardonyx.model import Document
 from sardonyx.store import Store, tables
+from sardonyx.store.reading.by_subscription import by_subscription
 from sardonyx.store.scope import EVERYTHING, TENANT_NOTICES, Scope
 
 _PAGE_ROWS = 50
@@ -104,6 +105,6 @@ def payload_of(store: Store, number: int) -> bytes | None:
 def newest_notifications(store: Store, subscription_id: str, limit: int) -> Sequence[Any]:
     """Rows of `document`, `document_id`, `notified_at` and `details` for one subscription, newest first."""
     query = sa.select(*(_notification[name] for name in ("document", "document_id", "notified_at", "details")))
-    query = query.where(_notification.subscription_id == subscription_id).order_by(_notification.number.desc())
+    query = by_subscription(query, subscription_id, newest=True)
     with store.reading() as connection:
         return connection.execute(query.limit(limit)).all()

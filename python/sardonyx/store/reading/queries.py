@@ -14,6 +14,7 @@ from sardonyx.settings import BrokerSettings
 from sardonyx.store import Store, tables
 from sardonyx.store.documents import LONGEST_MESSAGE
 from sardonyx.store.reading import history, search
+from sardonyx.store.reading.by_subscription import by_subscription
 from sardonyx.store.reading.pages import NOTIFICATIONS, Page, read_page
 from sardonyx.store.records import (
     Attempt,
@@ -386,15 +387,14 @@ class Queries:
         if subscription_id is None and endpoint is None:  # these have the prefix, and better indexes
             owns = self.scope.owns if document is None else self.scope.owns_row
             asked = asked.where(owns(_notification.subscription_id))
-        for column, value in (
-            (_notification.subscription_id, self.scope.stored(subscription_id)),
-            (_notification.endpoint, self.scope.stored(endpoint)),
-        ):
-            if value is not None:
-                asked = asked.where(column == value)
+        if endpoint is not None:
+            asked = asked.where(_notification.endpoint == self.scope.stored(endpoint))
         if document is not None:
             asked = asked.where(_notification.number.in_(_notified_of(document)))
-        asked = asked.order_by(_notification.number.desc() if newest else _notification.number).limit(limit)
+        if subscription_id is None:
+            asked = asked.order_by(_notification.number.desc() if newest else _notification.number).limit(limit)
+        else:
+            asked = by_subscription(asked, self.scope.stored(subscription_id), newest=newest).limit(limit)
         with self.store.reading() as connection:
             page = read_page(
                 connection, self.store.notification_ids, asked, most_bytes, payload_bytes=payload_bytes, longest=longest

@@ -9,12 +9,14 @@ from typing import NamedTuple
 import sqlalchemy as sa
 
 from sardonyx.store import tables
+from sardonyx.store.reading.by_subscription import by_subscription
 from sardonyx.store.reading.queries import Queries
 from sardonyx.store.scope import NOTICES, TENANT_NOTICES
+from sardonyx.store.service.maintenance.counting import counted_up_to
 
 __all__ = ["Matches", "matches_of"]
 
-_state, _subscription = tables.store.c, tables.subscription.c
+_subscription = tables.subscription.c
 _notification, _document = tables.notification.c, tables.document.c
 _MOST_UNCOUNTED = 1000
 """Notifications of one subscription that are counted beyond its stored count."""
@@ -32,27 +34,24 @@ class Matches(NamedTuple):
 def matches_of(queries: Queries, numbers: Iterable[int]) -> dict[int, Matches]:
     """The matches of the subscriptions with these numbers, read with one statement."""
     stream = sa.func.coalesce(_document.stream, "")
-    own = (
+    every = (
         sa.select()
         .select_from(tables.notification.outerjoin(tables.document))
-        .where(_notification.subscription_id == _subscription.subscription_id)
         .where(stream != NOTICES, stream.not_like(TENANT_NOTICES))
         .correlate(tables.subscription, tables.store)
     )
-    # A batch that is being counted has reached the subscriptions up to `counted_subscription`.
-    is_ahead = (_state.counting_up_to > _state.counted_up_to) & (_subscription.number <= _state.counted_subscription)
-    counted = sa.case((is_ahead, _state.counting_up_to), else_=_state.counted_up_to)
+    own = every.where(_notification.subscription_id == _subscription.subscription_id)
     recent = own.add_columns(_notification.number).where(
-        _notification.number > counted, _notification.notified_at >= _subscription.changed_at
+        _notification.number > counted_up_to(), _notification.notified_at >= _subscription.changed_at
     )
     uncounted = sa.select(sa.func.count()).select_from(recent.limit(_MOST_UNCOUNTED).subquery())
-    newest = own.add_columns(_notification.notified_at).order_by(_notification.number.desc()).limit(1)
+    newest = by_subscription(every.add_columns(_notification.notified_at), _subscription.subscription_id, newest=True)
     query = (
         sa.select(
             _subscription.number,
             _subscription.match_count,
             uncounted.scalar_subquery(),
-            sa.func.coalesce(newest.scalar_subquery(), _subscription.last_matched_at),
+            sa.func.coalesce(newest.limit(1).scalar_subquery(), _subscription.last_matched_at),
         )
         .join_from(tables.subscription, tables.store, sa.true())
         .where(_subscription.number.in_(list(numbers)), queries.scope.owns(_subscription.subscription_id))

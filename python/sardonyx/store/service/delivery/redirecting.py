@@ -6,6 +6,7 @@ import sqlalchemy as sa
 
 from sardonyx.store import tables
 from sardonyx.store.notifications import flush
+from sardonyx.store.service.maintenance.counting import uncount
 
 __all__ = ["redirect"]
 
@@ -39,6 +40,7 @@ def redirect(connection: sa.Connection, *, subscription_id: str, endpoint_id: st
     connection.exec_driver_sql("CREATE TEMPORARY TABLE sardonyx_moved AS SELECT * FROM notification LIMIT 0")
     connection.execute(sa.insert(moved).from_select(_COLUMNS, sa.select(tables.notification).where(is_missed)))
     numbers = sa.select(moved.c.number)
+    uncount(connection, subscription_id, numbers)
     connection.execute(sa.delete(tables.notification).where(_notification.number.in_(numbers)))
     connection.execute(
         sa.delete(tables.dead_letter).where(is_own(tables.dead_letter), _letter.notification.in_(numbers))

@@ -18,7 +18,7 @@ import sqlalchemy as sa
 from sardonyx.store import Store, tables
 from sardonyx.store.scope import NOTICES, TENANT_NOTICES
 
-__all__ = ["NOTICES", "Silence", "count_matches", "is_uncounted", "mark_reported", "silent"]
+__all__ = ["NOTICES", "Silence", "count_matches", "counted_up_to", "is_uncounted", "mark_reported", "silent", "uncount"]
 
 _FEW = 10_000
 """So many notifications are counted at once."""
@@ -108,6 +108,31 @@ def _add(store: Store, rows: Sequence[sa.Row[Any]]) -> None:
         # In this order, as whoever registers subscriptions does: otherwise each could wait for the other.
         connection.execute(sa.update(tables.store).values(counted_subscription=rows[-1][0]))
         connection.exec_driver_sql(_ADD_ROWS[connection.dialect.name], (given,))
+
+
+def counted_up_to() -> sa.ColumnElement[int]:
+    """The last notification in the count of a subscription, for a query on `subscription` and `store`."""
+    # A batch that is being counted has reached the subscriptions up to `counted_subscription`.
+    is_ahead = (_state.counting_up_to > _state.counted_up_to) & (_subscription.number <= _state.counted_subscription)
+    return sa.case((is_ahead, _state.counting_up_to), else_=_state.counted_up_to)
+
+
+def uncount(connection: sa.Connection, subscription_id: str, numbers: sa.Select[Any]) -> None:
+    """Take some notifications of a subscription out of its count, before they get new numbers and are counted again."""
+    is_own, stream = _subscription.subscription_id == subscription_id, sa.func.coalesce(_document.stream, "")
+    changed_at = sa.literal_column(_CHANGED_AT[connection.dialect.name].format("subscription"))
+    rows = (
+        tables.notification.outerjoin(tables.document).join(tables.subscription, is_own).join(tables.store, sa.true())
+    )
+    counted = connection.scalar(
+        sa.select(sa.func.count())
+        .select_from(rows)
+        .where(_told.number.in_(numbers), _told.number <= counted_up_to(), _told.notified_at >= changed_at)
+        .where(stream != NOTICES, stream.not_like(TENANT_NOTICES))
+    )
+    if counted:
+        left = sa.case((_subscription.match_count > counted, _subscription.match_count - counted), else_=0)
+        connection.execute(sa.update(tables.subscription).where(is_own).values(match_count=left))
 
 
 def is_uncounted() -> sa.ColumnElement[bool]:
