@@ -138,6 +138,7 @@ def test_a_saved_filter_is_opened_and_changed_in_the_form(site):  # noqa: F811
     (saved,) = user.get("/v1/subscriptions")
     name = "PayableAmount is above 1000"
     assert (saved["subscription_id"], saved["stream"], saved["once_per"]) == (name, "inbox", None)
+    assert "Every Invoice whose PayableAmount is above 1000" in user.get("/subscriptions")
     user.publish("inbox", "article", rss(item("1", "Ferry")))
     (link,) = form.page.xpath("//a[. = 'Change']/@href")
     Form(user, link).save()

@@ -21,6 +21,8 @@ _VALUE_CHARACTERS = 200
 _HEADLINE_CHARACTERS = 50
 """Of one value, so that a long name leaves room for the values after it."""
 _DECIMAL = re.compile(r"([+-]?)(0|[1-9][0-9]{0,29})(\.[0-9]+)?")
+_LACKS_CENTS = re.compile(r"[+-]?[0-9,]+\.[0-9] [A-Z]{3}")
+"""An amount like `336.9 EUR`."""
 _DAY = re.compile(r"([0-9]{4}-[0-9]{2}-[0-9]{2}|[0-9]{8})(?:Z|[+-][0-9]{2}:[0-9]{2}|T.*)?")
 
 
@@ -56,13 +58,16 @@ def displayed(fields: Sequence[DisplayField], texts: Mapping[str, str]) -> tuple
 
     >>> due = DisplayField(label="Due", path="//due", type="date", headline=", due {}")
     >>> total = DisplayField(label="Total", path="//total", type="number", headline="Order of {}")
-    >>> displayed([total, due], {"display.0.path": "1200.50", "display.0.unit": "EUR", "display.1.path": "20260603"})
+    >>> displayed([total, due], {"display.0.path": "1200.5", "display.0.unit": "EUR", "display.1.path": "20260603"})
     ('Order of 1,200.50 EUR, due 3 June 2026', [('Total', '1,200.50 EUR'), ('Due', '3 June 2026')])
     """
     headline, shown = "", []
     for number, each in enumerate(fields):
         if value := _typed(texts.get(f"display.{number}.path", "")[: 10 * _VALUE_CHARACTERS], each.type):
-            value = f"{value} {texts.get(f'display.{number}.unit', '')}".rstrip()
+            unit = texts.get(f"display.{number}.unit", "")
+            value = f"{value} {unit}".rstrip()
+            if each.type == "number" and _LACKS_CENTS.fullmatch(value):
+                value = value.replace(" ", "0 ")
             shown.append((each.label, _cut(value, _VALUE_CHARACTERS)))
             headline += each.headline.replace("{}", _cut(value, _HEADLINE_CHARACTERS))
     return headline.lstrip(" ,:;") or None, shown

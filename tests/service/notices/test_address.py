@@ -52,7 +52,9 @@ def test_the_mail_form_takes_the_address_that_is_told_of_a_mistyped_one(site, ma
     (mail,) = mailbox.mails
     title = "The endpoint typo-example.org gets no notifications"
     assert (mail.recipients, mail["Subject"]) == (["ops@example.org"], f"Sardonyx: {title}")
-    assert "no such user" in mail.text
+    assert "Sending to typo@example.org has failed: SMTP 550 5.1.1 no such user. Its notifications wait" in mail.text
+    assert mail.text.endswith("/notices")
+    assert "Every notice of a failure" in operator.get("/subscriptions")
     assert title in operator.get("/")
     assert "no such user" in operator.get("/notices")
     assert [(each["title"], each["until"]) for each in operator.get("/v1/notices/conditions")] == [(title, None)]
@@ -64,6 +66,7 @@ def test_the_mail_form_takes_the_address_that_is_told_of_a_mistyped_one(site, ma
     until(lambda: len(mailbox.mails) == 3)
     assert [each.recipients for each in mailbox.mails[1:]] == [["me@example.org"], ["ops@example.org"]]
     assert mailbox.subjects()[2].endswith("no longer fails")
+    assert "notifications wait" not in mailbox.mails[2].text + operator.get("/notices")
 
     assert form(operator, "/channels/mail", **mail_form(mailbox, notices="")).is_success
     operator.refused(404, "GET", "/v1/notices/address")

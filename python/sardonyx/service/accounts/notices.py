@@ -16,11 +16,11 @@ from sardonyx.model import Subscription
 from sardonyx.service.accounts import endpoints
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.destination import Destination, check_destination
-from sardonyx.service.publishing.condition_texts import heading, name_of
+from sardonyx.service.publishing.condition_texts import heading, name_of, said_of
 from sardonyx.service.publishing.conditions import KINDS
 from sardonyx.store import Delivery
 from sardonyx.store.db.failures import DATABASE_ERRORS
-from sardonyx.store.records import EndpointState
+from sardonyx.store.records import EndpointState, StoredSubscription
 from sardonyx.store.scope import NOTICES, prefix_in
 
 __all__ = [
@@ -30,6 +30,7 @@ __all__ = [
     "check_settings",
     "faults",
     "follow_settings",
+    "is_for_address",
     "is_in_settings",
     "set_address",
     "unset",
@@ -64,8 +65,8 @@ def faults(account: Account) -> list[Fault]:
     prefix, now = account.scope.prefix, account.clock.now()
     found = [
         Fault(
-            key.kind, name_of(key) or None, account.scope.shown(key.stream) or None, heading(key), each.text,
-            each.since, each.until, each.events,
+            key.kind, name_of(key) or None, account.scope.shown(key.stream) or None, heading(key),
+            said_of(key, each), each.since, each.until, each.events,
         )
         for key, each in account.stages.publishing.conditions.all().items()
         if prefix_in(key.subject) == prefix and key.kind in KINDS and (each.events or each.due_at <= now)
@@ -79,6 +80,11 @@ def address(account: Account) -> EndpointState | None:
     if known is None or known.endpoint is None or known.subscription.stream != NOTICES:
         return None
     return account.endpoint(known.endpoint)
+
+
+def is_for_address(known: StoredSubscription) -> bool:
+    """Whether a subscription is as `set_address` makes it."""
+    return (known.subscription.query, known.subscription.stream) == (_QUERY, NOTICES)
 
 
 def is_in_settings(account: Account) -> bool:

@@ -12,7 +12,7 @@ from fastapi.responses import RedirectResponse, Response
 from sardonyx.errors import SardonyxError, SubscriptionError, UnknownSubscriptionError
 from sardonyx.publishing.areas.geometry import read_area
 from sardonyx.service.access.rules import Caller
-from sardonyx.service.accounts import editing
+from sardonyx.service.accounts import editing, notices
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.alerts import alert_of
 from sardonyx.service.accounts.backtesting import alone, cautions
@@ -47,6 +47,13 @@ def _known(account: Account, subscription_id: str) -> StoredSubscription:
 def _with_matches(account: Account, found: list[StoredSubscription]) -> list[tuple[StoredSubscription, Matches]]:
     matches = matches_of(account, (each.number for each in found))
     return [(each, matches.get(each.number, Matches(each.match_count, each.last_matched_at))) for each in found]
+
+
+def _sentence_of(account: Account, known: StoredSubscription) -> str | None:
+    """What a subscription that a form has made looks for, if not for words."""
+    if notices.is_for_address(known):
+        return "Every notice of a failure"
+    return None if (rule := rule_of(account, known)) is None else rule.sentence
 
 
 def _is_silent(known: StoredSubscription, matches: Matches) -> bool:
@@ -90,6 +97,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
             "subscriptions.html",
             found=_with_matches(account, found[:_ROWS]),
             alert_of=partial(alert_of, account),
+            sentence_of=partial(_sentence_of, account),
             suspended=suspended,
             is_silent=_is_silent,
             has_more=len(found) > _ROWS or not is_last,

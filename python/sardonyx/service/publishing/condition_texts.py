@@ -8,9 +8,16 @@ from sardonyx.service.publishing.conditions import KINDS, Due
 from sardonyx.store.scope import prefix_in
 from sardonyx.store.service.conditions import Condition, Key
 
-__all__ = ["heading", "name_of", "text_of", "title_of"]
+__all__ = ["heading", "name_of", "said_of", "text_of", "title_of"]
 
 _LISTED = 20
+_ADVICE = {
+    ("endpoint-unreachable", "endpoint-failing"): "Its notifications wait, and are tried again",
+    ("endpoint-unreachable", "endpoint-paused"): (
+        "Its notifications wait until you correct the address, in the alert or on the page Endpoints"
+    ),
+}
+"""By kind and cause, what holds only while a condition lasts."""
 
 
 def name_of(key: Key) -> str:
@@ -26,6 +33,12 @@ def heading(key: Key, *, is_end: bool = False) -> str:
     """
     kind = KINDS[key.kind]
     return (kind.ended if is_end else kind.begun).format(f"The {kind.noun} {name_of(key)}", key.cause)
+
+
+def said_of(key: Key, condition: Condition) -> str:
+    """What has happened, and what to do if it lasts."""
+    advice = _ADVICE.get((key.kind, key.cause)) if condition.until is None else None
+    return f"{condition.text.rstrip('.')}. {advice}" if advice else condition.text
 
 
 def title_of(due: Due) -> str:
@@ -52,7 +65,7 @@ def _paragraph(key: Key, condition: Condition, *, is_end: bool) -> str:
         when = f"At {since}"
     else:
         when = f"From {since} to {until}" if is_end else f"Since {since}"
-    return f"{said}.\n{when}: {condition.text}"
+    return f"{said}.\n{when}: {said_of(key, condition)}"
 
 
 def _written(moment: datetime) -> str:

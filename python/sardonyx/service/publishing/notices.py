@@ -37,10 +37,6 @@ TIE = (
     "FOLLOWED BY admits an equal timestamp with a window such as 0 s TO 1 h."
 )
 
-_ABOUT_ENDPOINTS = {
-    "endpoint-failing": "Its notifications wait, and are tried again",
-    "endpoint-paused": "Its notifications wait. Correct its address on the page Endpoints, and resume it",
-}
 _OF_STREAMS = ("area", "bypassed", "references", "results", "skipped", "unrecognised", "unwrapped", "whole")
 """The topics of `Streams.warn` that have no dead letter, and concern no single subscription."""
 
@@ -105,8 +101,10 @@ class Notices:
         if kind == "endpoint-repeat":
             reporter.event(kind, f"A message was sent again after an attempt without an answer: {answer}", logs=False)
             return
-        if any(row.owner is None for row in await asyncio.to_thread(endpoints.named, self._store, [endpoint_id])):
-            reporter.begin("endpoint-unreachable", f"{answer}. {_ABOUT_ENDPOINTS[kind]}", cause=kind, since=since)
+        for row in await asyncio.to_thread(endpoints.named, self._store, [endpoint_id]):
+            if row.owner is None:
+                said = f"Sending to {row.recipient} has failed: {answer}" if row.recipient else answer
+                reporter.begin("endpoint-unreachable", said, cause=kind, since=since)
         name = owner.scope.shown(endpoint_id)
         text = f"The endpoint {name} has not accepted notifications since {since:%Y-%m-%d %H:%M} UTC: {answer}"
         await self._say(owner, {"kind": kind, "endpoint": name}, since, text, [])

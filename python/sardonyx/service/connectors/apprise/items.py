@@ -41,7 +41,8 @@ def item_of(
     if shown.stream == NOTICES and shown.result is None and payload.startswith("<notice "):
         notice = fromstring(payload)  # noqa: S314  it has no prolog, so no DTD
         title = f"Sardonyx: {notice.get('title') or notice.get('kind', 'notice').replace('-', ' ')}"
-        return Item(title, notice.text or "", document_id=shown.document_id)
+        link = f"{context.base_url}/notices" if notice.get("title") else ""  # that page lists the kinds with a title
+        return Item(title, notice.text or "", link, document_id=shown.document_id)
     facts = context.facts_of(tenant, shown)
     own = "\n".join(facts.paragraphs)
     as_lines = readable_json if is_json(payload) else readable
