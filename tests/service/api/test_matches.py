@@ -79,13 +79,17 @@ def test_a_document_adds_no_markup_and_no_other_links(site):
         user.publish("news", number, article(escape(HOSTILE), link, text, escape(HOSTILE)))
     user.publish("shop", "order", f"<order><note>{escape(HOSTILE)}</note></order>")
     visitor, outside = Visitor(site, user.key), set()
-    for path in ("/matches", "/subscriptions/all", *(f"/documents/{number}" for number in range(1, 6))):
-        (main,) = html.fromstring(visitor.get(path).text).xpath("//main")
-        assert HOSTILE in main.text_content()
+    site.service.stages.publishing.conditions.about("feed", "news").event("source-loss", HOSTILE)
+    paths = ["/matches", "/subscriptions", "/subscriptions/all", "/notices", *(f"/documents/{n}" for n in range(1, 6))]
+    paths += [f"/alerts/new?kind={kind}&document=5" for kind in ("filter", "absence", "total")]
+    for page in (*map(visitor.get, paths), visitor.post("/alerts/new", words="more", stream="news")):
+        (main,) = html.fromstring(page.text).xpath("//main")
+        assert HOSTILE[:15] in main.text_content(), page.url  # menus shorten it
         assert main.xpath(".//img | .//script | .//*[@onclick or @onerror]") == []
         outside |= {(each.get("href"), each.text) for each in main.xpath(".//a[not(starts-with(@href, '/'))]")}
     assert {text for _, text in outside} == {"Read at example.org"}
     assert all(link.startswith("https://") for link, _ in outside)
+    assert {(each["link"] or "").partition(":")[0] for each in user.get("/v1/matches")} == {"", "https"}
 
 
 def test_a_page_shows_the_text_before_the_xml(site):

@@ -44,7 +44,7 @@ def mail_of(mailbox, items, options="", **fields):
 @pytest.mark.parametrize("count", [1, 2])
 def test_a_document_adds_no_markup_or_script_address(mailbox, count):
     def page(text, link):
-        items = [Item(text, text, link, text, str(number)) for number in range(count)]
+        items = [Item(text, text, link, text, str(number), fields=((text, text),)) for number in range(count)]
         return Page(mail_of(mailbox, items).html)
 
     link = "https://example.org/'onclick='x()&amp;"

@@ -60,6 +60,10 @@ def furnish(site):
     channel = {"kind": "push", "server": HOOK, "token": SECRET, "tenants": [VICTIM]}
     operator.ok("PUT", f"/v1/channels/{SECRET}-operator", channel)
     operator.ok("PUT", f"/v1/endpoints/{SECRET}-operator", {"url": HOOK + SECRET})
+    operator.ok("PUT", "/v1/notices/address", {"channel": f"{SECRET}-operator", "recipient": SECRET})
+    for prefix, user in (("", operator), (f"@{VICTIM}:", victim)):
+        site.service.stages.publishing.conditions.about(prefix + FEED, "shop").event("source-loss", SECRET)
+        assert SECRET in user.get("/notices")
     operator.publish(private, f"{SECRET}-1", f"<{SECRET}><order><sku>K</sku></order></{SECRET}>")
     victim.publish("shop", "o1", "<order><sku>K</sku></order>")
     victim.publish("shop", "s1", "<ship><sku>K</sku></ship>")
@@ -67,6 +71,7 @@ def furnish(site):
     site.service.suspend({f"@{VICTIM}:{SECRET}-suspended": SECRET}, None)
     site.settle()
     assert victim.told(f"{SECRET}-pairs")
+    assert SECRET in victim.get("/matches")
     assert [each["kind"] for each in victim.get("/v1/dead-letters")] == ["dynamic_error"]
     assert len(victim.get("/v1/documents")) == 4
     return victim
