@@ -24,6 +24,7 @@ _BAR = 2
 _SIZES = (300_000, 30_000)
 _FEW = 30
 _BUSY = [f"{prefix}busy-{number}" for prefix in ("", "@big:") for number in range(10)]
+_RARE, _FORMER = ("rare", "@small:rare"), ("former", "@old:former")
 _ENTRY = (
     "<rss version='2.0'><channel><title>News</title><item><title>Article {0}</title>"
     "<link>https://example.org/{0}</link><pubDate>Mon, 04 May 2026 08:00:00 GMT</pubDate>"
@@ -37,28 +38,34 @@ _PAGES = {
     "an alert that was busy long ago": ("", "/matches?subscription=former"),
     "a busy tenant, a deep page": ("big", "/matches?before={deep}"),
     "a tenant with few matches": ("small", "/matches"),
+    "a tenant that was busy long ago": ("old", "/matches"),
     "the API, an alert with few matches": ("", "/v1/matches?subscription_id=rare"),
     "the page of a busy alert": ("", "/subscriptions/busy-0"),
+    "the page of an alert that was busy long ago": ("", "/subscriptions/former"),
     "the page of a document": ("", "/documents/5"),
 }
 
 
 def _fill(url: str, size: int) -> None:
-    """Publishing so many would take minutes. The alert `former` has matched the oldest third of the documents."""
+    """Publishing so many would take minutes. The oldest third of the notifications are those of `_FORMER`."""
     count = size // len(_BUSY)
     documents = [
         {"number": n, "document_id": f"d{n}", "stream": "news", "payload": _ENTRY.format(n).encode()}
         for n in range(1, count + 1)
     ]
-    notifications = [
-        {"document": n, "document_id": f"d{n}", "subscription_id": name}
-        for n in range(1, count + 1)
-        for name in _BUSY + ["rare", "@small:rare"] * (n % (count // _FEW) == 0) + ["former"] * (n < count // 3)
-    ]
+    number, names = tables.document.c.number, [*_BUSY, *_RARE]
+    name = sa.union_all(*(sa.select(sa.literal(each, sa.Text).label("id")) for each in names)).subquery().c.id
+    former = sa.case((name.startswith("@"), _FORMER[1]), else_=_FORMER[0])
+    owner = sa.case((name.in_(_BUSY) & (number < count // 3), former), else_=name)
+    matches = name.in_(_BUSY) | (number % (count // _FEW) == 0)
+    rows = sa.select(number, tables.document.c.document_id, owner).join_from(tables.document, name.table, matches)
+    columns = ["document", "document_id", "subscription_id"]
     with Store(url) as store, store.writing() as connection:
         connection.execute(sa.insert(tables.document), documents)
-        connection.execute(sa.insert(tables.notification), notifications)
-        connection.execute(sa.update(tables.store).values(counted_up_to=len(notifications)))
+        # One statement: PostgreSQL takes minutes for so many single rows.
+        connection.execute(sa.insert(tables.notification).from_select(columns, rows.order_by(number, name)))
+        last = sa.select(sa.func.max(tables.notification.c.number)).scalar_subquery()
+        connection.execute(sa.update(tables.store).values(counted_up_to=last))
         if connection.dialect.name == "postgresql":
             connection.exec_driver_sql("ANALYZE")
 
@@ -81,7 +88,7 @@ class _Site:
         self.engine = sa.create_engine(url.replace("postgresql:", "postgresql+psycopg:"), isolation_level="AUTOCOMMIT")
 
     async def furnish(self) -> None:
-        for tenant in ("big", "small"):
+        for tenant in ("big", "small", "old"):
             quotas = {"requests_per_second": 10_000, "cpu_seconds_per_minute": 10_000}
             await self.installation.request(
                 "PUT", f"/v1/tenants/{tenant}", json={"streams": ["news"], "quotas": quotas}
@@ -89,7 +96,7 @@ class _Site:
             fields = {"name": tenant, "scopes": ["read"], "tenant": tenant}
             async with self.installation.load.client.post("/v1/keys", json=fields) as response:
                 self.headers[tenant] = {"Authorization": f"Bearer {(await response.json())['key']}"}
-        for name in (*_BUSY, "rare", "@small:rare", "former"):
+        for name in (*_BUSY, *_RARE, *_FORMER):
             search = {"query": "//item[sx:search(description, 'film')]", "stream": "news"}
             await self.installation.request("PUT", f"/v1/subscriptions/{name}", json=search)
         await asyncio.to_thread(_fill, self.url, self.size)
@@ -105,7 +112,7 @@ class _Site:
     async def cpu_ms(self, tenant: str, path: str) -> float:
         """CPU time of one request, in the service and in its database."""
         before = _thread_seconds(self._pids())
-        await self.installation.request("GET", path.format(deep=self.size // 10), headers=self.headers[tenant])
+        await self.installation.request("GET", path.format(deep=self.size // 2), headers=self.headers[tenant])
         return 1000 * sum(now - before.get(task, 0) for task, now in _thread_seconds(self._pids()).items())
 
 
@@ -119,6 +126,8 @@ async def _measure(folder: Path, server: str | None, rounds: int) -> list[Figure
             sites.append(site := _Site(Installation(*running), url, size))
             stack.callback(site.engine.dispose)
             await site.furnish()
+        for site in sites:
+            await site.installation.cpu_when_idle()
         for name, page in _PAGES.items():
             times = [[await each.cpu_ms(*page) for each in sites] for _ in range(rounds + 1)]
             large, small = zip(*times[1:], strict=True)
@@ -131,6 +140,6 @@ def run(full: bool) -> Iterator[Figure]:
     """Two services, interleaved, with 300,000 and 30,000 notifications. The first round only warms up."""
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="sardonyx-benchmark-")))
-        yield from asyncio.run(_measure(folder, None, 31 if full else 11))
+        yield from asyncio.run(_measure(folder, None, 31 if full else 7))
         server = stack.enter_context(postgresql.installed()) or stack.enter_context(postgresql.running())
-        yield from asyncio.run(_measure(folder, server, 31 if full else 11))
+        yield from asyncio.run(_measure(folder, server, 31 if full else 7))
