@@ -179,6 +179,7 @@ $(SOAK_MARKED): soak-%: install
 
 # Esper chooses its own garbage collector, and a JVM refuses two.
 soak-core soak-joins: SHORT_JVM :=
+soak-service: browser
 soak-wheel: wheel
 soak-service-kills: pgbouncer
 soak-service-memory: export SARDONYX_SOAK_SECONDS ?= 1500

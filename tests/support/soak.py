@@ -18,7 +18,7 @@ PARTS = {
     "spark-4.0": [f"{_VERSIONS}[4.0]"],
     "spark-newest": [f"{_VERSIONS}[newest]"],
     "wheel": ["tests/spark/test_submit.py", "tests/extras/"],
-    "service": ["tests/service/"],
+    "service": ["tests/service/", "tests/console/"],
     "service-kills": [
         "tests/service/operations/test_crashes.py",
         "tests/service/standby/",
