@@ -114,6 +114,7 @@ class Week:
 
         async def put():
             (await self.client.put(f"/v1/streams/{stream}/documents/{name}", data=payload)).raise_for_status()
+            await self.service.fire_deadlines()  # or the time since this document would count only from the next step
             await self._delivered()
 
         self.portal.call(put)

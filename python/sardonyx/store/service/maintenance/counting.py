@@ -120,7 +120,7 @@ def counted_up_to() -> sa.ColumnElement[int]:
 def uncount(connection: sa.Connection, subscription_id: str, numbers: sa.Select[Any]) -> None:
     """Take some notifications of a subscription out of its count, before they get new numbers and are counted again."""
     is_own, stream = _subscription.subscription_id == subscription_id, sa.func.coalesce(_document.stream, "")
-    changed_at = sa.literal_column(_CHANGED_AT[connection.dialect.name].format("subscription"))
+    changed_at = sa.literal_column(_CHANGED_AT[connection.dialect.name].format("subscription"), tables.MOMENT)
     rows = (
         tables.notification.outerjoin(tables.document).join(tables.subscription, is_own).join(tables.store, sa.true())
     )
