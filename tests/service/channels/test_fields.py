@@ -70,7 +70,7 @@ def test_a_mail_has_the_fields_of_any_known_format_and_links_to_its_alert(operat
         (rss(item("1", "Ferry", more=dated), title="Port News"), "inbox", "Ferry", f"Feed: Port News\n{published}\n\n"),
         (atom(entry).replace("<entry>", "<title>Sea</title><entry>"), "inbox", "Tide", f"Feed: Sea\n{published}\n\n"),
         (rss(item("1", "One"), item("2", "Two")), "inbox", "a/b: rss", "version: 2.0"),
-        ("<order id='007'><total currency='CHF'>1200.5</total></order>", "orders", "Order 007 of 1,200.5 CHF", "Order"),
+        ("<order id='007'><total currency='CHF'>1200.5</total></order>", "orders", "Order 007 of 1,200.50 CHF", "Order"),
         ("<order id='8'><total>1.200,50</total></order>", "orders", "Order 8 of 1.200,50", "Order: 8\nTotal: 1.200,50"),
         ("<parcel><id>P-4</id></parcel>", "inbox", "a/b: parcel P-4", "id: P-4"),
     ):
@@ -137,7 +137,8 @@ def test_real_invoices_have_the_same_fields_in_both_syntaxes():
         amount = etree.parse(path).xpath(
             "string(//*[local-name() = 'PayableAmount' or local-name() = 'DuePayableAmount'])"
         )
-        assert fields["Amount"].replace(",", "") == f"{amount} EUR", path.name
+        zero = "0" * (len(amount.partition(".")[2]) == 1)
+        assert fields["Amount"].replace(",", "") == f"{amount}{zero} EUR", path.name
         assert {"Invoice", "Supplier", "Customer", "Issued"} <= set(fields), path.name
         if (twin := path.with_name(path.name.replace("_ubl", "_uncefact"))) != path and twin.exists():
             other = dict(UBL.facts(twin.read_bytes()).fields)
