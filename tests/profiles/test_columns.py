@@ -4,8 +4,6 @@ import sys
 
 import pyarrow as pa
 import pytest
-from tests.support.formats import alert, atom, edxl, invoice, sbdh
-from tests.support.shared_data import DATA
 
 from sardonyx.inputs.envelopes import envelope_rows, root_name
 from sardonyx.inputs.parsed import parse_batch
@@ -13,6 +11,8 @@ from sardonyx.profiles import Profile
 from sardonyx.profiles.columns import stated_ids
 from sardonyx.publishing.identity import _origin, _read_facts
 from sardonyx.settings import Limits
+from tests.support.formats import alert, atom, edxl, invoice, sbdh
+from tests.support.shared_data import DATA
 
 SPACES = [each for each in map(chr, range(0x20, sys.maxunicode)) if each.isspace()] + ["\u180e", "\u200b", "\ufeff"]
 
