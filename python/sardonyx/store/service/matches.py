@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from datetime import datetime
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 
@@ -12,12 +12,13 @@ from sardonyx.store import tables
 from sardonyx.store.reading.by_subscription import by_subscription
 from sardonyx.store.reading.queries import Queries
 from sardonyx.store.scope import NOTICES, TENANT_NOTICES
-from sardonyx.store.service.maintenance.counting import counted_up_to
 
-__all__ = ["Matches", "matches_of"]
+__all__ = ["CHANGED_AT", "Matches", "matches_of", "uncount"]
 
-_subscription = tables.subscription.c
+_state, _subscription = tables.store.c, tables.subscription.c
 _notification, _document = tables.notification.c, tables.document.c
+CHANGED_AT = {"sqlite": "substr({}.changed_at, 1, 19)", "postgresql": "{}.changed_at"}
+"""On SQLite notifications have whole seconds, while the registration of a join has microseconds."""
 _MOST_UNCOUNTED = 1000
 """Notifications of one subscription that are counted beyond its stored count."""
 
@@ -42,7 +43,7 @@ def matches_of(queries: Queries, numbers: Iterable[int]) -> dict[int, Matches]:
     )
     own = every.where(_notification.subscription_id == _subscription.subscription_id)
     recent = own.add_columns(_notification.number).where(
-        _notification.number > counted_up_to(), _notification.notified_at >= _subscription.changed_at
+        _notification.number > _counted_up_to(), _notification.notified_at >= _subscription.changed_at
     )
     uncounted = sa.select(sa.func.count()).select_from(recent.limit(_MOST_UNCOUNTED).subquery())
     newest = by_subscription(every.add_columns(_notification.notified_at), _subscription.subscription_id, newest=True)
@@ -59,3 +60,32 @@ def matches_of(queries: Queries, numbers: Iterable[int]) -> dict[int, Matches]:
     with queries.store.reading() as connection:
         rows = connection.execute(query)
         return {number: Matches(stored + more, last, more == _MOST_UNCOUNTED) for number, stored, more, last in rows}
+
+
+def _counted_up_to() -> sa.ColumnElement[int]:
+    """The last notification in the count of a subscription, for a query on `subscription` and `store`."""
+    # A batch that is being counted has reached the subscriptions up to `counted_subscription`.
+    is_ahead = (_state.counting_up_to > _state.counted_up_to) & (_subscription.number <= _state.counted_subscription)
+    return sa.case((is_ahead, _state.counting_up_to), else_=_state.counted_up_to)
+
+
+def uncount(connection: sa.Connection, subscription_id: str, numbers: sa.Select[Any]) -> None:
+    """Take some notifications of a subscription out of its count, before they get new numbers and are counted again."""
+    is_own, stream = _subscription.subscription_id == subscription_id, sa.func.coalesce(_document.stream, "")
+    changed_at = sa.literal_column(CHANGED_AT[connection.dialect.name].format("subscription"), tables.MOMENT)
+    rows = (
+        tables.notification.outerjoin(tables.document).join(tables.subscription, is_own).join(tables.store, sa.true())
+    )
+    counted = connection.scalar(
+        sa.select(sa.func.count())
+        .select_from(rows)
+        .where(
+            _notification.number.in_(numbers),
+            _notification.number <= _counted_up_to(),
+            _notification.notified_at >= changed_at,
+        )
+        .where(stream != NOTICES, stream.not_like(TENANT_NOTICES))
+    )
+    if counted:
+        left = sa.case((_subscription.match_count > counted, _subscription.match_count - counted), else_=0)
+        connection.execute(sa.update(tables.subscription).where(is_own).values(match_count=left))

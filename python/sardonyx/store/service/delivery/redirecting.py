@@ -6,7 +6,7 @@ import sqlalchemy as sa
 
 from sardonyx.store import tables
 from sardonyx.store.notifications import flush
-from sardonyx.store.service.maintenance.counting import uncount
+from sardonyx.store.service.matches import uncount
 
 __all__ = ["redirect"]
 

@@ -17,8 +17,9 @@ import sqlalchemy as sa
 
 from sardonyx.store import Store, tables
 from sardonyx.store.scope import NOTICES, TENANT_NOTICES
+from sardonyx.store.service.matches import CHANGED_AT
 
-__all__ = ["NOTICES", "Silence", "count_matches", "counted_up_to", "is_uncounted", "mark_reported", "silent", "uncount"]
+__all__ = ["NOTICES", "Silence", "count_matches", "is_uncounted", "mark_reported", "silent"]
 
 _FEW = 10_000
 """So many notifications are counted at once."""
@@ -45,8 +46,6 @@ WHERE n.number > :after AND n.number <= :up_to AND s.subscription_id = n.subscri
         AND (d.stream = :notices OR d.stream LIKE :own_notices))
 GROUP BY s.number ORDER BY s.number
 """
-_CHANGED_AT = {"sqlite": "substr({}.changed_at, 1, 19)", "postgresql": "{}.changed_at"}
-"""On SQLite notifications have whole seconds, while the registration of a join has microseconds."""
 
 # For a suspended subscription, `silence_told_at` records that its owner was told of the suspension.
 _ADD = """
@@ -60,12 +59,12 @@ WHERE subscription.number = found.number AND found.last_at >= {changed_at}
 """
 _ADD_ROWS = {
     "sqlite": _ADD.format(
-        changed_at=_CHANGED_AT["sqlite"].format("subscription"),
+        changed_at=CHANGED_AT["sqlite"].format("subscription"),
         rows="SELECT json_extract(value, '$[0]') AS number, json_extract(value, '$[1]') AS matches, "
         "json_extract(value, '$[2]') AS first_at, json_extract(value, '$[3]') AS last_at FROM json_each(?)",
     ),
     "postgresql": _ADD.format(
-        changed_at=_CHANGED_AT["postgresql"].format("subscription"),
+        changed_at=CHANGED_AT["postgresql"].format("subscription"),
         rows="SELECT (value ->> 0)::bigint AS number, (value ->> 1)::bigint AS matches, "
         "(value ->> 2)::timestamptz AS first_at, (value ->> 3)::timestamptz AS last_at "
         "FROM json_array_elements(%s::json) AS given (value)",
@@ -92,7 +91,7 @@ def count_matches(store: Store, up_to: int, *, can_wait: bool = False) -> bool:
             connection.execute(sa.update(tables.store).values(counting_up_to=end, counted_subscription=0))
     given = {"after": after, "up_to": end, "counted": counted, "notices": NOTICES, "own_notices": TENANT_NOTICES}
     with store.reading() as connection:
-        changed_at = _CHANGED_AT[connection.dialect.name].format("s")
+        changed_at = CHANGED_AT[connection.dialect.name].format("s")
         found = connection.execute(sa.text(_FOUND.format(changed_at=changed_at)), given)
         for rows in found.partitions(_WRITTEN_AT_A_TIME):
             _add(store, rows)
@@ -108,31 +107,6 @@ def _add(store: Store, rows: Sequence[sa.Row[Any]]) -> None:
         # In this order, as whoever registers subscriptions does: otherwise each could wait for the other.
         connection.execute(sa.update(tables.store).values(counted_subscription=rows[-1][0]))
         connection.exec_driver_sql(_ADD_ROWS[connection.dialect.name], (given,))
-
-
-def counted_up_to() -> sa.ColumnElement[int]:
-    """The last notification in the count of a subscription, for a query on `subscription` and `store`."""
-    # A batch that is being counted has reached the subscriptions up to `counted_subscription`.
-    is_ahead = (_state.counting_up_to > _state.counted_up_to) & (_subscription.number <= _state.counted_subscription)
-    return sa.case((is_ahead, _state.counting_up_to), else_=_state.counted_up_to)
-
-
-def uncount(connection: sa.Connection, subscription_id: str, numbers: sa.Select[Any]) -> None:
-    """Take some notifications of a subscription out of its count, before they get new numbers and are counted again."""
-    is_own, stream = _subscription.subscription_id == subscription_id, sa.func.coalesce(_document.stream, "")
-    changed_at = sa.literal_column(_CHANGED_AT[connection.dialect.name].format("subscription"), tables.MOMENT)
-    rows = (
-        tables.notification.outerjoin(tables.document).join(tables.subscription, is_own).join(tables.store, sa.true())
-    )
-    counted = connection.scalar(
-        sa.select(sa.func.count())
-        .select_from(rows)
-        .where(_told.number.in_(numbers), _told.number <= counted_up_to(), _told.notified_at >= changed_at)
-        .where(stream != NOTICES, stream.not_like(TENANT_NOTICES))
-    )
-    if counted:
-        left = sa.case((_subscription.match_count > counted, _subscription.match_count - counted), else_=0)
-        connection.execute(sa.update(tables.subscription).where(is_own).values(match_count=left))
 
 
 def is_uncounted() -> sa.ColumnElement[bool]:
