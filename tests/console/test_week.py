@@ -9,11 +9,9 @@ from lxml import etree, html
 from selenium.webdriver.common.keys import Keys
 from selenium.webdriver.support.select import Select
 
-from tests.console.week import DAYS, Feed, at, simulated, written
+from tests.console.week import DAYS, Feed, at, simulated, twelve_invoices, written
 from tests.service.channels.conftest import mailbox  # noqa: F401
-from tests.support.shared_data import DATA
 
-INVOICES = sorted((DATA / "docs" / "invoices-xrechnung").glob("*_ubl.xml"))[:12]
 MISTYPED = "carla@exmaple.org"
 
 
@@ -112,7 +110,7 @@ def headings(mail):
 def test_each_reader_gets_the_wanted_mails_and_no_others(browser, mailbox, tmp_path, monkeypatch):  # noqa: F811
     paper, wire = Feed("The Paper", "Rss20NYTimes.xml", 0), Feed("The Wire", "Rss20JapanTimes.xml", 1)
     ana_word, ben_word = wire.common_word(), paper.common_word()
-    invoices, sent, got = iter(INVOICES), [], defaultdict(list)
+    invoices, sent, got = iter(twelve_invoices()), [], defaultdict(list)
 
     def order(number):
         week.publish("shop", f"order-{number}", f"<order><id>{number}</id><item>Oak table</item></order>")
@@ -121,9 +119,9 @@ def test_each_reader_gets_the_wanted_mails_and_no_others(browser, mailbox, tmp_p
         week.publish("depot", f"ship-{number}", f"<ship><order>{number}</order></ship>")
 
     def bill(count=2):
-        for _, file in zip(range(count), invoices, strict=False):
-            week.publish("invoices", file.stem, file.read_bytes())
-            sent.append((week.clock.now(), file))
+        for _, (name, invoice) in zip(range(count), invoices, strict=False):
+            week.publish("invoices", name, invoice)
+            sent.append((week.clock.now(), name, invoice))
 
     def receive(mail):
         mail.time = written(week.clock.now())
@@ -176,7 +174,7 @@ def test_each_reader_gets_the_wanted_mails_and_no_others(browser, mailbox, tmp_p
         week.start()
         ship(103)
         bill()
-        week.publish("invoices", INVOICES[3].stem, INVOICES[3].read_bytes())  # its sender tries again
+        week.publish("invoices", *sent[3][1:])  # its sender tries again
         week.until("Sat 10:00")
         order(105)
         bill()
@@ -207,10 +205,10 @@ def test_each_reader_gets_the_wanted_mails_and_no_others(browser, mailbox, tmp_p
         times = (at("Fri 09:00" if day == "Fri" else f"{day} 07:00") for day in DAYS)
         return next((each for each in times if each > moment), None)
 
-    def amount_of(file):
-        return Decimal(etree.parse(file).findtext("{*}LegalMonetaryTotal/{*}PayableAmount"))
+    def amount_of(invoice):
+        return Decimal(etree.fromstring(invoice).findtext("{*}LegalMonetaryTotal/{*}PayableAmount"))
 
-    large = [(moment, amount_of(file)) for moment, file in sent[1:] if amount_of(file) > 1000]
+    large = [(moment, amount_of(invoice)) for moment, _, invoice in sent[1:] if amount_of(invoice) > 1000]
     address, source = "The endpoint carla-exmaple.org", f"The source {week.site.url}{wire.path}"
     wanted = {
         "ana": found(ana_word),

@@ -15,6 +15,7 @@ import sqlalchemy as sa
 from anyio.from_thread import start_blocking_portal
 from lxml import etree, html
 
+from sardonyx.profiles import Profile
 from sardonyx.service.publishing import timekeeper
 from tests.service.clock import SimulatedClock
 from tests.service.conftest import listening, make, soon, stop_jobs
@@ -36,6 +37,18 @@ def at(text):
 
 def written(moment):
     return f"{DAYS[moment.weekday()]} {moment:%H:%M}"
+
+
+def twelve_invoices():
+    """Ids and payloads in UBL. The fourth is large, as are some others."""
+    if not IS_GENERATED:
+        files = sorted((DATA / "docs" / "invoices-xrechnung").glob("*_ubl.xml"))[:12]
+        return [(each.stem, each.read_bytes()) for each in files]
+    sample = Profile.load("ubl").sample("machine.xml")
+    return [
+        (f"invoice-{n}", sample.replace(b"0815", b"%d" % n).replace(b"23800", b"%d" % (500 + n % 2 * 1000 + n)))
+        for n in range(12)
+    ]
 
 
 @dataclass(frozen=True)
