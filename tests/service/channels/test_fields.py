@@ -70,7 +70,12 @@ def test_a_mail_has_the_fields_of_any_known_format_and_links_to_its_alert(operat
         (rss(item("1", "Ferry", more=dated), title="Port News"), "inbox", "Ferry", f"Feed: Port News\n{published}\n\n"),
         (atom(entry).replace("<entry>", "<title>Sea</title><entry>"), "inbox", "Tide", f"Feed: Sea\n{published}\n\n"),
         (rss(item("1", "One"), item("2", "Two")), "inbox", "a/b: rss", "version: 2.0"),
-        ("<order id='007'><total currency='CHF'>1200.5</total></order>", "orders", "Order 007 of 1,200.50 CHF", "Order"),
+        (
+            "<order id='007'><total currency='CHF'>1200.5</total></order>",
+            "orders",
+            "Order 007 of 1,200.50 CHF",
+            "Order",
+        ),
         ("<order id='8'><total>1.200,50</total></order>", "orders", "Order 8 of 1.200,50", "Order: 8\nTotal: 1.200,50"),
         ("<parcel><id>P-4</id></parcel>", "inbox", "a/b: parcel P-4", "id: P-4"),
     ):
