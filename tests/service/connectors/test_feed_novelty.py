@@ -128,9 +128,8 @@ def test_a_footer_on_real_feeds_sends_hardly_any_entry():
             profile, before = Profile.load(feed.format), list(feed.entries())
             edited = (Entry(f"new{at}", (with_footer(each.payload),)) for at, each in enumerate(before))
             after = {each.fingerprint: each for each in edited}
-            comparison = Comparison(
-                {key: Article.of(it) for key, it in after.items()}, (), map(Article.of, before), NOW
-            )
+            former = [Article(name="has left the feed"), *map(Article.of, before)]
+            comparison = Comparison({key: Article.of(it) for key, it in after.items()}, (), former, NOW)
             quiet = comparison.with_common_edit(lambda key: may_be_warning(after[key], profile), ())  # noqa: B023
             counts.update(entries=len(after), sent=len(after) - len(quiet))
     assert counts["entries"] > 400
@@ -186,6 +185,13 @@ def test_a_footer_on_undated_articles_hides_no_news_and_is_reported(tmp_path):
             return sorted(await told(service)), reported(service)
 
     assert asyncio.run(go()) == (["edited", "new"], ["source-loss common edit"])
+
+
+def test_a_fixed_list_of_undated_states_that_change_together_notifies(tmp_path):
+    def lines(state):
+        return [post(f"line{n}", None, f"From station {n} to the harbour: {state}") for n in range(10)]
+
+    assert sorted(news(tmp_path, lines("good service"), lines("suspended"))) == [f"line{n}" for n in range(10)]
 
 
 def test_feeds_that_replace_others_in_the_settings_lose_no_news_and_send_no_backlog(tmp_path):

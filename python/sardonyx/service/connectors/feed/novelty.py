@@ -56,7 +56,7 @@ class Comparison:
         """Entries that have kept their titles and dates, and got only the edit that several settled articles got.
 
         That is a change of the site, such as a footer. Fresh entries and warnings are no evidence of such a change.
-        Undated articles are if they have different texts, which the states of gauges or servers seldom have.
+        Undated articles are if they have different texts, and their feed is no fixed list, as of lines or servers.
         """
         edits: dict[str, int | None] = {}
         for key, earlier in self._earlier.items():
@@ -71,7 +71,8 @@ class Comparison:
         evidence = [key for key in edits if self._is_older(self._entries[key].date, _DAY) and not may_be_warning(key)]
         settled = Counter(edits[key] for key in evidence)
         old = Counter(edits[key] for key in evidence if self._is_older(self._entries[key].date, _WEEK))
-        bare = (key for key in edits if self._entries[key].date is None and not may_be_warning(key))
+        bare = [key for key in edits if self._entries[key].date is None and not may_be_warning(key)]
+        bare = bare if bare and self._has_turnover() else []
         undated = Counter(edit for edit, _ in {(edits[key], self._entries[key].words) for key in bare})
         every, known = Counter(edits.values()), len(self._entries) - len(self._new) + len(self._earlier)
 
@@ -86,6 +87,12 @@ class Comparison:
         others = Counter(edit for key, edit in edits.items() if edit and edit not in common and not may_be_warning(key))
         self.repeated = sum(count for count in others.values() if count >= _FEWEST)
         return {key for key, edit in edits.items() if edit in common}
+
+    def _has_turnover(self) -> bool:
+        """Whether an entry has come or gone, and not only changed."""
+        present = {name for each in self._entries.values() for name in _names(each)}
+        has_lost = any(each.name and present.isdisjoint(_names(each)) for each in self._former)
+        return has_lost or len(self._earlier) < len(self._new)
 
     def are_recent(self, keys: Iterable[str]) -> bool:
         """Whether so few of some entries are a week old that their common edit may be the update of warnings."""
