@@ -1,8 +1,8 @@
-"""A join that publishes to a stream is neither paused nor removed while its readers would report false absences."""
+"""No join runs while a join that publishes to one of its streams is paused: it would report false absences."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import cache, partial
 from typing import Any, NamedTuple
 
@@ -20,12 +20,14 @@ from sardonyx.store.tenants import Holdings
 from sardonyx.subscriptions import tabular
 from sardonyx.subscriptions.tabular import FIELDS
 
-__all__ = ["orphaning", "publishers", "refusals", "stored_joins"]
+__all__ = ["Join", "is_of_owner", "refusals", "stored_joins", "stored_owner", "streams_of_join"]
 
 _subscription = tables.subscription.c
 
 
-class _Join(NamedTuple):
+class Join(NamedTuple):
+    """The fields of a join that decide which streams it reads and publishes."""
+
     subscription_id: str
     query: str
     stream: str | None
@@ -33,14 +35,17 @@ class _Join(NamedTuple):
     is_paused: bool
 
     @classmethod
-    def of(cls, row: Mapping[str, Any], *, is_paused: bool) -> _Join:
+    def of(cls, row: Mapping[str, Any], *, is_paused: bool) -> Join:
+        """From a row with the `FIELDS`."""
         return cls(row["subscription_id"], row["query"], row["stream"], row["namespaces"], is_paused)
 
     @property
     def may_starve(self) -> bool:
+        """Whether it is paused, and may have `PUBLISH`."""
         return self.is_paused and "publish" in self.query.lower()
 
     def may_read(self, stream: str) -> bool:
+        """A cheap test, which is true for all readers of a stream."""
         return stream in self.query or (self.stream or "").endswith(stream)
 
 
@@ -52,20 +57,26 @@ class _Streams(NamedTuple):
     tells_of_a_lack: bool
 
 
-def _owner_of(connection: sa.Connection, prefix: str) -> str:
+def stored_owner(connection: sa.Connection, prefix: str) -> str:
+    """The prefix if it is that of a tenant; else the empty prefix of the operator."""
     name = tenant_of(prefix)
     return next((Scope(each).prefix for each in Holdings(connection).tenants({name})), "") if name else ""
 
 
-def _running(connection: sa.Connection, owner: str) -> dict[str, _Join]:
-    is_own: sa.ColumnElement[bool] = _subscription.is_isolated.is_(None)
-    if owner:
-        is_own = _subscription.is_isolated.is_not(None) & is_prefixed(_subscription.subscription_id, owner)
-    running = stored_joins(connection, is_own, _subscription.suspended_at.is_(None))
-    return {row["subscription_id"]: _Join.of(row, is_paused=False) for row in running}
+def is_of_owner(owner: str) -> sa.ColumnElement[bool]:
+    """The condition for the subscriptions of an owner."""
+    if not owner:
+        return _subscription.is_isolated.is_(None)
+    return _subscription.is_isolated.is_not(None) & is_prefixed(_subscription.subscription_id, owner)
 
 
-def _streams_of(owner_of: Callable[[str], str], join: _Join) -> _Streams:
+def _running(connection: sa.Connection, owner: str) -> dict[str, Join]:
+    running = stored_joins(connection, is_of_owner(owner), _subscription.suspended_at.is_(None))
+    return {row["subscription_id"]: Join.of(row, is_paused=False) for row in running}
+
+
+def streams_of_join(owner_of: Callable[[str], str], join: Join) -> _Streams:
+    """Compile a join. `owner_of` is as `stored_owner`."""
     name, index = join.subscription_id, _core.Index()
     owner = owner_of(prefix_in(name))
     row = join._asdict() | {"language": "xscl", "stream": join.stream and join.stream.removeprefix(owner)}
@@ -74,57 +85,6 @@ def _streams_of(owner_of: Callable[[str], str], join: _Join) -> _Streams:
     outline = outline_of(index, name)
     tells_of_a_lack = outline is not None and (outline.is_absence or outline.having is not None)
     return _Streams({(owner, each) for each in reads}, (owner, published) if published else None, tells_of_a_lack)
-
-
-def publishers(connection: sa.Connection, ids: Sequence[str] | None = None) -> set[str]:
-    """The running joins that may have `PUBLISH`: all, or those among some ids."""
-    asked = sa.select(_subscription.subscription_id).where(
-        _subscription.language == "xscl", _subscription.query.icontains("publish"), _subscription.suspended_at.is_(None)
-    )
-    return set(connection.scalars(asked if ids is None else asked.where(_subscription.subscription_id.in_(ids))))
-
-
-def orphaning(
-    connection: sa.Connection, sources: Collection[str], changes: Mapping[str, Mapping[str, Any] | None]
-) -> dict[str, InvalidFieldError]:
-    """By id, the changes that would leave a stream without a publisher although an absence or a total depends on it.
-
-    `sources` are the `publishers` among the changed ids. A change is the `FIELDS` of a join with `paused`, or None if
-    no join is left. The caller must hold the lock of the version row.
-    """
-    owner_of = cache(partial(_owner_of, connection))
-    streams_of, errors = cache(partial(_streams_of, owner_of)), dict[str, InvalidFieldError]()
-    owners = {owner_of(prefix_in(name)) for name in sources}
-    stored = {name: each for owner in owners for name, each in _running(connection, owner).items()}
-    given = {name: _Join.of(row, is_paused=False) for name, row in changes.items() if row and not row["paused"]}
-
-    def dependant(stream: tuple[str, str], joins: Collection[_Join]) -> _Join | None:
-        """A reader that tells of a lack, or that passes the stream on to such a reader."""
-        pending, seen = list[tuple[tuple[str, str], _Join | None]]([(stream, None)]), {stream}
-        for own, first in pending:
-            for reader in (each for each in joins if each.may_read(own[1]) and own in streams_of(each).reads):
-                if streams_of(reader).tells_of_a_lack:
-                    return first or reader
-                if (further := streams_of(reader).published) is not None and further not in seen:
-                    seen.add(further)
-                    pending.append((further, first or reader))
-        return None
-
-    # A refused change leaves the stored join as it is, which can rule out further changes.
-    while True:
-        kept = (each for name, each in stored.items() if name not in changes or name in errors)
-        joins, count = [*kept, *(each for name, each in given.items() if name not in errors)], len(errors)
-        published = {streams_of(each).published for each in joins if "publish" in each.query.lower()}
-        for name in sorted((stored.keys() & sources) - errors.keys()):
-            stream = streams_of(stored[name]).published
-            if stream is not None and stream not in published and (reader := dependant(stream, joins)):
-                source, reading = (each.removeprefix(stream[0]) for each in (name, reader.subscription_id))
-                errors[name] = InvalidFieldError(
-                    f"the join {reading!r} reads the stream {stream[1]!r}, which only {source!r} publishes, so "
-                    "absences or totals would be false; pause or remove the reading join first"
-                )
-        if len(errors) == count:
-            return errors
 
 
 def stored_joins(connection: sa.Connection, *conditions: sa.ColumnElement[bool]) -> list[dict[str, Any]]:
@@ -138,22 +98,22 @@ def refusals(connection: sa.Connection, rows: Sequence[Mapping[str, Any]]) -> It
 
     The caller must hold the lock of the version row.
     """
-    paused = {row["subscription_id"]: _Join.of(row, is_paused=True) for row in stored_joins(connection, IS_PAUSED)}
-    changed, numbers = dict[str, _Join](), dict[str, int]()
+    paused = {row["subscription_id"]: Join.of(row, is_paused=True) for row in stored_joins(connection, IS_PAUSED)}
+    changed, numbers = dict[str, Join](), dict[str, int]()
     for number, row in enumerate(rows):
         name = row["subscription_id"]
-        changed[name] = _Join.of(row, is_paused=name in paused if row["paused"] is None else row["paused"])
+        changed[name] = Join.of(row, is_paused=name in paused if row["paused"] is None else row["paused"])
         numbers[name] = number
     if not any(each.may_starve for each in (*paused.values(), *changed.values())):
         return
-    owner_of = cache(partial(_owner_of, connection))
+    owner_of = cache(partial(stored_owner, connection))
     owners = {owner_of(prefix_in(name)) for name in changed}
     stored = {name: each for name, each in paused.items() if owner_of(prefix_in(name)) in owners}
     if not any(each.may_starve for each in (*stored.values(), *changed.values())):
         return
     for owner in owners:
         stored |= _running(connection, owner)
-    streams_of = cache(partial(_streams_of, owner_of))
+    streams_of = cache(partial(streams_of_join, owner_of))
     # A refused row leaves the stored join as it is, which can rule out further rows.
     while True:
         joins, errors = (stored | changed).values(), dict[str, str]()

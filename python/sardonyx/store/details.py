@@ -13,7 +13,9 @@ from sardonyx.model import DeadLetter, Notification
 
 __all__ = ["Details", "Outage", "OutageCause", "plain_details"]
 
-OutageCause = Literal["down", "failing", "paused", "backlog", "bypassed", "refused", "rebuilt", "lost", "overtaken"]
+OutageCause = Literal[
+    "down", "failing", "paused", "backlog", "bypassed", "refused", "rebuilt", "lost", "overtaken", "unpublished"
+]
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,7 +26,8 @@ class Outage:
     """`down` for the service itself; a source is `failing` or `paused`, or has a `backlog`.
 
     An absence also names when a document `bypassed` the service or was `refused`, when a source has `lost` documents,
-    when its state was `rebuilt`, and when its reply may have `overtaken` its request."""
+    when its state was `rebuilt`, when its reply may have `overtaken` its request, and since when a derived stream is
+    `unpublished`."""
     since: datetime
     """The last time at which all was known to be well."""
     until: datetime | None = None
@@ -48,6 +51,8 @@ class Outage:
             return f"A document{of_stream} could not be joined at {since} UTC, and became a dead letter."
         if self.cause == "rebuilt":
             return f"The state of the join was rebuilt at {since} UTC, without some of the earlier documents."
+        if self.cause == "unpublished":
+            return f"No join has published to the stream {self.stream} since {since} UTC."
         if self.cause == "overtaken":
             return f"A reply arrived shortly before its request, which has no timestamp and arrived at {since} UTC."
         who = "A source" if self.source is None else f"The source {self.source}"

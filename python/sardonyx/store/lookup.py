@@ -20,6 +20,7 @@ from sardonyx.store.db.database import Database
 from sardonyx.store.db.failures import ConflictError
 from sardonyx.store.db.namespace import Lock
 from sardonyx.store.documents import as_written, is_storable, write_letters
+from sardonyx.store.orphans import NO_PUBLISHER
 from sardonyx.store.publishing import UNREADABLE, Transaction
 from sardonyx.store.scope import TENANT_NOTICES
 
@@ -122,10 +123,15 @@ UNTIMED = ("timestamp", "future_timestamp")
 _letter = tables.dead_letter.c
 _IS_REFUSED = _letter.kind.in_(sorted({*UNREADABLE, "document_differs"})) & _letter.subscription_id.is_(None)
 _ABOUT = (_letter.kind, sa.func.coalesce(_letter.stream, _document.stream), _letter.subscription_id)
+_IS_RECENT = _letter.refused_at >= sa.bindparam("since")
 _MISSED = (
     sa.select(*_ABOUT, sa.func.max(_letter.refused_at))
     .outerjoin_from(tables.dead_letter, tables.document)
-    .where(_IS_REFUSED | _letter.kind.in_((*UNTIMED, "join_state")), _letter.refused_at >= sa.bindparam("since"))
+    .where(
+        (_IS_REFUSED & _IS_RECENT)
+        | (_letter.kind.in_((*UNTIMED, "join_state")) & _IS_RECENT)
+        | (_letter.kind == NO_PUBLISHER)
+    )
     .group_by(*_ABOUT)
 )
 _IS_SHARED = _document.stream.not_like(TENANT_NOTICES)

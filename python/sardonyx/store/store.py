@@ -142,8 +142,7 @@ class Store(Database):
     def unregister(self, subscription_ids: str | Iterable[str]) -> list[str]:
         """Remove subscriptions, all in one transaction; returns the ids that were not there.
 
-        Raises `InvalidFieldError` for the last join that publishes to a stream on which a remaining absence or total
-        depends.
+        An absence or a total that loses the last join that publishes to its stream gets a dead letter.
 
         >>> with Store() as store:
         ...     _ = store.register_many([("1", "/a")])

@@ -6,6 +6,7 @@ What depends on other rows (endpoints, cycles of joins) is checked under that lo
 from __future__ import annotations
 
 import json
+import logging
 import tempfile
 import time
 from collections import Counter
@@ -30,6 +31,7 @@ from sardonyx.store.changes import ROWS, as_tables
 from sardonyx.store.db import bulk
 from sardonyx.store.db.database import Database, has_former_areas, has_once_per, has_tenants, is_in_force
 from sardonyx.store.documents import LONGEST_NAME, is_storable
+from sardonyx.store.orphans import Orphans
 from sardonyx.store.prefixes import prefix_of
 from sardonyx.store.reference_data import admission
 from sardonyx.store.reference_data.lookups import Lookups
@@ -43,6 +45,7 @@ from sardonyx.subscriptions.key_paths import KeyPath
 from sardonyx.subscriptions.sources import batches_of
 from sardonyx.subscriptions.tabular import FIELDS, Defaults, SubscriptionBatch
 
+_log = logging.getLogger("sardonyx")
 _LONGEST_DELAY = timedelta(days=36_500)
 """Dates end in the year 9999."""
 _MAX_SECONDS = {"delay_seconds": _LONGEST_DELAY.total_seconds(), "expect_every_seconds": 1e10, "once_per_seconds": 1e10}
@@ -63,8 +66,6 @@ _AREA_WARNINGS = {
 }
 _RESTARTED = "it replaces a different join, so the documents published before no longer join"
 _STAYS_PAUSED = "it is paused, and matches nothing until it is resumed"
-_FEW_IDS = 1000
-"""So many ids are looked up one by one; for more, a scan costs less."""
 _CHECKED_STREAMS = 100
 """Streams of one registration that may get a warning; each check can cost a query."""
 
@@ -153,7 +154,7 @@ class Registration:
         self._cautions = Cautions()
         self._restarted: list[str] = []
         self._paused: list[str] = []
-        self._publishers: set[str] | None = None
+        self._orphaned: list[str] = []
         self._cleared: Counter[str] = Counter()
         self._first_cleared: dict[str, str] = {}
         self._streams: dict[tuple[str | None, bool], str] = {}
@@ -189,7 +190,7 @@ class Registration:
             with pa.ipc.open_stream(file) as reader:
                 versions = [self._write([part]) for part in reader] if part_rows else []
                 version = versions[-1] if versions else self._write(reader)
-        self._warnings += self._cautions.warnings()
+        self._warnings += (*self._cautions.warnings(), *_summary(self._orphaned))
         for names, said in ((self._restarted, _RESTARTED), (self._paused, _STAYS_PAUSED)):
             if names:
                 self._warnings.append(said if total == 1 else caution(min(names), said, others=len(names) - 1))
@@ -363,28 +364,13 @@ class Registration:
                 if name in missing:
                     yield row, InvalidFieldError(f"there is no endpoint {self._policy.scope.shown(name)!r}")
 
-    def _orphaning(self, connection: sa.Connection, table: pa.Table) -> Iterator[tuple[int, SardonyxError]]:
-        if not has_tenants(connection):
-            return
-        ids = table["subscription_id"]
-        if len(ids) <= _FEW_IDS:
-            sources = chained_pauses.publishers(connection, ids.to_pylist())
-        else:  # one scan for a whole import
-            self._publishers = chained_pauses.publishers(connection) if self._publishers is None else self._publishers
-            sources = set(ids.filter(pc.is_in(ids, pa.array(self._publishers, pa.string()))).to_pylist())
-        if sources:
-            rows = table.select([*FIELDS, "paused"]).to_pylist()
-            changes = {row["subscription_id"]: row if row["language"] == "xscl" else None for row in rows}
-            errors = chained_pauses.orphaning(connection, sources, changes)
-            yield from ((at, errors[name]) for at, name in enumerate(changes) if name in errors)
-
     def _write(self, parts: Iterable[pa.RecordBatch]) -> int:
         """Write staged rows in one transaction; returns the new version."""
         with _change(self._database) as (connection, incoming, version):
             references = [self._unknown_endpoints, _delayed_joins, self._cycles, self._not_admitted]
             references = references if self._policy.checks_references else []
-            checks = (self._wrong_once_per, *references, self._unfit_for_lookups, _chained_pauses, self._orphaning)
-            shown = self._policy.scope.shown
+            checks = (self._wrong_once_per, *references, self._unfit_for_lookups, _chained_pauses)
+            shown, orphans = self._policy.scope.shown, Orphans(connection)
             if self._policy.checks_references and _missing_endpoints(connection, [self._options["endpoint"]]):
                 raise InvalidFieldError(f"there is no endpoint {shown(self._options['endpoint'])!r}")
             for part in parts:
@@ -394,6 +380,8 @@ class Registration:
                         for row, error in errors.items():
                             self._refuse(SubscriptionBatch(table, locate=self._locator(table)), row, error, shown)
                         table = table.filter([row not in errors for row in range(table.num_rows)])
+                ids = table["subscription_id"]
+                orphans.note(ids.to_pylist(), ids.filter(pc.equal(table["language"], "xscl")).to_pylist())
                 restarted = _upsert(connection, incoming, table, version, self._options, self._policy.judge)
                 self._restarted += map(shown, restarted)
                 self._write_sizes(connection, table)
@@ -407,6 +395,7 @@ class Registration:
             if has_tenants(connection):
                 paused = sa.select(_subscription.subscription_id).where(IS_PAUSED, _subscription.version == version)
                 self._paused += map(shown, connection.scalars(paused))
+            self._orphaned += orphans.settle()
             if self._policy.before_commit is not None:
                 self._policy.before_commit(connection)
         return version
@@ -473,19 +462,18 @@ def _stored(connection: sa.Connection, ids: Sequence[str], fields: Iterable[str]
         yield from connection.execute(query, {"ids": ids[start : start + 1000]}).all()
 
 
-def unregister(database: Database, names: Sequence[str], *, spares_readers: bool = True) -> list[str]:
-    """Remove subscriptions in one transaction; returns the ids that were not there.
+def _summary(orphaned: Sequence[str]) -> list[str]:
+    """At most one warning for the messages of `Orphans.settle`."""
+    others = f" (and {len(orphaned) - 1:,} more; see the dead letters)" if len(orphaned) > 1 else ""
+    return [first + others for first in orphaned[:1]]
 
-    If it `spares_readers`, it raises `InvalidFieldError` for a join on whose stream an absence or a total depends.
-    """
+
+def unregister(database: Database, names: Sequence[str]) -> list[str]:
+    """Remove subscriptions in one transaction; returns the ids that were not there."""
     storable = list(dict.fromkeys(filter(is_storable, names)))
     known, gone = tables.subscription.c, tables.unregistered
     with _change(database) as (connection, incoming, version):
-        if spares_readers and has_tenants(connection):
-            sources = chained_pauses.publishers(connection, storable if len(storable) <= _FEW_IDS else None)
-            if sources := sources.intersection(storable):
-                for error in chained_pauses.orphaning(connection, sources, dict.fromkeys(storable)).values():
-                    raise error
+        (orphans := Orphans(connection)).note(storable)
         given = pa.table({"subscription_id": pa.array(storable, pa.string())})
         bulk.append(connection.connection.driver_connection, incoming.name, given, incoming.schema)
         found = sa.select(sa.literal(version, sa.BigInteger), known.number, known.subscription_id).where(
@@ -497,7 +485,9 @@ def unregister(database: Database, names: Sequence[str], *, spares_readers: bool
         connection.execute(sa.delete(tables.subscription).where(known.number.in_(removed)))
         ids = sa.select(gone.c.subscription_id).where(gone.c.version == version)
         absent = sa.select(incoming.c.subscription_id).where(incoming.c.subscription_id.not_in(ids))
-        missing = set(connection.scalars(absent))
+        missing, orphaned = set(connection.scalars(absent)), orphans.settle()
+    for warning in _summary(orphaned):
+        _log.warning("%s", warning)
     return [name for name in names if name in missing or not is_storable(name)]
 
 

@@ -5,9 +5,10 @@ import json
 import pytest
 
 from sardonyx import Document, Subscription
-from sardonyx.errors import InvalidFieldError, SardonyxError
+from sardonyx.errors import InvalidFieldError
 from sardonyx.service.accounts import editing
-from tests.service.deadlines.conftest import GRACE, SPENT, for_both_owners, on_both, order, payment, ship
+from sardonyx.store import tables
+from tests.service.deadlines.conftest import GRACE, SPENT, START, for_both_owners, on_both, order, payment, ship
 
 
 @for_both_owners
@@ -100,7 +101,16 @@ def test_no_join_runs_while_the_join_that_feeds_it_is_paused(rig, tmp_path):
 
 
 @on_both
-def test_the_join_that_feeds_an_absence_is_neither_removed_nor_turned_elsewhere(rig):
+def test_an_absence_is_uncertain_while_no_join_publishes_to_its_stream(rig):
+    def letters():
+        return [(each.kind, each.subscription_id) for each in rig.account.dead_letters()]
+
+    def doubts(seconds):
+        rig.publish(order(seconds, seconds))
+        rig.idle(67 + GRACE)
+        assert rig.absent()[-1] == f"o{seconds}"
+        return [(each.cause, each.stream) for each in rig.told()[-1].details.outages]
+
     clean = "SELECT <sent>{$o}</sent> FROM depot/ship[order->o] PUBLISH shipped"
     rig.start()
     for tenant, start in (("acme", 0), (None, 1000)):
@@ -108,16 +118,24 @@ def test_the_join_that_feeds_an_absence_is_neither_removed_nor_turned_elsewhere(
         rig.subscribe(clean, "clean")
         rig.subscribe("SELECT <sent>{$o}</sent> FROM shipped/sent[order->o] PUBLISH relayed", "relay")
         rig.subscribe("shop/order[id->a] NOT FOLLOWED BY{a = b, 1 min} relayed/sent[order->b]")
-        with pytest.raises(InvalidFieldError, match="the join 'relay' reads the stream 'shipped', which only 'clean'"):
-            rig.account.unregister("clean")
-        with pytest.raises(InvalidFieldError, match="the join 'watch' reads the stream 'relayed'"):
-            rig.account.register(Subscription("relay", "/sent", stream="shop"))
-        with pytest.raises(SardonyxError, match="the join 'relay' reads"):
-            rig.subscribe(clean.replace("shipped", "elsewhere"), "clean")
         rig.subscribe(clean, "successor")
         rig.account.unregister("clean")
-        rig.publish(order(tenant, start), ship(tenant, start + 5), order(start, start + 6))
-        rig.idle(67 + GRACE)
-        assert rig.absent() == [f"o{start}"]
+        assert (letters(), doubts(start)) == ([], [])
+        rig.account.unregister("successor")
+        assert letters() == [("no_publisher", "watch")]
+        rig.run(rig.service._maintenance._watch.look())
+        told = [key.subject for key in rig.service.stages.publishing.conditions.all() if key.cause == "no_publisher"]
+        assert rig.account.scope.prefix in told
+        with rig.service.store.writing() as connection:  # it outlasts the window, and retention
+            connection.execute(tables.dead_letter.update().values(refused_at=START))
+        rig.run(rig.service.tidy())
+        assert doubts(start + 200) == [("unpublished", "shipped")]
+        rig.subscribe(clean, "clean")
+        assert letters() == [("join_state", "watch")]
+        edited = rig.account.register(Subscription("relay", "/sent", stream="shop"))
+        assert any("no join publishes to the stream 'relayed'" in each for each in edited.warnings)
+        assert ("no_publisher", "watch") in letters()
         rig.account.unregister("watch")
-        rig.account.unregister("successor")  # a plain join only finds less
+        assert letters() == [("join_state", "watch")]
+        with rig.service.store.writing() as connection:
+            connection.execute(tables.dead_letter.delete())

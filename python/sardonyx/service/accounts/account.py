@@ -411,7 +411,7 @@ class Account(Queries):
         return mistyped or (area_warning(streams, shown) if has_area else None)
 
     def unregister(self, subscription_id: str) -> None:
-        """Remove a subscription. Raises `UnknownSubscriptionError`, and `InvalidFieldError` as `Store.unregister`."""
+        """Remove a subscription. Raises `UnknownSubscriptionError`."""
         name = self.scope.stored(subscription_id)
         if self.store.unregister(name):
             raise UnknownSubscriptionError("no such subscription is registered", subscription_id=subscription_id)

@@ -12,7 +12,6 @@ from sardonyx.store import suspension, tenants
 from sardonyx.store.documents import is_storable
 from sardonyx.store.scope import NOTICES, Scope, Tenant
 from sardonyx.store.service.delivery import endpoints
-from sardonyx.store.subscriptions import unregister
 from sardonyx.store.tenants import Holdings
 
 __all__ = ["NAME", "put", "remove"]
@@ -90,8 +89,7 @@ def _configured(operator: Account, scope: Scope) -> str | None:
 
 def _unregister_all(operator: Account, account: Account) -> None:
     while page := account.subscriptions(limit=_PAGE):
-        ids = [account.scope.stored(each.subscription.subscription_id) for each in page]
-        unregister(operator.store, ids, spares_readers=False)
+        operator.store.unregister([account.scope.stored(each.subscription.subscription_id) for each in page])
     operator.stages.publishing.refresh([account.scope.prefix])
 
 

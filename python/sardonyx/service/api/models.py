@@ -214,7 +214,8 @@ class OutageState(Model):
     cause: OutageCause = Field(
         description="`down` for the service; a source is `failing`, `paused` or has a `backlog`. An absence also names "
         "when a document `bypassed` the service or was `refused`, when a source has `lost` documents, when the "
-        "join's state was `rebuilt` without some, and when a reply may have `overtaken` its request."
+        "join's state was `rebuilt` without some, when a reply may have `overtaken` its request, and since when a "
+        "derived stream is `unpublished`."
     )
     since: datetime = Field(description="The last time before it at which all was well.")
     until: datetime | None = Field(description="The first such time after it; null while it lasts.")

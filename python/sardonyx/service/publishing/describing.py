@@ -27,6 +27,7 @@ from sardonyx.service.publishing.wording import Key, Wording
 from sardonyx.settings import JoinSettings
 from sardonyx.store.details import Details, Outage
 from sardonyx.store.lookup import UNTIMED, Lookup, Missed
+from sardonyx.store.orphans import NO_PUBLISHER
 from sardonyx.store.withholding import with_consequences
 
 __all__ = ["Describer", "duration"]
@@ -194,13 +195,16 @@ class Describer:
                     since = min(since, self._start_of_total(join, each.due, arrival) - _ROUNDING)
                 opened.append((each, join, arrival, since))
         missed = self._missed(min(since for *_, since in opened), letters) if opened else []
+        orphans = {it.subscription_id: [it] for it in missed if it.kind == NO_PUBLISHER}
+        missed = [it for it in missed if it.kind != NO_PUBLISHER]
         retried = self._retried(
             [(each, join, arrival) for each, join, arrival, _ in opened if each.kind == "absence"], said
         )
         resumed = self._lookup.resumed({each.subscription_id for each, *_ in opened}) if opened else {}
         for each, join, arrival, since in opened:
             lost: Iterable[Outage | None]
-            lost = (_doubt(it, each.subscription_id, join) for it in missed if it.refused_at >= since)
+            known = chain(orphans.get(each.subscription_id, ()), (it for it in missed if it.refused_at >= since))
+            lost = (_doubt(it, each.subscription_id, join) for it in known)
             resumed_at = resumed.get(each.subscription_id)
             if resumed_at and each.due and join.paused.opened(each.due) < resumed_at:
                 # A late request, whose reply may have come while the subscription was paused.
@@ -345,6 +349,8 @@ def _during(join: _Join, due: datetime | None, arrival: datetime | None) -> Iter
 def _doubt(missed: Missed, subscription_id: str, join: _Join) -> Outage | None:
     """What a dead letter means for the absences of a join, if it concerns them."""
     at = missed.refused_at
+    if missed.kind == NO_PUBLISHER:
+        return Outage("unpublished", at, stream=(missed.stream or "").removeprefix(join.owner))
     if missed.kind == "join_state":
         return Outage("rebuilt", at, at) if missed.subscription_id in (subscription_id, join.owner or None) else None
     is_awaited = join.awaited is None or missed.stream in join.awaited

@@ -15,6 +15,7 @@ import sqlalchemy as sa
 
 from sardonyx.store import Store, join_advances, once, tables
 from sardonyx.store.db.failures import failure_of
+from sardonyx.store.orphans import NO_PUBLISHER
 from sardonyx.store.reading.history import last_document
 from sardonyx.store.reading.queries import next_stream
 from sardonyx.store.scope import NOTICES, prefix_in
@@ -84,9 +85,10 @@ def delete_old(
             batches.keep_pace()
         stream = _next_stream(store, stream)
     _delete_outlines(store, keep_days, now)
-    for moment, days in ((_attempt.attempted_at, 3), (_letter.refused_at, 30)):
-        while _delete_first(batches, moment, now, days):
-            pass
+    while _delete_first(batches, _attempt.attempted_at, now, 3):
+        pass
+    while _delete_first(batches, _letter.refused_at, now, 30, _letter.kind != NO_PUBLISHER):
+        pass
     month_ago, derived = now - timedelta(days=30), tables.derived_document.c
     if not is_start:
         # What joins have made belongs to no document.
@@ -286,13 +288,13 @@ def _note_deleted(connection: sa.Connection, *chosen: sa.ColumnElement[bool]) ->
     return gaps
 
 
-def _delete_first(batches: _Batches, moment: sa.Column[datetime], now: datetime, days: float) -> bool:
+def _delete_first(batches: _Batches, moment: sa.Column[datetime], now: datetime, days: float, *conditions: Any) -> bool:
     """Delete the oldest rows of a column's table if they are older than a time; False when none is left."""
     before, key = now - timedelta(days=days), moment.table.c.number
-    asked = sa.select(key, moment).where(moment <= now).order_by(key).limit(_AT_A_TIME)
+    asked = sa.select(key, moment).where(moment <= now, *conditions).order_by(key).limit(_AT_A_TIME)
     with batches.store.reading() as connection:
         rows = connection.execute(asked).all()
     old = [number for number, made in rows if made < before]
     if old:
-        batches.delete_all(key, key <= old[-1])
+        batches.delete_all(key, sa.and_(key <= old[-1], *conditions))
     return len(old) == _AT_A_TIME
