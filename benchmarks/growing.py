@@ -28,6 +28,8 @@ __all__ = ["run"]
 
 _PARTITIONS, _EXECUTOR_CORES, _SERVER_CORES = 4, 100, 16
 _WARM_UP, _SMALL_BATCHES = 2000, 10
+_SENT_AT_ONCE = 50_000
+"""A producer queues at most 100,000 records."""
 _TARGET = 0.1
 _PATIENCE_S, _IDLE_S = 1800, 20
 
@@ -108,7 +110,9 @@ class _Installation:
     def publish(self, count: int, filters: int) -> None:
         """Write documents to the topic, and wait until they are published."""
         numbers = range(self._sent, self._sent + count)
-        self._admin.send(self._topic, ((None, self._document(each, filters)) for each in numbers))
+        for start in range(0, count, _SENT_AT_ONCE):
+            some = numbers[start : start + _SENT_AT_ONCE]
+            self._admin.send(self._topic, ((None, self._document(each, filters)) for each in some))
         self._sent += count
         until(self._has_read_all, "the end of the topic", _PATIENCE_S)
 
