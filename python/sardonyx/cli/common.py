@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import os
+import signal
 import sys
+import threading
 import warnings
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
@@ -268,3 +270,16 @@ def refusals(title: str, letters: Sequence[DeadLetter]) -> Table:
 def counted(number: int, word: str) -> str:
     """A number with its word in the right form: `1 dead letter`, `1,200 documents`."""
     return f"{number:,} {word}" if number == 1 else f"{number:,} {word}s"
+
+
+@contextmanager
+def interruptible() -> Iterator[None]:
+    """In the block, SIGTERM acts as Ctrl-C does, so that no unfinished file stays."""
+    if threading.current_thread() is not threading.main_thread() or signal.getsignal(signal.SIGTERM) != signal.SIG_DFL:
+        yield
+        return
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    try:
+        yield
+    finally:
+        signal.signal(signal.SIGTERM, signal.SIG_DFL)

@@ -6,8 +6,6 @@ import codecs
 import csv
 import os
 import re
-import signal
-import threading
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
@@ -154,26 +152,13 @@ def table_file(path: Path, fields: Fields | None, explode: str | None, overwrite
     if path.exists() and not overwrite:
         raise SettingsError(f"{path} exists already; choose another --output, or replace the file with --overwrite")
     schema = pa.schema([*OWN_COLUMNS, *explosion.schema])
-    with _interruptible(), durable.replacing(path) as file, _WRITERS[path.suffix.lower()](file, schema) as write:
+    with common.interruptible(), durable.replacing(path) as file, _WRITERS[path.suffix.lower()](file, schema) as write:
 
         def write_exploded(rows: pa.Table) -> None:
             for part in explosion(rows):
                 write(part)
 
         yield write_exploded
-
-
-@contextmanager
-def _interruptible() -> Iterator[None]:
-    """In the block, SIGTERM acts as Ctrl-C does, so that no unfinished file stays."""
-    if threading.current_thread() is not threading.main_thread() or signal.getsignal(signal.SIGTERM) != signal.SIG_DFL:
-        yield
-        return
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
-    try:
-        yield
-    finally:
-        signal.signal(signal.SIGTERM, signal.SIG_DFL)
 
 
 @contextmanager

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from sardonyx.cli import common
 from sardonyx.errors import SettingsError
 
 if TYPE_CHECKING:
@@ -23,7 +24,10 @@ _OPTIONS = ("stream", "trigger", "cores", "connections")
 
 
 def run_service(file: Path, given: Mapping[str, Any], on_batch: Callable[[BatchReport], None]) -> None:
-    """Publish until Ctrl-C, or one batch. `given` are the options of `run`. Raises what `publish_topics` raises."""
+    """Publish until Ctrl-C or SIGTERM, or one batch. `given` are the options of `run`.
+
+    Raises what `publish_topics` raises.
+    """
     from sardonyx.service import ServiceSettings  # an extra
 
     for option in click.get_current_context().command.params:
@@ -39,7 +43,7 @@ def run_service(file: Path, given: Mapping[str, Any], on_batch: Callable[[BatchR
     def report(batch: TopicBatch) -> None:
         on_batch(BatchReport(batch.number, batch.version, batch.counts._asdict(), 0, batch.duration_s, {}))
 
-    with closing(Driver(settings.store, settings.schema_name, settings.publishing)) as driver:
+    with common.interruptible(), closing(Driver(settings.store, settings.schema_name, settings.publishing)) as driver:
         executors = SparkExecutors(local_session(given["cores"] or 2).sparkContext)
         connections = given["connections"] or CONNECTIONS
         publish_topics(driver, topics, executors, report, trigger_s=trigger_s, connections=connections)

@@ -106,13 +106,18 @@ def restore(file: Path, data: Path | None, config: str | None) -> None:
 
     Notifications that were delivered after the backup are delivered again.
 
+    If the settings name a store in PostgreSQL, it is filled from FILE. That also moves a stopped service there, if
+    FILE is the sardonyx.db in its data folder.
+
     \b
     Examples:
       sardonyx restore monday.db --data new-data
+      sardonyx restore sardonyx-data/sardonyx.db --config service.yaml
     """
     with common.failures():
         from sardonyx.service import ServiceSettings
         from sardonyx.service.operations.backup import restore
 
-        size = restore(ServiceSettings.read(config, data=data), file)
+        with common.progress("rows", None) as advance:
+            size = restore(ServiceSettings.read(config, data=data), file, advance)
     click.echo(f"restored {common.counted(size, 'byte')}")

@@ -35,7 +35,7 @@ _Outcome = tuple[str | None, bool, DeadLetter | None, int, str | None, int]
 _ReadFlags = Callable[[], Mapping[tuple[str, ...], bool]]
 _OF_PIPELINES = {
     "lag_seconds": "Spark has published all that the source had so long ago.",
-    "lag_records": "The unread offsets of a topic that Spark publishes.",
+    "lag_records": "The unread offsets of a topic that Spark publishes, when its driver last looked.",
     "documents": "Documents that Spark has read.",
     "stored": "Documents that Spark has stored, because they are wanted.",
     "duplicates": "Documents that Spark has dropped as duplicates.",

@@ -40,6 +40,9 @@ _ANY_KEYS = WithJsonSchema({"type": "object"})
 _Source = Annotated[contracts.SourceSettings, WrapValidator(SourceSettings.accept), SerializeAsAny(), _ANY_KEYS]
 _Channel = Annotated[contracts.ChannelSettings, WrapValidator(ChannelSettings.accept), SerializeAsAny(), _ANY_KEYS]
 
+STORE_FILE = "sardonyx.db"
+"""The store in the data folder."""
+
 
 class StreamSettings(StreamRules, frozen=True):
     """A stream: the format of its documents, where they come from, and how long they are kept."""
@@ -258,7 +261,7 @@ class ServiceSettings(
     @property
     def store_url(self) -> str:
         """The database: a URL, or a file in the data folder."""
-        return self.store or str(self.data / "sardonyx.db")
+        return self.store or str(self.data / STORE_FILE)
 
     @property
     def is_in_data_folder(self) -> bool:

@@ -20,7 +20,7 @@ from sardonyx.service.delivery.log import Log
 from sardonyx.service.intake.intake import Intake
 from sardonyx.service.metrics import Metrics
 from sardonyx.service.publishing.stage import Publishing
-from sardonyx.service.settings import ServiceSettings
+from sardonyx.service.settings import STORE_FILE, ServiceSettings
 from sardonyx.service.sources.added import AddedFeeds
 from sardonyx.service.sources.supervisor import Supervisor
 from sardonyx.service.tenants.keys import Keys, read_key_file
@@ -54,11 +54,13 @@ class Stages:
         self.channels = Channels(settings, clock, WebhookTransport)
 
         settings.data.mkdir(mode=0o700, parents=True, exist_ok=True)
+        has_sources = any(each.sources for each in settings.streams.values())
         self.store = store = open_store(
             settings.store_url,
             settings.schema_name,
             is_in_data_folder=settings.store is None,
             notification_ids=settings.broker.notification_ids,
+            former=settings.data / STORE_FILE if settings.is_postgresql and has_sources else None,
         )
         self.claim = None if lock is None else Claim(store, settings.data, lock)
         search.prepare(store)

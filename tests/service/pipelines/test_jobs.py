@@ -156,6 +156,7 @@ async def test_absences_wait_for_a_dead_job(tmp_path: Path, database: str, monke
             assert (told(service), service.deadlines().open) == ([], 2)
             assert [each.source for each in service.deadlines().held] == ["pipeline:job"]
             assert "has not reported" in service.sources()[0].error
+            assert [each.partition(" is down")[0] for each in service.stages.supervisor.faults()] == ["a link to Spark"]
 
             job = Job(driver)
             job.task(row("order", 3, 500), row("ship", 1, 0.5), row("ship", 3, 500.5))

@@ -4,13 +4,19 @@ from __future__ import annotations
 
 import logging
 import shlex
+import tempfile
+from collections.abc import Callable
+from contextlib import ExitStack
 from pathlib import Path
 
 from sardonyx.errors import SettingsError
-from sardonyx.service.settings import ServiceSettings
+from sardonyx.service.settings import STORE_FILE, ServiceSettings
+from sardonyx.store import Store
 from sardonyx.store.db.namespace import identifier
 from sardonyx.store.service.delivery import claim
 from sardonyx.store.service.maintenance.backup import copy_store, identity
+from sardonyx.store.service.maintenance.moving import copy_to_postgresql
+from sardonyx.store.service.maintenance.opening import open_store
 from sardonyx.system.folders import numbered
 from sardonyx.system.locations import local_path
 
@@ -28,8 +34,14 @@ def backup(settings: ServiceSettings, target: Path) -> int:
     return copy_store(source, local_path(target, "the backup file"))
 
 
-def restore(settings: ServiceSettings, source: Path) -> int:
-    """Make the store of a backup; returns its bytes. Raises `SettingsError` if there is one already."""
+def restore(settings: ServiceSettings, source: Path, on_rows: Callable[[int], None] = lambda _: None) -> int:
+    """Make the store of a backup; returns its bytes. Raises `SettingsError` if there is one already.
+
+    A store in PostgreSQL can also be made of the data folder's own file, which stays as it is. `on_rows` gets the
+    number of rows that have been copied there.
+    """
+    if settings.is_postgresql:
+        return _restore_to_postgresql(settings, source, on_rows)
     target = _file(settings)
     # The last documents may stand in the second file alone; SQLite would apply it to any new store of this name.
     there = [f"{target}{end}" for end in ("", "-wal", "-shm") if Path(f"{target}{end}").exists()]
@@ -38,14 +50,43 @@ def restore(settings: ServiceSettings, source: Path) -> int:
         raise SettingsError(f"{', '.join(there)}: there is a store already; {wanted}")
     settings.data.mkdir(mode=0o700, parents=True, exist_ok=True)
     with claim.alone(settings.data):
-        # These were saved from the same store, which had other changes since the backup.
-        for _, index in numbered(settings.data / "index", identity(source), ".sdx"):
-            index.unlink()
+        _remove_indexes(settings, source)
         size = copy_store(source, target, skip_numbers=True)
+    _warn_of_revoked_secrets()
+    return size
+
+
+def _restore_to_postgresql(settings: ServiceSettings, source: Path, on_rows: Callable[[int], None]) -> int:
+    try:
+        identity(source)
+    except SettingsError as error:
+        raise SettingsError(f"{error}; this needs a SQLite store. For a file of pg_dump, use pg_restore") from None
+    is_backup = source.resolve() != (settings.data / STORE_FILE).resolve()
+    settings.data.mkdir(mode=0o700, parents=True, exist_ok=True)
+    with ExitStack() as stack:
+        target = stack.enter_context(open_store(settings.store_url, settings.schema_name, is_in_data_folder=False))
+        stack.callback(claim.Claim(target, settings.data).release)
+        # The file may be of an earlier release, so a copy is upgraded.
+        copy = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix=".restore-", dir=settings.data)), STORE_FILE)
+        size = copy_store(source, copy, skip_numbers=is_backup)
+        if is_backup:
+            _remove_indexes(settings, source)
+        copy_to_postgresql(stack.enter_context(Store(copy)), target, on_rows)
+    if is_backup:
+        _warn_of_revoked_secrets()
+    return size
+
+
+def _remove_indexes(settings: ServiceSettings, backup_file: Path) -> None:
+    """They were saved from the same store, which had other changes since the backup."""
+    for _, index in numbered(settings.data / "index", identity(backup_file), ".sdx"):
+        index.unlink()
+
+
+def _warn_of_revoked_secrets() -> None:
     logging.getLogger("sardonyx").warning(
         "API keys revoked and endpoint secrets replaced since the backup are valid again; review GET /v1/keys"
     )
-    return size
 
 
 def _file(settings: ServiceSettings) -> Path:

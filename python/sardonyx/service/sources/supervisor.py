@@ -126,7 +126,7 @@ class Supervisor:
 
     def faults(self) -> Iterator[str]:
         """What `/readyz` says of the sources."""
-        for peer in sorted({each.peer for each in self.disconnected}):
+        for peer in sorted({each.peer if each.pipeline is None else "Spark" for each in self.disconnected}):
             yield f"a link to {peer} is down or still connecting; the console's overview has the cause"
 
     def progress(self, tenants: Collection[str] = ()) -> list[Progress]:

@@ -7,7 +7,7 @@ import sqlite3
 import time
 import uuid
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 
 from sardonyx.errors import SettingsError
@@ -28,6 +28,13 @@ def identity(source: Path) -> str:
     """The identity of a store. Raises `SettingsError` for any other file."""
     with _reading(source) as connection:
         return str(connection.execute("SELECT max(identity) FROM store").fetchone()[0])
+
+
+def has_subscriptions(source: Path) -> bool:
+    """Whether a file is a store with subscriptions."""
+    with suppress(SettingsError), _reading(source) as connection:
+        return connection.execute("SELECT 1 FROM subscription LIMIT 1").fetchone() is not None
+    return False
 
 
 def copy_store(source: Path, target: Path, *, skip_numbers: bool = False) -> int:

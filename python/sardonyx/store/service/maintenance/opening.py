@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import logging
+import shlex
 from pathlib import Path
 
 import sqlalchemy as sa
@@ -17,6 +18,7 @@ from sardonyx.store.db.database import has_extras
 from sardonyx.store.db.schema import has_store, is_own_file, schemas_with_stores
 from sardonyx.store.horizon import check_sequence
 from sardonyx.store.reading import search
+from sardonyx.store.service.maintenance.backup import has_subscriptions
 
 __all__ = ["open_store", "start_id_rule"]
 
@@ -24,10 +26,21 @@ _log = logging.getLogger("sardonyx")
 
 
 def open_store(
-    url: str, schema: str | None, *, is_in_data_folder: bool, notification_ids: IdRule | None = None
-) -> Store:
-    """Open the store, or create it. Raises `SettingsError`, before writing, if the service cannot work there."""
+    url: str, schema: str | None, *, is_in_data_folder: bool, notification_ids: IdRule | None = None,
+    former: Path | None = None,
+) -> Store:  # fmt: skip
+    """Open the store, or create it. Raises `SettingsError` if the service cannot work there.
+
+    `former` is for a service with sources: a SQLite file whose subscriptions must not be left behind.
+    """
     store = _open(url, schema, is_in_data_folder)
+    if former is not None and store.version == 0 and has_subscriptions(former):
+        store.close()
+        raise SettingsError(
+            "the store in PostgreSQL has no subscriptions, so the documents of the sources would notify nobody. To "
+            f"move the former store there, run `sardonyx restore {shlex.quote(str(former))} --config FILE`; to begin "
+            "anew, name another data folder"
+        )
     if not has_extras(store.engine):
         store.close()
         raise SettingsError(
