@@ -21,8 +21,16 @@ _VALUE_CHARACTERS = 200
 _HEADLINE_CHARACTERS = 50
 """Of one value, so that a long name leaves room for the values after it."""
 _DECIMAL = re.compile(r"([+-]?)(0|[1-9][0-9]{0,29})(\.[0-9]+)?")
-_LACKS_CENTS = re.compile(r"[+-]?[0-9,]+\.[0-9] [A-Z]{3}")
-"""An amount like `336.9 EUR`."""
+_DECIMALS_OF = {
+    currency: decimals
+    for decimals, currencies in (
+        (2, "AED ARS AUD BGN BRL CAD CHF CNY CZK DKK EGP EUR GBP HKD HUF IDR ILS INR KES MAD MXN MYR"),
+        (2, "NGN NOK NZD PHP PLN QAR RON RSD RUB SAR SEK SGD THB TRY TWD UAH USD ZAR"),
+        (3, "BHD IQD JOD KWD LYD OMR TND"),
+    )
+    for currency in currencies.split()
+}
+"""The minor units of common currencies, as in ISO 4217. With any other unit, a number keeps its decimals."""
 _DAY = re.compile(r"([0-9]{4}-[0-9]{2}-[0-9]{2}|[0-9]{8})(?:Z|[+-][0-9]{2}:[0-9]{2}|T.*)?")
 
 
@@ -63,11 +71,12 @@ def displayed(fields: Sequence[DisplayField], texts: Mapping[str, str]) -> tuple
     """
     headline, shown = "", []
     for number, each in enumerate(fields):
-        if value := _typed(texts.get(f"display.{number}.path", "")[: 10 * _VALUE_CHARACTERS], each.type):
+        text = texts.get(f"display.{number}.path", "")[: 10 * _VALUE_CHARACTERS]
+        if value := _typed(text, each.type):
             unit = texts.get(f"display.{number}.unit", "")
+            if each.type == "number" and (amount := _DECIMAL.fullmatch(text)) and amount[3]:
+                value += "0" * (_DECIMALS_OF.get(unit, 0) - len(amount[3][1:]))
             value = f"{value} {unit}".rstrip()
-            if each.type == "number" and _LACKS_CENTS.fullmatch(value):
-                value = value.replace(" ", "0 ")
             shown.append((each.label, _cut(value, _VALUE_CHARACTERS)))
             headline += each.headline.replace("{}", _cut(value, _HEADLINE_CHARACTERS))
     return headline.lstrip(" ,:;") or None, shown

@@ -6,6 +6,7 @@ import pytest
 from lxml import etree
 
 from sardonyx.profiles import Profile
+from sardonyx.profiles.display import DisplayField, displayed
 from sardonyx.service.connectors.apprise.messages import Item, Layout, compose
 from tests.service.channels.alerts import until
 from tests.service.tenants.conftest import site  # noqa: F401
@@ -87,6 +88,22 @@ def test_a_mail_has_the_fields_of_any_known_format_and_links_to_its_alert(operat
     assert (mail.keys(), mail.recipients) == (mailbox.mails[0].keys(), ["ana@example.org"])
     assert re.findall(r"<\w+", mail.html) == re.findall(r"<\w+", mailbox.mails[0].html)
     assert mail["Subject"].startswith("Invoice 2026-<i from ")
+
+
+def test_an_amount_is_filled_to_the_decimals_of_its_currency_and_never_rounded():
+    total = DisplayField(label="Total", path="/total", type="number", headline="{}")
+    for given, shown in {
+        "-1200.5 EUR": "-1,200.50 EUR",
+        "0.125 EUR": "0.125 EUR",
+        "1200 EUR": "1,200 EUR",
+        "1,2.5 EUR": "1,2.5 EUR",
+        "1200.0 JPY": "1,200.0 JPY",
+        "1.5 KWD": "1.500 KWD",
+        "1.25 KWD": "1.250 KWD",
+        "12.5 KGM": "12.5 KGM",
+    }.items():
+        number, unit = given.split()
+        assert displayed([total], {"display.0.path": number, "display.0.unit": unit})[0] == shown
 
 
 def test_a_digest_has_the_fields_and_a_transformation_only_its_result(operator, mailbox, site):  # noqa: F811
