@@ -10,6 +10,7 @@ from typing import NamedTuple
 import sqlalchemy as sa
 
 from sardonyx.store import seen, sources, tables
+from sardonyx.store.contents import select_among
 from sardonyx.store.db.database import Database
 from sardonyx.store.records import SourceState
 from sardonyx.store.withholding import SourceKey
@@ -25,6 +26,7 @@ __all__ = [
     "remove",
     "set_paused",
     "streams",
+    "titles",
 ]
 
 _feed, _source = tables.feed.c, tables.source.c
@@ -71,6 +73,17 @@ def listed(database: Database, tenant: str | None = None) -> list[tuple[AddedFee
     with database.reading() as connection:
         rows = connection.execute(asked.order_by(_feed.added_at, _feed.source_id))
         return [(AddedFeed(*row[: len(own)]), SourceState(*row[len(own) :])) for row in rows]
+
+
+def titles(database: Database, source_ids: Collection[str]) -> dict[SourceKey, str]:
+    """The titles of the feeds among some sources."""
+    if not source_ids:
+        return {}
+    asked = sa.select(_feed.source_id, _feed.stream, _feed.title)
+    asked = asked.where(_feed.source_id.in_(sa.bindparam("keys", expanding=True)))
+    with database.reading() as connection:
+        rows = select_among(connection, asked, set(source_ids))
+        return {(name, stream): title for name, stream, title in rows if title}
 
 
 def count(database: Database, tenant: str) -> int:

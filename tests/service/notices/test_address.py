@@ -53,7 +53,9 @@ def test_the_mail_form_takes_the_address_that_is_told_of_a_mistyped_one(site, ma
     title = "The endpoint typo-example.org gets no notifications"
     assert (mail.recipients, mail["Subject"]) == (["ops@example.org"], f"Sardonyx: {title}")
     assert "Sending to typo@example.org has failed: SMTP 550 5.1.1 no such user. Its notifications wait" in mail.text
+    assert "until you resume it" in mail.text
     assert mail.text.endswith("/notices")
+    assert [each["link"] for each in operator.get("/v1/matches?subscription_id=all notices")] == [None]
     assert "Every notice of a failure" in operator.get("/subscriptions")
     assert title in operator.get("/")
     assert "no such user" in operator.get("/notices")
@@ -98,12 +100,16 @@ def test_a_tenants_feed_tells_only_that_tenant(site, mailbox, listener):
     acme.ok("PUT", "/v1/notices/address", {"channel": "mail", "recipient": "acme@example.org"})
     assert form(acme, urlsplit(mailbox.link("confirm")).path).is_success
     feed = f"http://{listener.host}/private.rss"  # it refuses GET
-    acme.ok("POST", "/v1/sources.opml?stream=shop", f"<opml><outline xmlUrl='{feed}'/></opml>")
+    title = f"&lt;b>{{0}}&#10;Bcc: {'x' * 150}"
+    acme.ok("POST", "/v1/sources.opml?stream=shop", f"<opml><outline text='{title}' xmlUrl='{feed}'/></opml>")
     until(site.service.stages.publishing.conditions.all)
     let_pass(site, clock, hours=1)
     until(lambda: len(mailbox.mails) == 2)
     assert mailbox.mails[1].recipients == ["acme@example.org"]
-    assert mailbox.subjects()[1].endswith("private.rss fails")
+    heading = f"The source “<b>{{0}} Bcc: {'x' * 27}…” at {feed} fails"
+    assert mailbox.subjects()[1] == f"Sardonyx: {heading}"
+    assert [each["title"] for each in acme.get("/v1/notices/conditions")] == [heading]
+    assert "<b>{0}" not in mailbox.mails[1].html + acme.get("/notices")
     assert "@acme:" not in mailbox.mails[1].text
     assert "private.rss" in acme.get("/notices")
     for user in (other, operator):

@@ -7,7 +7,7 @@ from datetime import datetime
 from functools import cache
 
 from sardonyx.service.accounts.account import Account
-from sardonyx.service.connectors.apprise.items import item_of
+from sardonyx.service.connectors.apprise.items import item_of, outside_link
 from sardonyx.service.connectors.apprise.mail import Item
 from sardonyx.service.delivery import timed
 from sardonyx.service.delivery.passages import searches_in
@@ -106,7 +106,6 @@ def _match(
         item = item_of(context, account.tenant_id, shown, searches, name)
         item = replace(item, text="\n".join(line for line in item.text.split("\n") if line not in doubts))
     fields = dict(item.fields)
-    is_own_page = item.link == f"{context.base_url}/documents/{shown.document}"
     return Match(
         shown.number,
         shown.subscription_id,
@@ -119,7 +118,7 @@ def _match(
         source=fields.get(_SOURCE, shown.stream),
         date=item.timestamp or shown.notified_at,
         passage=item.passage or cut(one_line(item.text[: 4 * _CHARACTERS]), _CHARACTERS),
-        link=None if is_own_page else item.link or None,
+        link=outside_link(context, item) or None,
         fields=fields,
         doubts=doubts,
         searches=searches,

@@ -16,7 +16,7 @@ from sardonyx.model import Subscription
 from sardonyx.service.accounts import endpoints
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.destination import Destination, check_destination
-from sardonyx.service.publishing.condition_texts import heading, name_of, said_of
+from sardonyx.service.publishing.condition_texts import feed_titles, heading, name_of, said_of
 from sardonyx.service.publishing.conditions import KINDS
 from sardonyx.store import Delivery
 from sardonyx.store.db.failures import DATABASE_ERRORS
@@ -61,15 +61,20 @@ class Fault:
 
 
 def faults(account: Account) -> list[Fault]:
-    """An account's conditions: those that last, and then those of the last week, each newest first."""
+    """An account's conditions: those that last, and then those of the last week, each newest first. It blocks."""
     prefix, now = account.scope.prefix, account.clock.now()
-    found = [
-        Fault(
-            key.kind, name_of(key) or None, account.scope.shown(key.stream) or None, heading(key),
-            said_of(key, each), each.since, each.until, each.events,
-        )
+    own = {
+        key: each
         for key, each in account.stages.publishing.conditions.all().items()
         if prefix_in(key.subject) == prefix and key.kind in KINDS and (each.events or each.due_at <= now)
+    }
+    titles = feed_titles(account.store, own)
+    found = [
+        Fault(
+            key.kind, name_of(key) or None, account.scope.shown(key.stream) or None, heading(key, titles),
+            said_of(key, each), each.since, each.until, each.events,
+        )
+        for key, each in own.items()
     ]  # fmt: skip
     return sorted(found, key=lambda each: (each.until is None, each.until or each.since), reverse=True)
 

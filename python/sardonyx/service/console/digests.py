@@ -9,7 +9,7 @@ from typing import Annotated
 from fastapi import APIRouter, Query
 from fastapi.responses import Response
 
-from sardonyx.service.connectors.apprise.items import item_of
+from sardonyx.service.connectors.apprise.items import item_of, outside_link
 from sardonyx.service.connectors.apprise.messages import TEXT_CHARACTERS, Item
 from sardonyx.service.console.rendering import Pages
 from sardonyx.service.delivery.digests import Rest, read
@@ -34,7 +34,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
     def shown(tenant: str | None, notification: StoredNotification) -> Item:
         context = service.stages.channels.context
         item = item_of(context, tenant, notification, name=context.name_of(tenant, notification.subscription_id))
-        link = "" if item.link.startswith(f"{context.base_url}/documents/") else item.link  # it needs a sign-in
+        link = outside_link(context, item)
         characters = _EXCERPT_CHARACTERS if link and not (item.essential or notification.result) else TEXT_CHARACTERS
         text = excerpt(plain(item.text), characters, item.essential)
         title = cut(one_line(item.title), _TITLE_CHARACTERS)

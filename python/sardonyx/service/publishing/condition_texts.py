@@ -2,19 +2,23 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Mapping
 from datetime import datetime
 
 from sardonyx.service.publishing.conditions import KINDS, Due
+from sardonyx.store import Store, feeds
 from sardonyx.store.scope import prefix_in
 from sardonyx.store.service.conditions import Condition, Key
 
-__all__ = ["heading", "name_of", "said_of", "text_of", "title_of"]
+__all__ = ["feed_titles", "heading", "name_of", "said_of", "text_of", "title_of"]
 
 _LISTED = 20
+_TITLE_CHARACTERS = 40
+"""Of a feed's title, so that a mail's subject has room for the address and the fault."""
 _ADVICE = {
     ("endpoint-unreachable", "endpoint-failing"): "Its notifications wait, and are tried again",
     ("endpoint-unreachable", "endpoint-paused"): (
-        "Its notifications wait until you correct the address, in the alert or on the page Endpoints"
+        "Its notifications wait until you resume it on the page Endpoints, or correct its address there or in the alert"
     ),
 }
 """By kind and cause, what holds only while a condition lasts."""
@@ -25,14 +29,26 @@ def name_of(key: Key) -> str:
     return (key.stream if KINDS[key.kind].noun == "stream" else key.subject).removeprefix(prefix_in(key.subject))
 
 
-def heading(key: Key, *, is_end: bool = False) -> str:
-    """One condition in a few words.
+def feed_titles(store: Store, keys: Iterable[Key]) -> dict[Key, str]:
+    """For the conditions of feeds that have a title, the start of that title. It blocks."""
+    own = [key for key in keys if KINDS[key.kind].noun == "source"]
+    titles = feeds.titles(store, {key.subject for key in own})
+    return {
+        key: title if len(title) <= _TITLE_CHARACTERS else f"{title[: _TITLE_CHARACTERS - 1].rstrip()}…"
+        for key in own
+        if (title := titles.get((key.subject, key.stream)))
+    }
 
-    >>> heading(Key("@acme:feed:https://example.org/rss", "news", "source-failing", ""))
-    'The source feed:https://example.org/rss fails'
+
+def heading(key: Key, titles: Mapping[Key, str], *, is_end: bool = False) -> str:
+    """One condition in a few words. `titles` is the result of `feed_titles`.
+
+    >>> key = Key("@acme:https://example.org/rss", "news", "source-failing", "")
+    >>> heading(key, {key: "Port News"})
+    'The source “Port News” at https://example.org/rss fails'
     """
-    kind = KINDS[key.kind]
-    return (kind.ended if is_end else kind.begun).format(f"The {kind.noun} {name_of(key)}", key.cause)
+    kind, title = KINDS[key.kind], f"“{titles[key]}” at " if key in titles else ""
+    return (kind.ended if is_end else kind.begun).format(f"The {kind.noun} {title}{name_of(key)}", key.cause)
 
 
 def said_of(key: Key, condition: Condition) -> str:
@@ -41,23 +57,25 @@ def said_of(key: Key, condition: Condition) -> str:
     return f"{condition.text.rstrip('.')}. {advice}" if advice else condition.text
 
 
-def title_of(due: Due) -> str:
+def title_of(due: Due, titles: Mapping[Key, str]) -> str:
     """The subject of a notice's mail."""
     more = len(due.conditions) - 1
-    return heading(next(iter(due.conditions)), is_end=due.is_end) + (f" (and {more:,} more)" if more else "")
+    return heading(next(iter(due.conditions)), titles, is_end=due.is_end) + (f" (and {more:,} more)" if more else "")
 
 
-def text_of(due: Due) -> str:
+def text_of(due: Due, titles: Mapping[Key, str]) -> str:
     """A paragraph for each of the first conditions."""
-    listed = [_paragraph(key, each, is_end=due.is_end) for key, each in list(due.conditions.items())[:_LISTED]]
+    first = list(due.conditions.items())[:_LISTED]
+    listed = [_paragraph(key, each, titles, is_end=due.is_end) for key, each in first]
     if more := len(due.conditions) - len(listed):
         listed.append(f"The console's page Notices lists {more:,} more.")
     return "\n\n".join(listed)
 
 
-def _paragraph(key: Key, condition: Condition, *, is_end: bool) -> str:
+def _paragraph(key: Key, condition: Condition, titles: Mapping[Key, str], *, is_end: bool) -> str:
     stream = key.stream.removeprefix(prefix_in(key.subject))
-    said = heading(key, is_end=is_end) + (f" (stream {stream})" if stream and KINDS[key.kind].noun != "stream" else "")
+    said = heading(key, titles, is_end=is_end)
+    said += f" (stream {stream})" if stream and KINDS[key.kind].noun != "stream" else ""
     since, until = _written(condition.since), _written(condition.until or condition.since)
     if condition.events > 1:
         when = f"{condition.events:,} times from {since} to {until}. The last time"

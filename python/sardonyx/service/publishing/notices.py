@@ -14,7 +14,7 @@ from sardonyx.model import Document, notification_id
 from sardonyx.publishing.conditions import CONDITION_ID
 from sardonyx.publishing.subscriptions import LiveSubscriptions
 from sardonyx.service.clock import Clock
-from sardonyx.service.publishing.condition_texts import name_of, text_of, title_of
+from sardonyx.service.publishing.condition_texts import feed_titles, name_of, text_of, title_of
 from sardonyx.service.publishing.conditions import KINDS, Conditions, Due
 from sardonyx.service.tenants.registry import Owner, Tenants
 from sardonyx.store import suspension
@@ -88,11 +88,12 @@ class Notices:
 
     async def _tell(self, owner: Owner, due: Due, timestamp: datetime | None) -> None:
         (key, first), noun = next(iter(due.conditions.items())), KINDS[due.kind].noun
-        about = {"kind": f"{due.kind}-ended" if due.is_end else due.kind, "title": title_of(due)}
+        titles = await asyncio.to_thread(feed_titles, self._store, due.conditions)
+        about = {"kind": f"{due.kind}-ended" if due.is_end else due.kind, "title": title_of(due, titles)}
         about |= {noun: name_of(key)} if noun else {}
         named = "\n".join(f"{each} {it.since.isoformat()}" for each, it in due.conditions.items())
         name = CONDITION_ID + notification_id(owner.scope.stored(about["kind"]), named)
-        await self._say(owner, about, first.since, text_of(due), [], timestamp, name)
+        await self._say(owner, about, first.since, text_of(due, titles), [], timestamp, name)
         _sent.info("notice%s: %s", f" for tenant {owner.tenant_id}" if owner.tenant_id else "", about["title"])
 
     async def about_endpoint(self, kind: str, endpoint_id: str, since: datetime, answer: str) -> None:

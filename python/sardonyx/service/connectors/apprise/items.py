@@ -18,7 +18,7 @@ from sardonyx.service.delivery.text import excerpt, one_line, plain, readable, r
 from sardonyx.store.records import StoredNotification
 from sardonyx.store.scope import NOTICES
 
-__all__ = ["item_of"]
+__all__ = ["item_of", "outside_link"]
 
 _HASH = re.compile(r"\A[0-9a-f]{32}\Z|[#~][0-9a-f]{16,32}\Z")
 """What the service makes of a document's content, if it has no id of its own or that id is taken."""
@@ -88,6 +88,11 @@ def item_of(
         title, text, link, name, shown.document_id, frozenset(essential), searches, matched, is_hit,
         fields, f"{context.base_url}/subscriptions/{quote(shown.subscription_id, safe='')}", facts.timestamp,
     )  # fmt: skip
+
+
+def outside_link(context: TransportContext, item: Item) -> str:
+    """The link of an item, unless `item_of` has led it to a page of the console, which needs a sign-in."""
+    return "" if item.link.startswith((f"{context.base_url}/documents/", f"{context.base_url}/notices")) else item.link
 
 
 def _name(shown: StoredNotification, payload: str, text: str) -> str:
