@@ -11,7 +11,7 @@ import pytest
 from sardonyx.service import Service
 from sardonyx.service.operations.backup import restore
 from tests.releases.archives import extract
-from tests.releases.writers import outages, tenants
+from tests.releases.writers import outages, service, tenants
 from tests.releases.writers.service import resume, settings_of
 from tests.service.conftest import stop_jobs
 
@@ -40,6 +40,14 @@ def assert_continued(found, expected, is_restored, varying=("match_count",)):
             assert _restricted(new, stable) == stable, name
 
 
+def move(writer, data, request):
+    """Move a folder's store to PostgreSQL, where the writer's service then continues."""
+    on_sqlite, store = writer.settings_of, {"store": request.getfixturevalue("database")}
+    patch = request.getfixturevalue("monkeypatch").setattr
+    patch(writer, "settings_of", lambda *given: on_sqlite(*given).model_copy(update=store))
+    restore(writer.settings_of(data), data / "sardonyx.db")
+
+
 def _restricted(new, old):
     """A JSON value without the fields that the release did not have."""
     if isinstance(old, dict) and isinstance(new, dict):
@@ -48,23 +56,27 @@ def _restricted(new, old):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("data", ["data", "restored"])
-def test_the_service_continues(data, tmp_path):
+@pytest.mark.parametrize("data", ["data", "restored", "moved"])
+def test_the_service_continues(data, tmp_path, request):
     extract(FIXTURE / "service.tar.xz", tmp_path)
     if data == "restored":
         restore(settings_of(tmp_path / data), tmp_path / "backup.db")
+    if data == "moved":
+        move(service, tmp_path / (data := "data"), request)
     found = resume(tmp_path / data, tmp_path / "data" / "key")
     assert_continued(found, json.loads((FIXTURE / "expected.json").read_text()), data == "restored")
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("data", ["data", "restored"])
+@pytest.mark.parametrize("data", ["data", "restored", "moved"])
 @pytest.mark.parametrize("release", ["9a070ee", "65502f1"])
-def test_tenants_and_channels_continue(release, data, tmp_path):
+def test_tenants_and_channels_continue(release, data, tmp_path, request):
     """With their keys, quotas, open joins, suspensions, undelivered mail, and links that were mailed before."""
     extract(FIXTURES / release / "tenants" / "service.tar.xz", tmp_path)
     if data == "restored":
         restore(tenants.settings_of(tmp_path / data), tmp_path / "backup.db")
+    if data == "moved":
+        move(tenants, tmp_path / (data := "data"), request)
     found = tenants.resume(tmp_path / data, tmp_path / "secrets.json")
     expected = json.loads((FIXTURES / release / "tenants" / "expected.json").read_text())
     for old in expected["tenants"]:  # the memory of the same tuples depends on their layout

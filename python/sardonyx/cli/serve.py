@@ -118,6 +118,6 @@ def restore(file: Path, data: Path | None, config: str | None) -> None:
         from sardonyx.service import ServiceSettings
         from sardonyx.service.operations.backup import restore
 
-        with common.progress("rows", None) as advance:
+        with common.interruptible(), common.progress("rows", None) as advance:
             size = restore(ServiceSettings.read(config, data=data), file, advance)
     click.echo(f"restored {common.counted(size, 'byte')}")

@@ -1,14 +1,20 @@
 """`sardonyx restore` moves a service from SQLite to PostgreSQL, where it goes on as if it had only been restarted."""
 
+import os
+import signal
+from contextlib import nullcontext
+
 import pytest
 import sqlalchemy as sa
 from click.testing import CliRunner
 
 from sardonyx import Document, Subscription
-from sardonyx.cli import main
+from sardonyx.cli import common, main
 from sardonyx.errors import SettingsError
 from sardonyx.service.operations.backup import backup, restore
 from sardonyx.store import Delivery, Store, tables
+from sardonyx.store.service.delivery.log_end import LogEnd
+from sardonyx.store.service.maintenance import moving
 from tests.service.deadlines.conftest import GRACE, at, order, ship
 
 
@@ -84,3 +90,82 @@ def test_sources_are_not_read_for_a_store_that_was_left_empty(past, database, tm
     restore(settings.model_copy(update={"store": database}), settings.data / "sardonyx.db")
     past.start()
     assert past.absent("notes") == ["a"]
+
+
+def move(rig, database):
+    settings = rig.service.settings.model_copy(update={"store": database})
+    rig.stop()
+    restore(settings, settings.data / "sardonyx.db")
+    rig.store = database
+
+
+def test_deadlines_outlast_their_deleted_documents(past, database, caplog):
+    past.start()
+    for tenant in ("acme", None):
+        past.become(tenant)
+        past.subscribe()
+    past.account.register(Subscription("notes", "/note"))
+    past.publish(order("1"), note("a", "x"))
+    past.stop()
+    with past.start().store.writing() as connection:
+        connection.execute(sa.delete(tables.document).filter_by(document_id="a"))
+    move(past, database)
+    past.start()
+    assert "rebuilding" not in caplog.text
+    past.idle(70 + GRACE)
+    for tenant in ("acme", None):
+        past.become(tenant)
+        assert past.absent() == ["o1"]
+
+
+def test_deleted_notifications_are_no_lost_commits(past, database):
+    fill(past)
+    move(past, database)
+    with Store(database) as store:
+        end = LogEnd(store)
+        assert end.advance() > 0
+        with store.writing() as connection:
+            connection.execute(sa.delete(tables.document))
+        end.advance()
+        assert end.rewound_to is None
+
+
+def test_after_an_early_start_with_nul_and_with_lookups(past, database, caplog):
+    past.store = database
+    past.start()
+    past.stop()
+    past.store, past.settings = None, {"lookups": {"limits": {"query": "SELECT 1, 2"}}}
+    fill(past)
+    with past.service.store.writing() as connection:
+        connection.execute(sa.update(tables.dead_letter).values(message="a\0b"))
+    move(past, database)
+    assert "these look-ups now read PostgreSQL: limits" in caplog.text
+    with past.start().store.reading() as connection:
+        assert set(connection.scalars(sa.select(tables.dead_letter.c.message))) == {"a\ufffdb"}
+    assert past.absent("notes") == ["a"]
+
+
+def test_a_failure_leaves_no_rows_and_no_copy(past, database, tmp_path, monkeypatch):
+    settings = fill(past)
+    past.stop()
+    file, config = settings.data / "sardonyx.db", tmp_path / "service.yaml"
+    command = ["restore", str(file), "--config", str(config)]
+    absent = sa.make_url(database).set(database="absent", password="hunter2").render_as_string(hide_password=False)
+    config.write_text(f"data: {settings.data}\nstore: {absent}")
+    said = CliRunner().invoke(main, command).stderr
+    assert "the store cannot be restored" in said
+    assert "hunter2" not in said
+
+    def terminate(count):
+        if count == 6:
+            assert signal.getsignal(signal.SIGTERM) != signal.SIG_DFL
+            os.kill(os.getpid(), signal.SIGTERM)
+
+    config.write_text(f"data: {settings.data}\nstore: {database}")
+    with monkeypatch.context() as patched:
+        patched.setattr(moving, "_REPORTED_ROWS", 1)
+        patched.setattr(common, "progress", lambda *_: nullcontext(terminate))
+        assert "Interrupted" in CliRunner().invoke(main, command).stderr
+    assert list(settings.data.glob(".restore-*")) == []
+    assert CliRunner().invoke(main, command).exit_code == 0
+    assert rows(database) == rows(file)

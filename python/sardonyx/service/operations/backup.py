@@ -12,8 +12,10 @@ from pathlib import Path
 from sardonyx.errors import SettingsError
 from sardonyx.service.settings import STORE_FILE, ServiceSettings
 from sardonyx.store import Store
+from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.db.namespace import identifier
 from sardonyx.store.service.delivery import claim
+from sardonyx.store.service.delivery.lock import ServiceLock
 from sardonyx.store.service.maintenance.backup import copy_store, identity
 from sardonyx.store.service.maintenance.moving import copy_to_postgresql
 from sardonyx.store.service.maintenance.opening import open_store
@@ -41,7 +43,10 @@ def restore(settings: ServiceSettings, source: Path, on_rows: Callable[[int], No
     number of rows that have been copied there.
     """
     if settings.is_postgresql:
-        return _restore_to_postgresql(settings, source, on_rows)
+        try:
+            return _restore_to_postgresql(settings, source, on_rows)
+        except DATABASE_ERRORS as error:
+            raise SettingsError(f"the store cannot be restored: {getattr(error, 'orig', error)}") from error
     target = _file(settings)
     # The last documents may stand in the second file alone; SQLite would apply it to any new store of this name.
     there = [f"{target}{end}" for end in ("", "-wal", "-shm") if Path(f"{target}{end}").exists()]
@@ -64,8 +69,12 @@ def _restore_to_postgresql(settings: ServiceSettings, source: Path, on_rows: Cal
     is_backup = source.resolve() != (settings.data / STORE_FILE).resolve()
     settings.data.mkdir(mode=0o700, parents=True, exist_ok=True)
     with ExitStack() as stack:
+        # The lock comes first: opening would upgrade the store of a service that is running.
+        lock = ServiceLock(settings.data, settings.store_url, settings.schema_name)
+        stack.callback(lock.release)
+        lock.take()
         target = stack.enter_context(open_store(settings.store_url, settings.schema_name, is_in_data_folder=False))
-        stack.callback(claim.Claim(target, settings.data).release)
+        claim.Claim(target, settings.data, lock)
         # The file may be of an earlier release, so a copy is upgraded.
         copy = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix=".restore-", dir=settings.data)), STORE_FILE)
         size = copy_store(source, copy, skip_numbers=is_backup)
@@ -74,6 +83,13 @@ def _restore_to_postgresql(settings: ServiceSettings, source: Path, on_rows: Cal
         copy_to_postgresql(stack.enter_context(Store(copy)), target, on_rows)
     if is_backup:
         _warn_of_revoked_secrets()
+    if names := [name for name, each in settings.lookups.items() if each.database is None]:
+        logging.getLogger("sardonyx").warning(
+            "your own tables were not copied, but these look-ups now read PostgreSQL: %s. Before you start the "
+            "service, create their tables there, or give them `database: %s` and keep that file",
+            ", ".join(names),
+            source,
+        )
     return size
 
 

@@ -14,7 +14,7 @@ from sardonyx.store.horizon import sequence_sql
 
 __all__ = ["copy_to_postgresql"]
 
-_USED = (tables.subscription, tables.document, tables.endpoint, tables.api_key, tables.tenant)
+_USED = (tables.subscription, tables.document, tables.endpoint, tables.tenant, tables.channel, tables.feed)
 _REPORTED_ROWS = 1000
 
 
@@ -28,12 +28,14 @@ def copy_to_postgresql(source: Store, target: Store, on_rows: Callable[[int], No
         # SQLite keeps a payload as text if a program inserts it so.
         columns = [sa.cast(it, it.type) if isinstance(it.type, sa.LargeBinary) else it for it in table.c]
         for row in reader.execute(sa.select(*columns).order_by(*table.primary_key)):
-            yield tuple(row)
+            # PostgreSQL refuses NUL, which SQLite has kept where a message or an answer quotes another program.
+            yield [it.replace("\0", "\ufffd") if isinstance(it, str) else it for it in row]
             if (count := count + 1) % _REPORTED_ROWS == 0:
                 on_rows(count)
 
     with source.reading() as reader, target.writing(publishes=True) as writer:
-        if any(writer.scalar(sa.select(sa.exists().select_from(table))) for table in _USED):
+        writer.exec_driver_sql("SET LOCAL statement_timeout = 0")  # each table is one statement
+        if _is_in_use(writer):
             raise SettingsError("the store in PostgreSQL is in use; name an empty database, or another `schema`")
         # The triggers of `subscription` take this table for a registration, and leave the versions as they are.
         writer.exec_driver_sql("CREATE TEMPORARY TABLE sardonyx_incoming () ON COMMIT DROP")
@@ -50,5 +52,12 @@ def copy_to_postgresql(source: Store, target: Store, on_rows: Callable[[int], No
             if (number := table.autoincrement_column) is not None:
                 last = max(issued.get(table.name, 0), reader.scalar(sa.select(sa.func.max(number))) or 0)
                 sequence = sa.literal_column(sequence_sql(target.namespace, table.name), sa.Text)
-                writer.execute(sa.select(sa.func.setval(sequence, last + 1, False)))
+                # `pg_sequence_last_value` is null unless the number counts as drawn, and would suggest lost commits.
+                writer.execute(sa.select(sa.func.setval(sequence, max(last, 1), last > 0)))
             writer.exec_driver_sql(f"ANALYZE {name}")
+
+
+def _is_in_use(connection: sa.Connection) -> bool:
+    """A service that has only been started has left the key of its data folder, and perhaps browser sessions."""
+    keys = connection.execute(sa.select(sa.func.count()).where(tables.api_key.c.parent.is_(None))).scalar_one()
+    return keys > 1 or any(connection.scalar(sa.select(sa.exists().select_from(table))) for table in _USED)
