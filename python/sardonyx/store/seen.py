@@ -49,7 +49,8 @@ def note(database: Database, source: SourceKey, parts: Mapping[str, Mapping[int,
         with database.writing() as connection:
             insert = (sqlite if connection.dialect.name == "sqlite" else postgresql).insert(tables.seen)
             values = {name: insert.excluded[name] for name in Seen._fields}
-            connection.execute(insert.on_conflict_do_update(["source", "part", "digest"], set_=values), rows)
+            upsert = insert.on_conflict_do_update(index_elements=["source", "part", "digest"], set_=values)
+            connection.execute(upsert, rows)
 
 
 def forget(database: Database, source: SourceKey, parts: Collection[str], before_s: int) -> None:
