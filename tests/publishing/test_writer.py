@@ -2,6 +2,7 @@
 
 import gzip
 import pickle
+from contextlib import aclosing, nullcontext
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -14,9 +15,14 @@ from sardonyx.publishing.outlines import OUTLINE_TYPE, outline_body
 from sardonyx.publishing.settings import PublishingSettings
 from sardonyx.publishing.writer import open_store
 from sardonyx.service import ServiceSettings
+from sardonyx.service.connectors.pipeline import JobSettings
+from sardonyx.service.sources.context import Context
+from sardonyx.service.sources.memory import Memory
 from sardonyx.settings import Limits
+from sardonyx.spark.publishing.target import SourceWriter
 from sardonyx.store.lookup import Lookup
 from sardonyx.store.once import key_paths
+from sardonyx.store.pipelines import Key, Run, load
 from sardonyx.store.service.maintenance import retention
 from tests.publishing.conftest import Rig
 from tests.support.databases import sql
@@ -266,3 +272,32 @@ def test_a_writer_creates_no_store(database, tmp_path):
     with pytest.raises(SettingsError, match=r"does not exist; .* start this release's service first"):
         open_store(database, "missing")
     assert not list(tmp_path.iterdir())
+
+
+@pytest.mark.parametrize("ignores", [False, True])
+def test_a_record_outlasts_retention_and_its_reformatting_is_reported(rig, monkeypatch, ignores):
+    async def look():
+        async with aclosing(source.batches()) as batches:
+            await anext(batches)
+
+    def send(declaration=""):
+        executor = rig.executor().writer
+        monkeypatch.setattr(executor._tenants, "now", lambda: now)
+        writer = SourceWriter(store, executor, run, load(store, key).options)
+        counts = writer.publish([Message(f"<all{declaration}><r>1</r></all>".encode())])
+        rig.run(look())
+        return counts.stored, counts.duplicates
+
+    store, key, now = rig.service.store, Key("job", "shop"), datetime.now(UTC)
+    rig.subscribe("s", "//r", "shop")
+    context = Context(rig.service.stages.supervisor.shared, Memory(store, rig.service.clock, *key), nullcontext())
+    source = JobSettings(pipeline="job", record="r", ignore_formatting=ignores).source(context)
+    rig.run(look())
+    run = Run.begin(store, key)
+    assert send() == (1, 0)
+    sql(rig.url, "DELETE FROM notification; DELETE FROM document")
+    now += timedelta(days=40)
+    assert (send(), reported(rig.service)) == ((0, 1), [])
+    expected = ((0, 1), []) if ignores else ((1, 0), ["source-repeat formatting"])
+    assert (send(" xmlns:x='urn:x'"), reported(rig.service)) == expected
+    assert load(store, key).reformatted == 0

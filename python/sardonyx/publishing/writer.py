@@ -22,6 +22,7 @@ from sardonyx.publishing.demand import Demand
 from sardonyx.publishing.identity import Incoming
 from sardonyx.publishing.intake.policy import MESSAGES
 from sardonyx.publishing.intake.reader import Brought, Reader, letter_times
+from sardonyx.publishing.intake.seen_records import DeliveredRecords, RecordSource
 from sardonyx.publishing.outlines import Outline, can_outline, outline_keys
 from sardonyx.publishing.remarks import Remarks
 from sardonyx.publishing.settings import PublishingSettings
@@ -70,6 +71,8 @@ class Written:
     """Documents that were refused."""
     notifications: int = 0
     """Of the stored documents, without those of joins and delayed subscriptions."""
+    reformatted: int = 0
+    """Records that were taken for new because of their formatting alone."""
 
     @property
     def duplicates(self) -> int:
@@ -114,6 +117,7 @@ class Writer:
         """`store` is from `open_store`. The index is read from `folder` if a `SavedIndex` has put one there."""
         self._settings, self._store, self._folder = settings, store, Path(folder)
         self._arrivals = ArrivalClock(settings.broker.joins.ahead)
+        self._records: dict[tuple[str, str, bool], DeliveredRecords] = {}
         self._load()
 
     def _load(self) -> None:
@@ -130,7 +134,7 @@ class Writer:
 
     def publish(
         self, messages: Sequence[Message], stream: str | None, *, source: str, record: str | None = None,
-        skip_repeated_records: bool | None = None, on_stored: OnStored | None = None,
+        skip_repeated_records: bool | None = None, ignore_formatting: bool = False, on_stored: OnStored | None = None,
     ) -> Written:  # fmt: skip
         """Publish messages in their order, as the service's source of this name and settings would.
 
@@ -145,14 +149,27 @@ class Writer:
         named = [intake.events.named(each, stream) for each in messages]
         decoder = intake.decoder(source, stream, record, skip_repeated_records)
         places = {each.place for each in messages if each.place and each.name and not each.document_id}
-        for decoded in decoder.portions(named) if decoder.is_needed(named) else [named]:
+        records = self._records_of(call, decoder.record_key, ignore_formatting) if decoder.may_skip_records else None
+        for parts in decoder.portions(named) if decoder.is_needed(named) else [named]:
+            decoded = parts if records is None else records.without_repeats(parts)
             offsets = {each.name for each in decoded if isinstance(each, Message) and each.place in places}
             portion = _Portion(*intake.read_all(decoded, stream, MESSAGES, reads_times=False), offsets)
             retried(partial(self._write, call, portion))
-            written.documents += len(portion.brought) + len(portion.faulty)
+            written.documents += len(portion.brought) + len(portion.faulty) + len(parts) - len(decoded)
             written.unwanted += portion.unwanted
             written.dead_letters += len(portion.refused) + len(portion.faulty)
+        if records is not None:
+            written.reformatted = retried(records.commit)
         return written
+
+    def _records_of(self, call: _Call, record_key: str, ignores_formatting: bool) -> DeliveredRecords:
+        key = (call.source, call.stream or "")
+        if (records := self._records.get((*key, ignores_formatting))) is None:
+            keep_days = self._settings.stream(call.stream).keep_days
+            source = RecordSource(self._store, key, keep_days, ignores_formatting, self._tenants.now)
+            records = self._records[*key, ignores_formatting] = DeliveredRecords(source, record_key)
+        records.discard()
+        return records
 
     def _refresh(self) -> None:
         if self._store.version < self._population.index.version:  # the store was restored from a backup

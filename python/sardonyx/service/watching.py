@@ -68,7 +68,8 @@ class Watch:
         with self._saving:
             self._is_closed = True
             if self._last_letter is not None:
-                watched.save(self._store, watched.Watched(self._last_letter, is_running=False))
+                last = self._stages.publishing.last_document
+                watched.save(self._store, watched.Watched(self._last_letter, is_running=False, last_document=last))
 
     def _save(self, last_letter: int) -> None:
         with self._saving:

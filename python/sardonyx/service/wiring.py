@@ -75,6 +75,7 @@ class Stages:
         self.supervisor = Supervisor(settings, store, clock, self.intake)
         self.feeds = AddedFeeds(self.supervisor, self.tenants)
         self.publishing.timekeeper.outages.progress = lambda: self.supervisor.progress(tenant_joins.owners())
+        self.publishing.timekeeper.outages.of_tenants = self.supervisor.progress_of_tenants
         self.identity = self.supervisor.shared.service_id
         self.log = Log(store, self.tenants.buffers_of)
         streams = ChainMap[str, StreamRules](dict(settings.streams), population.streams.added)

@@ -19,7 +19,19 @@ from sardonyx.store import tables
 from sardonyx.store.db import engines
 from sardonyx.store.db.database import Database
 
-__all__ = ["Counts", "Key", "Options", "Pipeline", "RevokedError", "Run", "find", "load", "load_in", "replace_offsets"]
+__all__ = [
+    "Counts",
+    "Key",
+    "Options",
+    "Pipeline",
+    "RevokedError",
+    "Run",
+    "add_reformatted",
+    "find",
+    "load",
+    "load_in",
+    "replace_offsets",
+]
 
 _pipeline, _offset = tables.pipeline.c, tables.pipeline_offset.c
 _MARK = "INSERT INTO sardonyx_pipeline_document (document) SELECT unnest(%s::bigint[])"
@@ -50,6 +62,7 @@ class Options(NamedTuple):
     skip_repeated_records: bool | None = None
     group: str | None = None
     """The consumer group, if the source is a Kafka topic."""
+    ignore_formatting: bool = False
 
 
 class Counts(NamedTuple):
@@ -96,6 +109,8 @@ class Pipeline:
     lag_records: int | None
     """The offsets between these and the ends that the driver saw last."""
     counts: Counts
+    reformatted: int = 0
+    """The records that were published again for their formatting alone, and that the service has yet to report."""
 
     def lag_seconds(self, now: datetime) -> float | None:
         """The time since `completed_until`."""
@@ -136,7 +151,15 @@ def load_in(connection: sa.Connection, key: Key) -> Pipeline | None:
         offsets,
         None if row.end_offsets is None else max(row.end_offsets - sum(offsets.values()), 0),
         Counts(*(getattr(row, name) for name in Counts._fields)),
+        row.reformatted,
     )
+
+
+def add_reformatted(database: Database, key: Key, count: int) -> None:
+    """Change `Pipeline.reformatted`."""
+    own = sa.update(tables.pipeline).filter_by(**key._asdict())
+    with database.writing() as connection:
+        connection.execute(own.values(reformatted=_pipeline.reformatted + count))
 
 
 def replace_offsets(connection: sa.Connection, key: Key, offsets: Mapping[int, int]) -> None:

@@ -750,8 +750,10 @@ watch = Table(
     metadata,
     Column("last_letter", BigInteger, primary_key=True, autoincrement=False),
     Column("is_running", Boolean, nullable=False),
+    Column("last_document", BigInteger),
 )
-"""At most one row: the last dead letter that notices have counted, and whether a service has yet to stop in order."""
+"""At most one row: the last dead letter that notices have counted, whether a service has yet to stop in order, and
+after such a stop the newest document at that time."""
 
 deleted = Table(
     "sardonyx_deleted", metadata, Column("reader", Text, primary_key=True), Column("up_to", BigInteger, nullable=False)
@@ -773,6 +775,7 @@ pipeline = Table(
         Column(name, NUMBER, nullable=False, server_default="0")
         for name in ("batches", "documents", "stored", "duplicates", "dead_letters", "notifications")
     ),
+    Column("reformatted", BigInteger, nullable=False, server_default="0"),
 )
 """The sources that the service leaves to Spark; see `pipelines.Pipeline`. Only the driver with the token `run` may
 publish one. `end_offsets` is the sum of the ends of its topic's partitions."""

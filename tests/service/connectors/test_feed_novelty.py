@@ -162,7 +162,12 @@ def test_warnings_that_change_together_notify(tmp_path):
 
 @pytest.mark.parametrize(
     ("count", "days", "expected"),
-    [(9, 2, (9, ["source-repeat common edit"])), (10, 2, (0, ["source-loss common edit"])), (3, 8, (0, []))],
+    [
+        (2, 8, (2, ["source-repeat common edit"])),
+        (9, 2, (9, ["source-repeat common edit"])),
+        (10, 2, (0, ["source-loss common edit"])),
+        (3, 8, (0, [])),
+    ],
 )
 def test_an_edit_of_recent_entries_is_never_withheld_silently(tmp_path, count, days, expected):
     async def go():
@@ -192,6 +197,19 @@ def test_a_fixed_list_of_undated_states_that_change_together_notifies(tmp_path):
         return [post(f"line{n}", None, f"From station {n} to the harbour: {state}") for n in range(10)]
 
     assert sorted(news(tmp_path, lines("good service"), lines("suspended"))) == [f"line{n}" for n in range(10)]
+
+
+def test_a_footer_on_entries_without_titles_and_ids_is_reported(tmp_path):
+    """Such entries may be warnings, so they are not withheld."""
+
+    async def go():
+        async with serving() as site, following(tmp_path, feed=f"{site.url}/feed") as (service, reader):
+            for footer, names in (("", range(10)), ("Copyright 2027", ["new", *range(10)])):
+                site.put("/feed", rss(*(f"<item><description>Story {n}. {footer}</description></item>" for n in names)))
+                await reader.look()
+            return len(await told(service)), reported(service)
+
+    assert asyncio.run(go()) == (11, ["source-repeat common edit"])
 
 
 def test_feeds_that_replace_others_in_the_settings_lose_no_news_and_send_no_backlog(tmp_path):

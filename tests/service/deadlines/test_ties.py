@@ -1,13 +1,16 @@
 """What equal or nearly equal timestamps have decided is shown wherever the notification is."""
 
 from dataclasses import replace
+from datetime import timedelta
 
 import pytest
 
 from sardonyx.service.accounts import endpoints
 from sardonyx.service.delivery import timed
 from sardonyx.service.publishing.notices import has_tie
+from sardonyx.service.publishing.outages import Progress
 from sardonyx.store import Delivery
+from sardonyx.store.details import Outage
 from tests.service.conftest import soon
 from tests.service.deadlines.conftest import GRACE, UNSHIPPED, for_both_owners, on_both, order, ship
 from tests.service.deadlines.inputs import SHIPPED, send
@@ -55,6 +58,42 @@ def test_an_absence_is_uncertain_if_a_reply_to_no_other_request_came_shortly_bef
     assert causes == {"oold": [], "oearly": ["overtaken"], "oagain": [], "oalone": []}
     assert [each.details.is_uncertain for each in past.told("heartbeat")] == [False] * 5
     assert reported(past.service) == []
+
+
+def test_the_absence_of_a_chain_is_uncertain_if_its_reply_came_shortly_before(past):
+    def paid(name):
+        return replace(order(name), document_id=f"p{name}", payload=f"<paid><id>{name}</id></paid>")
+
+    past.start()
+    past.subscribe(
+        "shop/order[id->a] FOLLOWED BY{a = b, 1 h} shop/paid[id->b] NOT FOLLOWED BY{b = c, 1 min} depot/ship[order->c]"
+    )
+    for documents in ([order("early"), order("alone")], [ship("early", 0)], [paid("early"), paid("alone")]):
+        send(past, *documents)
+        past.idle(18)
+    past.idle(72 + GRACE)
+    causes = {each.document_id: [it.cause for it in each.details.outages] for each in past.told()}
+    assert (causes, reported(past.service)) == ({"pearly": ["overtaken"], "palone": []}, [])
+
+
+@for_both_owners
+def test_an_absence_is_uncertain_while_another_tenants_feed_is_unread(past, tenant, monkeypatch):
+    def outages(name, *feeds):
+        monkeypatch.setattr(past.service.stages.supervisor, "paused", {(it.source, it.stream): it for it in feeds})
+        send(past, order(name))
+        past.idle(72 + GRACE)
+        return past.told()[-1].details.outages
+
+    past.start()
+    past.become(tenant)
+    past.subscribe()
+    now = past.clock.now()
+    read, elsewhere = Progress("@rival:a", "depot", now + timedelta(days=1)), Progress("@rival:a", "shop", now)
+    assert outages(1, read, elsewhere) == ()
+    failing = Progress("@rival:b", "depot", None, Outage("failing", now, None, "@rival:b", "depot"))
+    for name, feed in enumerate((failing, Progress("@rival:b", "depot", now)), 2):
+        assert outages(name, read, feed) == (Outage("backlog", now, stream="depot"),)
+    assert past.absent() == ["o1", "o2", "o3"]
 
 
 def test_a_notice_says_that_a_stream_is_too_busy_to_look_for_earlier_replies(past, monkeypatch):

@@ -12,8 +12,9 @@ from sardonyx.service.contracts.sources import Batch, Source
 from sardonyx.service.publishing.conditions import Conditions
 from sardonyx.service.sources import health, runner
 from sardonyx.service.sources.record_notices import note_records
-from sardonyx.store import Delivery
+from sardonyx.store import Delivery, Store
 from sardonyx.store.service import watched
+from tests.service.conftest import make
 from tests.service.deadlines.conftest import on_both, order
 from tests.service.deadlines.inputs import Depot, start_with
 from tests.service.scripted_sources import Given
@@ -145,11 +146,15 @@ def test_the_warnings_of_batches_are_told_whatever_their_numbers(rig):
     assert rig.wait(minutes=10) == ["source-warning-ended"]
 
 
-@pytest.mark.parametrize(("events", "expected"), [(None, ["source-warning"]), (False, [])])
-def test_dropped_duplicates_are_told_unless_they_are_declared_repeats(rig, monkeypatch, events, expected):
-    monkeypatch.setattr(health, "_REDELIVERY_SECONDS", 0)
+@pytest.mark.parametrize(
+    ("events", "seconds", "expected"), [(None, 0, [False]), (None, 60, [True]), (False, 0, []), (False, 60, [])]
+)
+def test_dropped_duplicates_are_told_unless_they_are_declared_repeats(rig, monkeypatch, events, seconds, expected):
+    monkeypatch.setattr(health, "_REDELIVERY_SECONDS", seconds)
     pushing(rig, events=events)(*[Batch([Message("<t>20</t>", document_id="sensor")]) for _ in range(2)])
-    assert rig.wait(minutes=1) == expected
+    notices = rig.notices_after(minutes=1)
+    assert all("were dropped" in each.text for each in notices)
+    assert ["probably redeliveries" in each.text for each in notices] == expected
 
 
 def test_a_skipped_member_of_an_archive_is_told(rig):
@@ -335,3 +340,31 @@ def test_a_notice_makes_no_old_document_late_for_a_join_of_all_streams(rig):
         assert rig.wait(minutes=1) == ["source-loss"]
         rig.publish(document)
     assert (rig.absent(), rig.service.dead_letters()) == (["s"], [])
+
+
+def test_documents_that_bypass_once_per_while_the_service_is_down_are_told(rig):
+    def restart(meanwhile=lambda: None):
+        rig.stop()
+        meanwhile()
+        rig.start()
+        return rig.wait(minutes=2)
+
+    def without_start(publish):
+        service = make(rig.folder, rig.clock, store=rig.store)
+        publish(service)
+        rig.run(service.close())
+
+    def own(service, name):
+        rig.run(service.publish_many([Document(name, "<a k='1'/>", "shop")]))
+
+    def foreign():
+        with Store(url) as store:
+            store.publish([Document("repeat", "<a k='1'/>", "shop")], store.broker())
+
+    url = rig.start().store.engine.url.render_as_string(hide_password=False)
+    rig.service.register(Subscription("s", "/a", stream="shop"), Delivery(once_per="/a/@k"))
+    assert rig.wait(minutes=1) == []
+    own(rig.service, "first")
+    assert restart() == []
+    assert restart(lambda: without_start(lambda service: own(service, "second"))) == []
+    assert restart(foreign) == ["stream-warning"]

@@ -61,6 +61,11 @@ class Decoder:
         """The `idempotency_key` of the records whose repeats are skipped. It is stored."""
         return f"a record of {self.source}"
 
+    @property
+    def may_skip_records(self) -> bool:
+        """Whether any record may get the `record_key`."""
+        return self.reader.record is not None and self.skips_repeated_records is not False
+
     def is_needed(self, messages: Sequence[Message | Document]) -> bool:
         """Whether any of the messages may not be a document as it is. Does not block."""
         # Finding the entities that a message uses reads all of it, so that is left to `portions`.

@@ -28,11 +28,11 @@ from sardonyx.inputs.trimmed import untrimmed
 from sardonyx.model import Document
 from sardonyx.publishing.intake.decoding import size_of
 from sardonyx.publishing.intake.policy import FILES
+from sardonyx.publishing.intake.seen_records import SeenRecords
 from sardonyx.service.contracts.backoff import Backoff
 from sardonyx.service.contracts.sources import Batch, Source, SourceError, SourceSettings
 from sardonyx.service.sources.context import Context
-from sardonyx.service.sources.record_notices import report_skipped
-from sardonyx.service.sources.records import SeenRecords
+from sardonyx.service.sources.record_notices import record_source, report_skipped
 from sardonyx.system.folders import below
 from sardonyx.system.locations import local_path
 
@@ -141,7 +141,8 @@ class FolderSource(Source):
         self._before_commit = self._report_moved_records if may_repeat else None
         self._record = None if self._has_messages else settings.record
         is_skipping = self._record is not None and self._decoder.skips_repeated_records
-        self._seen = SeenRecords(context, ignore_formatting=settings.ignore_formatting) if is_skipping else None
+        own = record_source(context, ignore_formatting=settings.ignore_formatting)
+        self._seen = SeenRecords(own) if is_skipping else None
         self._batch = _Batch()
         self._unfinished: dict[str, _Unfinished] = {}
         self._broker = Broker(broker)

@@ -21,8 +21,6 @@ def check_for_spark(source: SourceSettings, service_settings: Any) -> None:
         reason = "Spark stores only what this service wants, so other sites would miss documents; remove `site`"
     elif source.extract is not None:
         reason = "`extract` is not supported on Spark; let the service read this source"
-    elif source.ignore_formatting:
-        reason = "`ignore_formatting` is not supported on Spark; let the service read this source"
     else:
         return
     raise SettingsError(f"source {source.name}: {reason}")
@@ -49,4 +47,4 @@ class JobSettings(SourceSettings, frozen=True):
         """The source that follows the job."""
         from sardonyx.service.sources.pipelines import PipelineSource  # settings load without the service
 
-        return PipelineSource(context, Options(self.record, self.skip_repeated_records))
+        return PipelineSource(context, Options(self.record, self.skip_repeated_records, None, self.ignore_formatting))

@@ -11,6 +11,7 @@ from sardonyx.store import Store
 from sardonyx.store.columns import PublishedColumns, parts_of
 from sardonyx.store.reading import history
 from sardonyx.store.records import Published
+from sardonyx.store.service import watched
 
 __all__ = ["Bypassed", "Unselected"]
 
@@ -57,6 +58,22 @@ class Unselected(Bypassed):
     def __init__(self, population: LiveSubscriptions) -> None:
         super().__init__(population.store)
         self._population = population
+        self._resumed: int | None = None
+        self.last_document: int | None = None
+        """After `close`, the newest document that has been looked at."""
+        self.resume()
+
+    def resume(self) -> None:
+        """Let the next look cover the time since a service last stopped in order."""
+        if (last := watched.load(self._store).last_document) != self._resumed:
+            self._last, self._resumed, self._own = last, last, Counter()
+
+    def close(self) -> None:
+        """Look for the last time. A service that has never started may have published too, so it moves the mark."""
+        last = self.look()
+        if self._resumed is not None and self._resumed != last:
+            watched.move_last_document(self._store, self._resumed, last)
+        self.last_document = last
 
     @property
     def is_needed(self) -> bool:
@@ -67,8 +84,11 @@ class Unselected(Bypassed):
     def _has_options(self) -> bool:
         return bool(self._population.once.by_id or self._population.areas.shapes)
 
-    def look(self) -> None:
-        """Report the documents since the last call. The service itself matches subscriptions with a delay."""
+    def look(self) -> int:
+        """Report the documents since the last call, and return the newest number.
+
+        The service itself matches subscriptions with a delay.
+        """
         population = self._population
         for stream in self.streams():
             profile, rules = population.profile(stream), list(population.once.by_id.values())
@@ -76,5 +96,7 @@ class Unselected(Bypassed):
             if has_areas or any(each.stream in (None, stream) and not each.delay_ms for each in rules):
                 about = Document("", None, stream or None)
                 population.streams.warn(about, "bypassed", _UNSELECTED, "publish through the service")
+        last = self._last or 0
         if not self._has_options:
             self.rest()
+        return last

@@ -18,7 +18,7 @@ from sardonyx.model import DeadLetter, Notification
 from sardonyx.publishing.recipients import Recipients
 from sardonyx.service.clock import Clock
 from sardonyx.service.publishing.deadlines import Deadlines
-from sardonyx.service.publishing.outages import seen_by
+from sardonyx.service.publishing.outages import Progress, seen_by, unread_by_stream
 from sardonyx.service.publishing.overtaking import Overtaking, downtime_before, overtaken
 from sardonyx.service.publishing.pauses import Window
 from sardonyx.service.publishing.timekeeper import Timekeeper
@@ -74,6 +74,8 @@ class Describer:
         self._clock, self._settings, self._overtaking = clock, settings, overtaking
         self._joins: dict[str, _Join | None] = {}
         self._is_quiet = cache(deadlines.is_quiet)
+        self._unread: dict[str, dict[str, datetime]] = {}
+        """By owner, for the streams that it may read."""
         self.count = 0
         """How many notifications it has described."""
 
@@ -135,6 +137,20 @@ class Describer:
     @cached_property
     def _outages(self) -> list[Outage]:
         return self._timekeeper.all_outages()
+
+    @cached_property
+    def _feeds_of_tenants(self) -> Sequence[Progress]:
+        return self._timekeeper.outages.of_tenants()
+
+    def _unawaited(self, join: _Join, due: datetime | None) -> Iterator[Outage]:
+        """The streams in which another tenant's feed may still hold a partner. Nothing tells whose feed, or why."""
+        if (unread := self._unread.get(join.owner)) is None:
+            readable, found = self._deadlines.readable(join.owner), unread_by_stream(self._feeds_of_tenants, join.owner)
+            unread = {name: since for name, since in found.items() if readable is None or name in readable}
+            self._unread[join.owner] = unread
+        for stream in unread if join.awaited is None else join.awaited:
+            if due is not None and unread.get(stream, due) < due:
+                yield Outage("backlog", unread[stream], stream=stream)
 
     def _join(self, subscription_id: str) -> _Join | None:
         if subscription_id not in self._joins:
@@ -209,7 +225,7 @@ class Describer:
             if resumed_at and each.due and join.paused.opened(each.due) < resumed_at:
                 # A late request, whose reply may have come while the subscription was paused.
                 lost = chain(lost, [Outage("rebuilt", resumed_at, resumed_at)])
-            during = islice(self._during(each, join, arrival), _OUTAGES)
+            during = islice(chain(self._during(each, join, arrival), self._unawaited(join, each.due)), _OUTAGES)
             doubts = chain(islice(filter(None, lost), 1), retried.get(each.notification_id, ()), during)
             if outages := tuple(dict.fromkeys((*doubts, *said[each.notification_id].outages)))[:_OUTAGES]:
                 said[each.notification_id] = replace(said[each.notification_id], outages=outages)
@@ -234,7 +250,7 @@ class Describer:
         """By notification id, why a request may have arrived after its reply: downtime, or else a reply just before."""
         dated, found = set(self._timekeeper.pauses.dated), dict[str, list[Outage]]()
         suspects: dict[tuple[str, Outage], dict[int, list[str]]] = {}
-        others: dict[str, list[tuple[str, int, datetime]]] = {}
+        others: dict[str, list[tuple[Notification, int, datetime]]] = {}
         for each, join, arrival in absences:
             details = said[each.notification_id]
             if (details.stream or "") in dated or not arrival or not details.document:
@@ -243,10 +259,12 @@ class Describer:
                 requests = suspects.setdefault((each.subscription_id, downtime), {})
                 requests.setdefault(details.document, []).append(each.notification_id)
             elif not each.uncertainty:
-                others.setdefault(each.subscription_id, []).append((each.notification_id, details.document, arrival))
+                others.setdefault(each.subscription_id, []).append((each, details.document, arrival))
         for name, own_requests in others.items():
-            early = self._overtaken(name, {number: at for _, number, at in own_requests})
-            found |= {each: [Outage("overtaken", at, at)] for each, number, at in own_requests if number in early}
+            earlier = {document for each, *_ in own_requests for document in each.documents[:-1]}
+            early = self._overtaken(name, {number: at for _, number, at in own_requests}, earlier)
+            marked = ((each, at) for each, number, at in own_requests if number in early)
+            found |= {each.notification_id: [Outage("overtaken", at, at)] for each, at in marked}
         for (name, downtime), requests in suspects.items():
             numbers: Collection[int] = requests
             own, broker = self._joins[name], self._deadlines.find(name)
@@ -256,16 +274,24 @@ class Describer:
             found |= {each: [downtime] for number in numbers for each in requests[number]}
         return found
 
-    def _overtaken(self, subscription_id: str, requests: Mapping[int, datetime]) -> Collection[int]:
-        """Derived documents are not stored, and a join without a key cannot tell whose reply a document is."""
+    def _overtaken(
+        self, subscription_id: str, requests: Mapping[int, datetime], earlier: Collection[str]
+    ) -> Collection[int]:
+        """`earlier` are the ids of the documents that precede the requests in their chains.
+
+        Derived documents are not stored, and a join without a key cannot tell whose reply a document is.
+        """
         join, running = self._joins[subscription_id], self._deadlines.find(subscription_id)
-        if not (join and running) or len(join.outline.operators) > 1 or join.outline.reads_derived:
+        if not (join and running) or join.outline.reads_derived:
             return ()
         if not (join.outline.keys and join.outline.window_us):
             return ()
         streams, window_us = self._deadlines.streams_of(subscription_id), join.outline.window_us
+        chains = None
+        if len(join.outline.operators) > 1:
+            chains = {at for own in self._lookup.numbers(earlier, streams).values() for at in own.values()}
         return self._overtaking.find(
-            self._lookup, running[1], subscription_id, requests, streams, window_us, join.wording
+            self._lookup, running[1], subscription_id, requests, streams, window_us, join.wording, chains
         )
 
     def _missed(self, since: datetime, letters: Sequence[DeadLetter]) -> list[Missed]:

@@ -11,7 +11,7 @@ from sardonyx.store.details import Outage
 from sardonyx.store.scope import prefix_in
 from sardonyx.store.uptime import Origin
 
-__all__ = ["Input", "Outages", "Progress", "seen_by"]
+__all__ = ["Input", "Outages", "Progress", "seen_by", "unread_by_stream"]
 
 _KEPT = 100
 """Outages of one origin; beyond that, the oldest two become one."""
@@ -69,6 +69,8 @@ class Outages:
     def __init__(self) -> None:
         self.progress: Callable[[], Sequence[Progress]] = tuple
         """Tells how the sources fare now."""
+        self.of_tenants: Callable[[], Sequence[Progress]] = tuple
+        """As `progress`, for the feeds of all tenants, whether or not these have joins."""
         self._known: dict[Origin, list[Outage]] = {}
         self._losses: dict[Origin, list[Outage]] = {}
         """Never merged with the other outages, for which a longer window makes up."""
@@ -146,3 +148,13 @@ def seen_by(outages: Sequence[Outage], streams: Collection[str] | None, owner: s
     own = (each for each in outages if streams is None or each.stream is None or each.stream in streams)
     own = (each for each in own if prefix_in(each.source) in ("", owner))
     return iter(dict.fromkeys(replace(each, source=None) for each in own)) if owner else own
+
+
+def unread_by_stream(feeds: Sequence[Progress], owner: str) -> dict[str, datetime]:
+    """By stream, since when the feeds of other tenants may have had unread documents. Joins do not wait for these."""
+    unread: dict[str, datetime] = {}
+    for each in feeds:
+        since = each.read_up_to if each.outage is None else each.outage.since
+        if each.owner != owner and each.stream and since is not None:
+            unread[each.stream] = min(since, unread.get(each.stream, since))
+    return unread

@@ -47,8 +47,8 @@ _ADVICE = "publish requests with their timestamp, or give the window a negative 
 class Overtaking:
     """Looks for a reply that came shortly before its request, and after no other request with that key.
 
-    It replays the stored documents backwards in time, scaled so that the join's window covers `_RETRIES`. For the
-    publishing thread.
+    It replays the stored documents backwards in time, scaled so that the join's window covers `_RETRIES`. A chain
+    keeps its order instead, and all other documents follow it. For the publishing thread.
     """
 
     def __init__(self, streams: Streams) -> None:
@@ -56,11 +56,12 @@ class Overtaking:
 
     def find(
         self, lookup: Lookup, broker: Broker, subscription_id: str, requests: Mapping[int, datetime],
-        streams: Collection[str] | None, window_us: int, wording: Wording,
+        streams: Collection[str] | None, window_us: int, wording: Wording, chains: Collection[int] | None = None,
     ) -> set[int]:  # fmt: skip
         """Those of some undated requests, given by number with their arrivals, that a reply has overtaken.
 
-        The subscription is an absence of two blocks that read `streams`. Its owner is told if the search is incomplete.
+        The subscription is an absence that reads `streams`. If it has more than two blocks, `chains` are the documents
+        that precede the requests. Its owner is told if the search is incomplete.
         """
         allowance = self._allowances.setdefault(prefix_in(subscription_id), Bucket(_now, _SHARE, _BURST_SECONDS))
         found, is_complete, started = set[int](), False, time.thread_time()
@@ -68,11 +69,19 @@ class Overtaking:
             since = min(requests.values()) - _RETRIES
             arrivals, is_complete = lookup.before(streams, max(requests), since, _DOCUMENTS, _BYTES)
             stored = sorted(lookup.documents(list(arrivals), _BYTES) or (), reverse=True)
-            backwards = _backwards(stored, arrivals, window_us)
-            asked = [each for each in backwards if int(each.document_id) in requests]
+            if chains is None:
+                replayed = _backwards(stored, arrivals, window_us)
+                asked = [each for each in replayed if int(each.document_id) in requests]
+            else:
+                numbers = {*chains, *requests}
+                own = sorted(lookup.documents(list(numbers), _BYTES) or ())
+                replayed = _in_order([*own, *(each for each in stored if each.number not in numbers)])
+                asked = replayed[: len(own)]
             try:
-                alone, both = (_absences(broker, subscription_id, it, started + seconds) for it in (asked, backwards))
-                found = _first_of_their_keys({int(number) for _, number in alone - both}, stored, wording)
+                alone, both = (_absences(broker, subscription_id, it, started + seconds) for it in (asked, replayed))
+                ended = {int(number) for _, number in alone - both}
+                found = _first_of_their_keys(ended, stored, wording)
+                is_complete &= chains is None or {int(number) for _, number in alone}.issuperset(requests)
             except (SardonyxError, TimeoutError):  # the former if it has just been suspended
                 is_complete = False
             allowance.take(time.thread_time() - started, may_owe=True)
@@ -89,6 +98,10 @@ def _backwards(stored: Sequence[Found], arrivals: Mapping[int, datetime], window
         at = max(at + timedelta(microseconds=1), _ASKED + (newest - arrivals[each.number]) * scale)
         documents += _stamped([each], at)
     return documents
+
+
+def _in_order(stored: Sequence[Found]) -> list[Document]:
+    return [it for at, each in enumerate(stored) for it in _stamped([each], _ASKED + timedelta(microseconds=at))]
 
 
 def _first_of_their_keys(requests: Collection[int], stored: Sequence[Found], wording: Wording) -> set[int]:

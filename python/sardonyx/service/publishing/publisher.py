@@ -131,7 +131,7 @@ class Publisher:
             raise BusyError(f"documents of {waiting:,} bytes wait to be written")
         return self._groups.submit((documents, also, is_dated, read), len(documents), payload_bytes(documents))
 
-    def between(self, work: Callable[[], None]) -> None:
+    def between(self, work: Callable[[], object]) -> None:
         """Do something while nothing is published, and wait for it."""
         self._thread.call(work)
 

@@ -8,6 +8,7 @@ import shutil
 import threading
 import time
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
 from functools import partial
@@ -27,6 +28,7 @@ from sardonyx.service.publishing.tenant_joins import TenantJoins
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.service.tenants.registry import Tenants
 from sardonyx.store import Store
+from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.details import Outage
 from sardonyx.store.records import Published
 from sardonyx.store.scope import NOTICES, prefix_in
@@ -77,6 +79,7 @@ class Publishing:
     def take_over(self) -> None:
         """After the store has been claimed, load what another process may have changed while it served."""
         self._has_new_rule = start_id_rule(self.store, records=True)
+        self._publisher.between(self._publisher.unselected.resume)
         if self.settings.is_postgresql:
             self.population.refresh()
             self.population.load_streams()
@@ -111,6 +114,11 @@ class Publishing:
                 self.timekeeper.interrupt()
                 raise
             await self.notices.about_stalled_sources(self._stalled)
+
+    @property
+    def last_document(self) -> int | None:
+        """After `close`, the newest document that `look_for_bypasses` has covered."""
+        return self._publisher.unselected.last_document
 
     async def look_for_bypasses(self) -> None:
         """Report documents that another program has stored without `once_per` and areas. Call it every few seconds."""
@@ -167,6 +175,8 @@ class Publishing:
     async def close(self) -> None:
         """Wait until the accepted documents are written, and save the state of joins."""
         await self._publisher.close()
+        with suppress(*DATABASE_ERRORS):  # the next start then knows as little as after a crash
+            await asyncio.to_thread(self._publisher.unselected.close)
         await asyncio.to_thread(self.conditions.save)
 
     async def accept(self, documents: Sequence[Document], read: Read | None = None) -> Sequence[Published]:

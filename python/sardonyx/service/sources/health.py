@@ -25,7 +25,8 @@ _OF_BATCH = "batch: "
 _NUMBER = re.compile(r"\d[\d,.]*")
 _DUPLICATES_SECONDS = 60.0
 _REDELIVERY_SECONDS = 60.0
-"""For so long after a start or a failure, duplicates are taken for messages that were not acknowledged."""
+"""For so long after a start or a failure, duplicates are probably messages that were not acknowledged."""
+_EARLY = " just after a start or a failure, so they are probably redeliveries"
 
 
 def printable(text: str, characters: int = 1000) -> str:
@@ -154,11 +155,12 @@ class Health:
         self.duplicates += count
         self._resumed_at = now if self._resumed_at is None else self._resumed_at
         if count and advice is not None:
-            if now - self._resumed_at >= _REDELIVERY_SECONDS:
-                self._remark = f"If they are new events, {advice}"
-                if may_be_events:
-                    text = f"messages with the id and content of stored documents were dropped. {self._remark}"
-                    self._reporter.event("source-warning", text, cause="duplicates", count=count, logs=False)
+            is_early, remark = now - self._resumed_at < _REDELIVERY_SECONDS, f"If they are new events, {advice}"
+            if may_be_events:
+                when, cause = (_EARLY, "early duplicates") if is_early else ("", "duplicates")
+                text = f"messages with the id and content of stored documents were dropped{when}. {remark}"
+                self._reporter.event("source-warning", text, cause=cause, count=count, logs=False)
+            self._remark = self._remark if is_early else remark
             self._remark = self._remark or "A source repeats documents after a restart or a failure, which is normal"
         self.log_duplicates()
 

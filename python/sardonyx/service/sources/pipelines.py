@@ -12,7 +12,8 @@ from sardonyx.model import to_microseconds
 from sardonyx.service.contracts.sources import Batch, Source, SourceError
 from sardonyx.service.sources.context import Context, Shared
 from sardonyx.service.sources.named_streams import NamedStreams
-from sardonyx.store.pipelines import Key, Options, Pipeline, load
+from sardonyx.service.sources.record_notices import report_reformatted
+from sardonyx.store.pipelines import Key, Options, Pipeline, add_reformatted, load
 from sardonyx.store.service import pipelines
 
 __all__ = ["PipelineSource", "new_loss", "retire_pipelines", "take_back"]
@@ -41,7 +42,7 @@ class PipelineSource(Source):
             context.marks,
             context.input,
         )
-        self._named = NamedStreams(context)
+        self._named, self._reporter = NamedStreams(context), context.reporter
         self.other_streams = self._named.names
         self.state: Pipeline | None = None
         """As of the last look. Any thread may read it."""
@@ -52,6 +53,10 @@ class PipelineSource(Source):
         joined = 0
         while True:
             state = await self._look()
+            if state.reformatted > 0:
+                report_reformatted(self._reporter, state.reformatted)
+                await self._reporter.stored()
+                await asyncio.to_thread(add_reformatted, self._store, self._key, -state.reformatted)
             if new_loss(state, self._marks):
                 yield Batch(follows_loss=True, is_caught_up=False)
             while joined != state.batches:

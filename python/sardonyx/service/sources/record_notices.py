@@ -1,4 +1,4 @@
-"""Tells the owner of a source what its decoder skips, and if its setting `record` selects nothing."""
+"""Tells the owner of a source what its decoder skips or repeats, and if its setting `record` selects nothing."""
 
 from __future__ import annotations
 
@@ -6,10 +6,12 @@ from datetime import timedelta
 from functools import partial
 
 from sardonyx.publishing.intake.decoding import Decoder
+from sardonyx.publishing.intake.seen_records import RecordSource
 from sardonyx.service.publishing.conditions import Reporter
+from sardonyx.service.sources.context import Context
 from sardonyx.service.sources.health import printable
 
-__all__ = ["note_records", "report_skipped", "watch"]
+__all__ = ["note_records", "record_source", "report_reformatted", "report_skipped", "watch"]
 
 _NO_RECORD = "is skipped: it has no element"
 _PATIENCE = timedelta(hours=1)
@@ -38,3 +40,20 @@ def note_records(reporter: Reporter, record: str, has_records: bool) -> None:
     else:
         text = f"what the source delivers has no element {record!r}, so nothing is published; check its setting record"
         reporter.begin("source-warning", text, cause="no record", after=_PATIENCE)
+
+
+def record_source(context: Context, *, ignore_formatting: bool) -> RecordSource:
+    """A source of the service, whose owner is told of reformatted records."""
+    shared, key = context.shared, (context.memory.source_id, context.stream)
+    keep_days, report = shared.settings.stream(context.stream).keep_days, partial(report_reformatted, context.reporter)
+    return RecordSource(shared.store, key, keep_days, ignore_formatting, shared.clock.now, report)
+
+
+def report_reformatted(reporter: Reporter, count: int) -> None:
+    """Take how many records were published again for their formatting alone. Thread-safe."""
+    if count:
+        text = (
+            f"records that have changed only in their formatting were published again: {count:,}. To prevent that, "
+            "set ignore_formatting: true for the source in the settings"
+        )
+        reporter.event("source-repeat", text, cause="formatting")

@@ -18,6 +18,7 @@ from sardonyx.inputs.messages import Message
 from sardonyx.model import DeadLetter, Document
 from sardonyx.publishing.intake.decoding import Decoder
 from sardonyx.publishing.intake.policy import FILES, MESSAGES
+from sardonyx.publishing.intake.seen_records import DeliveredRecords
 from sardonyx.service.contracts.backoff import Backoff
 from sardonyx.service.contracts.sources import Batch, Source, SourceError
 from sardonyx.service.publishing.outages import Input, Progress
@@ -29,8 +30,7 @@ from sardonyx.service.sources.health import Health, printable
 from sardonyx.service.sources.masking import Masker
 from sardonyx.service.sources.memory import Memory
 from sardonyx.service.sources.pipelines import PipelineSource
-from sardonyx.service.sources.record_notices import watch
-from sardonyx.service.sources.records import DeliveredRecords
+from sardonyx.service.sources.record_notices import record_source, watch
 from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.details import Outage
 from sardonyx.store.pipelines import Pipeline
@@ -192,9 +192,9 @@ class Runner:
             context = Context(shared, memory, self._workers, self._tenancy, self._masker, self._inputs[None])
             if (decoder := self._decoder) is not None:
                 watch(decoder, context.reporter)
-                if decoder.reader.record is not None and decoder.skips_repeated_records is not False:
-                    ignores = self._ignore_formatting
-                    self._records = DeliveredRecords(context, decoder.record_key, ignore_formatting=ignores)
+                if decoder.may_skip_records:
+                    own = record_source(context, ignore_formatting=self._ignore_formatting)
+                    self._records = DeliveredRecords(own, decoder.record_key)
             self._source = self._make(context)
         except Exception as error:  # noqa: BLE001  it is shown, and must not end the source
             return await self._fail(error)

@@ -6,7 +6,7 @@ import asyncio
 import contextvars
 import logging
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import aclosing
 from dataclasses import replace
 from functools import partial
@@ -131,9 +131,16 @@ class Supervisor:
 
     def progress(self, tenants: Collection[str] = ()) -> list[Progress]:
         """How far the sources have been read: the operator's, and those of the tenants with some prefixes."""
-        now, owners = self.shared.clock.now(), {"", *tenants}
-        runners = (each for each in self.runners if each.is_inbound and prefix_in(each.name) in owners)
-        paused = (each for each in self.paused.values() if each.owner in owners)
+        return self._progress({"", *tenants}.__contains__)
+
+    def progress_of_tenants(self) -> list[Progress]:
+        """How far the feeds of all tenants have been read."""
+        return self._progress(bool)
+
+    def _progress(self, is_wanted: Callable[[str], bool]) -> list[Progress]:
+        now = self.shared.clock.now()
+        runners = (each for each in self.runners if each.is_inbound and is_wanted(prefix_in(each.name)))
+        paused = (each for each in self.paused.values() if is_wanted(each.owner))
         return [*(progress for each in runners for progress in each.progress(now)), *paused]
 
     def with_quiet_polls(self, stored: Sequence[SourceState]) -> list[SourceState]:

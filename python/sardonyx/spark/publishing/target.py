@@ -18,7 +18,7 @@ from sardonyx.publishing.settings import PublishingSettings
 from sardonyx.publishing.writer import Witness, Writer, open_store
 from sardonyx.spark.task_overhead import reduce_task_overhead
 from sardonyx.store import Store
-from sardonyx.store.pipelines import Counts, Options, Run
+from sardonyx.store.pipelines import Counts, Options, Run, add_reformatted
 
 if TYPE_CHECKING:
     from pyspark import Broadcast
@@ -47,10 +47,13 @@ class SourceWriter(NamedTuple):
         """Publish messages in their order. Those that are stored already count as duplicates."""
         if not messages:
             return Counts()
-        (source, stream), (record, skips, _) = self.run.key, self.options
+        (source, stream), (record, skips, _, ignores) = self.run.key, self.options
         written = self.writer.publish(
-            messages, stream, source=source, record=record, skip_repeated_records=skips, on_stored=self._note
-        )
+            messages, stream, source=source, record=record, skip_repeated_records=skips, ignore_formatting=ignores,
+            on_stored=self._note,
+        )  # fmt: skip
+        if written.reformatted:
+            add_reformatted(self.store, self.run.key, written.reformatted)
         return Counts(*(getattr(written, name) for name in Counts._fields))
 
     def _note(self, connection: sa.Connection, numbers: Sequence[int], witnesses: Sequence[Witness]) -> None:

@@ -10,7 +10,7 @@ from sardonyx.store import tables
 from sardonyx.store.prefixes import has_prefix, prefix_of
 from sardonyx.store.store import Store
 
-__all__ = ["Letters", "Watched", "letters_after", "load", "save"]
+__all__ = ["Letters", "Watched", "letters_after", "load", "move_last_document", "save"]
 
 _AT_A_TIME = 10_000
 _letter, _document = tables.dead_letter.c, tables.document.c
@@ -22,6 +22,8 @@ class Watched(NamedTuple):
 
     last_letter: int = 0
     is_running: bool = False
+    last_document: int | None = None
+    """The newest document when the service stopped in order; None while it runs, and after a crash."""
 
 
 class Letters(NamedTuple):
@@ -46,6 +48,12 @@ def save(store: Store, watched: Watched) -> None:
     with store.writing() as connection:
         if not connection.execute(sa.update(tables.watch).values(watched._asdict())).rowcount:
             connection.execute(sa.insert(tables.watch).values(watched._asdict()))
+
+
+def move_last_document(store: Store, old: int, new: int) -> None:
+    """Replace `last_document`, unless another service has done so."""
+    with store.writing() as connection:
+        connection.execute(sa.update(tables.watch).filter_by(last_document=old).values(last_document=new))
 
 
 def letters_after(store: Store, number: int) -> list[Letters]:

@@ -40,6 +40,7 @@ _TAG = re.compile(r"""</?[A-Za-z][\w:-]*+(?:\s(?:"[^"<]*+"|[^<>])*+|/)?>""")
 _HUGE_REFERENCE = re.compile(r"&#[0-9]{20,};?")
 _WORD = re.compile(rb"[\w\x80-\xff]+|\S")
 _NONE = "-"
+_NO_NAME = fingerprint("\0")
 
 
 class Article(NamedTuple):
@@ -95,6 +96,11 @@ class Article(NamedTuple):
     def mark(self) -> str:
         """Its stored form."""
         return " ".join((ENTRY, *(_NONE if each is None else str(each) for each in self)))
+
+    @property
+    def is_anonymous(self) -> bool:
+        """Whether it has no title, id or date, so that only its words tell it from other entries."""
+        return self.name == _NO_NAME
 
     @property
     def date(self) -> int | None:

@@ -14,6 +14,8 @@ _DAY = 86_400
 _WEEK = 7 * _DAY
 _FEWEST, _MANY = 3, 10
 """Fewer entries were probably changed by their author, to announce an update. So many were not, even as a minority."""
+_SAMPLE = 20
+"""At most so many anonymous entries are compared with all former ones."""
 _FIELDS = (1, 2, 3)
 """A footer may stand in several fields of an entry."""
 
@@ -31,8 +33,9 @@ class Comparison:
         found = ((key, versions.get(name)) for key, each in self._new.items() for name in _names(each))
         self._earlier = self._by_date() | {key: earlier for key, earlier in found if earlier is not None}
         """The earlier version of each new entry that has one."""
+        self._earlier |= self._by_edit()
         self.repeated = 0
-        """After `with_common_edit`, how many other articles have got the same edit as several."""
+        """After `with_common_edit`, how many other articles or anonymous entries have got the same edit as another."""
 
     def _by_date(self) -> dict[str, Article]:
         """A mark of release 0.3.0 has no name, so an old date must do that no other entry has."""
@@ -40,6 +43,17 @@ class Comparison:
         nameless = {each.published: each for each in self._former if not each.name and counts[each.published] == 2}
         old = (key for key, each in self._new.items() if self._is_older(each.published, _WEEK))
         return {key: nameless[date] for key in old if (date := self._new[key].published) in nameless}
+
+    def _by_edit(self) -> dict[str, Article]:
+        """Anonymous entries are known only by an edit that several have got: their words differ by the same amount."""
+        former = {each.words: each for each in self._former if each.is_anonymous and each.words}
+        new = {key: each.words for key, each in self._new.items() if each.is_anonymous and each.words}
+        distinct = list(dict.fromkeys(new.values()))
+        sample = distinct[:: len(distinct) // _SAMPLE + 1]
+        for edit, count in Counter(own - earlier for own in sample for earlier in former).most_common(1):
+            if count >= _FEWEST:
+                return {key: former[own - edit] for key, own in new.items() if own - edit in former}
+        return {}
 
     @property
     def has_edits(self) -> bool:
@@ -84,8 +98,9 @@ class Comparison:
             return of_settled >= _MANY or ((of_old >= _FEWEST or of_undated >= _MANY) and 2 * of_all > known)
 
         common = set(filter(is_common, every))
-        others = Counter(edit for key, edit in edits.items() if edit and edit not in common and not may_be_warning(key))
-        self.repeated = sum(count for count in others.values() if count >= _FEWEST)
+        rest = (key for key, edit in edits.items() if edit and edit not in common)
+        others = Counter(edits[key] for key in rest if self._entries[key].is_anonymous or not may_be_warning(key))
+        self.repeated = sum(count for count in others.values() if count > 1)
         return {key for key, edit in edits.items() if edit in common}
 
     def _has_turnover(self) -> bool:

@@ -24,6 +24,7 @@ from sardonyx.profiles import Profile
 from sardonyx.publishing.identity import fingerprint, shortened
 from sardonyx.publishing.intake.events import numbered
 from sardonyx.publishing.intake.policy import ENTRIES, FILES
+from sardonyx.publishing.intake.seen_records import digest_without_formatting
 from sardonyx.service.connectors.feed.articles import ENTRY
 from sardonyx.service.connectors.feed.contents import Contents, ContentsReader
 from sardonyx.service.connectors.feed.losses import Losses, abandoned, failing_marks
@@ -35,8 +36,7 @@ from sardonyx.service.contracts.sources import Batch, Source, SourceError
 from sardonyx.service.sources.context import Context
 from sardonyx.service.sources.fetching import ACCEPT_XML, REQUESTS_PER_HOST, FeedPool, FetchError, Response
 from sardonyx.service.sources.links import Downloader
-from sardonyx.service.sources.record_notices import note_records, watch
-from sardonyx.service.sources.records import digest_without_formatting, report_reformatted
+from sardonyx.service.sources.record_notices import note_records, report_reformatted, watch
 
 __all__ = ["FeedSettings", "FeedSource"]
 
@@ -293,7 +293,7 @@ class FeedSource(Source):
         memory, resumed_since = self._memory, self._memory.backlog_since
         marks, documents, reformatted = await self._work(self._documents, contents, published)
         yield Batch(_oldest_first(documents), policy=FILES, is_backlog=self._is_backlog(contents.documents))
-        report_reformatted(self._context, reformatted)
+        report_reformatted(self._context.reporter, reformatted)
         is_first = memory.backlog_since is not None
         entries = await self._work(self._sorter.sort, contents, published, resumed_since)
         if is_first and entries.backlog:  # whatever interrupts this poll, the next one knows what was there

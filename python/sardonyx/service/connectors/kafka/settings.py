@@ -90,5 +90,6 @@ class TopicSettings(SourceSettings, frozen=True):
         skips_history = cluster.config.get("auto.offset.reset") in ("latest", "largest", "end")
         topic = TopicSource(context, cluster, self._topics[0], group, f"{self.name} {group}" if skips_history else None)
         if self.runs_on == "spark":
-            return SparkTopicSource(context, Options(self.record, self.skip_repeated_records, group), topic)
+            options = Options(self.record, self.skip_repeated_records, group, self.ignore_formatting)
+            return SparkTopicSource(context, options, topic)
         return topic

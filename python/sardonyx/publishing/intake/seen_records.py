@@ -6,20 +6,22 @@ import hashlib
 import json
 import re
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
+from datetime import datetime
 from itertools import islice
 from operator import itemgetter
+from typing import NamedTuple
 
 from sardonyx._core import is_json
 from sardonyx.inputs.encoding import as_bytes
 from sardonyx.inputs.messages import Message
 from sardonyx.model import Document
-from sardonyx.service.sources.context import Context
-from sardonyx.store import seen
+from sardonyx.store import Store, seen
 from sardonyx.store.seen import Seen
+from sardonyx.store.withholding import SourceKey
 
-__all__ = ["DeliveredRecords", "SeenRecords", "digest_without_formatting", "report_reformatted"]
+__all__ = ["DeliveredRecords", "RecordSource", "SeenRecords", "digest_without_formatting"]
 
 _START_TAG = re.compile(rb"""<[^\s!?/>]++(?:[^"'>]++|"[^"]*+"|'[^']*+')*+>""")
 _ATTRIBUTE = re.compile(rb"""\s++([^\s=]++)\s*+=\s*+("[^"]*+"|'[^']*+')""")
@@ -45,28 +47,29 @@ def digest_without_formatting(payload: bytes | str, salt: str = "") -> int:
         declared = [each for each in _ATTRIBUTE.findall(tag[0]) if _is_declaration(each[0])]
         bare = _ATTRIBUTE.sub(lambda each: b"" if _is_declaration(each[1]) else each[0], tag[0])
         data = data[: tag.start()] + bare + data[tag.end() :]
-        used = ((name, uri[1:-1]) for name, uri in declared if name == b"xmlns" or name[6:] + b":" in data)
-        data += repr(sorted(used)).encode()
+        used = [(name, uri[1:-1]) for name, uri in declared if name == b"xmlns" or name[6:] + b":" in data]
+        data += repr(sorted(used)).encode() if used else b""
     return _digest(salt.encode(errors="replace") + b"\0" + data)
 
 
-def report_reformatted(context: Context, count: int) -> None:
-    """Tell the owner of a source that records were published again for their formatting alone."""
-    if count:
-        text = (
-            f"records that have changed only in their formatting were published again: {count:,}. To prevent that, "
-            "set ignore_formatting: true for the source in the settings"
-        )
-        context.reporter.event("source-repeat", text, cause="formatting")
+class RecordSource(NamedTuple):
+    """A source whose records are remembered."""
+
+    store: Store
+    key: SourceKey
+    keep_days: float | None
+    """The retention of its stream."""
+    ignores_formatting: bool
+    now: Callable[[], datetime]
+    on_reformatted: Callable[[int], object] | None = None
+    """Gets how many records were published again for their formatting alone."""
 
 
 class SeenRecords:
     """The records that a source has published. Its methods block; for one thread at a time."""
 
-    def __init__(self, context: Context, *, ignore_formatting: bool) -> None:
-        self._context, self._store, self._ignores = context, context.shared.store, ignore_formatting
-        self._source = (context.memory.source_id, context.stream)
-        days = context.shared.settings.stream(context.stream).keep_days
+    def __init__(self, source: RecordSource) -> None:
+        self._store, self._source, days, self._ignores, self._clock, self._on_reformatted = source
         self._stored_seconds = float("inf") if days is None else days * _DAY / 2
         """A younger record is left to the intake, which tells when a join loses an equal event."""
         self._unsaved: dict[str, dict[int, Seen]] = defaultdict(dict)
@@ -95,12 +98,18 @@ class SeenRecords:
             self._unsaved[part][digest] = known._replace(seen_s=now)
         return known.content == content and now - known.published_s < self._stored_seconds
 
-    def save(self, complete: Collection[str]) -> None:
-        """Call it when all that `unseen` has yielded is published, with the parts that were read to their ends."""
+    def save(self, complete: Collection[str]) -> int:
+        """Call it when all that `unseen` has yielded is published, with the parts that were read to their ends.
+
+        Returns what `on_reformatted` gets.
+        """
         seen.note(self._store, self._source, self._unsaved)
         seen.forget(self._store, self._source, complete, self._now() - _KEPT_SECONDS)
-        report_reformatted(self._context, self._reformatted)
+        count = self._reformatted
+        if self._on_reformatted is not None:
+            self._on_reformatted(count)
         self.discard()
+        return count
 
     def discard(self) -> None:
         """Forget what is not saved, since publishing it may have failed."""
@@ -111,15 +120,15 @@ class SeenRecords:
         seen.forget(self._store, self._source, parts, self._now() + _DAY)
 
     def _now(self) -> int:
-        return int(self._context.shared.clock.now().timestamp())
+        return int(self._clock().timestamp())
 
 
 class DeliveredRecords(SeenRecords):
-    """For a source whose messages the runner splits. It cannot tell where a snapshot ends, so it has one part."""
+    """For a source whose messages a `Decoder` splits. It cannot tell where a snapshot ends, so it has one part."""
 
-    def __init__(self, context: Context, record_key: str, *, ignore_formatting: bool) -> None:
+    def __init__(self, source: RecordSource, record_key: str) -> None:
         """`record_key` is the `idempotency_key` of the records whose repeats are skipped."""
-        super().__init__(context, ignore_formatting=ignore_formatting)
+        super().__init__(source)
         self._record_key = record_key
         self._pruned_s: int | None = None
 
@@ -133,8 +142,8 @@ class DeliveredRecords(SeenRecords):
         repeats = {at for at, (_, is_new) in zip(records, self.unseen("", records.values()), strict=True) if not is_new}
         return [each for at, each in enumerate(portion) if at not in repeats]
 
-    def commit(self) -> None:
-        """Call it when all that `without_repeats` has returned is published.
+    def commit(self) -> int:
+        """As `save`, when all that `without_repeats` has returned is published.
 
         A record is forgotten after a week of deliveries without it, so an outage or a monthly snapshot forgets none.
         """
@@ -142,7 +151,7 @@ class DeliveredRecords(SeenRecords):
             self._pruned_s = self._now()
             if (earlier_s := seen.latest(self._store, self._source, self._pruned_s - _DAY)) is not None:
                 seen.forget(self._store, self._source, [""], earlier_s - _KEPT_SECONDS)
-        self.save(())
+        return self.save(())
 
 
 def _chunk(records: Iterator[tuple[Message, str]]) -> Iterator[tuple[Message, str]]:
