@@ -10,7 +10,7 @@ from queue import SimpleQueue
 
 __all__ = ["SerialThread"]
 
-_Work = Callable[[], None]
+_Work = Callable[[], object]
 
 
 class SerialThread:
