@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -39,6 +40,22 @@ _SAME = sa.select(tables.document.c.number).where(
     tables.document.c.document_id == sa.bindparam("id"),
     tables.document.c.payload == sa.bindparam("payload"),
 )
+# If PostgreSQL sees that its statistics lack the stream, it takes any index that begins with the stream, and compares
+# each row with each id. So the stream is hidden in a subquery, and each id is sought by itself.
+EACH_ID = """
+SELECT found.* FROM (SELECT %s::text OFFSET 0) AS given (own), json_array_elements_text(%s::json) AS name,
+    LATERAL (SELECT {columns} FROM {table} WHERE stream = own AND document_id = name OFFSET 0) AS found
+"""
+_SIZES = {
+    "sqlite": "SELECT document_id, number, length(payload) FROM document "
+    "WHERE stream = ? AND document_id IN (SELECT value FROM json_each(?))",
+    "postgresql": EACH_ID.format(columns="document_id, number, length(payload)", table="document"),
+}
+_PAYLOADS = sa.select(tables.document.c.number, tables.document.c.payload).where(
+    tables.document.c.number.in_(sa.bindparam("numbers", expanding=True))
+)
+_COMPARED_ROWS, _COMPARED_BYTES = 250, 64 * 1024
+"""So many stored payloads of at most this size are read at a time."""
 _INSERT = (
     "INSERT INTO document (document_id, stream, timestamp, received_at, payload) {} "
     "ON CONFLICT (stream, document_id) DO NOTHING RETURNING document_id, number"
@@ -155,8 +172,9 @@ def write_documents(
         numbers = _write_columns(connection, documents)
     else:
         numbers = _write_objects(connection, documents)
-    repeated, differing = {}, []
-    for document in without(documents, numbers) if len(numbers) < len(documents) else ():
+    taken = list(without(documents, numbers)) if len(numbers) < len(documents) else []
+    repeated, differing = _stored_alike(connection, taken) if len(taken) > _ARRAYS_FROM else {}, []
+    for document in without(taken, repeated):
         known = {"stream": document.stream or "", "id": (name := document.document_id)}
         same = (connection.scalar(_SAME, {**known, "payload": each}) for each in forms(as_bytes(document.payload)))
         if number := next(filter(None, same), None):
@@ -164,6 +182,21 @@ def write_documents(
         else:
             differing.append(id_conflict(name))
     return numbers, repeated, differing
+
+
+def _stored_alike(connection: sa.Connection, documents: Sequence[Document]) -> dict[str, int]:
+    """By id, the numbers of those small documents that are stored with the same bytes. It takes few statements."""
+    found: dict[str, int] = {}
+    for stream in {each.stream for each in documents}:
+        given = {each.document_id: as_bytes(each.payload) for each in documents if each.stream == stream}
+        asked = json.dumps(list(given), ensure_ascii=False)
+        sizes = engines.execute(connection, _SIZES[connection.dialect.name], stream or "", asked).fetchall()
+        names = {number: name for name, number, size in sizes if size == len(given[name]) <= _COMPARED_BYTES}
+        numbers = list(names)
+        for start in range(0, len(numbers), _COMPARED_ROWS):
+            rows = connection.execute(_PAYLOADS, {"numbers": numbers[start : start + _COMPARED_ROWS]})
+            found.update((names[number], number) for number, payload in rows if payload == given[names[number]])
+    return found
 
 
 def _write_objects(connection: sa.Connection, documents: Sequence[Document]) -> dict[str, int]:

@@ -19,7 +19,7 @@ from sardonyx.store.db import engines
 from sardonyx.store.db.database import Database
 from sardonyx.store.db.failures import ConflictError
 from sardonyx.store.db.namespace import Lock
-from sardonyx.store.documents import as_written, is_storable, write_letters
+from sardonyx.store.documents import EACH_ID, as_written, is_storable, write_letters
 from sardonyx.store.orphans import NO_PUBLISHER
 from sardonyx.store.publishing import UNREADABLE, Transaction
 from sardonyx.store.scope import TENANT_NOTICES
@@ -56,16 +56,10 @@ _BY_ALIAS = (
     .limit(_NAMESAKES)
 )
 _outline = tables.alert_outline.c
-# If PostgreSQL sees that its statistics lack the stream, it takes any index that begins with the stream, and compares
-# each row with each id. So the stream is hidden in a subquery, and each id is sought by itself.
-_EACH_ID = """
-SELECT found.* FROM (SELECT %s::text OFFSET 0) AS given (own), json_array_elements_text(%s::json) AS name,
-    LATERAL (SELECT {columns} FROM {table} WHERE stream = own AND document_id = name OFFSET 0) AS found
-"""
 _OUTLINES_BY_IDS = {
     "sqlite": "SELECT document_id, outline FROM sardonyx_alert_outline "
     "WHERE stream = ? AND document_id IN (SELECT value FROM json_each(?))",
-    "postgresql": _EACH_ID.format(columns="document_id, outline", table="sardonyx_alert_outline"),
+    "postgresql": EACH_ID.format(columns="document_id, outline", table="sardonyx_alert_outline"),
 }
 _OUTLINED_ALIASES = """
 SELECT alias FROM sardonyx_alert_outline WHERE alias = ANY (ARRAY(SELECT json_array_elements_text(%s::json)))
@@ -98,7 +92,7 @@ _KNOWN_ALIASES = {
 }
 _KNOWN_IDS = {
     "sqlite": "SELECT document_id FROM document WHERE stream = ? AND document_id IN (SELECT value FROM json_each(?))",
-    "postgresql": _EACH_ID.format(columns="document_id", table="document"),
+    "postgresql": EACH_ID.format(columns="document_id", table="document"),
 }
 _OTHERS_ALIASES = """
 SELECT value FROM json_array_elements_text(%s::json)

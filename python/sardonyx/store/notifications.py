@@ -13,6 +13,7 @@ on the server. One row for each document would still need an index by subscripti
 from __future__ import annotations
 
 import json
+from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager
 from functools import cache
@@ -109,6 +110,14 @@ _AMONG = {
 
 _batch, _notification, _held = tables.notification_batch.c, tables.notification.c, tables.held_notification.c
 _BATCH_SIZE = sa.func.json_array_length(sa.cast(_batch.subscription_ids, sa.JSON().with_variant(sa.Text, "sqlite")))
+_ASKED = 250
+_NUMBERS: Any = sa.bindparam("numbers", expanding=True)
+_QUEUED_FOR = sa.select(*_batch["document", "subscription_ids"]).where(_batch.document.in_(_NUMBERS))
+_QUEUED_FOR = _QUEUED_FOR.order_by(_batch.number)
+_HELD_FOR = sa.select(*_held["document", "subscription_id"]).where(_held.document.in_(_NUMBERS))
+_WRITTEN_FOR = sa.select(*_notification["number", "document", "subscription_id"]).where(
+    _notification.document.in_(_NUMBERS)
+)
 _TAKE_BATCHES = sa.text("""
 DELETE FROM notification_batch WHERE number IN :numbers RETURNING number, document,
     (SELECT d.document_id FROM document AS d WHERE d.number = notification_batch.document), subscription_ids
@@ -366,15 +375,26 @@ def flush_next(database: Database) -> bool:
 
 def recipients(connection: sa.Connection, document: int, *, with_held: bool = True) -> list[str]:
     """The subscriptions that are notified of a stored document, in rows or batches, or when their delay is over."""
-    rows = sa.select(_notification.subscription_id).where(_notification.document == document)
-    queued = sa.select(_batch.subscription_ids).where(_batch.document == document).order_by(_batch.number)
-    # Batches first: PostgreSQL may flush one between the two statements.
-    later = [name for names in connection.scalars(queued) for name in json.loads(names)]
-    if with_held and has_extras(connection):
-        later += connection.scalars(sa.select(_held.subscription_id).where(_held.document == document))
-    written = list(connection.scalars(rows.order_by(_notification.number)))
-    known = set(written)
-    return written + [name for name in later if name not in known]
+    return recipients_of(connection, [document], with_held=with_held)[document]
+
+
+def recipients_of(connection: sa.Connection, documents: Sequence[int], *, with_held: bool) -> dict[int, list[str]]:
+    """As `recipients`, by the number of each of some documents."""
+    found: dict[int, list[str]] = {number: [] for number in documents}
+    for start in range(0, len(documents), _ASKED):
+        asked, later = {"numbers": documents[start : start + _ASKED]}, defaultdict[int, list[str]](list)
+        # Batches first: PostgreSQL may flush one between the statements.
+        for number, names in connection.execute(_QUEUED_FOR, asked):
+            later[number] += json.loads(names)
+        for number, name in connection.execute(_HELD_FOR, asked) if with_held and has_extras(connection) else ():
+            later[number].append(name)
+        # Sorted here, or the database might read the whole log in its order.
+        for _, number, name in sorted(map(tuple, connection.execute(_WRITTEN_FOR, asked))):
+            found[number].append(name)
+        for number, names in later.items():
+            known = set(found[number])
+            found[number] += [name for name in names if name not in known]
+    return found
 
 
 @contextmanager

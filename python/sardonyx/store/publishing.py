@@ -114,9 +114,13 @@ class Transaction(NamedTuple):
             del matches  # before the next ones are made
         if len(published) == len(run):
             return list(published.values())
+        asked = list(duplicates.values()) if self.policy.answers_duplicates else []
+        recipients = notifications.recipients_of(self.connection, asked, with_held=False)
 
         def answers(documents: Sequence[Document]) -> list[Published]:
-            return [published.get(each.document_id) or self._not_new(each, refused, duplicates) for each in documents]
+            return [
+                published.get(it.document_id) or self._not_new(it, refused, duplicates, recipients) for it in documents
+            ]
 
         if not (columns and isinstance(run, DocumentColumns)):
             return answers(run)
@@ -232,16 +236,15 @@ class Transaction(NamedTuple):
         return [each for each in new if each.document_id not in sources]
 
     def _not_new(
-        self, document: Document, refused: Mapping[str, DeadLetter], duplicates: Mapping[str, int]
-    ) -> Published:
+        self, document: Document, refused: Mapping[str, DeadLetter], duplicates: Mapping[str, int],
+        recipients: Mapping[int, Sequence[str]],
+    ) -> Published:  # fmt: skip
         """The answer for a document that is refused or a duplicate."""
         name = document.document_id
         about = (name, document.stream, self.generation)
         if name in refused:
             return Published(*about, refused=refused[name], dead_letter=self._refuse(document, refused[name]))
-        is_wanted = self.policy.answers_duplicates
-        ids = notifications.recipients(self.connection, duplicates[name], with_held=False) if is_wanted else ()
-        return Published(*about, duplicates[name], tuple(ids), is_duplicate=True)
+        return Published(*about, duplicates[name], tuple(recipients.get(duplicates[name], ())), is_duplicate=True)
 
     def _refusal(self, document: Document) -> DeadLetter | None:
         size, limit = len(document.payload or b""), self.policy.document_bytes

@@ -325,6 +325,22 @@ def test_a_few_bad_or_repeated_documents_leave_the_others_in_arrow(site, made):
 
 
 @on_both
+def test_a_retried_request_takes_few_statements(site):
+    operator = site.start(streams={"shop": {}})
+    for name, query in {"b": "/o", "a": "/o[@n mod 2 = 0]"}.items():
+        operator.subscribe(name, query)
+    rows = [{"document_id": f"é{n}", "payload": f"<o n='{n}'/>"} for n in range(600)]
+    rows[7]["payload"] = f"<o>{'x' * 70_000}</o>"
+    first, statements = post(operator, rows), []
+    rows[5]["payload"] = "<o n='6'/>"  # other bytes of the same length
+    sa.event.listen(site.service.store.engine, "before_cursor_execute", lambda *given: statements.append(given[2]))
+    again = post(operator, rows)
+    assert sum("FROM notification" in each or "FROM document" in each for each in statements) < 100
+    assert again.pop(5)["status"] == 409
+    assert again == [each | {"duplicate": True} for each in first[:5] + first[6:]]
+
+
+@on_both
 def test_requests_that_share_a_commit(site, made):
     operator = site.start(streams={"shop": {}, "bills": {"profile": "ubl"}})
     operator.subscribe("all", "/*")
