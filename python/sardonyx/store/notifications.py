@@ -115,9 +115,13 @@ _NUMBERS: Any = sa.bindparam("numbers", expanding=True)
 _QUEUED_FOR = sa.select(*_batch["document", "subscription_ids"]).where(_batch.document.in_(_NUMBERS))
 _QUEUED_FOR = _QUEUED_FOR.order_by(_batch.number)
 _HELD_FOR = sa.select(*_held["document", "subscription_id"]).where(_held.document.in_(_NUMBERS))
-_WRITTEN_FOR = sa.select(*_notification["number", "document", "subscription_id"]).where(
-    _notification.document.in_(_NUMBERS)
-)
+_WRITTEN_FOR = {
+    "sqlite": "SELECT number, document, subscription_id FROM notification "
+    "WHERE document IN (SELECT value FROM json_each(?))",
+    # Each document is sought by itself: without statistics, PostgreSQL would read the whole log for a list of them.
+    "postgresql": "SELECT found.* FROM json_array_elements_text(%s::json) AS given, LATERAL "
+    "(SELECT number, document, subscription_id FROM notification WHERE document = given::bigint OFFSET 0) AS found",
+}
 _TAKE_BATCHES = sa.text("""
 DELETE FROM notification_batch WHERE number IN :numbers RETURNING number, document,
     (SELECT d.document_id FROM document AS d WHERE d.number = notification_batch.document), subscription_ids
@@ -382,14 +386,15 @@ def recipients_of(connection: sa.Connection, documents: Sequence[int], *, with_h
     """As `recipients`, by the number of each of some documents."""
     found: dict[int, list[str]] = {number: [] for number in documents}
     for start in range(0, len(documents), _ASKED):
-        asked, later = {"numbers": documents[start : start + _ASKED]}, defaultdict[int, list[str]](list)
+        asked, later = {"numbers": list(documents[start : start + _ASKED])}, defaultdict[int, list[str]](list)
         # Batches first: PostgreSQL may flush one between the statements.
         for number, names in connection.execute(_QUEUED_FOR, asked):
             later[number] += json.loads(names)
         for number, name in connection.execute(_HELD_FOR, asked) if with_held and has_extras(connection) else ():
             later[number].append(name)
+        written = engines.execute(connection, _WRITTEN_FOR[connection.dialect.name], json.dumps(asked["numbers"]))
         # Sorted here, or the database might read the whole log in its order.
-        for _, number, name in sorted(map(tuple, connection.execute(_WRITTEN_FOR, asked))):
+        for _, number, name in sorted(written.fetchall()):
             found[number].append(name)
         for number, names in later.items():
             known = set(found[number])

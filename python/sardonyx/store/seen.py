@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Collection, Iterable, Mapping
 from typing import NamedTuple
 
@@ -9,6 +10,7 @@ import sqlalchemy as sa
 from sqlalchemy.dialects import postgresql, sqlite
 
 from sardonyx.store import tables
+from sardonyx.store.db import engines
 from sardonyx.store.db.database import Database
 from sardonyx.store.once import digest_of
 from sardonyx.store.withholding import SourceKey
@@ -16,7 +18,14 @@ from sardonyx.store.withholding import SourceKey
 __all__ = ["Seen", "copy", "find", "forget", "forget_source", "keep_latest", "latest", "note"]
 
 _seen = tables.seen.c
-_AT_A_TIME = 500
+_FIND = {
+    "sqlite": "SELECT digest, content, published_s, seen_s FROM sardonyx_seen "
+    "WHERE digest IN (SELECT value FROM json_each(?)) AND source = ? AND part = ?",
+    # Each digest is sought by itself: unless its statistics know the source, PostgreSQL before release 17 would read
+    # all items of the source for a list of them.
+    "postgresql": "SELECT found.* FROM json_array_elements_text(%s::json) AS given, LATERAL (SELECT digest, content, "
+    "published_s, seen_s FROM sardonyx_seen WHERE source = %s AND part = %s AND digest = given::bigint OFFSET 0) found",
+}
 
 
 class Seen(NamedTuple):
@@ -30,11 +39,10 @@ class Seen(NamedTuple):
 
 def find(database: Database, source: SourceKey, part: str, digests: Iterable[int]) -> dict[int, Seen]:
     """Those of some items that a part of a source has had, such as a file. The empty name is the whole source."""
-    asked, wanted = sa.select(_seen.digest, *_seen[Seen._fields]).filter_by(**_key(source, part)), list(digests)
+    asked = json.dumps(list(set(digests)))
     with database.reading() as connection:
-        chunks = (wanted[at : at + _AT_A_TIME] for at in range(0, len(wanted), _AT_A_TIME))
-        rows = (row for chunk in chunks for row in connection.execute(asked.where(_seen.digest.in_(chunk))))
-        return {row[0]: Seen(*row[1:]) for row in rows}
+        rows = engines.execute(connection, _FIND[connection.dialect.name], asked, *_key(source, part).values())
+        return {row[0]: Seen(*row[1:]) for row in rows.fetchall()}
 
 
 def note(database: Database, source: SourceKey, parts: Mapping[str, Mapping[int, Seen]]) -> None:
