@@ -83,6 +83,8 @@ class JoinEngine:
         """Whether it gets the documents of a `Broker`: it does from the first on that is published to a join."""
         self.for_owners: set[JoinWarning] = set()
         """The warnings about subscriptions. A runner that shows these to their owners takes them out."""
+        self.has_conflict = False
+        """Whether it has given a warning `conflict`. A runner that reports this sets it back."""
         self._state = _core.JoinState(cost_limit=cost_limit, **settings)
         self._small_times, self._warnings = SmallTimes(), WarningLog()
 
@@ -217,6 +219,7 @@ class JoinEngine:
                 for each in output.warnings
                 if each.kind in ("tie", "belated_reply", "date_as_number", "unreadable_value")
             )
+            self.has_conflict |= any(each.kind == "conflict" for each in output.warnings)
         return output
 
 

@@ -753,7 +753,7 @@ watch = Table(
     Column("last_document", BigInteger),
 )
 """At most one row: the last dead letter that notices have counted, whether a service has yet to stop in order, and
-after such a stop the newest document at that time."""
+a document after which the service has published none."""
 
 deleted = Table(
     "sardonyx_deleted", metadata, Column("reader", Text, primary_key=True), Column("up_to", BigInteger, nullable=False)

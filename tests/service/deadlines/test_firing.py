@@ -284,3 +284,14 @@ def test_a_store_writes_what_a_broker_fires(tmp_path):
     assert found == [("o1", "absence", at(60)), ("o2", "absence", at(130))]
     with closing(sqlite3.connect(tmp_path / "store.db")) as database:
         assert database.execute("SELECT document FROM notification").fetchall() == [(None,), (None,)]
+
+
+def test_another_stream_that_runs_ahead_empties_no_window_of_a_total(rig):
+    rig.start()
+    rig.subscribe("shop/payment[card->c][amount->v] GROUP{c, 10 min} HAVING avg(v) > 100")
+    rig.subscribe("depot/ship[order->b] GROUP{b, 1 min} HAVING count() > 1", "other")
+    for second, amount in enumerate((10, 150, 10, 150)):
+        rig.publish(payment(f"p{second}", amount, second))
+        rig.publish(ship(second, 86_400 + second))
+    rig.idle(GRACE + 5)
+    assert (rig.told(), rig.service.dead_letters()) == ([], [])

@@ -1,13 +1,17 @@
 """The records of a prefilter or a site count as progress only together with its reports."""
 
 import asyncio
+from types import SimpleNamespace
 
 import pytest
 
-from sardonyx.inputs.messages import Message
+from sardonyx.inputs.messages import NAME, Message
+from sardonyx.kafka.completion import HEADER
 from sardonyx.kafka.records import Received
-from sardonyx.service.connectors.kafka.producer import Producer, Report
+from sardonyx.routing.heartbeats import Heartbeat
+from sardonyx.service.connectors.kafka.producer import Prefilter, Producer, Report
 from sardonyx.service.contracts.sources import Batch, Source
+from sardonyx.service.site import progress
 from tests.service.deadlines.conftest import SPENT, at, payment
 from tests.service.deadlines.inputs import notices, pairs
 from tests.service.scripted_sources import Given
@@ -72,3 +76,37 @@ def test_records_without_reports_hold_a_total_only_until_the_timeout(past, repor
     past.idle(45, lambda: past.run(push()))
     assert (pairs(past)[:1], len(notices(past))) == expected
     task.cancel()
+
+
+async def directly(call, **_):
+    return call()
+
+
+@pytest.mark.parametrize("has_deadlines", [True, False])
+def test_a_prefilter_without_reports_is_warned_of_until_it_announces_some(has_deadlines):
+    producer = Prefilter(SimpleNamespace(call=directly, committed=lambda *_: None), "t", {}, lambda: has_deadlines)
+
+    def is_warned(*names):
+        records = [RECORD._replace(headers=[(name, b"") for name in names])] if names else []
+        warnings = asyncio.run(producer.applied_to(Batch(), records, "id", {0: 1})).warnings
+        return any("give the prefilter a checkpoint" in each for each in warnings)
+
+    found = [is_warned("stream"), is_warned(NAME), is_warned(), is_warned(NAME, HEADER)]
+    assert found == [False, has_deadlines, has_deadlines, False]
+
+
+@pytest.mark.parametrize(
+    ("outdated", "has_deadlines", "expected"),
+    [(None, True, ["oslo"]), (("rome",), True, ["rome"]), ((), True, []), (("rome",), False, [])],
+)
+def test_a_site_of_an_earlier_release_is_warned_of(monkeypatch, outdated, has_deadlines, expected):
+    heartbeat = Heartbeat(0, "", outdated=outdated)
+    monkeypatch.setattr(progress, "NOTICE_SECONDS", 0)
+    monkeypatch.setattr(progress.clients, "reader", lambda *_: object())
+    monkeypatch.setattr(progress, "HeartbeatReader", lambda *_: SimpleNamespace(latest=lambda: heartbeat))
+    monkeypatch.setattr(progress, "StateReader", lambda *_: SimpleNamespace(latest=lambda: None))
+    topic, cluster = SimpleNamespace(topic_id="id"), SimpleNamespace(config={})
+    connection = SimpleNamespace(call=directly, describe=lambda _: topic, cluster=cluster)
+    reports = progress.SiteReports(connection, SimpleNamespace(site="oslo", topic=str), "g", {}, lambda: has_deadlines)
+    warnings = asyncio.run(reports.applied_to(Batch(), [], "id", {0: 0})).warnings
+    assert [each.split()[2] for each in warnings if "release 0.4" in each] == expected

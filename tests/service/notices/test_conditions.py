@@ -12,11 +12,11 @@ from sardonyx.service.contracts.sources import Batch, Source
 from sardonyx.service.publishing.conditions import Conditions
 from sardonyx.service.sources import health, runner
 from sardonyx.service.sources.record_notices import note_records
-from sardonyx.store import Delivery, Store
+from sardonyx.store import Delivery, Store, tables
 from sardonyx.store.service import watched
 from tests.service.conftest import make
-from tests.service.deadlines.conftest import on_both, order
-from tests.service.deadlines.inputs import Depot, start_with
+from tests.service.deadlines.conftest import UNSHIPPED, on_both, order
+from tests.service.deadlines.inputs import Depot, Feed, send, start, start_with
 from tests.service.scripted_sources import Given
 from tests.support.containers import zipped
 
@@ -342,6 +342,24 @@ def test_a_notice_makes_no_old_document_late_for_a_join_of_all_streams(rig):
     assert (rig.absent(), rig.service.dead_letters()) == (["s"], [])
 
 
+@on_both
+def test_documents_that_bypass_once_per_after_a_crash_are_told(rig):
+    def after_crash(name, *, is_bypassed):
+        rig.publish(Document(name, "<a k='1'/>", "shop"))
+        rig.service._maintenance._watch.close = lambda: None
+        rig.crash()
+        with Store(url) as store:
+            store.publish([Document("repeat", "<a k='1'/>", "shop")] if is_bypassed else [], store.broker())
+        rig.start()
+        return "stream-warning" in rig.wait(minutes=2)
+
+    url = rig.start().store.engine.url.render_as_string(hide_password=False)
+    rig.service.register(Subscription("s", "/a", stream="shop"), Delivery(once_per="/a/@k"))
+    assert rig.wait(minutes=1) == []
+    assert not after_crash("first", is_bypassed=False)
+    assert after_crash("second", is_bypassed=True)
+
+
 def test_documents_that_bypass_once_per_while_the_service_is_down_are_told(rig):
     def restart(meanwhile=lambda: None):
         rig.stop()
@@ -368,3 +386,42 @@ def test_documents_that_bypass_once_per_while_the_service_is_down_are_told(rig):
     assert restart() == []
     assert restart(lambda: without_start(lambda service: own(service, "second"))) == []
     assert restart(foreign) == ["stream-warning"]
+
+
+def texts(rig, kind):
+    return [each.text for each in rig.notices_after(minutes=2) if each.get("kind") == kind]
+
+
+@pytest.mark.parametrize(("derived", "is_dated"), [("shop", False), ("depot", False), ("shop", True)])
+def test_an_undated_absence_of_a_derived_stream_is_told_to_be_unchecked(rig, derived, is_dated):
+    rig.start()
+    rig.subscribe(f"SELECT <order>{{$a}}</order> FROM {derived}/order[id->a] PUBLISH clean", "copy")
+    rig.subscribe(UNSHIPPED.replace(f"{derived}/", "clean/"))
+    rig.publish(order(1)) if is_dated else send(rig, order(1))
+    rig.idle(90)
+    assert len(rig.told()) == 1
+    assert ["reads a derived stream" in each for each in texts(rig, "subscription-warning")] == [True] * (not is_dated)
+
+
+@pytest.mark.parametrize("has_failed", [True, False])
+def test_a_stream_that_only_a_backlog_names_is_told(rig, has_failed):
+    start(rig, feed := Feed(rig, "mixed"))
+    rig.subscribe()
+    feed.poll()
+    send(rig, order(1))
+    feed.is_up = not has_failed
+    feed.poll()
+    feed.is_up, feed.other_streams = True, ("depot",)
+    feed.poll(Message("<ship><order>1</order></ship>", stream="depot"))
+    assert ["documents of the stream depot" in each for each in texts(rig, "source-warning")] == [True] * has_failed
+
+
+def test_a_document_that_joins_take_for_a_deleted_one_is_told(rig):
+    rig.start()
+    rig.subscribe()
+    rig.publish(first := order(1))
+    with rig.service.store.writing() as connection:
+        connection.execute(tables.document.delete())
+    rig.publish(Document(first.document_id, order(2).payload, first.stream, first.timestamp))
+    rig.run(rig.service.stages.publishing.report_warnings())
+    assert ["its own id" in each for each in texts(rig, "stream-warning")] == [True]

@@ -62,6 +62,16 @@ class Intake(Reader):
         """Have the progress of the sources read again before the next document is joined. Does not block."""
         self._publishing.timekeeper.frontiers.expire()
 
+    def has_deadlines(self) -> bool:
+        """Whether any join needs time to pass. Does not block."""
+        return self._publishing.deadlines.is_used
+
+    def has_timed_without(self, new: Collection[str], known: Collection[str]) -> bool:
+        """Whether time has passed for joins that read any of some `new` streams, and no `known` one. It blocks."""
+        brokers = self._publishing.deadlines.brokers()
+        started = (it for _, each in brokers for it in each.joins.stream_sets() if it.clock_us is not None)
+        return any(any(map(each.reads, new)) and not any(map(each.reads, known)) for each in started)
+
     def undated_for_joins(self, documents: Sequence[Document]) -> list[Document]:
         """Those of some documents that a join reads, and that state no timestamp for it."""
         if not (documents and self._joins.has_joins):

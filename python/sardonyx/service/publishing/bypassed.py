@@ -8,7 +8,8 @@ from collections.abc import Sequence
 from sardonyx.model import Document
 from sardonyx.publishing.subscriptions import LiveSubscriptions
 from sardonyx.store import Store
-from sardonyx.store.columns import PublishedColumns, parts_of
+from sardonyx.store.columns import PublishedColumns, last_number, parts_of
+from sardonyx.store.publishing import Transaction
 from sardonyx.store.reading import history
 from sardonyx.store.records import Published
 from sardonyx.store.service import watched
@@ -53,38 +54,62 @@ class Bypassed:
 
 
 class Unselected(Bypassed):
-    """Reports the documents from elsewhere to which `once_per` or an area should have applied."""
+    """Reports the documents from elsewhere to which `once_per` or an area should have applied.
+
+    While there are such options, a mark in the store follows the service's own documents, and so outlasts a crash.
+    """
 
     def __init__(self, population: LiveSubscriptions) -> None:
         super().__init__(population.store)
         self._population = population
-        self._resumed: int | None = None
+        self._mark: int | None = None
+        """`Watched.last_document`, as this service has last read or written it."""
         self.last_document: int | None = None
         """After `close`, the newest document that has been looked at."""
-        self.resume()
+        self.resume(is_claimed=False)
 
-    def resume(self) -> None:
-        """Let the next look cover the time since a service last stopped in order."""
-        if (last := watched.load(self._store).last_document) != self._resumed:
-            self._last, self._resumed, self._own = last, last, Counter()
+    def resume(self, *, is_claimed: bool = True) -> None:
+        """Let the next look cover the time since the mark. Without the claim, that may be a running service's mark."""
+        stored = watched.load(self._store)
+        if (is_claimed or not stored.is_running) and stored.last_document != self._mark:
+            self._last = self._mark = stored.last_document
+            self._own = Counter()
+
+    def write(self, transaction: Transaction, published: Sequence[Published]) -> None:
+        """Move the mark, in the transaction that publishes some documents."""
+        if self._mark is not None and (number := last_number(published)) > self._mark:
+            watched.raise_last_document(transaction.connection, number)
+
+    def note(self, published: Sequence[Published]) -> None:
+        """Count documents that the service has committed, after `write`."""
+        super().note(published)
+        if self._mark is not None:
+            self._mark = max(self._mark, last_number(published))
 
     def close(self) -> None:
         """Look for the last time. A service that has never started may have published too, so it moves the mark."""
-        last = self.look()
-        if self._resumed is not None and self._resumed != last:
-            watched.move_last_document(self._store, self._resumed, last)
+        last = self._report()
+        if self._mark is not None and self._mark != last:
+            watched.move_last_document(self._store, last, self._mark)
         self.last_document = last
 
     @property
     def is_needed(self) -> bool:
         """Whether `look` has anything to do. Thread-safe."""
-        return self._last is not None or self._has_options
+        return self._last is not None or self._mark is not None or self._has_options
 
     @property
     def _has_options(self) -> bool:
         return bool(self._population.once.by_id or self._population.areas.shapes)
 
-    def look(self) -> int:
+    def look(self) -> None:
+        """Report the documents since the last look, and set the mark. For the service that has claimed the store."""
+        last = self._report()
+        if (mark := None if self._last is None else last) != self._mark:
+            watched.move_last_document(self._store, mark)
+            self._mark = mark
+
+    def _report(self) -> int:
         """Report the documents since the last call, and return the newest number.
 
         The service itself matches subscriptions with a delay.

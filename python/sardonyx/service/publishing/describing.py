@@ -251,8 +251,11 @@ class Describer:
         dated, found = set(self._timekeeper.pauses.dated), dict[str, list[Outage]]()
         suspects: dict[tuple[str, Outage], dict[int, list[str]]] = {}
         others: dict[str, list[tuple[Notification, int, datetime]]] = {}
+        derived: dict[str, _Join] = {}
         for each, join, arrival in absences:
             details = said[each.notification_id]
+            if join.outline.reads_derived and not each.uncertainty and (details.stream or "") not in dated:
+                derived[each.subscription_id] = join
             if (details.stream or "") in dated or not arrival or not details.document:
                 continue
             if downtime := downtime_before(join.outages, arrival):
@@ -260,6 +263,9 @@ class Describer:
                 requests.setdefault(details.document, []).append(each.notification_id)
             elif not each.uncertainty:
                 others.setdefault(each.subscription_id, []).append((each, details.document, arrival))
+        for name, join in derived.items():
+            if join.outline.keys and self._reads_undated(join.owner):
+                self._overtaking.warn_of_derived(name)
         for name, own_requests in others.items():
             earlier = {document for each, *_ in own_requests for document in each.documents[:-1]}
             early = self._overtaken(name, {number: at for _, number, at in own_requests}, earlier)
@@ -273,6 +279,12 @@ class Describer:
                 numbers = overtaken(self._lookup, broker[1], name, requests, own.awaited, downtime, is_dated=is_dated)
             found |= {each: [downtime] for number in numbers for each in requests[number]}
         return found
+
+    def _reads_undated(self, owner: str) -> bool:
+        """Whether any absence of an owner rests on a stream whose documents are stamped with their arrival."""
+        engine = self._deadlines.engine(owner)
+        waiting = (each for each in engine.stream_sets() if each.has_absences) if engine else ()
+        return any(self._timekeeper.pauses.is_stamped(stream) for each in waiting for stream in each.streams)
 
     def _overtaken(
         self, subscription_id: str, requests: Mapping[int, datetime], earlier: Collection[str]

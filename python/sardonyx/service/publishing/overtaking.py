@@ -42,6 +42,10 @@ _UNCHECKED = (
     "uncertain if its reply came first"
 )
 _ADVICE = "publish requests with their timestamp, or give the window a negative lower bound"
+_OF_DERIVED = (
+    "an absence reads a derived stream and documents without a timestamp, so it is not marked as uncertain if its "
+    "reply came before its request"
+)
 
 
 class Overtaking:
@@ -53,6 +57,11 @@ class Overtaking:
 
     def __init__(self, streams: Streams) -> None:
         self._streams, self._allowances = streams, dict[str, Bucket]()
+
+    def warn_of_derived(self, subscription_id: str) -> None:
+        """Tell the owner of an absence that no reply was looked for, since derived documents cannot be replayed."""
+        advice = "publish documents with their timestamp"
+        self._streams.warn(Document("", None), "derived", _OF_DERIVED, advice, subscription_id)
 
     def find(
         self, lookup: Lookup, broker: Broker, subscription_id: str, requests: Mapping[int, datetime],

@@ -291,6 +291,7 @@ class Publisher:
         with self._undoing(), self._transaction() as transaction:
             uptime.save_dated(transaction.connection, self.timekeeper.pauses.unsaved)
             published = concatenated([self._transactions.publish(transaction, it, match, also) for it in prepared])
+            self.unselected.write(transaction, published)
         self.timekeeper.pauses.unsaved.clear()
         self.timekeeper.bypassed.note(published)
         self.unselected.note(published)

@@ -42,6 +42,10 @@ ROOM_BYTES = 100 * 1024 * 1024
 """With less room on the disk nothing is published."""
 _FILLING_BYTES = 10**10
 """No disk fills by more than this in a second."""
+_CONFLICT = (
+    "joins have ignored a document with the stream, id and timestamp of another that retention had deleted. The log "
+    "names the document. Give each event its own id"
+)
 
 
 class Publishing:
@@ -141,6 +145,9 @@ class Publishing:
 
     async def report_warnings(self) -> None:
         """Tell the owners of joins of the warnings about these joins."""
+        for engine in (each for _, each in self.deadlines.engines() if each.has_conflict):
+            engine.has_conflict = False
+            self.conditions.about().event("stream-warning", _CONFLICT, cause="conflict", logs=False)
         self._warnings.update(self.deadlines.take_warnings())
         for warning in sorted(self._warnings):
             await self.notices.about_join(warning, self._time_of_joins())

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
 
@@ -31,13 +31,18 @@ _UNKNOWN = Report({}, None)
 class SiteReports(Producer):
     """Reads the site's reports in its topic `interests`. A failure of that holds joins, but never the documents."""
 
-    def __init__(self, connection: Connection, settings: SiteSettings, group: str, marks: Mapping[str, str]) -> None:
+    def __init__(
+        self, connection: Connection, settings: SiteSettings, group: str, marks: Mapping[str, str],
+        has_deadlines: Callable[[], bool],
+    ) -> None:  # fmt: skip
         super().__init__(marks)
+        self._has_deadlines = has_deadlines
         self._connection, self._settings, self._group = connection, settings, group
         self._topic, self._topic_id = settings.topic("interests"), ""
         self._consumer: clients.Consumer | None = None
         self._until = datetime.now(UTC)
         self._behind_since: dict[str, float] = {}
+        self._outdated_since: dict[str, float] = {}
         self._warnings: list[str] = []
 
     async def applied_to(
@@ -82,23 +87,31 @@ class SiteReports(Producer):
             self._state, self._topic_id = StateReader(self._settings, consumer, MATCHED), topic_id
         # A site that has gone back to an earlier release leaves its last report behind.
         if (heartbeat := self._heartbeats.latest()) is None or heartbeat.outdated is None:
-            self._note_behind([])
+            self._note_sites([], [self._settings.site])
             return None
         if (report := ProgressReport.from_bytes(self._state.latest() or b"", MATCHED)) is None:
-            self._note_behind([self._settings.site])
+            self._note_sites([self._settings.site], heartbeat.outdated)
             return _UNKNOWN
         now, end = time.time(), report.links[MATCHED]
         times = {root: min(max(time_us or 0, 0), int(now * 1e6)) for root, time_us in report.completed.items()}
         behind = [root for root, time_us in times.items() if time_us < (now - NOTICE_SECONDS) * 1e6]
-        self._note_behind([self._settings.site] if report.time < now - NOTICE_SECONDS else behind)
+        behind = [self._settings.site] if report.time < now - NOTICE_SECONDS else behind
+        self._note_sites(behind, heartbeat.outdated)
         least_us = min(times.values(), default=0)
         return Report(end.offsets, from_microseconds(least_us) if least_us else None, end.topic_id)
 
-    def _note_behind(self, sites: Sequence[str]) -> None:
+    def _note_sites(self, behind: Sequence[str], outdated: Sequence[str]) -> None:
         now = time.monotonic()
-        self._behind_since = {site: self._behind_since.get(site, now) for site in sites}
+        self._behind_since = {site: self._behind_since.get(site, now) for site in behind}
+        self._outdated_since = {site: self._outdated_since.get(site, now) for site in outdated}
         self._warnings = [
             f"joins wait for the site {site}, which is stopped or behind: check its workers, and those on the way"
             for site, since in sorted(self._behind_since.items())
             if now - since >= NOTICE_SECONDS
         ]
+        self._warnings += (
+            f"the site {site} is not known to run release 0.4 or later, so deadlines do not wait for that site or "
+            "those behind it, and absences may be false: upgrade and start its workers"
+            for site, since in sorted(self._outdated_since.items())
+            if now - since >= NOTICE_SECONDS and self._has_deadlines()
+        )

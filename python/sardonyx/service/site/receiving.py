@@ -42,7 +42,9 @@ class Receiver(TopicSource):
         # What `matched` holds before the first registration was matched for others.
         super().__init__(context, site.cluster, site.settings.topic("matched"), group, site.settings.site)
         self._context, self._has_offsets = context, has_offsets
-        self._producer = self._reports = SiteReports(self._connection, site.settings, group, context.marks)
+        has_deadlines = context.shared.intake.has_deadlines
+        self._reports = SiteReports(self._connection, site.settings, group, context.marks, has_deadlines)
+        self._producer = self._reports
 
     def _disconnect(self) -> None:
         super()._disconnect()

@@ -55,6 +55,10 @@ _RECORDS_ADVICE = "set `events: true` for the stream; otherwise set the source's
 _STUCK_SECONDS = 3600.0
 """A source is stuck if it has not moved for so long, beyond two intervals. A clock that is set does not count."""
 _STUCK = "it reports no error, but has neither brought a document nor caught up for more than an hour"
+_NOT_AWAITED = (
+    "its backlog has its first documents of the stream {}. Deadlines of that stream have not waited for these, so "
+    "absences and totals that were reported meanwhile may be false. From now on they wait"
+)
 _NOT_KEPT = (
     "{} has not kept some messages until they were read. Keep their retention above the longest downtime, in a durable "
     "topic or queue that is not created again"
@@ -129,6 +133,8 @@ class Runner:
         self._inputs: dict[int | None, Input] = {None: self._input(None)}
         """By partition. It is replaced whole, since other threads read it."""
         self._stream_count: int | None = None
+        self._named: Collection[str] = ()
+        """The source's `other_streams` before its latest batch."""
 
     @property
     def key(self) -> tuple[str, str]:
@@ -196,6 +202,7 @@ class Runner:
                     own = record_source(context, ignore_formatting=self._ignore_formatting)
                     self._records = DeliveredRecords(own, decoder.record_key)
             self._source = self._make(context)
+            self._named = tuple(self._source.other_streams)
         except Exception as error:  # noqa: BLE001  it is shown, and must not end the source
             return await self._fail(error)
         if self.poll_seconds is None or not memory.failures or memory.due_at is None:
@@ -225,6 +232,7 @@ class Runner:
                     self.health.note_warnings(batch.warnings)
                     if batch.follows_loss:
                         self.health.note_loss(memory.succeeded_at, _NOT_KEPT.format(self.peer))
+                    await self._tell_of_new_streams(source)
                     await self.reporter.stored()  # after this batch, the source could not find a loss again
                     self._follow_inputs(source)
                     await self._publish(source, batch)
@@ -255,6 +263,16 @@ class Runner:
         await self._report(problem, timedelta(seconds=self.poll_seconds), is_partial=True)
         self._note_caught_up(asked_at - timedelta(seconds=source.lag_seconds), has_problem=problem is not None)
         return self.poll_seconds
+
+    async def _tell_of_new_streams(self, source: Source) -> None:
+        """Deadlines have not waited for the streams that only a backlog shows the source to have."""
+        if len(source.other_streams) == len(self._named) or not self.stream:
+            return
+        known, self._named = {self.stream, *self._named}, tuple(source.other_streams)
+        new, own = sorted(set(self._named) - known), next(self.progress(self._shared.clock.now()))
+        is_behind = own.outage is not None and not own.is_starting
+        if is_behind and await asyncio.to_thread(self._shared.intake.has_timed_without, new, known):
+            self.reporter.event("source-warning", printable(_NOT_AWAITED.format(", ".join(new))), cause="new stream")
 
     def _follow_inputs(self, source: Source) -> None:
         """Joins must know of new partitions and streams before they get a document of these."""

@@ -10,11 +10,13 @@ from sardonyx.store import tables
 from sardonyx.store.prefixes import has_prefix, prefix_of
 from sardonyx.store.store import Store
 
-__all__ = ["Letters", "Watched", "letters_after", "load", "move_last_document", "save"]
+__all__ = ["Letters", "Watched", "letters_after", "load", "move_last_document", "raise_last_document", "save"]
 
 _AT_A_TIME = 10_000
 _letter, _document = tables.dead_letter.c, tables.document.c
 _HAS_NEW = sa.select(_letter.number).where(_letter.number > sa.bindparam("after")).limit(1)
+_NUMBER = sa.bindparam("number", type_=sa.BigInteger)
+_RAISE = sa.update(tables.watch).where(tables.watch.c.last_document < _NUMBER).values(last_document=_NUMBER)
 
 
 class Watched(NamedTuple):
@@ -23,7 +25,7 @@ class Watched(NamedTuple):
     last_letter: int = 0
     is_running: bool = False
     last_document: int | None = None
-    """The newest document when the service stopped in order; None while it runs, and after a crash."""
+    """The service has published no later document. None while it runs without `once_per` and areas."""
 
 
 class Letters(NamedTuple):
@@ -44,16 +46,23 @@ def load(store: Store) -> Watched:
 
 
 def save(store: Store, watched: Watched) -> None:
-    """Replace the row."""
+    """Replace the row, but keep `last_document` if none is given."""
+    values = {name: value for name, value in watched._asdict().items() if value is not None}
     with store.writing() as connection:
-        if not connection.execute(sa.update(tables.watch).values(watched._asdict())).rowcount:
-            connection.execute(sa.insert(tables.watch).values(watched._asdict()))
+        if not connection.execute(sa.update(tables.watch).values(values)).rowcount:
+            connection.execute(sa.insert(tables.watch).values(values))
 
 
-def move_last_document(store: Store, old: int, new: int) -> None:
-    """Replace `last_document`, unless another service has done so."""
+def move_last_document(store: Store, new: int | None, old: int | None = None) -> None:
+    """Replace `last_document`; with `old`, only if no other service has done so."""
+    moving = sa.update(tables.watch).values(last_document=new)
     with store.writing() as connection:
-        connection.execute(sa.update(tables.watch).filter_by(last_document=old).values(last_document=new))
+        connection.execute(moving if old is None else moving.filter_by(last_document=old))
+
+
+def raise_last_document(connection: sa.Connection, number: int) -> None:
+    """Raise `last_document`, if there is any, in the transaction that publishes the document with this number."""
+    connection.execute(_RAISE, {"number": number})
 
 
 def letters_after(store: Store, number: int) -> list[Letters]:

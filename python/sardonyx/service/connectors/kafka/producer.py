@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import time
 from abc import ABC, abstractmethod
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime
 from typing import NamedTuple
 
+from sardonyx.inputs.messages import NAME
 from sardonyx.kafka import clients
 from sardonyx.kafka.clients import LOG, KafkaException
 from sardonyx.kafka.completion import HEADER, Completion, group_of
@@ -23,6 +24,10 @@ _MARK = "producer"
 _SEARCH_SECONDS = 60.0
 """So often it looks for a report although no record has announced one."""
 _MOST_REPORTS = 1000
+_UNREPORTED = (
+    "a prefilter that reports no progress writes its topic, so deadlines do not wait for that prefilter, and absences "
+    "may be false; give the prefilter a checkpoint, and release 0.4 or later"
+)
 
 
 class Report(NamedTuple):
@@ -125,10 +130,24 @@ class Producer(ABC):
 class Prefilter(Producer):
     """A pipeline that commits a `Completion`."""
 
-    def __init__(self, connection: Connection, topic: str, marks: Mapping[str, str]) -> None:
+    def __init__(
+        self, connection: Connection, topic: str, marks: Mapping[str, str], has_deadlines: Callable[[], bool]
+    ) -> None:
         super().__init__(marks)
-        self._connection, self._topic = connection, topic
-        self._is_announced = self._is_denied = False
+        self._connection, self._topic, self._has_deadlines = connection, topic, has_deadlines
+        self._is_announced = self._is_denied = self._is_unreported = False
+
+    async def applied_to(
+        self, batch: Batch, records: Sequence[Received], topic_id: str, offsets: Mapping[int, int]
+    ) -> Batch:
+        """With a warning while the latest record of a prefilter announces no reports."""
+        batch = await super().applied_to(batch, records, topic_id, offsets)
+        for headers in (dict(each.headers) for each in reversed(records) if each.headers):
+            if NAME in headers or HEADER in headers:
+                self._is_unreported = HEADER not in headers
+                break
+        is_told = self._is_unreported and self._has_deadlines()
+        return replace(batch, warnings=[*batch.warnings, _UNREPORTED]) if is_told else batch
 
     def _search_seconds(self, records: Sequence[Received]) -> float:
         if not self._is_announced and any(name == HEADER for each in records for name, _ in each.headers or ()):

@@ -68,7 +68,9 @@ class TopicSource(KafkaLink):
         self._fetched: dict[str, dict[int, int]] = {}
         """By topic id and partition, the offset before which a record may have been published already."""
         self._reader = Reader(self._connection, topic, group)
-        self._producer: Producer = Prefilter(self._connection, topic, context.marks)
+        self._producer: Producer = Prefilter(
+            self._connection, topic, context.marks, context.shared.intake.has_deadlines
+        )
         self._named = NamedStreams(context)
         self.other_streams = self._named.names
 
