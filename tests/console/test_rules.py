@@ -200,6 +200,14 @@ def test_a_missing_reply_and_a_total(site, is_tenant):  # noqa: F811
     assert "written like 1234.50" in form.send(aggregate="sum", pasted=order("1", ("A", "1,50"))).text()
 
 
+def test_the_kind_of_document_that_came_first_is_the_request(site):  # noqa: F811
+    operator = site.start()
+    for number, root in enumerate(("feed", "order", "ship", "order", "ship")):
+        operator.publish("shop", f"d{number}", f"<{root} id='1'/>")
+    values = Form(operator, "/alerts/new?kind=absence").values
+    assert (values["root"], values["reply_root"]) == (["order"], ["ship"])
+
+
 def test_a_tenant_gets_no_field_of_a_document_that_it_may_not_read(site):  # noqa: F811
     operator = site.start()
     operator.publish("shop", "open", "<order><id>1</id></order>")
@@ -251,7 +259,7 @@ def test_rules_are_made_in_a_browser(browser, tmp_path):
         browser.find("#name").send_keys("large", Keys.ENTER)
         browser.wait_for("Every Invoice whose PayableAmount is above 1000 and currencyID is EUR", ".query-text")
 
-        browser.open(f"{service.url}/alerts/new?kind=absence")
+        browser.open(f"{service.url}/alerts/new?kind=absence&document=2")
         browser.find("details:has(#reply_pasted) summary").click()
         browser.find("#reply_pasted").send_keys("<ship n='1'/>")
         browser.wait_for("n: 1", "#reply_key")

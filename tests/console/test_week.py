@@ -222,7 +222,7 @@ def test_each_reader_gets_the_wanted_mails_and_no_others(browser, mailbox, tmp_p
         "ops": [
             (at("Mon 11:30"), f"Sardonyx: {address} gets no notifications"),
             (at("Tue 10:30"), f"Sardonyx: {source} fails"),
-            (at("Wed 10:00"), f"Sardonyx: {address} no longer fails"),
+            (at("Wed 10:00"), f"Sardonyx: {address} is removed"),
             (at("Thu 15:30"), f"Sardonyx: {source} no longer fails"),
         ],
     }

@@ -41,7 +41,10 @@ class Maintenance:
         self._started_at: datetime | None = None
         """The service's start, until retention has run for that time."""
 
-    async def run(self, started_at: datetime, keep_claim: Callable[[], Awaitable[None]]) -> None:
+    async def run(
+        self, started_at: datetime, keep_claim: Callable[[], Awaitable[None]],
+        retry_confirmations: Callable[[], Awaitable[None]],
+    ) -> None:  # fmt: skip
         """Repeat each job at its interval, until this is cancelled."""
         self._started_at = started_at
         await asyncio.gather(
@@ -56,6 +59,7 @@ class Maintenance:
             _every(5, "matching delayed subscriptions", self.match_waiting),
             _every(1, "firing deadlines", self.fire_deadlines, longest_pause=5),
             _every(1, "checking the lock", keep_claim),
+            _every(15, "retrying confirmation requests", retry_confirmations),
             _every(60, "counting matches", self.watch),
             _every(1, "retention", self.make_room),
             _every(600, "retention and saving state", self.tidy),

@@ -12,7 +12,7 @@ from sardonyx.broker import Broker
 from sardonyx.compat.service import OldService
 from sardonyx.errors import SettingsError
 from sardonyx.model import Document
-from sardonyx.service.accounts import notices
+from sardonyx.service.accounts import consent, notices
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.clock import Clock
 from sardonyx.service.connectors.apprise.stored import open_stored
@@ -114,7 +114,7 @@ class Service(Account, OldService):
         await notices.follow_settings(self)
         assert stages.claim is not None
         stages.claim.yield_while(self.log.stalls.reason)
-        maintaining = self._maintenance.run(stages.clock.now(), self.keep_claim)
+        maintaining = self._maintenance.run(stages.clock.now(), self.keep_claim, partial(consent.retry, stages))
         self._tasks = [asyncio.create_task(work) for work in (self.log.run(), maintaining)]
 
     async def close(self) -> None:

@@ -8,6 +8,7 @@ import threading
 from collections.abc import Mapping
 from datetime import timedelta
 
+from sardonyx.service.publishing.condition_texts import ENDPOINT_GONE, SOURCE_GONE
 from sardonyx.service.publishing.conditions import KINDS, Reporter
 from sardonyx.service.publishing.stage import ROOM_BYTES
 from sardonyx.service.wiring import Stages
@@ -90,7 +91,7 @@ class Watch:
         if of_sources := [key for key in known if key.kind in KINDS and KINDS[key.kind].noun == "source"]:
             followed = {each.key for each in supervisor.runners}
             for key in (each for each in of_sources if each[:2] not in followed):
-                self._end(key, remark="The source is now paused or removed")
+                self._end(key, remark=SOURCE_GONE)
 
     def _deadlines(self, known: Mapping[Key, Condition]) -> None:
         if (overdue := self._stages.publishing.overdue) is None:
@@ -128,7 +129,7 @@ class Watch:
             if (row := rows.get(key.subject)) is not None and row.failing_since is not None:
                 self._reporter(key).begin(key.kind, condition.text, cause=key.cause)
             elif condition.due_at <= self._stages.clock.now():
-                self._end(key, remark="The endpoint is now removed" if row is None else "")
+                self._end(key, remark=ENDPOINT_GONE if row is None else "")
 
     def _letters(self) -> None:
         if self._last_letter is None:

@@ -212,6 +212,21 @@ def test_a_footer_on_entries_without_titles_and_ids_is_reported(tmp_path):
     assert asyncio.run(go()) == (11, ["source-repeat common edit"])
 
 
+@needs_data
+def test_a_footer_on_a_real_feed_without_titles_is_withheld_or_reported(tmp_path):
+    feed = next((DATA / "docs").rglob("Rss092FullSample.xml")).read_bytes()
+
+    async def go():
+        async with serving() as site, following(tmp_path, feed=f"{site.url}/feed") as (service, reader):
+            for footer in (b"", b" Copyright 2027"):
+                site.put("/feed", feed.replace(b"</description>", footer + b"</description>"))
+                await reader.look()
+            return len(await told(service)), reported(service)
+
+    count, notices = asyncio.run(go())
+    assert count == 0 or "source-repeat common edit" in notices
+
+
 def test_feeds_that_replace_others_in_the_settings_lose_no_news_and_send_no_backlog(tmp_path):
     def feed(word, *days):
         return rss(*(post(str(len(days) - at), old, title=f"{word} {old}") for at, old in enumerate(days)))

@@ -140,3 +140,18 @@ def test_a_wrong_address_in_the_settings_is_refused(rig, mailbox):
         rig.start(channels={"mail": {"url": mailbox.url()}}, notices={"channel": "mail"})
     with pytest.raises(SettingsError, match=r"notices: .*'post'"):
         rig.start(notices={"channel": "post", "recipient": "ops@example.org"})
+
+
+def test_the_page_shows_a_fault_before_its_notice_is_due(site, mailbox):
+    mailbox.refuse_recipient = lambda _: "550 5.1.1 no such user"
+    operator = site.start(SimulatedClock(), channels={"mail": {"url": mailbox.url()}})
+    assert "None of your own sources or endpoints is failing now" in operator.get("/notices")
+    operator.ok("PUT", "/v1/endpoints/me", {"channel": "mail", "recipient": "typo@example.org"})
+    operator.subscribe("a", "/a", endpoint="me")
+    operator.publish("s", "a", "<a/>")
+    until(lambda: operator.get("/v1/endpoints/me")["paused_at"])
+    site.service.stages.publishing.conditions.about("feed", "s").begin("source-failing", "it returned 503")
+    page = operator.get("/notices")
+    assert all(each in page for each in ("it returned 503", "no such user", "1 endpoint is failing or paused"))
+    assert "is failing now" not in page
+    assert "1 notification waits." in operator.get("/endpoints/me")

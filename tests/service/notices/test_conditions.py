@@ -198,6 +198,7 @@ def test_a_stuck_source_and_its_removal(rig, monkeypatch):
     rig.run(supervisor.remove(supervisor.runners))
     (ended,) = rig.notices_after(minutes=10)
     assert ended.text.endswith("it is down. The source is now paused or removed")
+    assert ended.get("title").endswith(" is paused or removed")
 
 
 @pytest.mark.parametrize("tenant", [None, "acme"])

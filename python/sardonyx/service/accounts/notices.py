@@ -60,13 +60,16 @@ class Fault:
         return self.until is None or (self.events > 0 and now - self.until < timedelta(days=1))
 
 
-def faults(account: Account) -> list[Fault]:
-    """An account's conditions: those that last, and then those of the last week, each newest first. It blocks."""
+def faults(account: Account, *, with_new: bool = False) -> list[Fault]:
+    """An account's conditions: those that last, and then those of the last week, each newest first. It blocks.
+
+    `with_new` adds those that have not yet lasted long enough for a notice.
+    """
     prefix, now = account.scope.prefix, account.clock.now()
     own = {
         key: each
         for key, each in account.stages.publishing.conditions.all().items()
-        if prefix_in(key.subject) == prefix and key.kind in KINDS and (each.events or each.due_at <= now)
+        if prefix_in(key.subject) == prefix and key.kind in KINDS and (with_new or each.events or each.due_at <= now)
     }
     titles = feed_titles(account.store, own)
     found = [

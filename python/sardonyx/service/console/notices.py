@@ -28,7 +28,7 @@ def router(pages: Pages) -> APIRouter:
     def page(
         account: Account, request: Request, offset: int = 0, typed: tuple[str, str] | None = None, error: str = ""
     ) -> Response:
-        faults, address = notices.faults(account)[offset:], notices.address(account)
+        faults, address = notices.faults(account, with_new=True)[offset:], notices.address(account)
         pages.load_titles(documents := account.documents(stream=NOTICES, limit=_DOCUMENTS))
         channel, recipient = typed or (("", "") if address is None else (address.channel, address.recipient or ""))
         return pages(
@@ -38,6 +38,8 @@ def router(pages: Pages) -> APIRouter:
             faults=faults[:_SHOWN],
             following=offset + _SHOWN if len(faults) > _SHOWN else None,
             documents=documents,
+            unhealthy=account.delivery_totals().unhealthy,
+            is_first_page=not offset,
             address=address,
             is_in_settings=notices.is_in_settings(account),
             channels=[each.name for each in account.stages.channels.usable_by(account.tenant_id)],

@@ -26,7 +26,7 @@ from sardonyx.service.accounts.rules import (
     label_of,
     prefixes_in,
 )
-from sardonyx.service.console.rule_samples import Prefixes, Sample, Samples
+from sardonyx.service.console.rule_samples import FEED_ROOTS, Prefixes, Sample, Samples, likely_request
 from sardonyx.service.console.rule_values import notations_of, read_day, read_number
 from sardonyx.store.scope import NOTICES, prefix_in
 
@@ -43,7 +43,6 @@ CHOICES = {
 """The options of the form's menus."""
 _PATH = re.compile(rf"\.|{STEP}(?:/{STEP}){{0,99}}")
 _VALUE_CHARACTERS = 300
-_FEED_ROOTS = ("rss", "RDF", "Channel", "feed")
 _AS_NUMBERS = {"is": "equals", "is_not": "differs"}
 _CURRENCY = re.compile("currency|ccy|unit", re.IGNORECASE)
 
@@ -106,9 +105,10 @@ class RuleFields:
 
     @classmethod
     def new(cls, account: Account, kind: str, stream: str, document: int | None) -> RuleFields:
-        """The fields of a new rule, in the stream of a stored document; by default of the newest one."""
+        """The fields of a new rule, in the stream of a stored document; by default of the newest one or request."""
         found = account.documents(stream=stream or None, numbers=None if document is None else [document])
-        first = next((each for each in found if each.stream != NOTICES and not prefix_in(each.stream)), None)
+        found = [each for each in found if each.stream != NOTICES and not prefix_in(each.stream)]
+        first = (likely_request(account, found) if kind == "absence" else None) or next(iter(found), None)
         stream, number = (stream, "") if first is None else (first.stream or "", str(first.number))
         return cls(kind, Side("", stream, number), Side("reply_", stream))
 
@@ -165,7 +165,7 @@ class RuleForm:
     @property
     def is_about_articles(self) -> bool:
         """Whether the rule, finished or not, filters the entries of feeds."""
-        return self.fields.kind == "filter" and label_of(self.fields.documents.root) in _FEED_ROOTS
+        return self.fields.kind == "filter" and label_of(self.fields.documents.root) in FEED_ROOTS
 
     @property
     def hints(self) -> list[str]:

@@ -23,8 +23,9 @@ from sardonyx.service.publishing.wording import short
 from sardonyx.store.records import StoredDocument
 from sardonyx.store.scope import NOTICES, prefix_in
 
-__all__ = ["Prefixes", "Sample", "Samples"]
+__all__ = ["FEED_ROOTS", "Prefixes", "Sample", "Samples", "likely_request"]
 
+FEED_ROOTS = ("rss", "RDF", "Channel", "feed")
 _OFFERED = 30
 _MOST_VALUES = 500
 _LARGEST_BYTES = 8_000_000
@@ -171,6 +172,17 @@ class Samples:
                 "The menus lack some fields of this document. Paste it without the parts that you do not need."
             )
         return sample
+
+
+def likely_request(account: Account, newest: Sequence[StoredDocument]) -> StoredDocument | None:
+    """Of the last two kinds among some documents, the newest document of the kind that came first. It blocks."""
+    small = [each for each in newest[:_OFFERED] if each.size <= _GLANCED_BYTES]
+    payloads = account.payloads([each.number for each in small])
+    kinds: dict[tuple[str | None, str | None], list[StoredDocument]] = {}
+    for each in small:
+        if (root := root_name(payloads.get(each.number, b""))) not in FEED_ROOTS:
+            kinds.setdefault((each.stream, root), []).append(each)
+    return min(islice(kinds.values(), 2), key=lambda own: own[-1].number)[0] if kinds else None
 
 
 def _other_roots(root: str, roots: Mapping[int, str]) -> list[str]:

@@ -19,13 +19,13 @@ from sardonyx.service.delivery.journal import Journal
 from sardonyx.service.delivery.log import Entry, Follower, Log
 from sardonyx.store.service.delivery.endpoints import Progress
 
-__all__ = ["Tell", "Worker"]
+__all__ = ["TOLD_AFTER", "Tell", "Worker"]
 
 _MOST = 100
 _REFUSALS = 5
 """So often an endpoint may refuse a notification before others are tried without it."""
 _BACKOFF = Backoff(1, longest=600, jitter=(1, 1.2))
-_TOLD_AFTER = timedelta(hours=1)
+TOLD_AFTER = timedelta(hours=1)
 _PAUSED_AFTER = timedelta(days=3)
 _IMPLAUSIBLE = timedelta(days=2)
 """An endpoint may ask for a day; where more seems to pass between two tries, the clock was set, or nothing ran."""
@@ -244,7 +244,7 @@ class Worker:
             progress.paused_at, progress.paused_reason, progress.due_at = now, str(attempt), None
         else:
             self._health.failed(progress.endpoint_id, attempt)
-            if lasted >= _TOLD_AFTER:
+            if lasted >= TOLD_AFTER:
                 await self._tell("endpoint-failing", progress.endpoint_id, since, str(attempt))
         self._journal.note(progress)
 

@@ -10,7 +10,7 @@ from sardonyx.store import Store, feeds
 from sardonyx.store.scope import prefix_in
 from sardonyx.store.service.conditions import Condition, Key
 
-__all__ = ["feed_titles", "heading", "name_of", "said_of", "text_of", "title_of"]
+__all__ = ["ENDPOINT_GONE", "SOURCE_GONE", "feed_titles", "heading", "name_of", "said_of", "text_of", "title_of"]
 
 _LISTED = 20
 _TITLE_CHARACTERS = 40
@@ -22,6 +22,10 @@ _ADVICE = {
     ),
 }
 """By kind and cause, what holds only while a condition lasts."""
+ENDPOINT_GONE = "No subscription is delivered there any more, as when an alert has got another address"
+SOURCE_GONE = "The source is now paused or removed"
+_ENDED_BY = {ENDPOINT_GONE: "{} is removed", SOURCE_GONE: "{} is paused or removed"}
+"""By the remark that ends a condition's text, the heading of an end that is no recovery."""
 
 
 def name_of(key: Key) -> str:
@@ -40,15 +44,18 @@ def feed_titles(store: Store, keys: Iterable[Key]) -> dict[Key, str]:
     }
 
 
-def heading(key: Key, titles: Mapping[Key, str], *, is_end: bool = False) -> str:
-    """One condition in a few words. `titles` is the result of `feed_titles`.
+def heading(key: Key, titles: Mapping[Key, str], *, ended: Condition | None = None) -> str:
+    """One condition, or its end, in a few words. `titles` is the result of `feed_titles`.
 
     >>> key = Key("@acme:https://example.org/rss", "news", "source-failing", "")
     >>> heading(key, {key: "Port News"})
     'The source “Port News” at https://example.org/rss fails'
     """
     kind, title = KINDS[key.kind], f"“{titles[key]}” at " if key in titles else ""
-    return (kind.ended if is_end else kind.begun).format(f"The {kind.noun} {title}{name_of(key)}", key.cause)
+    wording = kind.begun
+    if ended is not None:
+        wording = next((each for remark, each in _ENDED_BY.items() if ended.text.endswith(remark)), kind.ended)
+    return wording.format(f"The {kind.noun} {title}{name_of(key)}", key.cause)
 
 
 def said_of(key: Key, condition: Condition) -> str:
@@ -59,8 +66,8 @@ def said_of(key: Key, condition: Condition) -> str:
 
 def title_of(due: Due, titles: Mapping[Key, str]) -> str:
     """The subject of a notice's mail."""
-    more = len(due.conditions) - 1
-    return heading(next(iter(due.conditions)), titles, is_end=due.is_end) + (f" (and {more:,} more)" if more else "")
+    (key, first), more = next(iter(due.conditions.items())), len(due.conditions) - 1
+    return heading(key, titles, ended=first if due.is_end else None) + (f" (and {more:,} more)" if more else "")
 
 
 def text_of(due: Due, titles: Mapping[Key, str]) -> str:
@@ -74,7 +81,7 @@ def text_of(due: Due, titles: Mapping[Key, str]) -> str:
 
 def _paragraph(key: Key, condition: Condition, titles: Mapping[Key, str], *, is_end: bool) -> str:
     stream = key.stream.removeprefix(prefix_in(key.subject))
-    said = heading(key, titles, is_end=is_end)
+    said = heading(key, titles, ended=condition if is_end else None)
     said += f" (stream {stream})" if stream and KINDS[key.kind].noun != "stream" else ""
     since, until = _written(condition.since), _written(condition.until or condition.since)
     if condition.events > 1:

@@ -76,6 +76,7 @@ def failure_of(report: Report, exchange: Exchange, url: str, *, takes_recipient:
     """The reply of a failed attempt on the channel of some URL. Its text may hold secrets."""
     if (reply := report.smtp_reply()) is not None:
         is_unsent = isinstance(report.error, smtplib.SMTPConnectError | smtplib.SMTPAuthenticationError)
+        is_unsent |= 400 <= reply[0] < 500  # as in greylisting
         return _failure(*reply, _smtp_fault(report.error, *reply), is_unsent=is_unsent)
     if (response := exchange.response) is None:
         is_unsent = isinstance(report.error, ConnectionRefusedError | socket.gaierror)
