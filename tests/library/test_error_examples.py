@@ -57,6 +57,7 @@ ELSEWHERE = {
     "source": "of large files in Spark: see tests/spark/inputs/test_records.py",
     "join_state": "of streams: see the tests of Spark",
     "lookup_failed": "of look-ups in the store: see store/lookups/test_failures",
+    "once_per": "never raised, only a dead letter of the service: see publishing/test_writer",
     "quota": "of tenants in the service: see tenants/test_quotas",
 }
 """Kinds without an example here, and why."""

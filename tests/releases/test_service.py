@@ -70,8 +70,14 @@ def test_the_service_continues(data, tmp_path, request):
 @pytest.mark.slow
 @pytest.mark.parametrize("data", ["data", "restored", "moved"])
 @pytest.mark.parametrize("release", ["9a070ee", "65502f1"])
-def test_tenants_and_channels_continue(release, data, tmp_path, request):
+def test_tenants_and_channels_continue(release, data, tmp_path, request, monkeypatch):
     """With their keys, quotas, open joins, suspensions, undelivered mail, and links that were mailed before."""
+
+    def publish_and_measure(session, *documents, publish=tenants.Session.publish):
+        publish(session, *documents)
+        session.service.stages.publishing.follow()  # the service measures join state only once a second
+
+    monkeypatch.setattr(tenants.Session, "publish", publish_and_measure)
     extract(FIXTURES / release / "tenants" / "service.tar.xz", tmp_path)
     if data == "restored":
         restore(tenants.settings_of(tmp_path / data), tmp_path / "backup.db")

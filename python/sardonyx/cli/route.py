@@ -126,6 +126,7 @@ def _run_until_stopped(runner: Any) -> None:
     Calls of Kafka's client may wait for half a minute, and Python handles no signal on their thread.
     """
     outcome: Future[None] = Future()
+    is_ending = False
 
     def run() -> None:
         try:
@@ -136,13 +137,19 @@ def _run_until_stopped(runner: Any) -> None:
             outcome.set_result(None)
 
     def stop(*_: object) -> None:
+        nonlocal is_ending
+        is_ending = True
         end_within(_END_SECONDS)
         runner.stop()
 
-    for name in (signal.SIGINT, signal.SIGTERM):
-        signal.signal(name, stop)
-    threading.Thread(target=run, name="sardonyx-route", daemon=True).start()
-    outcome.result()
+    before = {kind: signal.signal(kind, stop) for kind in (signal.SIGINT, signal.SIGTERM)}
+    try:
+        threading.Thread(target=run, name="sardonyx-route", daemon=True).start()
+        outcome.result()
+    finally:
+        if not is_ending:  # otherwise a second signal must not disturb the shutdown
+            for kind, handler in before.items():
+                signal.signal(kind, handler)
 
 
 @route.command("source")

@@ -6,6 +6,7 @@ import ast
 import json
 import os
 import secrets
+import signal
 import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
@@ -236,8 +237,10 @@ def test_a_lone_site_without_topics(cluster: tuple[str, kafka.Line], tmp_path: P
     file = tmp_path / "lone.yaml"
     file.write_text(f"site: lone\nclusters: {{lone: {{bootstrap.servers: '{cluster[0]}'}}}}\n")
     assert "missing" in command("topics", file, code=1)
+    handler = signal.getsignal(signal.SIGTERM)
     done = CliRunner().invoke(main, ["route", "run", str(file)], standalone_mode=False)
     assert "has no topic documents" in str(done.exception)
+    assert signal.getsignal(signal.SIGTERM) == handler
     assert "has no topic documents" in command("check", file, code=3)
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+import threading
 
 import pytest
 
@@ -37,9 +38,12 @@ DOCUMENTS = """SELECT *, timestamp_seconds(id) AS time
 def hide_private_members(spark, monkeypatch) -> list[str]:
     """Only Sardonyx misses them. Returns a list that gets the names that it asks for."""
     asked = []
+    of_earlier_tests = set(threading.enumerate()) - {threading.current_thread()}
 
     def attribute(self, name):
-        if name.startswith("_") and not name.startswith("__") and "/sardonyx/" in sys._getframe(1).f_code.co_filename:
+        is_private = name.startswith("_") and not name.startswith("__")
+        is_ours = is_private and "/sardonyx/" in sys._getframe(1).f_code.co_filename
+        if is_ours and threading.current_thread() not in of_earlier_tests:
             asked.append(name)
             raise AttributeError(name)
         return object.__getattribute__(self, name)
