@@ -127,7 +127,8 @@ def test_forms_change_headers_and_the_kind_of_an_endpoint(mailbox, tmp_path):  #
         assert "could not be sent: 4.2.1 try later" in page
         mailbox.refuse_recipient = lambda address: None
         assert "awaiting confirmation" in post("/desk/confirmation")
-        post("/desk/confirmation")
+        for _ in range(2):  # the deferred request reached nobody, and does not count among the three
+            post("/desk/confirmation")
         assert "too many unanswered" in post("/desk/confirmation", 429)
         assert "mail: a@example.org" in client.get("/endpoints?q=a@example").text
 
