@@ -64,6 +64,10 @@ class Options(NamedTuple):
     """The consumer group, if the source is a Kafka topic."""
     ignore_formatting: bool = False
 
+    def tasks(self, connections: int) -> int:
+        """How many tasks may write at once. No constraint keeps two from storing a record in two formattings."""
+        return 1 if self.ignore_formatting else connections
+
 
 class Counts(NamedTuple):
     """What has become of some documents. Those that are neither stored, duplicates nor refused were not wanted."""

@@ -46,9 +46,11 @@ class Setup:
         )
         self.admin.create(self.topic, partitions=2)
         self.cluster_name = "main"
+        self.options: dict[str, Any] = {}
 
     def settings(self, runs_on: str = "spark") -> ServiceSettings:
         source = {"kafka": self.cluster_name, "topic": self.topic, "group": self.topic, "runs_on": runs_on}
+        source |= self.options
         return ServiceSettings(
             data=self._folder, store=self._database, kafka={self.cluster_name: self.admin.cluster},
             streams={"s": {"sources": [source]}}, broker={"joins": {"grace": "0 s"}},
@@ -104,6 +106,23 @@ async def test_each_side_goes_on_where_the_other_has_stopped(setup: Setup, monke
     async with setup.serving("service") as service:
         await soon(lambda: "b:0-4" in setup.told(service))
         assert setup.told(service) == [*before, "a:0-2", "b:0-4"]
+
+
+@pytest.mark.parametrize("runs_on", ["service", "spark"])
+@on_event_loop
+async def test_a_backlog_of_reformatted_snapshots_publishes_each_record_once(setup: Setup, runs_on: str) -> None:
+    setup.options = {"record": "r", "ignore_formatting": True}
+    async with setup.serving() as service:
+        service.register(Subscription("r", "/r"))
+    for number in range(6):
+        setup.send(f"<all xmlns:x='urn:{number}'><r>kept</r><r>{number}</r></all>", partition=number % 2)
+    async with setup.serving(runs_on) as service:
+        if runs_on == "spark":
+            await setup.run(executors := Mock(wraps=InProcess(), context=None))
+            assert [len(call.args[1]) for call in executors.run.call_args_list] == [1]
+        else:
+            await soon(lambda: sum(each[0] for each in setup.admin.offsets(setup.topic).values()) == 6)
+        assert len(setup.told(service)) == 7
 
 
 @on_event_loop

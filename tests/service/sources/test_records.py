@@ -78,6 +78,20 @@ def test_a_reformatted_record_is_reported_or_on_request_left_out(tmp_path, kind,
     assert ([*map(len, notified)], said) == (([1, 1], []) if ignores else ([1, 2], ["source-repeat formatting"]))
 
 
+@pytest.mark.parametrize("ignores", [False, True])
+@pytest.mark.parametrize("kind", ["folder", "queue"])
+def test_a_record_that_one_batch_has_in_two_formattings_is_reported_or_left_out(tmp_path, kind, ignores):
+    said = []
+
+    async def after(service):
+        said[:] = reported(service)
+
+    backlog = zipped({f"{at}.xml": each for at, each in enumerate(FORMATTINGS["situation"])})
+    options = {"record": "situation", "skip_repeated_records": True, "ignore_formatting": ignores, "after": after}
+    (notified,), _ = deliver(tmp_path, kind, [backlog], **options)
+    assert (len(notified), said) == ((2, []) if ignores else (3, ["source-repeat formatting"]))
+
+
 @pytest.mark.parametrize("skips", [None, True])
 def test_a_record_that_stays_in_a_folder_outlasts_retention(tmp_path, skips):
     async def after(service):

@@ -89,6 +89,8 @@ class SeenRecords:
                 yield each, at not in digests or self._is_new(part, digests[at], each, found.get(digests[at]), now)
 
     def _is_new(self, part: str, digest: int, record: Message, known: Seen | None, now: int) -> bool:
+        if not part:  # all snapshots share this part, and a backlog brings several before the next `save`
+            known = self._unsaved[part].get(digest, known)
         content = _digest(as_bytes(record.payload))
         if known is None or not (self._ignores or known.content == content):
             self._unsaved[part][digest] = Seen(content, now, now)

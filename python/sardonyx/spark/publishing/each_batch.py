@@ -138,7 +138,8 @@ class PublishEachBatch:
         if (kind := rows.schema[0].dataType.simpleString()) not in ("binary", "string"):
             raise SettingsError(f"payload must be binary or a string, but it is {kind}")
         task = for_workers(RowTask(self._driver.target(context), self._run, options))
-        return Counts.total(Counts(*row) for row in rows.coalesce(self._connections).mapInArrow(task, COUNTS).collect())
+        counts = rows.coalesce(options.tasks(self._connections)).mapInArrow(task, COUNTS)
+        return Counts.total(Counts(*row) for row in counts.collect())
 
     def follow(self, query: StreamingQuery) -> None:
         """Wait for the end of a query, as `awaitTermination` does, and tell the service how far it has read.

@@ -240,7 +240,7 @@ class _Loop:
 
     def _job(self, run: Run, probe: Probe, task: TopicTask, ranges: Sequence[Range]) -> list[Outcome]:
         """Run the tasks, and meanwhile show that the run is alive, and how far the topic has grown."""
-        job = self._jobs.submit(self._executors.run, task, shares_of(ranges, self._connections))
+        job = self._jobs.submit(self._executors.run, task, shares_of(ranges, task.options.tasks(self._connections)))
         while not wait([job], HEARTBEAT_S).done:
             ends = {}
             with suppress(KafkaException, TimeoutError):
