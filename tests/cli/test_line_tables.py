@@ -199,6 +199,22 @@ def test_a_drafted_type_changes_no_value(name: str, values: list[str], kind: str
     assert spec == (f"/r/{name}" if kind == "string" else {"path": f"/r/{name}", "type": kind})
 
 
+def test_a_whole_amount_is_drafted_with_room_for_cents() -> None:
+    found = draft("<i><PayableAmount>100</PayableAmount><Count>100</Count></i>")["fields"]
+    assert [each["type"] for each in found.values()] == ["decimal(18,2)", "bigint"]
+
+
+def test_a_drafted_name_suggests_no_other_path() -> None:
+    tax = "<tax><id>S</id><scheme><id>VAT</id></scheme></tax>"
+    found = draft(f"<invoice><id>1</id><item><code><id>A</id></code>{tax}</item><total>{tax}</total></invoice>")
+    assert {path: name for name, path in found["fields"].items() if "total" not in path} == {
+        "/invoice/id": "id",
+        "/invoice/item/code/id": "code_id",
+        "/invoice/item/tax/id": "item_tax_id",
+        "/invoice/item/tax/scheme/id": "item_tax_scheme_id",
+    }
+
+
 def test_a_draft_has_namespaces_arrays_and_distinct_names() -> None:
     first = "<o xmlns='urn:1' no='a'><id>1</id><l><id>x</id><t c='1'>2</t><t/></l><l/><p>a <b>b</b>\u2028#</p></o>"
     second = (

@@ -375,3 +375,9 @@ def test_a_field_that_no_document_has_gets_a_warning(documents: list[Any], named
     with warnings.catch_warnings(record=True, action="always") as caught:
         Broker().match_batch(documents, fields={"n": ("/o/@n", "int"), "t": "/o/t"})
     assert [str(each.message).partition(" is in no document")[0] for each in caught] == [f"field {n!r}" for n in named]
+
+
+def test_many_fields_that_no_document_has_are_counted() -> None:
+    with warnings.catch_warnings(record=True, action="always") as caught:
+        Broker().match_batch(["<o/>"], fields={f"f{number}": f"/o/f{number}" for number in range(50)})
+    assert (len(caught), str(caught[-1].message).rpartition(". ")[2]) == (10, "The same holds for 40 more fields")

@@ -27,6 +27,8 @@ __all__ = ["FieldSpec", "FieldTally", "Fields", "GivenFields", "given_fields"]
 
 _TELLING_FIELDS = 3
 """Fewer fields may all be optional."""
+_NAMED_FIELDS = 10
+"""Further missing fields are only counted."""
 _TELLING_DOCUMENTS = 20
 """Fewer documents than these may well lack an optional value."""
 
@@ -182,6 +184,9 @@ class FieldTally:
             if names[:-1] not in unseen:  # that a struct is missing explains its members
                 start = f"which starts from {paths[names[:-1]]}, " if len(names) > 1 else ""
                 messages.append(f"field {each.full_name!r} is in {where}; check its path, {start}and {self._options}")
+        if (more := len(messages) - _NAMED_FIELDS) > 1:
+            del messages[_NAMED_FIELDS:]
+            messages[-1] += f". The same holds for {more:,} more fields"
         if is_complete and self._blank and self._has_values:
             count = f"{self._blank:,} documents have" if self._blank > 1 else "1 document has"
             messages.append(f"{count} none of the fields, as documents of another format would")

@@ -200,17 +200,31 @@ def _values(node: _Node, path: str, repeated: str) -> Iterator[Value]:
 
 
 def _name(columns: list[_Drafted], taken: set[str]) -> None:
-    """Give each field a short name that tells it from the others. Outer and shorter paths choose first."""
+    """Give each field a short name that tells it from the others. Outer and shorter paths choose first.
+
+    A name that skips steps suggests the shortest path that has its words, so no longer path gets that name.
+    """
+    shortest: dict[str, int] = {}
+    for each in sorted(_flattened(columns), key=lambda each: -len(each.words)):
+        shortest |= dict.fromkeys(_names(each.words), len(each.words))
     structs = deque([columns])
     while structs:
         fields = sorted(structs.popleft(), key=lambda each: len(each.words))
         claims = Counter((name, len(each.words)) for each in fields for name in _names(each.words))
         for each in fields:
-            fitting = (name for name in _names(each.words) if name not in taken and claims[name, len(each.words)] == 1)
+            steps, endings = len(each.words), {_joined(each.words[at:]) for at in range(len(each.words))}
+            apt = (name for name in _names(each.words) if name in endings or shortest[name] == steps)
+            fitting = (name for name in apt if name not in taken and claims[name, steps] == 1)
             numbered = (f"{each.words[-1]}_{number}" for number in range(2, len(taken) + 3))
             each.name = next(fitting, "") or next(name for name in (each.words[-1], *numbered) if name not in taken)
             taken.add(each.name)
         structs.extend(each.members for each in fields if each.members)
+
+
+def _flattened(fields: list[_Drafted]) -> Iterator[_Drafted]:
+    for each in fields:
+        yield each
+        yield from _flattened(each.members)
 
 
 def _names(words: list[str]) -> list[str]:
@@ -222,7 +236,11 @@ def _names(words: list[str]) -> list[str]:
     *earlier, last = words
     chosen = [[last]] * (last != "value") + [[word, last] for word in reversed(earlier)]
     chosen += [words[-count:] for count in range(3, len(words) + 1)]
-    return list(dict.fromkeys("_".join(part for part, _ in groupby("_".join(each).split("_"))) for each in chosen))
+    return list(dict.fromkeys(map(_joined, chosen)))
+
+
+def _joined(words: list[str]) -> str:
+    return "_".join(part for part, _ in groupby("_".join(words).split("_")))
 
 
 def _word(step: str) -> str:
