@@ -301,3 +301,16 @@ def test_a_week_of_ever_new_keys_keeps_the_state_flat(state_bytes: int) -> None:
         )
     assert counts[1:] == [96 + 48 + 48] * 6
     assert all(own[:2] == sizes[1][:2] and max(own) <= 25 for own in sizes)
+
+
+def test_the_requests_of_a_busy_key_are_unpacked_only_once():
+    query = "/order[id->a][n->p] NOT FOLLOWED BY{a = b WHERE q > p, 1 h} /ship[id->b][n->q]"
+    broker = broker_of({"j": query}, state_bytes=4_000_000)
+    orders = [doc(f"o{n}", n / 10, "order", id="busy" if n % 2 else n, n=n) for n in range(4000)]
+    assert not told(broker.publish_many(orders))
+    before = broker.stats()["join_state_documents"]
+    assert before < 2000
+    assert not told(broker.publish_many([doc("none", 400, "ship", id="busy", n=0)]))
+    assert 2000 <= broker.stats()["join_state_documents"] <= 2001 + before
+    assert not told(broker.publish_many([doc("some", 401, "ship", id="busy", n=3000)]))
+    assert told(broker.advance(at(5000))) == [("j", f"o{n}") for n in range(4000) if n % 2 == 0 or n >= 3000]

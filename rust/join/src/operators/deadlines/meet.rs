@@ -52,9 +52,8 @@ impl Watching<'_> {
         let operands = self.rarest_operands(readers, id, false);
         if self.watches.packed.count > 0 {
             let cells = operands.iter().flat_map(|operand| self.state.tuples[id].cells_of(*operand));
-            let packed: Vec<WatchId> =
-                cells.flat_map(|cell| self.watches.packed.with_value(self.state.values.key(cell.value))).collect();
-            packed.into_iter().for_each(|watch| _ = self.unpack(population, watch));
+            let values: SmallVec<[ValueId; 2]> = cells.map(|cell| cell.value).collect();
+            values.into_iter().for_each(|value| self.unpack_holders(population, value));
         }
         self.meet_neighbours(population, readers, id, &operands, false);
         if self.watches.late.len() > 0 {

@@ -12,7 +12,7 @@ use crate::plan::population::Population;
 use crate::plan::scratch::RootText;
 use crate::state::name_hash;
 use crate::state::tuple::{Cell, NOT_POSTED, Part, Tuple};
-use crate::state::values::TupleId;
+use crate::state::values::{TupleId, ValueId};
 use sardonyx_index::bytes::{Malformed, Read, Reader};
 use smallvec::SmallVec;
 use std::collections::BTreeSet;
@@ -228,6 +228,16 @@ impl Watching<'_> {
         drop(flat);
         self.watches.detach(id);
         self.state.expire(left);
+    }
+
+    /// Unpacks the left tuples that may have a value. Those of a frequent value stay unpacked, since each further right
+    /// tuple would unpack them all again.
+    pub(super) fn unpack_holders(&mut self, population: &Population, value: ValueId) {
+        let packed: Vec<WatchId> = self.watches.packed.with_value(self.state.values.key(value)).collect();
+        let unpacked: Vec<TupleId> = packed.into_iter().map(|watch| self.unpack(population, watch)).collect();
+        if self.state.frequent.contains_key(&value) {
+            unpacked.into_iter().for_each(|left| self.watches.keep_unpacked(left));
+        }
     }
 
     /// Makes sure that the left tuple of a watch is not packed, until [`Watching::release_unpinned`].

@@ -76,6 +76,7 @@ pub(super) struct Pin {
     own: WatchId,
     /// Whether nothing else needs the tuple.
     is_outlived: bool,
+    stays_unpacked: bool,
 }
 
 /// The watches.
@@ -150,6 +151,13 @@ impl Watches {
     pub(crate) fn hold_outlived(&mut self, tuple: TupleId) {
         self.pin(tuple).is_outlived = true;
         self.unpinned.push(tuple);
+    }
+
+    /// Notes that a left tuple is not to be packed again.
+    pub(super) fn keep_unpacked(&mut self, tuple: TupleId) {
+        if let Some(pin) = self.pins.get_mut(&tuple) {
+            pin.stays_unpacked = true;
+        }
     }
 
     /// How many left tuples are packed.
@@ -278,14 +286,15 @@ impl Watching<'_> {
         while let Some(tuple) = self.watches.unpinned.pop() {
             let Some(pin) = self.watches.pins.get_mut(&tuple) else { continue };
             pin.watches -= 1;
-            let Pin { watches, own, is_outlived } = *pin;
+            let Pin { watches, own, is_outlived, stays_unpacked } = *pin;
+            let may_pack = is_outlived && watches == 1 && !stays_unpacked;
             if watches == 0 {
                 self.watches.pins.remove(&tuple);
             }
             if is_outlived && watches == 0 {
                 self.state.counters.expired += 1;
                 self.state.expire(tuple);
-            } else if is_outlived && watches == 1 && self.watches.all.get(own).is_some_and(|own| own.left == tuple) {
+            } else if may_pack && self.watches.all.get(own).is_some_and(|own| own.left == tuple) {
                 self.pack(own);
             }
         }
