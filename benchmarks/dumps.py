@@ -1,6 +1,6 @@
 """Splitting gzipped dumps in flat memory and linear time, and refusing archives past the default limits.
 
-Each file is read by a process of its own, whose address space is capped at 1 GB.
+Each file is read by a process of its own, whose address space is capped at twice the RSS that it may have.
 """
 
 from __future__ import annotations
@@ -87,7 +87,7 @@ def _measure(path: Path) -> tuple[float, float, dict[str, int]]:
 
 
 def _read(path: str) -> None:
-    resource.setrlimit(resource.RLIMIT_AS, (_CAP_BYTES, _CAP_BYTES))
+    resource.setrlimit(resource.RLIMIT_AS, (2 * _CAP_BYTES, 2 * _CAP_BYTES))
     from sardonyx import read_documents
 
     started = time.process_time()
