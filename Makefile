@@ -135,7 +135,7 @@ collect: install ## compile the test modules, as `make test` does before its wor
 	$(call timed,collecting tests) $(PYTEST) --collect-only --quiet --quiet --quiet >$(REPORTS)/$@.log || true
 
 # Much of the release build uses one core, and many tests wait, so the stages overlap.
-test: java browser pgbouncer $(VENV)/.created $(VENV)/.profile-$(PROFILE) ## everything: lint, types, Rust tests, all Python tests (up to an hour the first time on two cores)
+test: java browser pgbouncer $(VENV)/.created $(VENV)/.profile-$(PROFILE) ## everything: lint, types, Rust tests, all Python tests (45 to 80 minutes the first time on two cores)
 	@rm -rf $(REPORTS)
 	$(call timed,ALL BUILDS AND CHECKS) $(MAKE) --jobs --no-print-directory OVERLAP=1 install rust-test lint types collect $(SPARK_CLASSES)
 	$(call timed,ALL PARALLEL TESTS) $(MAKE) --jobs --no-print-directory OVERLAP=1 python-test spark-test
