@@ -23,7 +23,7 @@ _CODE = re.compile(
     r"|telephone|fax|iban|isbn|issn|ean|gtin|sku|version|format|name)$"
 )
 """Names of codes. Their samples may happen to lack a leading zero or a letter."""
-_MONEY = re.compile(r"(?:^|_)(?:amount|amt|price|cost|fee|balance|discount|percent|rate)$")
+_FRACTIONAL = re.compile(r"(?:^|_)(?:amount|amt|price|cost|fee|balance|discount|percent|rate)$")
 """Names of values with fractions. Their samples may happen to be whole."""
 _BIGINT_DIGITS, _DECIMAL_DIGITS, _USUAL_SCALE, _GROWTH_DIGITS = 18, 38, 2, 4
 
@@ -89,7 +89,7 @@ class TypeGuess:
             return "double" if self._digits <= _BIGINT_DIGITS else "string"
         if self._kinds != {"number"}:
             return next(iter(self._kinds)) if len(self._kinds) == 1 else "string"
-        if not self._scale and not _MONEY.search(self._name):
+        if not self._scale and not _FRACTIONAL.search(self._name):
             return "bigint" if self._digits <= _BIGINT_DIGITS else "string"
         scale = max(self._scale, _USUAL_SCALE)
         needed = self._digits + _GROWTH_DIGITS + scale
