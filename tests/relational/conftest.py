@@ -18,26 +18,9 @@ from tests.support.databases import sqlite_in_use
 
 ALONE = "postgresql alone"
 SPARK = pytest.param("spark", marks=(pytest.mark.spark, pytest.mark.timeout(900)))
-"""Its first statements take minutes on a busy machine."""
+"""It needs the marker, because `opened` asks for the fixture `spark` only when the test runs. The first statements
+take minutes on a busy machine."""
 ENGINES = ("sqlite", "postgresql", "duckdb", SPARK)
-
-
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Starting PostgreSQL takes some seconds, and fetching it the first time takes more."""
-    for item in items:
-        parameters = item.callspec.params.values() if hasattr(item, "callspec") else ()
-        if {"postgresql", ALONE} & set(map(str, parameters)) or "server" in getattr(item, "fixturenames", ()):
-            item.add_marker(pytest.mark.slow)
-
-
-@pytest.fixture(scope="session")
-def session() -> Iterator[Any]:
-    """A Spark session."""
-    from sardonyx.spark.session import local_session
-
-    made = local_session(cores=2)
-    yield made
-    made.stop()
 
 
 @dataclass(frozen=True)
@@ -99,7 +82,7 @@ def opened(engine: str, tmp_path: Path, request: pytest.FixtureRequest) -> Itera
             store = stack.enter_context(Store(path))
         if engine == ALONE:
             return store, Alone(store)
-        databases = {"duckdb": lambda: "duckdb", "spark": lambda: request.getfixturevalue("session")}
+        databases = {"duckdb": lambda: "duckdb", "spark": lambda: request.getfixturevalue("spark")}
         matcher = Matcher(store, databases.get(engine, lambda: None)())
         return store, stack.enter_context(closing(matcher))
 

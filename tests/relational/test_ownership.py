@@ -116,25 +116,24 @@ def test_names_of_temporary_tables_stay_free(kind: str, tmp_path: Path, request:
         exercise(store, database if kind == "duckdb" else None)
 
 
-@pytest.mark.spark
 @pytest.mark.timeout(900)
-def test_views_settings_and_cache_of_a_spark_session(session: Any) -> None:
-    own = session.newSession()
+def test_views_settings_and_cache_of_a_spark_session(spark: Any) -> None:
+    own = spark.newSession()
     names = sorted(["subscription", *TABLES, *TEMPORARY_TABLES])
     for name in names:
         own.range(1).createTempView(name)
     settings = own.conf.getAll
     cache = own._jsparkSession.sharedState().cacheManager()
     own.catalog.clearCache()
-    active, java_active = session.active(), session._jsparkSession.getActiveSession()
+    active, java_active = spark.active(), spark._jsparkSession.getActiveSession()
     with Store() as store, closing(Matcher(store, own)) as matcher:
         store.register_many([("a", "/a")])
         assert matcher.match_batch(["<a/>"]).ids() == [["a"]]
         assert not cache.isEmpty()
     assert [own.table(name).columns for name in names] == [["id"]] * len(names)
     assert own.conf.getAll == settings
-    assert session.active() is active
-    assert session._jsparkSession.getActiveSession().equals(java_active)
+    assert spark.active() is active
+    assert spark._jsparkSession.getActiveSession().equals(java_active)
     assert cache.isEmpty()
 
 

@@ -10,6 +10,7 @@ import sys
 import threading
 import uuid
 from collections.abc import Iterable, Iterator, Mapping
+from concurrent.futures import Future, ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -171,6 +172,20 @@ class Sites:
                 worker.stop()
             for thread in threads:
                 thread.join()
+
+    @contextlib.contextmanager
+    def running_on_spark(self, site: str, checkpoint: Path, trigger_s: float = 1.0) -> Iterator[Future[None]]:
+        """A site on the session of the fixture `spark_with_kafka`. Yields the run, whose error is raised at the end."""
+        from sardonyx.spark.sites.runner import SparkRunner
+
+        runner = SparkRunner(self.settings[site], checkpoint, trigger_s)
+        with ThreadPoolExecutor(1) as thread:
+            run = thread.submit(runner.run)
+            try:
+                yield run
+            finally:
+                runner.stop()
+                run.result()
 
     def start(
         self,

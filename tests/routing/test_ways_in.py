@@ -2,15 +2,12 @@
 
 import gzip
 import json
-import os
-import pickle
 import random
-import subprocess
-import sys
 import time
 import uuid
 from contextlib import contextmanager
 from datetime import datetime
+from unittest import mock
 
 import pytest
 from confluent_kafka import Producer
@@ -21,22 +18,12 @@ from sardonyx.kafka.loop import next_size
 from sardonyx.kafka.records import Received
 from sardonyx.routing import Network, Router, Sites
 from sardonyx.routing.kafka.data.outbox import route, weight
-from tests.routing.kafka_sites import FAST_JAVA
 from tests.service.conftest import client_of, make
 from tests.support.cases.messages import CASES, LATIN, TIME, assert_read_alike, has_last, stored_by
 from tests.support.containers import zipped
 from tests.support.kafka_admin import Administrator, until
 
 WANTED = "/r[. = 'Zürich']"
-ON_SPARK = """
-import pickle, sys
-from sardonyx.spark import PipelineSettings, local_session, run_pipeline
-from sardonyx.spark.sites.runner import CONNECTOR
-
-spark = local_session(1, settings={**CONNECTOR, "spark.driver.memory": "600m", "spark.sql.shuffle.partitions": "1"})
-for settings in pickle.load(sys.stdin.buffer):
-    run_pipeline(PipelineSettings(**settings), spark=spark)
-"""
 
 
 @pytest.fixture
@@ -121,13 +108,27 @@ def test_a_network_reads_text_as_a_broker_does():
     assert (len(delivery.notifications["b"]), delivery.dead_letters) == (1, {})
 
 
-def on_spark(*pipelines):
-    """Run pipelines in one session; returns the log."""
-    environment, given = {**FAST_JAVA, **os.environ}, pickle.dumps(pipelines)
-    done = subprocess.run([sys.executable, "-c", ON_SPARK], input=given, capture_output=True, env=environment)
-    print(done.stderr.decode())
-    assert done.returncode == 0
-    return done.stderr.decode()
+def on_spark(spark, *pipelines):
+    from sardonyx.spark import PipelineSettings, run_pipeline
+
+    for settings in pipelines:
+        run_pipeline(PipelineSettings(**settings), spark=spark)
+
+
+@contextmanager
+def logging_workers(spark, file):
+    """Write the standard error of Python workers to a file.
+
+    Spark starts new workers for a new environment, and copies their output to the `System.err` of that moment.
+    """
+    java, environment = spark._jvm.java, spark.sparkContext.environment
+    before = java.lang.System.err
+    java.lang.System.setErr(java.io.PrintStream(str(file)))
+    try:
+        with mock.patch.dict(environment, SDX_TEST_WORKER_LOG=str(file)):
+            yield
+    finally:
+        java.lang.System.setErr(before)
 
 
 def source_of(admin, topic, **more):
@@ -159,9 +160,8 @@ def fields(documents):
     return [(each.document_id, each.stream, each.timestamp, each.payload) for each in documents]
 
 
-@pytest.mark.spark
 @pytest.mark.timeout(900)
-def test_the_prefilter_changes_nothing(admin, tmp_path):
+def test_the_prefilter_changes_nothing(spark_with_kafka, admin, tmp_path, caplog):
     one = "<r>Zürich</r>".encode()
     dump = "<all><r n='1'>Zürich</r><r n='2'>Zürich</r></all>".encode("latin-1")
     repeats = [
@@ -182,7 +182,8 @@ def test_the_prefilter_changes_nothing(admin, tmp_path):
         "others": (topic_with(admin, others), {}),
     }
     runs = {name: prefilter_of(admin, topic, tmp_path / name, **more) for name, (topic, more) in sources.items()}
-    log = on_spark(*(settings for settings, _ in runs.values()), runs["repeats"][0])  # the last is a replay
+    replay = runs["repeats"][0]
+    on_spark(spark_with_kafka, *(settings for settings, _ in runs.values()), replay)
     behind = {name: outcome(tmp_path / name, admin, wanted) for name, (_, wanted) in runs.items()}
 
     assert_read_alike("prefilter", *behind["table"])
@@ -197,12 +198,11 @@ def test_the_prefilter_changes_nothing(admin, tmp_path):
     assert [len(behind[name][0]) for name in ("repeats", "records")] == [7, 10]
     documents, kinds = behind["others"]
     assert ([each.document_id for each in documents], kinds) == ([f"{sources['others'][0]}-0-1"], ["limit"])
-    assert log.count("Set source.key_is_id") == 1
+    assert caplog.text.count("Set source.key_is_id") == 1
 
 
-@pytest.mark.spark
 @pytest.mark.timeout(900)
-def test_in_a_pipeline(admin, tmp_path):
+def test_in_a_pipeline(spark_with_kafka, admin, tmp_path):
     """The results show a document's stream by the subscription, and its time by a join with an earlier mark."""
     mark = (b"<mark>Z\xc3\xbcrich</mark>", {"timestamp": "2026-05-04T07:59:59Z"}, None)
     topic = topic_with(admin, [mark, *((each.body, each.headers, each.key) for each in CASES)])
@@ -213,7 +213,8 @@ def test_in_a_pipeline(admin, tmp_path):
     )
     sink = {"format": "json", "path": str(tmp_path / "out")}
     settings = {"subscriptions": str(path), "sink": sink, "checkpoint": str(tmp_path / "state")}
-    log = on_spark({"source": source_of(admin, topic, key_is_id=True), **settings})
+    with logging_workers(spark_with_kafka, log := tmp_path / "workers.log"):
+        on_spark(spark_with_kafka, {"source": source_of(admin, topic, key_is_id=True), **settings})
     rows = [json.loads(line) for file in tmp_path.glob("out/**/part-*.json") for line in file.read_text().splitlines()]
     times = {row["document_id"]: datetime.fromisoformat(TIME) for row in rows if row.get("subscription_id") == "dated"}
     documents = [
@@ -222,4 +223,4 @@ def test_in_a_pipeline(admin, tmp_path):
         if row.get("subscription_id") in ("shop", "other")
     ]
     assert_read_alike("pipeline", documents, [row["error"]["kind"] for row in rows if row.get("error")])
-    assert "its header timestamp is 'soon'" in log
+    assert "its header timestamp is 'soon'" in log.read_text()

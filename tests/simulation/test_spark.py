@@ -10,9 +10,15 @@ from tests.support.simulator.runners.site import SiteRunner
 from tests.support.simulator.runners.spark import SparkRunner
 
 pytest.importorskip("pyspark")
-pytestmark = [pytest.mark.spark, pytest.mark.timeout(900)]
+pytestmark = pytest.mark.timeout(900)
 
 SIZE, SEEDS = 30, 20
+
+
+@pytest.fixture(scope="module")
+def on_shared_session(spark_with_kafka):
+    with cluster.running_with(spark_with_kafka) as started:
+        yield started
 
 
 @pytest.fixture(scope="module")
@@ -34,35 +40,40 @@ def check_case(runner, case):
 
 
 @pytest.mark.parametrize("joins_on", ["driver", "executors"])
-def test_a_small_scenario(running, joins_on):
+def test_a_small_scenario(on_shared_session, joins_on):
     switches = ("ties", "equal_events", "disorder", "partitions", "lower_bounds", "tied_pauses", "backlogs", "retries")
-    check_together(SparkRunner(running, joins_on), (*switches, "rules"), 0, SIZE)
+    check_together(SparkRunner(on_shared_session, joins_on), (*switches, "rules"), 0, SIZE)
 
 
+@pytest.mark.spark
 @pytest.mark.soak
 @soak_cases("driver")
 def test_on_the_driver(running, case):
     check_case(SparkRunner(running, "driver"), case)
 
 
+@pytest.mark.spark
 @pytest.mark.soak
 @soak_cases("executors")
 def test_on_the_executors(running, case):
     check_case(SparkRunner(running, "executors"), case)
 
 
+@pytest.mark.spark
 @pytest.mark.soak
 @soak_cases("prefilter")
 def test_through_the_prefilter(running, case):
     check_case(PrefilterRunner(running), case)
 
 
+@pytest.mark.spark
 @pytest.mark.soak
 @soak_cases("grown", SEEDS // 2)  # the last deadlines of each wait for the real clock
 def test_for_the_service(running, server, case):
     check_case(GrownRunner(running, server), case)
 
 
+@pytest.mark.spark
 @pytest.mark.soak
 @soak_cases("site")
 def test_on_a_site(running, case):

@@ -107,8 +107,8 @@ def lay_out_bursts(shared: Path, folder: Path) -> dict[str, object]:
     return {"backfill": first, "stream": both, "restart": both, "alerts": sorted(alerts)}
 
 
+@pytest.mark.spark
 @pytest.mark.soak
-@pytest.mark.slow
 @pytest.mark.timeout(900)
 def test_bursts(shared, tmp_path):
     expected = lay_out_bursts(shared, tmp_path)

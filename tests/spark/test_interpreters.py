@@ -36,7 +36,7 @@ run()
 """
 
 
-@pytest.mark.slow
+@pytest.mark.spark
 def test_a_job_outside_its_environment_works_unless_another_python_was_chosen(tmp_path):
     venv.create(tmp_path / "bare", symlinks=True)
     (tmp_path / "job.py").write_text(JOB)

@@ -18,6 +18,7 @@ SMALL = "--master local[2] --conf spark.ui.enabled=false --conf spark.sql.shuffl
 """Readers start Spark with its defaults, which are made for clusters; these are faster here, and change no answer."""
 
 
+@pytest.mark.spark
 def test_examples_print_what_the_pages_say(tmp_path: Path) -> None:
     """In one process, because each needs a JVM of its own otherwise. Those of releases run where they differ."""
     pages = [
@@ -32,6 +33,7 @@ def test_examples_print_what_the_pages_say(tmp_path: Path) -> None:
     run_pages(pages, tmp_path, timeout=280)
 
 
+@pytest.mark.spark
 @pytest.mark.soak
 @pytest.mark.timeout(1500)
 def test_examples_of_later_releases_run_unchanged(tmp_path: Path) -> None:

@@ -66,7 +66,7 @@ def test_join_reads_timestamps_without_a_zone_in_that_of_the_session(spark):
         ("undated", "<b><k>1</k></b>", "soon"),
     ]
     subscriptions = [("j", "/a[k->x] JOIN{x = y, 1 h} /b[k->y]", "xscl")]
-    with configured(spark, UNUSUAL):
+    with configured(spark, UNUSUAL | {"spark.sql.shuffle.partitions": "7"}):  # each partition costs Python tasks
         documents = spark.createDataFrame(rows, "id string, xml string, at string")
         joined = join(documents, subscriptions, payload="xml", document_id="id", timestamp="at").collect()
     assert [row.document_ids for row in joined if not row.error] == [["a", "same instant"]]
@@ -108,6 +108,7 @@ print(spark.sparkContext.master, *(spark.conf.get(f"spark.sql.{name}") for name 
 """
 
 
+@pytest.mark.spark
 @pytest.mark.parametrize("launcher", ["spark-submit", "python"])
 def test_the_submitted_master_and_configuration_apply(tmp_path, launcher):
     drop(tmp_path, "job.py", PROGRAM)

@@ -36,8 +36,8 @@ finally:
 """
 
 
+@pytest.mark.spark
 @pytest.mark.soak
-@pytest.mark.slow
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize("executors", ["installed", "archive"])
 def test_real_alerts_on_a_submitted_cluster_give_the_notifications_of_a_broker(repository, shared, tmp_path, executors):

@@ -54,6 +54,7 @@ def test_subscriptions_in_a_dataframe(spark):
     assert to_arrow(rules.limit(0)).to_pydict() == {"subscription_id": [], "query": []}
 
 
+@pytest.mark.spark
 @pytest.mark.soak
 @pytest.mark.timeout(3600)
 @pytest.mark.parametrize("version", VERSIONS)

@@ -141,14 +141,14 @@ def test_a_transit_site_starts_with_the_new_table(cluster, tmp_path, runner):
             assert results(sites, "c", 6) == sorted(RESULTS + RESULTS[2:])
 
 
-@pytest.mark.spark
+@pytest.mark.usefixtures("spark_with_kafka")
 @pytest.mark.timeout(1300)
 @pytest.mark.parametrize("stages", [2, pytest.param(1, marks=pytest.mark.soak)])
 def test_on_spark(cluster, tmp_path, stages):
     """Without transformations, a site has no second stage."""
     sites = Sites(tmp_path, cluster[0], [("a", "b")])
     filters = [Subscription(one.subscription_id, "//note") for one in OLD]
-    with overtaken(sites, new=NEW if stages == 2 else filters), process(sites, "b", "--spark", str(tmp_path / "state")):
+    with overtaken(sites, new=NEW if stages == 2 else filters), sites.running_on_spark("b", tmp_path / "state"):
         assert results(sites, "b", 2) == RESULTS[2:]
         sites.register("b", *NEW)
         in_force(sites, "b")

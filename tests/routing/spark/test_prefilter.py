@@ -12,7 +12,8 @@ import sys
 import threading
 import time
 import uuid
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import ExitStack, contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
@@ -23,7 +24,7 @@ import pytest
 import yaml
 from confluent_kafka import Producer
 
-from sardonyx.cli import codes
+from sardonyx.cli import codes, main
 from sardonyx.kafka.completion import Completion, group_of
 from tests.routing.kafka_sites import FAST_JAVA, STARTED
 from tests.service.process import Process, serving
@@ -33,7 +34,7 @@ from tests.support.kafka_admin import Administrator, until
 from tests.support.servers import kafka, postgresql
 
 pytest.importorskip("pyspark")
-pytestmark = [pytest.mark.spark, pytest.mark.timeout(1800)]
+pytestmark = pytest.mark.timeout(1800)
 
 from sardonyx.spark.sites.runner import CONNECTOR  # noqa: E402
 
@@ -216,11 +217,11 @@ class Pair:
         assert writer.flush(60) == 0
         writer.abort_transaction(60)
 
-    def check(self, spark: subprocess.Popen[bytes] | None) -> None:
-        """Wait for the notifications of all rounds, and compare them."""
+    def check(self, check_running: Callable[[], None]) -> None:
+        """Wait for the notifications of all rounds, and compare them. `check_running` raises if Spark has ended."""
 
         def is_complete() -> bool:
-            assert spark is None or spark.poll() is None, self.errors()
+            check_running()
             names = [[each[0] for each in received] for received in self.received.values()]
             return all(each.count(last) >= self.rounds for each in names for last in ("mark", "paid", "delayed"))
 
@@ -244,11 +245,44 @@ def pair(cluster: tuple[str, kafka.Line], tmp_path: Path, request: pytest.Fixtur
         yield Pair(tmp_path, cluster[0], stack, database)
 
 
+class SharedSessionPrefilter:
+    """Runs `sardonyx run --prefilter` in a thread, on the shared session."""
+
+    def __init__(self, thread: ThreadPoolExecutor, folder: Path, capsys: Any, caplog: Any) -> None:
+        self._thread, self._capsys, self._caplog, self._printed = thread, capsys, caplog, ""
+        self._arguments = ["run", "--prefilter", "--config", str(folder / "pipeline.yaml")]
+        self.runs: list[Future[int]] = []
+
+    def start(self) -> Future[int]:
+        """Returns the future of the exit code."""
+        self.runs.append(self._thread.submit(main, self._arguments, standalone_mode=False))
+        return self.runs[-1]
+
+    def check_running(self) -> None:
+        assert not self.runs[-1].done(), (self.runs[-1].result(), self.errors())
+
+    def errors(self) -> str:
+        """What a process would have written to standard error."""
+        self._printed += self._capsys.readouterr().err
+        return self._printed + self._caplog.text
+
+
+@pytest.fixture
+def prefilter(
+    spark_with_kafka: Any, pair: Pair, capsys: pytest.CaptureFixture[str], caplog: pytest.LogCaptureFixture
+) -> Iterator[SharedSessionPrefilter]:
+    with ThreadPoolExecutor(1) as thread:
+        yield (made := SharedSessionPrefilter(thread, pair.folder, capsys, caplog))
+        while wait(made.runs, 0.1).not_done:
+            for query in spark_with_kafka.streams.active:
+                query.stop()
+
+
 @pytest.mark.parametrize("pair", ["sqlite", pytest.param("postgresql", marks=pytest.mark.soak)], indirect=True)
-def test_the_webhook_gets_the_notifications_of_a_single_service(pair: Pair) -> None:
+def test_the_webhook_gets_the_notifications_of_a_single_service(pair: Pair, prefilter: SharedSessionPrefilter) -> None:
     pair.publish()
-    spark = pair.start()
-    pair.check(spark)
+    prefilter.start()
+    pair.check(prefilter.check_running)
     assert pair.notified("severe") == ["severe-0", "wrapped-0", "no-severe-0", "no-wrapped-0"]
     assert [len(pair.notified(name)) for name in ("big", "lines", "shipped")] == [1, 1, 1]
     records = pair.admin.read(pair.wanted)
@@ -262,18 +296,18 @@ def test_the_webhook_gets_the_notifications_of_a_single_service(pair: Pair) -> N
     pair.change(CHANGES[0])
     pair.abort("<refund aborted=''/>")
     pair.publish()
-    pair.check(spark)
+    pair.check(prefilter.check_running)
     assert not [record for record in pair.admin.read(pair.wanted) if b"aborted" in record.value()]
     assert pair.notified("near") == ["no-near-1"]
     far = [record.value() for record in pair.admin.read(pair.wanted) if b'"far-1"' in record.value()]
     assert [b"severity" in each for each in far] == [False]
     assert len(pair.notified("big")) == 2
     pair.admin.send(pair.topic, [(None, "<quote/>"), (None, None)])
-    until(lambda: " 0 handed over, 1 dead letter" in pair.errors(), "a batch of which nothing is handed over")
-    assert f"document '{pair.topic}-0-{2 * len(documents(0)) + 3}' is not handed over" in pair.errors()
+    until(lambda: " 0 handed over, 1 dead letter" in prefilter.errors(), "a batch of which nothing is handed over")
+    assert f"document '{pair.topic}-0-{2 * len(documents(0)) + 3}' is not handed over" in prefilter.errors()
 
 
-def test_absences_wait_for_a_stopped_prefilter(pair: Pair) -> None:
+def test_absences_wait_for_a_stopped_prefilter(pair: Pair, prefilter: SharedSessionPrefilter) -> None:
     def absent() -> list[str]:
         told = client.get("/notifications", params={"subscription_id": "unshipped"}).raise_for_status().json()
         return [each["document_id"] for each in told]
@@ -289,20 +323,21 @@ def test_absences_wait_for_a_stopped_prefilter(pair: Pair) -> None:
     send(*((f"o{n}", f"<order><id>{n}</id></order>") for n in range(20)), second=0)
     settings = yaml.safe_load((path := pair.folder / "pipeline.yaml").read_text())
     path.write_text(yaml.safe_dump(settings | {"trigger": "available_now"}))
-    assert pair.start().wait(600) == 0, pair.errors()
+    assert prefilter.start().result(600) == 0, prefilter.errors()
     send(*((f"s{n}", f"<ship><id>{n}</id></ship>") for n in range(1, 20)), second=1)
     until(lambda: client.get("/deadlines").json()["held"], "the service to name the prefilter")
     assert (client.get("/deadlines").json()["open"], absent()) == (20, [])
     settings["source"]["options"]["maxOffsetsPerTrigger"] = 10
     path.write_text(yaml.safe_dump(settings))
-    pair.start()
+    prefilter.start()
     until(absent, "the absence")
     assert absent() == ["o0"]
-    assert "cannot report" not in pair.errors()
+    assert "cannot report" not in prefilter.errors()
     stored = pair.admin.offsets(group_of(pair.wanted))[pair.wanted, 0]
     assert Completion.of(*stored).interval_seconds == 10
 
 
+@pytest.mark.spark
 @pytest.mark.soak
 def test_files_without_a_checkpoint_and_a_checkpoint_of_the_other_mode(pair: Pair) -> None:
     inbox = pair.folder / "inbox"
@@ -329,15 +364,20 @@ def test_files_without_a_checkpoint_and_a_checkpoint_of_the_other_mode(pair: Pai
     assert len(pair.received["/behind"]) == 2
 
 
+@pytest.mark.spark
 @pytest.mark.soak
 def test_killed_while_subscriptions_change(pair: Pair) -> None:
     """In turn, the driver dies after a batch that Spark then replays, and at a random moment."""
+
+    def check_running() -> None:
+        assert spark.poll() is None, pair.errors()
+
     pick = random.Random(1)
     for number in range(6):
         (pair.folder / "die").unlink(missing_ok=True)
         pair.publish()
         spark = pair.start("-c", DEADLY)
-        pair.check(spark)
+        pair.check(check_running)
         pair.change(CHANGES[number % len(CHANGES)])
         if number % 2 == 0:
             (pair.folder / "die").touch()
@@ -348,7 +388,7 @@ def test_killed_while_subscriptions_change(pair: Pair) -> None:
         assert spark.wait(600) == -signal.SIGKILL, pair.errors()
     spark = pair.start()
     pair.publish()
-    pair.check(spark)
+    pair.check(check_running)
     handed_over = [dict(record.headers())["sardonyx-name"] for record in pair.admin.read(pair.wanted)]
     assert len(set(handed_over)) < len(handed_over), "no batch was replayed"
     print(f"{pair.rounds * len(documents(0))} documents, {len(pair.received['/behind'])} notifications")

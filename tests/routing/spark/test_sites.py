@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import os
 import signal
-import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
@@ -16,7 +15,7 @@ from tests.routing.kafka_sites import Sites, until
 from tests.support.servers import kafka
 
 pytest.importorskip("pyspark")
-pytestmark = [pytest.mark.spark, pytest.mark.timeout(1300)]
+pytestmark = pytest.mark.timeout(1300)
 
 DEADLY = """
 import os, signal, sys
@@ -68,10 +67,18 @@ def documents(count: int) -> list[Document]:
     return made
 
 
-def survives(cluster: tuple[str, kafka.Line], folder: Path, deaths: Sequence[bool], uri: str | None = None) -> None:
+def survives(
+    cluster: tuple[str, kafka.Line],
+    folder: Path,
+    deaths: Sequence[bool],
+    uri: str | None = None,
+    *,
+    ends_in_shared_session: bool = False,
+) -> None:
     """Route documents at a site on Spark, which dies on purpose: after Kafka's commit (true), or before it.
 
-    Every second time a batch takes many transactions, of which it ends the first.
+    Every second time a batch takes many transactions, of which it ends the first. The last run is a process that
+    gets SIGTERM, unless the scenario `ends_in_shared_session`.
     """
     servers, line = cluster
     # Spark reaches the other site over a line that needs a password.
@@ -83,40 +90,49 @@ def survives(cluster: tuple[str, kafka.Line], folder: Path, deaths: Sequence[boo
     single.register_many([*SUBSCRIPTIONS, far])
     given = documents(16 * (len(deaths) + 1))
     expected = sorted((one.notification_id, one.result, list(one.documents)) for one in single.publish_many(given))
-    with line.open(), sites.running("b"):
-        for number, after in enumerate([*deaths, None]):
-            for document in given[16 * number : 16 * (number + 1)]:
-                assert document.timestamp is not None
-                sites.publish("a", [document], timestamp=document.timestamp.isoformat())
-            program = None if after is None else DEADLY.format(after=after, room=1 if number % 2 else 10**9)
-            process = sites.start("a", "--spark", uri or str(folder / "state"), "--trigger", "0.2", program=program)
-            if after is not None:
-                deadline = time.monotonic() + 600
-                while process.poll() is None:
-                    assert time.monotonic() < deadline, sites.errors()
-                    time.sleep(0.1)
-                assert process.returncode == -signal.SIGKILL, sites.errors()
+    options = ("--spark", uri or str(folder / "state"), "--trigger", "0.2")
 
-        def heard() -> list[tuple[str, str | None, list[str]]]:
-            news = [*sites.read("a"), *sites.read("b")]
-            return sorted((one["notification_id"], one["result"], one["documents"]) for one in news)
+    def publish(number: int) -> None:
+        for document in given[16 * number : 16 * (number + 1)]:
+            assert document.timestamp is not None
+            sites.publish("a", [document], timestamp=document.timestamp.isoformat())
 
-        until(lambda: len(heard()) >= len(expected) or process.poll() is not None, "all notifications", 600)
-        assert process.poll() is None, sites.errors()
+    def heard() -> list[tuple[str, str | None, list[str]]]:
+        news = [*sites.read("a"), *sites.read("b")]
+        return sorted((one["notification_id"], one["result"], one["documents"]) for one in news)
+
+    def check(has_ended: Callable[[], bool]) -> None:
+        until(lambda: len(heard()) >= len(expected) or has_ended(), "all notifications", 600)
+        assert not has_ended(), sites.errors()
         assert heard() == expected
         filters = {site: {"odd", "far"} for site in "ab"}
         for site in "ab":
             assert sites.matched(site) == sorted({name for name, who in sites.heard(site) if who in filters[site]})
         refused = {letter["document_id"] for letter in sites.read("a", "dead-letters")}
         assert refused == {document.document_id for document in given[::9]}
-        os.killpg(process.pid, signal.SIGTERM)
-        assert process.wait(60) == 0, sites.errors()
+
+    with line.open(), sites.running("b"):
+        for number, after in enumerate(deaths):
+            publish(number)
+            program = DEADLY.format(after=after, room=1 if number % 2 else 10**9)
+            assert sites.start("a", *options, program=program).wait(600) == -signal.SIGKILL, sites.errors()
+        publish(len(deaths))
+        if ends_in_shared_session:
+            with sites.running_on_spark("a", folder / "state", 0.2) as run:
+                check(run.done)
+        else:
+            process = sites.start("a", *options)
+            check(lambda: process.poll() is not None)
+            os.killpg(process.pid, signal.SIGTERM)
+            assert process.wait(60) == 0, sites.errors()
 
 
+@pytest.mark.usefixtures("spark_with_kafka")
 def test_from_kafka_to_notifications(cluster: tuple[str, kafka.Line], tmp_path: Path) -> None:
-    survives(cluster, tmp_path, [True, True])
+    survives(cluster, tmp_path, [True, True], ends_in_shared_session=True)
 
 
+@pytest.mark.spark
 @pytest.mark.soak
 @pytest.mark.timeout(1800)
 def test_a_remote_checkpoint(cluster: tuple[str, kafka.Line], tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -126,12 +142,14 @@ def test_a_remote_checkpoint(cluster: tuple[str, kafka.Line], tmp_path: Path, mo
     assert [folder.name for folder in tmp_path.glob("state/sardonyx-query-*")] == ["sardonyx-query-2"]
 
 
+@pytest.mark.spark
 @pytest.mark.soak
 @pytest.mark.timeout(3600)
 def test_killed_twenty_times(cluster: tuple[str, kafka.Line], tmp_path: Path) -> None:
     survives(cluster, tmp_path, [False, True] * 10)
 
 
+@pytest.mark.spark
 @pytest.mark.soak
 def test_retention_passes_the_checkpoint(cluster: tuple[str, kafka.Line], tmp_path: Path) -> None:
     """First while workers route the site, which loses nothing; then under the running stream, which is a loss."""
@@ -174,6 +192,7 @@ main(["route", "run", *sys.argv[1:]])
 """
 
 
+@pytest.mark.spark
 @pytest.mark.soak
 def test_an_idle_site_keeps_its_offsets(cluster: tuple[str, kafka.Line], tmp_path: Path) -> None:
     """It also goes on from those of a worker that ran while it was suspended."""
@@ -199,6 +218,7 @@ def test_an_idle_site_keeps_its_offsets(cluster: tuple[str, kafka.Line], tmp_pat
     assert sites.matched("a") == list("123"), sites.errors()
 
 
+@pytest.mark.spark
 @pytest.mark.soak
 def test_an_idle_site_reports_absences_after_it_was_killed(cluster: tuple[str, kafka.Line], tmp_path: Path) -> None:
     sites, on_spark = Sites(tmp_path, cluster[0], [("a", "a")]), ("--spark", str(tmp_path / "state"))

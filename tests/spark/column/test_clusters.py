@@ -26,7 +26,7 @@ from sardonyx import Subscription
 from sardonyx.spark import dead_letter_rows, join, local_session, match_each_batch, matcher, notification_rows
 from sardonyx.spark import record_rows
 
-builder = SparkSession.builder
+builder = SparkSession.builder.config(map={"spark.sql.shuffle.partitions": "4", "spark.ui.enabled": "false"})
 spark = local_session() if sys.argv[1] == "connect" else builder.master(sys.argv[1]).getOrCreate()
 folders = sf.udf(lambda number: os.path.abspath(pyspark.SparkFiles.getRootDirectory()))
 documents = spark.range(0, 40, 1, 4).selectExpr("id", "if(id % 10 = 9, '<a', concat('<a>', id, '</a>')) AS payload")
@@ -190,14 +190,15 @@ def answers(done):
     return said
 
 
-@pytest.mark.slow
-def test_the_index_travels_to_separate_executors(tmp_path):
-    said = answers(python(tmp_path, {}, "-c", PROGRAM, "local-cluster[2,1,1100]"))
-    assert len(said["folders"]) == 2, "each executor has a folder of its own"
+@pytest.mark.spark
+@pytest.mark.parametrize("executors", [1, pytest.param(2, marks=pytest.mark.soak)])
+def test_the_index_travels_to_separate_executors(tmp_path, executors):
+    said = answers(python(tmp_path, {}, "-c", PROGRAM, f"local-cluster[{executors},1,1100]"))
+    assert len(said["folders"]) == executors, "each executor has a folder of its own"
     assert said["driver"] not in said["folders"]
 
 
-@pytest.mark.slow
+@pytest.mark.spark
 @pytest.mark.parametrize("client", CLIENTS)
 def test_the_index_travels_with_a_connect_session(tmp_path, server, client):
     said = answers(python(tmp_path, client_variables(client) | {"SPARK_REMOTE": server}, "-c", PROGRAM, "connect"))
@@ -207,14 +208,13 @@ def test_the_index_travels_with_a_connect_session(tmp_path, server, client):
     assert (said["join_stats"]["join_state_documents"], said["problem"]) == (2, None)
 
 
-@pytest.mark.slow
+@pytest.mark.spark
 @pytest.mark.parametrize("client", CLIENTS)
 def test_what_connect_cannot_do_is_a_settings_error(tmp_path, server, client):
     done = python(tmp_path, client_variables(client) | {"SPARK_REMOTE": server}, "-c", CLASSIC_ONLY)
     assert done.returncode == 0, done.stderr[-3000:]
 
 
-@pytest.mark.slow
 def test_results_and_fields_on_connect(spark, tmp_path, server):
     drop(tmp_path / "in", "good", "<a>7</a>")
     drop(tmp_path / "in", "torn", "<a")
@@ -233,7 +233,7 @@ def test_results_and_fields_on_connect(spark, tmp_path, server):
     assert done.stdout.splitlines() == [str(flat), str(by_outcome)]
 
 
-@pytest.mark.slow
+@pytest.mark.spark
 @pytest.mark.skipif(SPARK < (4, 1), reason="Declarative Pipelines came with Spark 4.1")
 def test_a_declarative_pipeline(tmp_path, server, warehouse):
     drop(tmp_path / "tables", "tables.py", TABLES)

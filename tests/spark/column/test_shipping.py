@@ -32,6 +32,7 @@ def _copies(folder: Path, executors: int, changes: int, *settings: str) -> list[
     return [{owner: size / report["index_bytes"] for owner, size in batch.items()} for batch in report["batches"]]
 
 
+@pytest.mark.spark
 @pytest.mark.soak
 @pytest.mark.parametrize("encrypted", ["false", "true"])
 def test_indexes_are_freed_and_a_new_executor_fetches_only_what_it_needs(tmp_path, encrypted):
@@ -42,6 +43,7 @@ def test_indexes_are_freed_and_a_new_executor_fetches_only_what_it_needs(tmp_pat
     assert batches[5][new] == pytest.approx(2, abs=0.1)
 
 
+@pytest.mark.spark
 @pytest.mark.soak
 @pytest.mark.timeout(3600)
 def test_disk_use_is_bounded_after_500_changes(tmp_path):

@@ -72,8 +72,8 @@ def test_in_a_local_session(shared, tmp_path):
     backfill(shared / "data/docs/voevent-followups", tmp_path, run)
 
 
+@pytest.mark.spark
 @pytest.mark.soak
-@pytest.mark.slow
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize("joins_on", ["driver", "executors"])
 def test_on_a_cluster(shared, tmp_path, joins_on):

@@ -34,6 +34,7 @@ SHIPPED = "/order[id->a] JOIN{a = b, 1 d} /ship[id->b]"
 needs_spark_4 = pytest.mark.skipif(SPARK < (4, 0), reason="streams join on the executors from Spark 4.0 on")
 
 
+@pytest.mark.spark
 @pytest.mark.soak
 @pytest.mark.timeout(1800)
 @needs_spark_4

@@ -194,6 +194,7 @@ def test_a_single_run_reports_its_open_deadlines(spark, tmp_path):
     assert kinds == {"match": 8, "total": 3}
 
 
+@pytest.mark.spark
 @pytest.mark.soak
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize("joins_on", [EXECUTORS, "driver"])

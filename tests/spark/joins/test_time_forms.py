@@ -8,8 +8,6 @@ from pyspark.sql import SparkSession
 from sardonyx import Subscription
 from sardonyx.spark import join
 
-pytestmark = pytest.mark.spark
-
 SOON = Subscription("soon", "/on->a[@k->x] FOLLOWED BY{x = y, 5 min} /off[@k->y]", "xscl", ignore_namespaces=True)
 
 

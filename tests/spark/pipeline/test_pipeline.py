@@ -159,6 +159,7 @@ def test_columns_of_other_formats_streams_and_timestamps(spark, folder):
     assert {row.notification_id for row in once} == {row.notification_id for row in rows if row.error is None}
 
 
+@pytest.mark.spark
 def test_ctrl_c_ends_a_stream_in_a_process_of_its_own(folder):
     orders(folder / "in", range(4))
     command = [sys.executable, "-m", "sardonyx", "run", "--source", str(folder / "in"), "--checkpoint",

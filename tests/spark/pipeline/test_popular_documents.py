@@ -43,8 +43,8 @@ def test_the_manual_advises_the_options_of_pipelines(page):
     assert advised == repr(_PARQUET_OPTIONS).replace("'", '"')
 
 
+@pytest.mark.spark
 @pytest.mark.soak
-@pytest.mark.slow
 @pytest.mark.timeout(1800)
 def test_the_advised_options_and_a_pipeline_keep_the_jvm_alive(tmp_path):
     done = subprocess.run([sys.executable, "-c", PROGRAM], cwd=tmp_path, capture_output=True, text=True)

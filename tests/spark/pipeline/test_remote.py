@@ -22,7 +22,7 @@ from sardonyx.generations import clean, publish_generation
 from sardonyx.spark import PipelineSettings, match_each_batch, prepare, record_rows, run_pipeline
 from tests.spark.spark_support import configured, contents, drop
 from tests.support.containers import FILES
-from tests.support.storage import mount
+from tests.support.storage import lose_local_disk, mount
 
 JOIN = "/order->o[sku->a] JOIN{a = b, INF} /ship->s[sku->b]"
 KILLED = """
@@ -89,7 +89,8 @@ class Shop:
         assert len(rows) == count
 
 
-def test_a_new_driver_with_an_empty_disk_continues(spark, tmp_path):
+@pytest.mark.parametrize("process", ["same", pytest.param("new", marks=pytest.mark.soak)])
+def test_a_new_driver_with_an_empty_disk_continues(spark, tmp_path, process):
     data = tmp_path / "lake"
     uri, hadoop = mount(data)
     submitted = {f"spark.hadoop.{name}": value for name, value in hadoop.items()}
@@ -102,10 +103,16 @@ def test_a_new_driver_with_an_empty_disk_continues(spark, tmp_path):
         commit.unlink()
     shop.subscribe("later", "/*")  # not for the replayed batch
     shop.dump("day1.xml.gz", "ship")
-    new_driver(tmp_path / "driver", shop.settings)
+    if process == "new":
+        new_driver(tmp_path / "driver", shop.settings)
+    else:
+        lose_local_disk()
+        with configured(spark, hadoop):
+            run_pipeline(PipelineSettings(**shop.settings), spark=spark)
     shop.check([file.read_bytes() for file in data.glob("out/*/part-*")], 900)
 
 
+@pytest.mark.spark
 @pytest.mark.soak
 @pytest.mark.timeout(1800)
 def test_drivers_are_killed_and_replaced_on_s3(tmp_path):
@@ -196,6 +203,7 @@ def test_an_io_error_fails_the_task_and_is_no_dead_letter(spark, lake, tmp_path)
         assert rows.where("error IS NOT NULL").count() == 1
 
 
+@pytest.mark.spark
 @pytest.mark.soak
 @pytest.mark.timeout(1800)
 def test_a_remote_file_of_twice_the_heap_is_split(tmp_path):

@@ -73,6 +73,7 @@ def test_spark_connect_is_refused_with_a_remedy():
         run_pipeline(PipelineSettings(source="in", subscriptions="s.txt"), spark=session)
 
 
+@pytest.mark.spark
 @pytest.mark.soak
 @pytest.mark.timeout(600)
 @pytest.mark.skipif(SPARK < (4, 0), reason="Spark 3.5 has no API mode")

@@ -1,6 +1,5 @@
 """A stream that catches up on several Kafka partitions reports no false absence."""
 
-import logging
 import time
 import uuid
 from collections import Counter
@@ -24,8 +23,8 @@ BATCH = 300
 
 
 @pytest.fixture(scope="module")
-def running():
-    with cluster.running() as started:
+def running(spark_with_kafka):
+    with cluster.running_with(spark_with_kafka) as started:
         yield started
 
 
@@ -56,37 +55,25 @@ def run_pipeline(folder, options, joins_on):
 
 
 @pytest.mark.parametrize("joins_on", ["driver", "executors"])
-def test_a_pipeline_waits_for_the_slowest_partition(running, options, tmp_path, joins_on):
-    assert running.on_spark(run_pipeline, tmp_path, options, joins_on) == (3, EXPECTED)
+def test_a_pipeline_waits_for_the_slowest_partition(options, tmp_path, joins_on):
+    assert run_pipeline(tmp_path, options, joins_on) == (3, EXPECTED)
 
 
-def run_after_a_crash(folder, options):
+def test_a_batch_that_is_replayed_after_a_restart_waits_too(options, tmp_path):
     """The first batch fails when Spark has logged its offsets, and before the joins have logged anything."""
     crashing = patch("sardonyx.spark.streams.backlog.Backlog.progress", side_effect=OSError("crash"))
     with crashing, pytest.raises(Exception, match="crash"):
-        run_pipeline(folder, options, "driver")
-    return run_pipeline(folder, options, "driver")
+        run_pipeline(tmp_path, options, "driver")
+    assert run_pipeline(tmp_path, options, "driver") == (3, EXPECTED)
 
 
-def test_a_batch_that_is_replayed_after_a_restart_waits_too(running, options, tmp_path):
-    assert running.on_spark(run_after_a_crash, tmp_path, options) == (3, EXPECTED)
-
-
-def run_without_partitions(folder, options):
-    warnings, handler = [], logging.Handler()
-    handler.emit = lambda record: warnings.append(record.getMessage())
-    logging.getLogger("sardonyx").addHandler(handler)
+def test_a_stream_without_the_columns_of_partitions_is_warned_once(options, tmp_path, caplog):
     records = spark.local_session().readStream.format("kafka").options(**options).load()
     each = spark.match_each_batch(
         lambda: (1, records.sparkSession.createDataFrame([("s", UNSHIPPED, "xscl")], ["id", "query", "language"])),
-        folder, lambda *_: None, payload="value", document_id="id", timestamp="timestamp", write_joined=lambda *_: None,
+        tmp_path, lambda *_: None, payload="value", document_id="id", timestamp="timestamp",
+        write_joined=lambda *_: None,
     )  # fmt: skip
     documents = records.selectExpr("value", "concat(topic, offset) AS id", "timestamp")
     each.attach(documents).trigger(availableNow=True).start().awaitTermination()
-    logging.getLogger("sardonyx").removeHandler(handler)
-    return warnings
-
-
-def test_a_stream_without_the_columns_of_partitions_is_warned_once(running, options, tmp_path):
-    warnings = running.on_spark(run_without_partitions, tmp_path, options)
-    assert sum("lacks the columns topic and partition" in each for each in warnings) == 1
+    assert sum("lacks the columns topic and partition" in each for each in caplog.messages) == 1

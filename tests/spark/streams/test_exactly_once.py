@@ -17,6 +17,8 @@ pytest.importorskip("pyspark")
 from tests.spark.spark_support import drop, orders
 from tests.support.servers import kafka
 
+pytestmark = pytest.mark.spark
+
 START = """
 import sys
 from pathlib import Path
@@ -102,7 +104,6 @@ def _expected() -> list[tuple[str, str]]:
 
 
 @pytest.mark.soak
-@pytest.mark.slow
 @pytest.mark.timeout(900)
 def test_delta_lake_has_every_notification_once(tmp_path):
     _killed_and_finished(tmp_path, DELTA)
@@ -113,7 +114,6 @@ def test_delta_lake_has_every_notification_once(tmp_path):
 
 
 @pytest.mark.soak
-@pytest.mark.slow
 @pytest.mark.timeout(900)
 def test_kafka_has_every_notification_once(tmp_path):
     from confluent_kafka import Consumer, TopicPartition
@@ -159,7 +159,6 @@ print(first, run("first"), run("second"), run("second", allow_state_loss=True), 
 
 
 @pytest.mark.soak
-@pytest.mark.slow
 @pytest.mark.timeout(900)
 def test_a_pipeline_appends_to_delta_again_only_if_asked(tmp_path):
     orders(tmp_path / "in", range(2))
@@ -199,7 +198,6 @@ print(*sorted(row.document_id for row in spark.read.load(f"{folder}/out", "delta
 
 
 @pytest.mark.soak
-@pytest.mark.slow
 @pytest.mark.timeout(900)
 def test_delta_skips_no_new_documents_after_an_older_checkpoint_is_restored(tmp_path):
     (tmp_path / "in").mkdir()
@@ -231,7 +229,6 @@ run_pipeline(PipelineSettings(sink=sink, spark=CONNECTOR, **places | {"checkpoin
 
 
 @pytest.mark.soak
-@pytest.mark.slow
 @pytest.mark.timeout(900)
 def test_a_result_too_large_for_kafka_is_a_dead_letter(tmp_path):
     from confluent_kafka.admin import AdminClient, NewTopic
@@ -282,7 +279,6 @@ print(*sorted(row.n for row in spark.read.load(table, "delta").collect()))
 
 
 @pytest.mark.soak
-@pytest.mark.slow
 @pytest.mark.timeout(900)
 def test_a_rerun_replaces_a_delta_table_unless_it_has_rows_of_others(tmp_path):
     orders(tmp_path / "in", range(2))

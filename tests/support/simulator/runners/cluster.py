@@ -2,10 +2,11 @@
 
 import multiprocessing
 import tempfile
-from concurrent.futures import ProcessPoolExecutor
+from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 
+from tests.spark.spark_support import configured
 from tests.support.kafka_admin import Administrator
 from tests.support.servers import kafka
 
@@ -18,23 +19,32 @@ _SETTINGS = {
 
 
 class Cluster:
-    def __init__(self, servers, spark_process):
-        self.servers, self.admin, self._spark_process = servers, Administrator(servers), spark_process
+    def __init__(self, servers, executor):
+        self.servers, self.admin, self._executor = servers, Administrator(servers), executor
 
     def on_spark(self, function, *arguments):
         """Call a function in the process that has the Spark session."""
-        return self._spark_process.submit(function, *arguments).result()
+        return self._executor.submit(function, *arguments).result()
 
 
 @contextmanager
 def running():
-    """Spark gets a process of its own, because a JVM that other tests have started lacks the Kafka connector."""
-    with (
-        tempfile.TemporaryDirectory() as folder,
-        kafka.running(Path(folder)) as servers,
-        ProcessPoolExecutor(1, multiprocessing.get_context("spawn"), _start_spark) as process,
-    ):
+    """Kafka, and Spark in a process of its own."""
+    with _kafka() as servers, ProcessPoolExecutor(1, multiprocessing.get_context("spawn"), _start_spark) as process:
         yield Cluster(servers, process)
+
+
+@contextmanager
+def running_with(spark):
+    """Kafka, and an existing Spark session of this process that has the Kafka connector."""
+    with _kafka() as servers, configured(spark, _SETTINGS), ThreadPoolExecutor(1) as thread:
+        yield Cluster(servers, thread)
+
+
+@contextmanager
+def _kafka():
+    with tempfile.TemporaryDirectory() as folder, kafka.running(Path(folder)) as servers:
+        yield servers
 
 
 def _start_spark():
