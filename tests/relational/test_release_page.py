@@ -13,6 +13,7 @@ from tests.support.databases import empty_database, sql
 PAGES = {
     "f61aa92": [""],
     "65502f1": ["", "-inserting", "-listening", "-joining", "-subscriptions", "-delays", "-sharing"],
+    "be2618e": ["", "-operations"],
 }
 
 
@@ -45,4 +46,5 @@ def test_examples(
             shown = text.splitlines()
             assert selected == shown
     assert shown
-    assert capsys.readouterr().out == "o1 big-orders\no1 swiss-orders\no2 books\n"
+    of_matcher = "[['big-orders']]\n" if release == "be2618e" else ""  # earlier releases have a page for `Matcher`
+    assert capsys.readouterr().out == "o1 big-orders\no1 swiss-orders\no2 books\n" + of_matcher

@@ -55,9 +55,11 @@ def write_inputs() -> None:
     documents = "message.xml order.xml shop.xml inbox/a.xml alerts/a.xml events/a.xml"
     texts = {
         documents: ORDER,
+        "invoices/a.xml": "<invoice><line><item>Pen</item></line></invoice>",
+        "invoice.yaml": "fields: {lines: {each: /invoice/line, fields: {item: item}}}",
         "shipment.xml alerts/b.xml": SHIPMENT,
         "dump.xml": f"<dump><article>{ORDER}</article></dump>",
-        "dblp.xml": f"<!DOCTYPE dblp SYSTEM 'dblp.dtd'><dblp>{ORDER.replace('Pens', 'B&uuml;ro')}</dblp>",
+        "dblp.xml": f"<!DOCTYPE dblp SYSTEM 'dblp.dtd'><dblp>{ORDER.replace('Pens', 'B&uuml;ro')}<book n='1'/></dblp>",
         "dblp.dtd": "<!ELEMENT dblp ANY> <!ENTITY uuml '&#252;'>",
         "all.xml": f"<all>{f'<paper>{ORDER}</paper>' * 50}</all>",
         "queries.txt": "".join(f"//order[@total > {total}]\n" for total in range(50)),
@@ -73,6 +75,7 @@ def write_inputs() -> None:
         "feeds.csv rules.csv summaries.csv": "id,query\nbig-orders,/order\nbooks,//book\n",
         "more.jsonl": json.dumps({"id": "more", "query": "/more"}),
         "london.yaml oslo.yaml paris.yaml service.yaml monday.db dist/sardonyx-1.whl": "",  # only parsed
+        "sardonyx-data/sardonyx.db": "",
     }
     for names, text in texts.items():
         for file in map(Path, names.split()):

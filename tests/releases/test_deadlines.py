@@ -1,66 +1,84 @@
-"""Deadlines and totals in the state files of release 65502f1 fire at the same step and under the same ids."""
+"""Deadlines, totals and quiet periods in the state files of releases fire at the same step and under the same ids."""
 
 import json
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 from sardonyx import Broker, Subscription
 from tests.releases.archives import extract
-from tests.releases.writers.deadlines import QUERIES, SCENARIOS, play
+from tests.releases.writers import deadlines
+from tests.releases.writers.deadlines import QUERIES, SINCE_0_4, Step, play
 
-FIXTURE = Path(__file__).with_name("fixtures") / "65502f1" / "deadlines"
-EXPECTED = json.loads((FIXTURE / "expected.json").read_text())
+FIXTURES = Path(__file__).with_name("fixtures")
+FORMATS = {"65502f1": b"SDXJOIN4", "be2618e": b"SDXJOIN5"}
+EXPECTED = {release: json.loads((FIXTURES / release / "deadlines/expected.json").read_text()) for release in FORMATS}
+SCENARIOS = deadlines.SCENARIOS | deadlines.SCENARIOS_SINCE_0_4
 
-each_scenario = pytest.mark.parametrize("name", SCENARIOS)
+each_scenario = pytest.mark.parametrize(
+    ("release", "name"), [(release, name) for release in FORMATS for name in EXPECTED[release]]
+)
 
 
 @pytest.fixture
-def state(name: str, tmp_path: Path) -> Path:
-    extract(FIXTURE / "states.tar.xz", tmp_path)
+def state(release: str, name: str, tmp_path: Path) -> Path:
+    extract(FIXTURES / release / "deadlines" / "states.tar.xz", tmp_path)
     return tmp_path / f"{name}.state"
 
 
+def answers(broker: Broker, steps: list[Step], release: str) -> list[list[Any]]:
+    """What the steps report. The notifications of 65502f1 lack the last two fields, `key` and `uncertainty`."""
+    return [row[:7] if release == "65502f1" else row for row in play(broker, steps)]
+
+
 @each_scenario
-def test_a_state_continues_with_its_index(name: str, state: Path) -> None:
+def test_a_state_continues_with_its_index(release: str, name: str, state: Path) -> None:
     settings, _, after = SCENARIOS[name]
-    assert state.read_bytes().startswith(b"SDXJOIN4")
+    assert state.read_bytes().startswith(FORMATS[release])
     broker = Broker.load(state.with_suffix(".sdx"), settings)
     broker.restore_state(state)
-    assert play(broker, after) == EXPECTED[name]
+    assert answers(broker, after, release) == EXPECTED[release][name]
 
 
 @each_scenario
-def test_a_state_continues_when_registered_and_saved_again(name: str, state: Path) -> None:
+def test_a_state_continues_when_registered_and_saved_again(release: str, name: str, state: Path) -> None:
     settings, before, after = SCENARIOS[name]
     broker = Broker(settings)
     assert not broker.register_many(step for step in reversed(before) if isinstance(step, Subscription)).refused
     broker.restore_state(state)
     broker.save_state(state)
     broker.restore_state(state)
-    assert play(broker, after) == EXPECTED[name]
+    assert answers(broker, after, release) == EXPECTED[release][name]
 
 
 @each_scenario
-def test_a_state_continues_with_queries_that_have_gained_a_comment(name: str, state: Path) -> None:
+def test_a_state_continues_with_queries_that_have_gained_a_comment(release: str, name: str, state: Path) -> None:
     settings, before, after = SCENARIOS[name]
     broker = Broker.load(state.with_suffix(".sdx"), settings)
     joins = [step for step in before if isinstance(step, Subscription) and step.language == "xscl"]
     assert not broker.register_many(replace(each, query=f"(: new :) {each.query}\n") for each in joins).refused
     broker.restore_state(state)
-    assert play(broker, after) == EXPECTED[name]
+    assert answers(broker, after, release) == EXPECTED[release][name]
 
 
 @each_scenario
-def test_a_replay_of_all_documents_gives_the_ids_of_the_release(name: str) -> None:
+def test_a_replay_of_all_documents_gives_the_ids_of_the_release(release: str, name: str) -> None:
     settings, before, after = SCENARIOS[name]
     play(broker := Broker(settings), before)
-    assert play(broker, after) == EXPECTED[name]
+    assert answers(broker, after, release) == EXPECTED[release][name]
 
 
-def test_every_join_of_the_fixture_depends_on_the_state() -> None:
-    settings, before, after = SCENARIOS["in order"]
+@pytest.mark.parametrize(
+    ("release", "name", "queries"),
+    [("65502f1", "in order", QUERIES), ("be2618e", "quiet periods and averages", SINCE_0_4)],
+)
+def test_every_join_of_the_fixture_depends_on_the_state(release: str, name: str, queries: dict[str, str]) -> None:
+    settings, before, after = SCENARIOS[name]
     play(broker := Broker(settings), [step for step in before if isinstance(step, Subscription)])
-    without_state = play(broker, after)
-    assert {row[1] for row in EXPECTED["in order"] if row not in without_state} >= QUERIES.keys()
+    without_state = answers(broker, after, release)
+    with_state = EXPECTED[release][name]
+    missed = {row[1] for row in with_state if row not in without_state}
+    unsuppressed = {row[1] for row in without_state if row not in with_state and "QUIET" in queries.get(row[1], "")}
+    assert missed | unsuppressed >= queries.keys()

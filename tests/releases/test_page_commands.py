@@ -24,7 +24,7 @@ COMMANDS = {
     for line in re.findall(r"^ {4}(?:curl .*\| )?((?:sardonyx|python -m) .*)", page.read_text(), re.MULTILINE)
 }
 """Each command, with the last release that shows it."""
-NEEDS_SERVER = re.compile(r"postgresql://|^sardonyx (route (?!demo)|serve|backup|restore|publish|archive)")
+NEEDS_SERVER = re.compile(r"postgresql://|--service |^sardonyx (route (?!demo)|serve|backup|restore|publish|archive)")
 """These name the reader's servers or wheels: they are parsed here, and other tests run commands of their kind."""
 NEEDS_SPARK = re.compile(r"^sardonyx (run|demo)")
 LARGE = re.compile(r"workloads? make")
@@ -38,7 +38,7 @@ def inputs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def split(line: str) -> tuple[click.Command, list[str]]:
-    words = shlex.split(re.split(r" [|<] ", line)[0])
+    words = shlex.split(re.split(r" [|<>] ", line)[0])
     words = [each for word in words for each in (glob.glob(word) if re.match(r"\w+/.*\*", word) else ()) or [word]]
     return (benchmark_workloads, words[3:]) if words[0] == "python" else (main, words[1:])
 
@@ -87,7 +87,9 @@ def test_command(line: str) -> None:
 
 @pytest.mark.soak
 @pytest.mark.spark
-@pytest.mark.parametrize("line", list(filter(NEEDS_SPARK.search, COMMANDS)))
+@pytest.mark.parametrize(
+    "line", [line for line in COMMANDS if NEEDS_SPARK.search(line) and not NEEDS_SERVER.search(line)]
+)
 def test_command_on_spark(line: str) -> None:
     """Streams run until Ctrl-C, which comes after their first batch."""
     endless = "--trigger" in line or "--config" in line

@@ -30,7 +30,13 @@ ELSEWHERE = {
     "routing-publishing.md": "tests/routing/kafka/test_sites.py",
     **{f"over-time-{name}.md": "here, with real documents" for name in ("changes", "silence", "totals")},
 }
-EXCERPTS = {"connectors.md", "connectors-channel.md", "spark-cluster.md", "spark-exactly-once.md"}
+EXCERPTS = {
+    "connectors.md",
+    "connectors-channel.md",
+    "service-operations.md",
+    "spark-cluster.md",
+    "spark-exactly-once.md",
+}
 """Their Python is no whole program; `test_surface.py` checks the names that it uses."""
 PAGES = [
     page
@@ -52,15 +58,17 @@ def empty_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
 
 
-@pytest.mark.parametrize(
-    "page", [pytest.param(page, marks=[pytest.mark.slow] * (page.stem == "workloads")) for page in PAGES], ids=label
-)
+@pytest.mark.parametrize("page", PAGES, ids=label)
 def test_examples(page: Path) -> None:
     """Warnings are errors, so examples of f61aa92 use nothing deprecated."""
     text = page.read_text(encoding="utf-8")
     # Docstrings count on the names of their module.
     names = {**vars(sardonyx), "datetime": datetime, "timedelta": timedelta} if page.name == "api.md" else {}
     names |= {"QuerySyntaxError": sardonyx.errors.QuerySyntaxError, "pa": pa} if names else {}
+    if page == frozen("be2618e", "api.md"):  # this page has the packages too
+        for package in ("spark", "routing", "store", "relational"):
+            module = pytest.importorskip(f"sardonyx.{package}")
+            names |= {name: getattr(module, name) for name in module.__all__}
     if page.name == "spark-api.md":
         names = vars(pytest.importorskip("sardonyx.spark.pipeline.settings"))
     if page.name == "store-api.md":
@@ -83,7 +91,7 @@ def test_examples(page: Path) -> None:
     assert run(text, names) > 0
 
 
-@pytest.mark.parametrize(("release", "examples"), [("f61aa92", 6), ("9a070ee", 5)])
+@pytest.mark.parametrize(("release", "examples"), [("f61aa92", 6), ("9a070ee", 5), ("be2618e", 1)])
 def test_routing(release: str, examples: int, monkeypatch: pytest.MonkeyPatch) -> None:
     page = frozen(release, "routing.md")
     monkeypatch.setenv("PARIS_PASSWORD", "secret")
@@ -106,16 +114,17 @@ def test_changes_silence_and_totals(name: str, examples: int) -> None:
     assert run("".join(frozen("65502f1", f"over-time{part}.md").read_text() for part in ("", f"-{name}"))) == examples
 
 
-SETTINGS = [
-    pytest.param(text, id=f"{page.stem}-{number}")
-    for page in sorted(FIXTURES.glob("65502f1/pages/*.md"))
+SETTINGS = {
+    text: f"{release}/{page.stem}-{number}"
+    for release in ("65502f1", "be2618e")
+    for page in sorted(FIXTURES.glob(f"{release}/pages/*.md"))
     for number, text in enumerate(blocks(page, "yaml"))
     if re.search(r"^(streams|channels|kafka|broker|store|links|sink):", text, re.MULTILINE)
     if page.name != "connectors.md"  # needs the example's package
-]
+}
 
 
-@pytest.mark.parametrize("text", SETTINGS)
+@pytest.mark.parametrize("text", SETTINGS, ids=SETTINGS.get)
 def test_settings_of_services_sites_and_pipelines(text: str, monkeypatch: pytest.MonkeyPatch) -> None:
     for name in re.findall(r"\$\{(\w+)\}", text):
         monkeypatch.setenv(name, "json://127.0.0.1" if name.endswith("_URL") else "secret")
@@ -126,10 +135,11 @@ def test_settings_of_services_sites_and_pipelines(text: str, monkeypatch: pytest
     assert len(kind(**given).model_fields_set) >= len(given)
 
 
-def test_profile(tmp_path: Path) -> None:
-    page = frozen("f61aa92", "profiles.md")
+@pytest.mark.parametrize("release", ["f61aa92", "be2618e"])
+def test_profile(release: str, tmp_path: Path) -> None:
+    page = frozen(release, "profiles.md")
     Path("samples").mkdir()
-    Path("profile.yaml").write_text(blocks(page, "yaml")[0])
+    Path("profile.yaml").write_text(next(text for text in blocks(page, "yaml") if text.startswith("title:")))
     assert Profile.load(tmp_path).facts(blocks(page, "xml")[0].encode()).document_id == "7001"
 
 

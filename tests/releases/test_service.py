@@ -17,7 +17,6 @@ from tests.service.conftest import stop_jobs
 
 FIXTURES = Path(__file__).with_name("fixtures")
 FIXTURE = FIXTURES / "f61aa92" / "service"
-OUTAGES = FIXTURES / "65502f1" / "outages"
 
 
 def assert_continued(found, expected, is_restored, varying=("match_count",)):
@@ -55,7 +54,6 @@ def _restricted(new, old):
     return new
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("data", ["data", "restored", "moved"])
 def test_the_service_continues(data, tmp_path, request):
     extract(FIXTURE / "service.tar.xz", tmp_path)
@@ -67,9 +65,8 @@ def test_the_service_continues(data, tmp_path, request):
     assert_continued(found, json.loads((FIXTURE / "expected.json").read_text()), data == "restored")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("data", ["data", "restored", "moved"])
-@pytest.mark.parametrize("release", ["9a070ee", "65502f1"])
+@pytest.mark.parametrize("release", ["9a070ee", "65502f1", "be2618e"])
 def test_tenants_and_channels_continue(release, data, tmp_path, request, monkeypatch):
     """With their keys, quotas, open joins, suspensions, undelivered mail, and links that were mailed before."""
 
@@ -90,27 +87,28 @@ def test_tenants_and_channels_continue(release, data, tmp_path, request, monkeyp
     assert_continued(found, expected, data == "restored", varying=("match_count", "url"))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("copy", outages.COPIES)
-def test_deadlines_that_wait_for_sources_fire_as_in_the_release(copy, tmp_path, caplog, monkeypatch):
+@pytest.mark.parametrize("release", ["65502f1", "be2618e"])
+def test_deadlines_that_wait_for_sources_fire_as_in_the_release(release, copy, tmp_path, caplog, monkeypatch):
     """The operator's and a tenant's, with their ids, postponed times and outages; also totals and a held digest."""
     stop_jobs(monkeypatch, "firing deadlines", "reporting conditions")
-    extract(OUTAGES / "service.tar.xz", tmp_path)
+    extract(FIXTURES / release / "outages" / "service.tar.xz", tmp_path)
     found = asyncio.run(outages.resume(tmp_path, copy))
-    expected = json.loads((OUTAGES / "expected.json").read_text())
-    # A document of another stream no longer fires this total, which waits for the grace instead.
-    waiting = [each for each in expected["open before the polls"] if each["documents"] == ["payment N 1"]]
-    order = list(outages.QUERIES)
-    expected["open after the polls"] = sorted(
-        expected["open after the polls"] + waiting,
-        key=lambda each: (outages.ACCOUNTS.index(each["account"]), order.index(each["subscription_id"])),
-    )
+    expected = json.loads((FIXTURES / release / "outages" / "expected.json").read_text())
+    if release == "65502f1":
+        # A document of another stream no longer fires this total, which waits for the grace instead.
+        waiting = [each for each in expected["open before the polls"] if each["documents"] == ["payment N 1"]]
+        order = list(outages.QUERIES)
+        expected["open after the polls"] = sorted(
+            expected["open after the polls"] + waiting,
+            key=lambda each: (outages.ACCOUNTS.index(each["account"]), order.index(each["subscription_id"])),
+        )
     assert_continued(found, expected, is_restored=False, varying=("number", "document", "url"))
     assert "rebuilding the join state" not in caplog.text, "a snapshot is unreadable"
     assert caplog.text.count("rebuilt the join state") <= (copy == "restored")
 
 
-@pytest.mark.parametrize(("release", "version"), [("9a070ee", "0008"), ("65502f1", "0015")])
+@pytest.mark.parametrize(("release", "version"), [("9a070ee", "0008"), ("65502f1", "0015"), ("be2618e", "0023")])
 def test_the_migration_keeps_every_row(release, version, tmp_path):
     extract(FIXTURES / release / "tenants" / "service.tar.xz", tmp_path)
     with closing(sqlite3.connect(tmp_path / "data" / "sardonyx.db")) as database:

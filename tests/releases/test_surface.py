@@ -4,6 +4,7 @@ import json
 import pkgutil
 from itertools import takewhile
 from pathlib import Path
+from typing import get_type_hints
 
 import pytest
 
@@ -13,7 +14,7 @@ from sardonyx.compat import deprecated_parameters
 from tests.releases.writers import surface
 
 FIXTURES = Path(__file__).with_name("fixtures")
-RELEASES = ["3cc8c1a", "f61aa92", "9a070ee", "65502f1"]
+RELEASES = ["3cc8c1a", "f61aa92", "9a070ee", "65502f1", "be2618e"]
 SUPERSEDED = {"error workload"}
 """Where the releases disagree; docs/upgrading.md lists it."""
 ALIASED = {"required cli sardonyx explain --subscription-id"}
@@ -62,8 +63,10 @@ def python_breaks(release):
         except (ImportError, AttributeError):
             yield f"{name} is gone"
             continue
-        if hasattr(value, "_fields") and not member and old is not None and len(value._fields) != len(old):
-            yield f"{name} no longer unpacks into {len(old)} values"
+        if hasattr(value, "_fields") and not member and old is not None:
+            count = old.index("*") if "*" in old else len(old)  # keyword-only parameters are no items of the tuple
+            if len(value._fields) != count:
+                yield f"{name} no longer unpacks into {count} values"
         if old is not None:
             new = adapted_parameters(value, old) if release == "3cc8c1a" else surface.parameters(value)
             yield from (f"{name}: {reason}" for reason in signature_breaks(old, new))
@@ -93,6 +96,13 @@ def test_python_names_and_signatures(release):
 @pytest.mark.parametrize("release", RELEASES)
 def test_flags_routes_and_json_fields(release, today):
     assert not (breaks := list(fact_breaks(release, today))), "\n".join(breaks)
+
+
+def test_the_function_that_publish_each_batch_returns():
+    """The manual of be2618e calls it and its method `follow`, but names no module for its class."""
+    returned = get_type_hints(pytest.importorskip("sardonyx.spark").publish_each_batch)["return"]
+    for name, old in {"__call__": ["self", "batch", "batch_id"], "follow": ["self", "query"]}.items():
+        assert not list(signature_breaks(old, surface.parameters(getattr(returned, name))))
 
 
 def test_a_removed_name_or_parameter_is_noticed(monkeypatch):

@@ -5,6 +5,7 @@ In the repository's root, with the Python of the release: `python -m tests.relea
 
 import sys
 import tempfile
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -32,6 +33,22 @@ QUERIES = {
     "PUBLISH lost",
     "reader": "lost/lost[n->k] GROUP{k, 30 h} HAVING count() >= 3",
 }
+PAYMENT = "/payment[card->c][amount->v]"
+SINCE_0_4 = {
+    "average": f"{PAYMENT} GROUP{{c, 20 h}} HAVING avg(v) > 45",
+    "spread": f"SELECT <r avg='{{$avg}}' min='{{$min}}' max='{{$max}}'>{{$count}}</r> FROM {PAYMENT} GROUP{{c, 20 h}} "
+    "HAVING min(v) <= 30 and max(v) >= 100 or avg(v) < 10",
+    "rare": "/payment[card->c] GROUP{c, 13 h} HAVING count() < 3",
+    "turnover": f"{PAYMENT} GROUP{{20 h}} HAVING sum(v) > 300",
+    "large payments": "/payment[xs:decimal(amount) > 35][card->c] GROUP{c, 20 h} HAVING count() >= 2",
+    "no bill": "/train[id->a] NOT FOLLOWED BY{5 h} /bill",
+    "quiet pairs": "/payment[card->a] FOLLOWED BY{a = b, 20 h} /payment[card->b] QUIET{a, 4 h}",
+    "quiet absences": UNSHIPPED + " QUIET{2 h}",
+    "quiet average": f"{PAYMENT} GROUP{{c, 20 h}} HAVING avg(v) > 40 QUIET{{c, 20 h}}",
+    "not at once": "/order[id->a] FOLLOWED BY{a = b, 7 h TO 30 h} /ship[id->b]",
+    "overtaken": "/ship[id->a] FOLLOWED BY{a = b, -7 h TO 1 h} /order[id->b]",
+}
+"""Averages, quiet periods, lower bounds, and the other joins that release 0.4.0 has added."""
 BILLED = "/order[id->a] NEXT{a = b, 10 h} /ship[id->b] FOLLOWED BY{b = c, 30 h} /bill[id->c]"
 
 
@@ -145,14 +162,39 @@ SCENARIOS = {
         [event("payment", 4, card="K", amount=60), at(99)],
     ),
 }
+SCENARIOS_SINCE_0_4 = {
+    # The state holds a quiet period that suppresses a later result, and results that wait for the time to pass them.
+    "quiet periods and averages": Scenario(
+        BrokerSettings(),
+        [*joins(SINCE_0_4), *BATCHES[0], *BATCHES[1], at(10.5), *BATCHES[2]],
+        [at(12.5), *BATCHES[3]],
+    ),
+    # The stream `shop` is ahead, which makes no document of `depot` late. A reply has the time of its request.
+    "two clocks": Scenario(
+        BrokerSettings(),
+        [
+            *joins({"shop": "shop" + SPENT, "depot": UNSHIPPED.replace("/", "depot/")}),
+            event("payment", 50, card="K", amount=60),
+            *(replace(event(name, 1, id=1), stream="depot") for name in ("order", "ship")),
+        ],
+        [
+            *(replace(event(name, hours, id=2), stream="depot") for name, hours in (("order", 2), ("ship", 20))),
+            event("payment", 51, card="K", amount=60),
+            at(99),
+        ],
+    ),
+}
 
 
 def rows_of(report: PublishReport) -> list[list[Any]]:
     """Notifications and dead letters as JSON values."""
     return [
-        [one.subscription_id, one.kind, one.notification_id, list(one.documents), str(one.due), one.result]
+        [
+            one.subscription_id, one.kind, one.notification_id, list(one.documents), str(one.due), one.result,
+            list(one.key), one.uncertainty,
+        ]
         for one in report.notifications
-    ] + [[one.subscription_id or "", one.kind, one.document_id] for one in report.dead_letters]
+    ] + [[one.subscription_id or "", one.kind, one.document_id] for one in report.dead_letters]  # fmt: skip
 
 
 def play(broker: Broker, steps: list[Step]) -> list[list[Any]]:
@@ -170,7 +212,7 @@ def play(broker: Broker, steps: list[Step]) -> list[list[Any]]:
 def main(target: Path) -> None:
     expected = {}
     with tempfile.TemporaryDirectory() as folder:
-        for name, (settings, before, after) in SCENARIOS.items():
+        for name, (settings, before, after) in (SCENARIOS | SCENARIOS_SINCE_0_4).items():
             broker = Broker(settings)
             play(broker, before)
             broker.save(Path(folder, f"{name}.sdx"))

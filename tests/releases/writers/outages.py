@@ -26,7 +26,7 @@ import httpx2
 from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 
-from sardonyx import Document
+from sardonyx import Document, __version__
 from sardonyx.service import Service, ServiceSettings, create_app
 from sardonyx.service.contracts import Batch, Source, SourceError, SourceSettings
 from sardonyx.service.operations.backup import backup, restore
@@ -48,8 +48,11 @@ QUERIES = {
 FEED = "<rss version='2.0'><channel><title>News</title><item><guid>1</guid></item></channel></rss>"
 STEP = timedelta(seconds=9)
 """A longer step would count as downtime."""
-UNSIMULATED = ("store.subscriptions", "store.documents", "service.publishing.batch", "service.publishing.deadlines")
-"""Modules of the release that store the machine's time, from which a later start would derive its downtime."""
+UNSIMULATED = {
+    "0.3.0": ("store.subscriptions", "store.documents", "service.publishing.batch", "service.publishing.deadlines"),
+    "0.4.0": ("store.subscriptions", "store.documents", "publishing.batch", "service.publishing.deadlines"),
+}
+"""By version, the modules that store the machine's time, from which a later start would derive its downtime."""
 
 
 class Polled(Source):
@@ -154,7 +157,7 @@ async def _serving_in_the_past(data: Path, keys: dict[str, str], seconds: float)
     with ExitStack() as patches:
         async with serving(data, keys, seconds) as session:
             simulated = Mock(wraps=datetime, now=lambda _zone: session.clock.now())
-            for module in UNSIMULATED:
+            for module in UNSIMULATED[__version__]:
                 patches.enter_context(patch(f"sardonyx.{module}.datetime", simulated))
             yield session
 

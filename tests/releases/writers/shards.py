@@ -21,7 +21,7 @@ from tests.routing.kafka_sites import Sites, knows_all, until
 from tests.routing.sharded_sites import running, set_shards
 from tests.support.servers import kafka
 
-PREFIXES = {"0.2.0": "sharded-", "0.3.0": "routed-"}
+PREFIXES = {"0.2.0": "sharded-", "0.3.0": "routed-", "0.4.0": "reported-"}
 """By version. Tests restore the sites under the same names, because the hashes of tables may depend on them."""
 TURNS = 4
 SUBSCRIPTIONS = {

@@ -16,29 +16,45 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 from unittest.mock import patch
 
 from pyspark.sql import SparkSession
 
-from sardonyx import Broker
+from sardonyx import Broker, __version__
 from sardonyx.spark import BatchReport, PipelineSettings, read_results, run_pipeline
 from sardonyx.spark.joins.buckets.stream import STATE_STORE
 from sardonyx.spark.session import local_session
 from tests.releases.archives import pack, write_lists
-from tests.releases.writers.deadlines import BATCHES, QUERIES, at, joins
+from tests.releases.writers.deadlines import BATCHES, QUERIES, SINCE_0_4, at, joins
 from tests.releases.writers.spark import ROOT, START_S, files_with_paths
 from tests.support.kafka_admin import until
 
 COLUMNS = ["subscription_id", "kind", "notification_id", "document_id", "document_ids", "unix_micros(due)", "result"]
 FIELDS = {"items": {"path": "/*/n", "type": "long"}, "first_id": "/*/id[1]"}
+NESTED_FIELDS = {
+    "head": {"path": "/*", "fields": {"name": "name()", "items": {"path": "n", "type": "decimal(5,1)"}}},
+    "ids": {"each": "/*/id", "fields": {"id": ".", "all": {"path": "../id", "type": "array<string>"}}},
+}
 
 
-def settings_of(folder: Path, **more: Any) -> PipelineSettings:
+class Scenario(NamedTuple):
+    """The joins and the typed fields of a stream."""
+
+    queries: dict[str, str]
+    fields: dict[str, Any]
+
+
+SCENARIOS = {"0.3.0": Scenario(QUERIES, FIELDS), "0.4.0": Scenario(QUERIES | SINCE_0_4, FIELDS | NESTED_FIELDS)}
+"""By version."""
+
+
+def settings_of(folder: Path, scenario: Scenario, **more: Any) -> PipelineSettings:
     columns = "document_id string, payload string, time timestamp"
     source = {"path": f"{folder}/in", "format": "json", "columns": columns, "timestamp": "time", "stream": "shop"}
     paths = {"subscriptions": "subscriptions.json", "sink": "out", "checkpoint": "checkpoint"}
-    return PipelineSettings(source=source, fields=FIELDS, **{key: f"{folder}/{paths[key]}" for key in paths}, **more)
+    more |= {key: f"{folder}/{name}" for key, name in paths.items()}
+    return PipelineSettings(source=source, fields=scenario.fields, **more)
 
 
 def put(folder: Path, number: int) -> None:
@@ -52,10 +68,10 @@ def put(folder: Path, number: int) -> None:
     file.rename(folder / "in" / f"{number}.json")
 
 
-def joined_by_step() -> list[int]:
+def joined_by_step(scenario: Scenario) -> list[int]:
     """How many notifications joins give: for the first tick, the third batch, the second tick, and the last batch."""
     broker = Broker()
-    broker.register_many(joins(QUERIES))
+    broker.register_many(joins(scenario.queries))
     broker.publish_many(BATCHES[0] + BATCHES[1])
     return [
         len(report)
@@ -65,10 +81,10 @@ def joined_by_step() -> list[int]:
 
 
 @contextmanager
-def streaming(spark: SparkSession, folder: Path) -> Iterator[Callable[[int], None]]:
+def streaming(spark: SparkSession, folder: Path, scenario: Scenario) -> Iterator[Callable[[int], None]]:
     """Run the stream. Yields a function that waits until this run has committed so many notifications of joins."""
     reports: list[BatchReport] = []
-    settings = settings_of(folder, trigger=0.2, joins={"grace": "0 s"})
+    settings = settings_of(folder, scenario, trigger=0.2, joins={"grace": "0 s"})
 
     def committed() -> int:
         assert not running.done(), running.result()
@@ -84,29 +100,31 @@ def streaming(spark: SparkSession, folder: Path) -> Iterator[Callable[[int], Non
         running.result()
 
 
-def fill(spark: SparkSession, folder: Path, joins_on: str) -> None:
-    subscriptions = [{"id": name, "query": query, "language": "xscl"} for name, query in QUERIES.items()]
+def fill(spark: SparkSession, folder: Path, scenario: Scenario, joins_on: str) -> None:
+    subscriptions = [{"id": name, "query": query, "language": "xscl"} for name, query in scenario.queries.items()]
     (folder / "subscriptions.json").write_text(json.dumps([*subscriptions, {"id": "goods", "query": "/*[n]"}]))
     (folder / "in").mkdir()
     for number in range(3):
         put(folder, number)
-        run_pipeline(settings_of(folder, joins_on=joins_on, joins={"grace": "1 h"}), spark=spark)
+        run_pipeline(settings_of(folder, scenario, joins_on=joins_on, joins={"grace": "1 h"}), spark=spark)
         if number == 1:
-            with streaming(spark, folder) as wait_for:
-                wait_for(joined_by_step()[0])
+            with streaming(spark, folder, scenario) as wait_for:
+                wait_for(joined_by_step(scenario)[0])
     last = max(folder.glob("checkpoint/commits/[0-9]*"), key=lambda file: int(file.name))
     for file in [last, *folder.rglob(".*.crc")]:
         file.unlink()
 
 
-def resume(spark: SparkSession, folder: Path) -> list[list[Any]]:
+def resume(spark: SparkSession, folder: Path, scenario: Scenario) -> list[list[Any]]:
     """Replay the last batch, wait for the deadlines that need no document, and add a batch. Returns all results."""
-    _, replayed, ticked, last = joined_by_step()
-    with streaming(spark, folder) as wait_for:
+    _, replayed, ticked, last = joined_by_step(scenario)
+    with streaming(spark, folder, scenario) as wait_for:
         wait_for(replayed + ticked)
         put(folder, 3)
         wait_for(replayed + ticked + last)
-    return sorted(map(list, read_results(spark, folder / "out").selectExpr(*COLUMNS, *FIELDS).collect()), key=str)
+    rows = read_results(spark, folder / "out").selectExpr(*COLUMNS, *scenario.fields).collect()
+    values = [list(row.asDict(recursive=True).values()) for row in rows]
+    return sorted(json.loads(json.dumps(values, default=str)), key=str)
 
 
 def relocate(folder: Path, old: object, new: object) -> None:
@@ -116,15 +134,15 @@ def relocate(folder: Path, old: object, new: object) -> None:
 
 
 def main(target: Path, joins_on: str) -> None:
-    spark = local_session(cores=1)
+    spark, scenario = local_session(cores=1), SCENARIOS[__version__]
     for name, value in {**STATE_STORE, "spark.sql.shuffle.partitions": "2"}.items():
         spark.conf.set(name, value)
     with tempfile.TemporaryDirectory() as name, patch("sardonyx.spark.joins.state.SNAPSHOT_BATCHES", 2):
-        fill(spark, folder := Path(name), joins_on)
+        fill(spark, folder := Path(name), scenario, joins_on)
         relocate(folder, folder, ROOT)
         pack(folder, target / f"{joins_on}.tar.xz")
         relocate(folder, ROOT, folder)
-        write_lists({"results": resume(spark, folder)}, target / "expected.json")
+        write_lists({"results": resume(spark, folder, scenario)}, target / "expected.json")
 
 
 if __name__ == "__main__":

@@ -28,6 +28,7 @@ MODULES = [
 SINGLE_NAMES = [
     ".explanation:PlanExplanation", ".model:notification_id", ".reports:RegisterReport", ".spark.session:SETTINGS",
     ".spark.sources:empty_documents", ".spark.versions:clean", ".subscriptions:read", ".workloads.dtd:element_graph",
+    ".cli:main",
 ]  # fmt: skip
 PROTOCOLS = {"__call__", "__contains__", "__enter__", "__exit__", "__getitem__", "__iter__", "__len__", "__bool__"}
 

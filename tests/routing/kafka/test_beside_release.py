@@ -24,10 +24,17 @@ def reported(worker):
 @pytest.mark.soak
 @pytest.mark.timeout(2400)
 @pytest.mark.parametrize(
-    ("release", "aggregates", "has_heartbeats"),
-    [("f61aa92", False, False), ("9a070ee", True, False), ("65502f1", True, True)],
+    ("release", "aggregates", "has_heartbeats", "reports_progress"),
+    [
+        ("f61aa92", False, False, False),
+        ("9a070ee", True, False, False),
+        ("65502f1", True, True, False),
+        ("be2618e", True, True, True),
+    ],
 )
-def test_a_site_of_the_release_routes_between_new_ones(cluster, tmp_path, release, aggregates, has_heartbeats):
+def test_a_site_of_the_release_routes_between_new_ones(
+    cluster, tmp_path, release, aggregates, has_heartbeats, reports_progress
+):
     program = RELEASE.format(str(built(release)))
     sites = Sites(
         tmp_path, cluster[0], [("a", "b"), ("b", "old"), ("old", "d")], stale_after_seconds=STALE_AFTER_SECONDS
@@ -81,7 +88,8 @@ def test_a_site_of_the_release_routes_between_new_ones(cluster, tmp_path, releas
             exchange(workers, by_link=aggregates or not is_release)
             behind = set() if has_heartbeats or not is_release else {sites.prefix + "old", sites.prefix + "d"}
             until(lambda stale=behind: workers["a"].control.liveness.stale() == stale, "the expected heartbeats")
-            reporting = {sites.prefix + name for name in (("b",) if is_release else ("b", "old", "d"))}
+            all_report = reports_progress or not is_release
+            reporting = {sites.prefix + name for name in (("b", "old", "d") if all_report else ("b",))}
             if has_heartbeats:  # an earlier release than that leaves the last heartbeat in place
                 until(lambda roots=reporting: reported(workers["a"]) == roots, "only new sites hold joins")
             process.send_signal(signal.SIGINT)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import lzma
 import os
@@ -18,11 +19,14 @@ import pytest
 from sardonyx import Broker
 from sardonyx.kafka import clients
 from sardonyx.routing.kafka.admin import hosts, shard_status, status
+from sardonyx.routing.kafka.control.announcements import Announcements
 from sardonyx.routing.kafka.data.shard_worker import ShardWorker
+from sardonyx.routing.progress_reports import MATCHED, LinkReports, ProgressReport
 from tests.releases.archives import extract
 from tests.routing.kafka_sites import Sites, until
 from tests.routing.sharded_sites import running, set_shards
 from tests.service.process import serving
+from tests.support.databases import sql
 from tests.support.kafka_admin import Administrator
 from tests.support.servers import kafka
 
@@ -129,11 +133,14 @@ def test_workers_continue(restored: Sites) -> None:
     assert [one["document_id"] for one in restored.read("paris", "dead-letters")] == [f"broken-{n}" for n in range(3)]
 
 
-@pytest.mark.parametrize(("release", "version"), [("9a070ee", "0.2.0"), ("65502f1", "0.3.0")])
+@pytest.mark.parametrize(("release", "version"), [("9a070ee", "0.2.0"), ("65502f1", "0.3.0"), ("be2618e", "0.4.0")])
 def test_aggregating_sites_and_shards_continue(
     cluster: tuple[str, kafka.Line], tmp_path: Path, release: str, version: str
 ) -> None:
-    """Documents wait in `documents`, in a link, and in one of two shards; from 0.3.0 on, with their source routes."""
+    """Documents wait in `documents`, in a link, and in one of two shards; from 0.3.0 on, with their source routes.
+
+    From 0.4.0 on, the topics `interests` also hold reports of progress.
+    """
     sites = Sites(tmp_path, cluster[0], scenario.LINKS, make="", prefix=shards.PREFIXES[version])
     restore(sites, json.loads(lzma.decompress((FIXTURES / release / "shards" / "cluster.json.xz").read_bytes())))
     paris, london = sites.settings["paris"], set_shards(sites, "london", 2)
@@ -159,6 +166,44 @@ def test_aggregating_sites_and_shards_continue(
         found = sorted((one["notification_id"], one["result"]) for one in sites.read(site))
         assert found == sorted((one.notification_id, one.result) for one in report)
         assert (sites.matched(site), sites.read(site, "dead-letters")) == (matched[site], [])
+
+
+def test_the_reports_of_progress_of_the_release_are_understood() -> None:
+    """The report for a neighbour counts for a reader at the end of the link. The one for services is read whole."""
+    prefix = shards.PREFIXES["0.4.0"]
+    paris, london = f"{prefix}paris", f"{prefix}london"
+    old = json.loads(lzma.decompress((FIXTURES / "be2618e" / "shards" / "cluster.json.xz").read_bytes()))
+    announcements, reports = Announcements(), LinkReports(london)
+    for record in old["topics"][f"{paris}.interests"]["records"]:
+        announcements.take(record["key"].encode(), record["value"] and record["value"].encode())
+    reports.see(announcements.state, is_news=True)
+    written = (json.loads(value) for name, value in announcements.state.items() if name.startswith("progress"))
+    last = max(written, key=lambda report: report["time"])
+    topic_id, offsets = last["links"][london]
+    assert topic_id == old["topics"][f"{paris}.link.{london}"]["id"]
+    assert reports.end == (topic_id, {0: offsets["0"]})
+    assert reports.covered([paris], reports.end) == ({paris: last["completed"][paris]}, 0)
+    for_services = announcements.state[MATCHED]
+    assert json.loads(ProgressReport.from_bytes(for_services, MATCHED).to_bytes()) == json.loads(for_services)
+
+
+@pytest.mark.parametrize("runs_on", ["spark", "service"])
+def test_publishing_continues_from_the_offsets_that_spark_left_in_the_store(
+    cluster: tuple[str, kafka.Line], database: str, tmp_path: Path, runs_on: str
+) -> None:
+    """Kafka has no committed offsets. The records before the store's offsets have new ids, so a repeat would notify."""
+    pytest.importorskip("pyspark")
+    from tests.releases.writers import spark_offsets
+
+    fixture, admin = FIXTURES / "be2618e" / "offsets", Administrator(cluster[0])
+    backup = lzma.decompress((fixture / "postgresql.sql.xz").read_bytes()).decode()
+    sql(database, backup.replace(spark_offsets.TOPIC_ID, spark_offsets.create_topic(admin)))
+    assert sql(database, f"SELECT * FROM {spark_offsets.SCHEMA}.sardonyx_version") == [("0023",)]
+    sql(database, f"UPDATE {spark_offsets.SCHEMA}.dead_letter SET refused_at = now()")  # they are kept for 30 days
+    for turn in range(3):
+        spark_offsets.send(admin, turn, prefix="repeated-")
+    found = asyncio.run(spark_offsets.resume(admin, spark_offsets.settings_of(admin, database, tmp_path, runs_on)))
+    assert found == json.loads((fixture / "expected.json").read_text())
 
 
 @pytest.mark.spark

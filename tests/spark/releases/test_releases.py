@@ -98,9 +98,14 @@ def test_a_new_checkpoint_does_not_overwrite_the_results(spark, folder):
 
 
 @pytest.mark.parametrize("joins_on", ["driver", pytest.param("executors", marks=STATE_STORE)])
-def test_open_deadlines_and_totals_fire_under_the_ids_of_the_release(spark, tmp_path, joins_on):
-    """First by a tick, then by documents. The results have typed fields."""
-    fixture = FIXTURES / "65502f1" / "spark"
+@pytest.mark.parametrize(("release", "version"), [("65502f1", "0.3.0"), ("be2618e", "0.4.0")])
+def test_open_deadlines_and_totals_fire_under_the_ids_of_the_release(spark, tmp_path, release, version, joins_on):
+    """First by a tick, then by documents. The results have typed fields.
+
+    Release be2618e also has nested fields, averages and quiet periods.
+    """
+    fixture = FIXTURES / release / "spark"
     extract(fixture / f"{joins_on}.tar.xz", tmp_path)
     spark_deadlines.relocate(tmp_path, ROOT, tmp_path)
-    assert spark_deadlines.resume(spark, tmp_path) == json.loads((fixture / "expected.json").read_text())["results"]
+    results = spark_deadlines.resume(spark, tmp_path, spark_deadlines.SCENARIOS[version])
+    assert results == json.loads((fixture / "expected.json").read_text())["results"]
