@@ -1,6 +1,6 @@
 # `make` alone lists what can be made; every target says it in its "##" comment.
 .DEFAULT_GOAL := help
-.PHONY: help python java browser pgbouncer images install lock demo wheel collect test python-test spark-test durations quick soak list-soak endurance newest lint rust-lint types rust-test bench bench-full figures docs docs-check site clean
+.PHONY: help python java browser pgbouncer images install lock demo wheel test test-all test-others test-everyday test-long test-servers test-spark test-alone test-rust costs soak list-soak endurance newest lint rust-lint types release-core bench bench-full figures docs docs-check site clean
 SHELL := bash
 
 VENV := .venv
@@ -13,37 +13,36 @@ FOUND = $(shell for each in python3 python3.14 python3.13 python3.12 python3.11;
 UNOPTIMISED := -c 'import sysconfig as s; "--enable-optimizations" in s.get_config_var("CONFIG_ARGS") or print("python" + s.get_python_version())' 2>/dev/null
 PYTHON ?= $(shell found=$(FOUND); system=/usr/bin/$$($$found $(UNOPTIMISED)); $$system -c 'import ensurepip' 2>/dev/null && echo $$system || echo $$found)
 # Every install takes the locked versions, also the one that maturin starts.
-LOCKED := PIP_CONSTRAINT=constraints.txt PIP_QUIET=1
-PIP_INSTALL := $(LOCKED) $(BIN)/python -m pip install
-# Prerequisites are made in their order, also with --jobs: what is missing is told before the long build.
+LOCKED := PIP_CONSTRAINT=constraints.txt UV_CONSTRAINT=constraints.txt
+# uv installs faster than pip, but does not read pip's configuration. So it is given pip's indexes and certificates.
+# The sorting puts those from pip's environment variables last, where they prevail.
+FROM_PIP = $(shell $(BIN)/python -m pip config list 2>/dev/null | LC_ALL=C sort -r | sed -nE -e 's/^(global|install|:env:)\.//' \
+	-e 's/^index-url=/UV_DEFAULT_INDEX=/p' -e 's/^extra-index-url=/UV_INDEX=/p' -e 's/^cert=/SSL_CERT_FILE=/p')
+INSTALLING = $(LOCKED) VIRTUAL_ENV=$(VENV) UV_SYSTEM_CERTS=1 $(FROM_PIP)
+# PySpark has no wheel, and compressing its jars into one would take longer than all the rest.
+INSTALL = $(INSTALLING) $(BIN)/uv pip install --quiet --config-settings-package pyspark:--build-option=--compression=stored
+# Prerequisites are made in their order, also with --jobs: a missing tool is reported before the long build.
 ifndef OVERLAP
 .NOTPARALLEL:
 endif
-# Without the job server of make, whose two jobs would be all that cargo may use.
-# Checks yield to the release build, which the Python tests wait for.
-CARGO := MAKEFLAGS= $(if $(OVERLAP),nice) cargo
-
-# Times of the stages and of the tests in the last `make test`.
-REPORTS := target/reports
-# Put before a command, this notes how long it takes. The CPU times leave out servers and JVMs that outlive their parent.
-timed = @mkdir -p $(REPORTS); timed() { local TIMEFORMAT="$(1): %0R s (CPU: %0U s user, %0S s system)"; \
-	echo "$$*"; { time env "$$@" 2>&3; } 3>&2 2>>$(REPORTS)/stages; }; timed
+# Makes the given targets at the same time.
+TOGETHER = $(MAKE) --jobs --no-print-directory OVERLAP=1
+# Without the job server of make, whose jobs would be all that cargo may use.
+CARGO := MAKEFLAGS= cargo
 
 # Tests start hundreds of processes, which should find bytecode even where the environment turns it off.
 # The threads of NumPy's OpenBLAS would spin in each of them.
 # A test that calls make must not inherit the parallel jobs of this one.
 TESTING := PYTHONDONTWRITEBYTECODE= OPENBLAS_NUM_THREADS=1 MAKEFLAGS= OVERLAP=
 PYTEST := $(TESTING) $(BIN)/python -m pytest
-# tests/support/scheduling.py forms the groups and orders them.
-GROUPED := --dist loadgroup --no-loadscope-reorder
-RECORDED = --durations 15 --junit-xml $(REPORTS)/$@.xml --override-ini junit_family=xunit1
+RECORDED = --durations 10 --junit-xml target/reports/$@.xml
 # The JVMs of tests end before the optimising compiler pays off, and would spend most of their time loading classes.
 # Without that compiler the JVM would keep only 48 MB of compiled code, and Spark needs more.
 # A busy machine may take longer than Spark's 15 seconds to fetch a result.
 SHORT_JVM := -XX:TieredStopAtLevel=1 -XX:ReservedCodeCacheSize=512m -XX:+UseSerialGC -XX:MetaspaceSize=256m -Xlog:cds*=off \
 	-Dspark.python.authenticate.socketTimeout=120s
 SPARK_CLASSES := $(VENV)/spark-classes.jsa
-SPARK_WORKERS ?= $(shell echo $$(( $$(nproc) < 4 ? 1 : 2 )))
+SPARK_WORKERS ?= 2
 
 RUST_SOURCES := $(shell find rust -name '*.rs' -not -path '*/target/*') $(wildcard rust/*/Cargo.toml) Cargo.toml Cargo.lock
 
@@ -53,41 +52,56 @@ help: ## list the targets
 python: ## check for Python 3.11 or later
 	@$(PYTHON) $(IS_NEW_ENOUGH) || { echo "$(PYTHON) is missing or older than 3.11; install a newer one, or name it with PYTHON=..." >&2; exit 1; }
 
-# Beside long jobs, make may not go on after a short one until a long one ends. So `test` does the short ones first.
+# Beside long jobs, make may not go on after a short one until a long one ends. So the short ones are done first.
 $(VENV)/bin/python: | $(if $(OVERLAP),,python)
 	$(PYTHON) -m venv $(VENV) || { rm -rf $(VENV)/bin; exit 1; }
 
-$(VENV)/.created: constraints.txt | $(VENV)/bin/python
-	$(PIP_INSTALL) --upgrade pip 'maturin>=1.9,<2'
+$(VENV)/.tools: constraints.txt | $(VENV)/bin/python
+	$(LOCKED) $(BIN)/python -m pip install --quiet uv
+	@$(INSTALL) --upgrade pip 'maturin>=1.9,<2'
 	@touch $@
 
-# The core is built as it is shipped. PROFILE=quick rebuilds faster after a change of the Rust sources, and runs slower.
-PROFILE := release
+# The Cargo profile of the core. Wheels and benchmarks have PROFILE=release, which takes longer to build.
+PROFILE := quick
 
-$(VENV)/.profile-$(PROFILE): | $(VENV)/bin/python
+$(VENV)/.profile-$(PROFILE): | $(VENV)/.tools
 	@rm -f $(VENV)/.profile-*
 	@touch $@
 
-# It is an editable install: Python files need no reinstall. Pip adds the extras, as maturin cannot follow one extra that names another.
-$(VENV)/.installed: $(VENV)/.created $(VENV)/.profile-$(PROFILE) pyproject.toml $(RUST_SOURCES)
-	@echo 'Building the matching core, and installing Spark: 3 to 6 minutes the first time.'
-	$(call timed,release build) $(LOCKED) MAKEFLAGS= VIRTUAL_ENV=$(VENV) $(BIN)/maturin develop --locked --profile $(PROFILE)
-	$(call timed,installing Spark) $(PIP_INSTALL) 'sardonyx[spark,service]'
+DEVELOP = @$(INSTALLING) PATH="$(abspath $(BIN)):$$PATH" MAKEFLAGS= $(BIN)/maturin develop --uv --locked --profile $(PROFILE)
+
+# The build installs nothing, so it need not wait for other installs, which lock the environment.
+$(VENV)/.built: $(VENV)/.tools $(VENV)/.profile-$(PROFILE) pyproject.toml $(RUST_SOURCES)
+	@echo 'Building the matching core with the profile $(PROFILE). The first time, this takes some minutes.'
+	$(DEVELOP) --skip-install
+	@echo $(PROFILE) >$@
+
+# The packages of extras are installed without Sardonyx, so they need not wait for the build.
+$(VENV)/.extras: $(VENV)/.tools pyproject.toml
+	@$(INSTALL) --requirements pyproject.toml --extra spark --extra service
 	@touch $@
 
-# What tests and lints need besides. Sardonyx itself is there; pip compiles only Qpid Proton, which tests need no faster.
-$(VENV)/.developing: $(VENV)/.installed
-	$(call timed,installing tools) CFLAGS='-O0 -g0' $(PIP_INSTALL) 'sardonyx[dev]'
+# It is an editable install: a change of Python files needs no reinstall, and a later build replaces the core in place.
+$(VENV)/.installed: pyproject.toml Cargo.toml | $(VENV)/.built $(VENV)/.extras
+	$(DEVELOP) --quiet
+	@touch $@
+
+# Only Qpid Proton is compiled, and tests need it no faster.
+$(VENV)/.developing: $(VENV)/.extras
+	@CFLAGS='-O0 -g0' $(INSTALL) --requirements pyproject.toml --extra dev
 	@touch $@
 
 $(VENV)/.measuring: $(VENV)/.developing
-	$(PIP_INSTALL) 'sardonyx[spark,bench]'
+	@$(INSTALL) --requirements pyproject.toml --extra bench
 	@touch $@
 
-install: $(VENV)/.developing ## create .venv, and install the package with all that developers need (incremental)
+install: $(VENV)/.built $(VENV)/.developing $(VENV)/.installed ## create .venv, and install the package with all that developers need (incremental)
 
-lock: $(VENV)/.created ## update constraints.txt after a change of pyproject.toml; UPGRADE=1 takes the newest versions
-	$(PIP_INSTALL) uv
+# The next `make install` or `make test` installs the quick core again, which Cargo has kept.
+release-core: ## `make install` with the fully optimised core, which benchmarks and the soak use
+	@$(MAKE) --no-print-directory PROFILE=release install
+
+lock: $(VENV)/.tools ## update constraints.txt after a change of pyproject.toml; UPGRADE=1 takes the newest versions
 	$(BIN)/uv pip compile pyproject.toml --all-extras --group tools --universal --python-version 3.11 --no-annotate --quiet \
 		--custom-compile-command 'make lock' --output-file constraints.txt $(if $(UPGRADE),--upgrade)
 
@@ -109,58 +123,73 @@ pgbouncer: ## check for PgBouncer, which the connection pool tests need, and ins
 images: browser install ## take the pictures in docs/images/ again
 	SARDONYX_IMAGES=1 $(PYTEST) tests/console
 
-demo: java $(VENV)/.installed ## run the Spark pipeline over real astronomical alerts and show what came of it
-	$(BIN)/sardonyx demo
+demo: java $(VENV)/.profile-$(PROFILE) ## run the Spark pipeline over real astronomical alerts and show what came of it
+	+@$(TOGETHER) --silent $(VENV)/.built $(VENV)/.installed
+	PYTHONDONTWRITEBYTECODE= $(BIN)/sardonyx demo
 
 # On Linux, Zig links against the symbols of glibc 2.17, whatever this machine has.
 PORTABLE := $(if $(filter Linux,$(shell uname -s)),--zig --compatibility manylinux2014)
 
 # The environment to try it in is new, so that the wheel is known to bring or name all that it needs.
-wheel: $(VENV)/.created ## build a portable wheel in dist/ for all Pythons from 3.11 on, which pip installs without Rust, and try it
+wheel: $(VENV)/.tools ## build a portable wheel in dist/ for all Pythons from 3.11 on, which pip installs without Rust, and try it
 	rm -rf dist
-	$(if $(PORTABLE),$(PIP_INSTALL) ziglang)
+	@$(if $(PORTABLE),$(INSTALL) ziglang)
 	PATH="$(abspath $(BIN)):$$PATH" MAKEFLAGS= $(BIN)/maturin build --release --locked $(PORTABLE) --out dist
 	$(PYTHON) -m venv dist/try
 	dist/try/bin/python -m pip install --quiet dist/*.whl
 	dist/try/bin/sardonyx --version
 	rm -rf dist/try
 
-$(SPARK_CLASSES): $(VENV)/.created | $(VENV)/.developing
+# A class-data archive halves the start of a JVM. Writing it pays off only for a tier that starts many.
+$(SPARK_CLASSES): $(VENV)/.tools | install
 	rm -f $@
-	$(call timed,archiving classes) $(TESTING) JDK_JAVA_OPTIONS='$(SHORT_JVM)' $(BIN)/python -m tests.support.spark_classes $@
+	$(TESTING) JDK_JAVA_OPTIONS='$(SHORT_JVM)' $(BIN)/python -m tests.support.spark_classes $@
 
-# Pytest compiles each test module when it first collects it. Otherwise all workers would do so at the same time.
-# A module that cannot be loaded is reported by the tests, which then still run the others.
-collect: install ## compile the test modules, as `make test` does before its workers start
-	$(call timed,collecting tests) $(PYTEST) --collect-only --quiet --quiet --quiet >$(REPORTS)/$@.log || true
+# CONTRIBUTING.md describes the tiers. Only the tests need the core, so the other steps run beside its build.
+test: java $(VENV)/.profile-$(PROFILE) ## lints, types, the cheap tests and whole paths on real servers (about 12 minutes the first time)
+	+@$(TOGETHER) install browser lint types
+	@$(MAKE) --no-print-directory test-everyday
 
-# Much of the release build uses one core, and many tests wait, so the stages overlap.
-test: java browser pgbouncer $(VENV)/.created $(VENV)/.profile-$(PROFILE) ## everything: lint, types, Rust tests, all Python tests (45 to 80 minutes the first time on two cores)
-	@rm -rf $(REPORTS)
-	$(call timed,ALL BUILDS AND CHECKS) $(MAKE) --jobs --no-print-directory OVERLAP=1 install rust-test lint types collect $(SPARK_CLASSES)
-	$(call timed,ALL PARALLEL TESTS) $(MAKE) --jobs --no-print-directory OVERLAP=1 python-test spark-test
-	@cat $(REPORTS)/stages
-	$(ALONE)
+test-all: test test-others ## every tier: all tests except the soak (under an hour on two cores)
 
-ALONE = $(PYTEST) -m 'not soak and alone' $$(grep -rl --include 'test_*.py' mark.alone tests)
+# Tests on servers often wait, and the Rust compiler uses that time.
+test-others: install browser pgbouncer ## the tiers that `make test` leaves out; it goes on after a tier has failed
+	@status=0; $(TOGETHER) --keep-going test-servers test-rust || status=1; \
+		$(MAKE) --keep-going --no-print-directory test-long test-spark test-alone && exit $$status
 
-python-test: install ## the Python tests without Spark
-	$(call timed,$@) $(PYTEST) -m 'not soak and not spark and not alone' --numprocesses auto $(GROUPED) $(RECORDED)
-	$(if $(OVERLAP),,$(ALONE))
+BUDGETED = $(TESTING) $(PYTHON) tests/tiers/budget.py $(@:test-%=%)
+# tests/tiers/selection.py selects the tests, and scheduling.py beside it forms the groups and orders them.
+TIER = JDK_JAVA_OPTIONS='$(SHORT_JVM) $(CLASS_ARCHIVE)' $(BUDGETED) $(BIN)/python -m pytest --tier $(@:test-%=%) $(RECORDED)
+workers = --numprocesses $(1) --dist loadgroup --no-loadscope-reorder
 
-# Beside other tests, its output is held back until it ends.
-spark-test: install $(SPARK_CLASSES) ## the Python tests with Spark
-	$(call timed,$@) JDK_JAVA_OPTIONS='$(SHORT_JVM) -XX:SharedArchiveFile="$(abspath $(SPARK_CLASSES))"' \
-		$(PYTEST) -m 'not soak and spark and not alone' --numprocesses $(SPARK_WORKERS) $(GROUPED) $(RECORDED) \
-		$(if $(OVERLAP),>$(REPORTS)/$@.log 2>&1; status=$$?; echo; cat $(REPORTS)/$@.log; exit $$status)
+test-everyday: install browser ## the tests of `make test`, without lints and types
+	$(TIER) $(call workers,auto)
 
-durations: ## record the times of the last `make test` in tests/durations.json, by which long files start first
-	$(BIN)/python -m tests.support.scheduling $(REPORTS)/python-test.xml $(REPORTS)/spark-test.xml
+test-long: install ## the costly tests that need no server, and the random comparisons in full
+	$(TIER) $(call workers,auto)
 
-quick: install ## the Python tests without Spark and without the long ones (3 to 4 minutes)
-	$(PYTEST) -m 'not soak and not spark and not alone and not slow' --hypothesis-profile quick --numprocesses auto $(GROUPED)
+test-servers: $(if $(OVERLAP),,install browser pgbouncer) ## the tests on PostgreSQL, Kafka, message brokers and Chromium
+	$(TIER) $(call workers,auto)
 
-# tests/support/soak.py says which tests each of these parts has.
+test-spark: CLASS_ARCHIVE = -XX:SharedArchiveFile="$(abspath $(SPARK_CLASSES))"
+test-spark: install $(SPARK_CLASSES) ## the tests on Spark
+	$(TIER) $(call workers,$(SPARK_WORKERS))
+
+test-alone: install ## the few tests that need an idle machine
+	$(TIER) $$(grep -rl --include 'test_*.py' mark.alone tests)
+
+# Tests that read ../shared are marked as ignored, so that a run without it reports them.
+WITH_DATA := $(SDX_TEST_STRICT)$(wildcard ../shared/data)
+CARGO_TEST := cargo test --workspace --exclude sardonyx-py --locked --quiet $(if $(WITH_DATA),-- --include-ignored)
+
+test-rust: ## rustfmt, clippy and the tests of the Rust crates (the bindings are tested from Python)
+	$(BUDGETED) nice $(SHELL) -c '$(RUST_LINT) && $(CARGO_TEST)'
+	$(if $(WITH_DATA),,@echo 'THE IGNORED RUST TESTS DID NOT RUN: ../shared is absent.')
+
+costs: ## record the costs that the last run of each tier has measured; they decide which tests are cheap
+	$(BIN)/python -m tests.tiers.costs
+
+# tests/tiers/soak.py says which tests each of these parts has.
 SOAK_MARKED := $(addprefix soak-,core properties joins sql spark spark-kills spark-3.5 spark-4.0 spark-newest wheel \
 	service service-kills service-memory brokers broker-kills routing sites sites-spark sites-releases prefilter \
 	growing growing-kills simulation simulation-service simulation-driver simulation-executors simulation-prefilter \
@@ -174,7 +203,7 @@ soak: ## the long runs: killed processes, large random comparisons, other Spark 
 list-soak: ## list the parts of `make soak`, each of at most 30 minutes on two idle cores
 	@printf '%s\n' $(SOAK_PARTS)
 
-$(SOAK_MARKED): soak-%: install
+$(SOAK_MARKED): soak-%: release-core
 	JDK_JAVA_OPTIONS='$(SHORT_JVM)' $(PYTEST) -m soak --soak-part $* -o faulthandler_timeout=0 $(RECORDED)
 
 # Esper chooses its own garbage collector, and a JVM refuses two.
@@ -184,7 +213,7 @@ soak-wheel: wheel
 soak-service-kills: pgbouncer
 soak-service-memory: export SARDONYX_SOAK_SECONDS ?= 1500
 
-soak-volume: install
+soak-volume: release-core
 	$(PYTEST) tests/property --hypothesis-profile soak --timeout 1800 -o faulthandler_timeout=0 $(RECORDED)
 
 soak-parser:
@@ -193,52 +222,37 @@ soak-parser:
 soak-rust:
 	PROPTEST_RNG_SEED=$$RANDOM $(CARGO) test --workspace --exclude sardonyx-py --locked --profile quick
 
-endurance: install ## soak-service-memory for an hour, and soak-volume at 30 to 70 times its size (many hours)
+endurance: release-core ## soak-service-memory for an hour, and soak-volume at 30 to 70 times its size (many hours)
 	$(PYTEST) -m soak --soak-part service-memory
 	$(PYTEST) tests/property tests/hostile --hypothesis-profile long --timeout 0
 
-newest: ## `make test` with the newest versions that pyproject.toml allows, and the newest PySpark, in .venv-newest
-	rm -rf .venv-newest
-	$(MAKE) install VENV=.venv-newest LOCKED=PIP_QUIET=1
+newest: ## `make test-all` with the newest versions that pyproject.toml allows, and the newest PySpark, in .venv-newest
+	rm -rf .venv-newest $(VENV)/.built # both environments have the same file of the core
+	$(MAKE) install VENV=.venv-newest LOCKED=
 	.venv-newest/bin/python -m pip install --quiet --upgrade 'pyspark[connect]<5'
-	$(MAKE) test VENV=.venv-newest LOCKED=PIP_QUIET=1
+	$(MAKE) test-all VENV=.venv-newest LOCKED=
 
-lint: install rust-lint ## formatting and lints of Python and Rust, the import layers, and the use of Spark's private members
+lint: $(VENV)/.developing ## formatting and lints of Python, the import layers, and the use of Spark's private members
 	$(BIN)/ruff check
 	$(BIN)/ruff format --check
-	$(BIN)/lint-imports --no-cache
+	PYTHONPATH=python $(BIN)/lint-imports --no-cache
 	$(BIN)/python -m tests.support.private_spark
 
-rust-lint: ## formatting and lints of Rust alone
-	cargo fmt --all --check
-	$(call timed,$@) $(CARGO) clippy --workspace --all-targets --locked -- -D warnings -D missing-docs
+RUST_LINT := cargo fmt --all --check && cargo clippy --workspace --all-targets --locked --quiet -- -D warnings -D missing-docs
 
-types: install ## strict types of the package, and the stub of the core against the built core
-	$(call timed,mypy) $(BIN)/mypy
-	$(call timed,stubtest) MYPYPATH=python $(BIN)/python -m mypy.stubtest sardonyx._core --mypy-config-file pyproject.toml \
-		--allowlist tests/library/stubtest-allowlist.txt
+rust-lint: ## formatting and lints of Rust
+	$(RUST_LINT)
 
-# Tests that read ../shared are marked as ignored, so that a run without it reports them.
-WITH_DATA := $(SDX_TEST_STRICT)$(wildcard ../shared/data)
+types: $(VENV)/.developing ## strict types of the package
+	$(BIN)/mypy
 
-CARGO_TEST = $(CARGO) test --workspace --exclude sardonyx-py --locked --quiet $(1) $(if $(WITH_DATA),-- --include-ignored)
-
-# The unit tests compile each crate a second time, and optimising it would take longer than it saves them.
-UNOPTIMISED_CRATES := $(foreach crate,document query index transform join core,--config profile.dev.package.sardonyx-$(crate).opt-level=0)
-
-rust-test: ## the tests of the Rust crates (the bindings are tested from Python)
-	$(call timed,Rust unit tests) $(call CARGO_TEST,--lib $(UNOPTIMISED_CRATES))
-	$(call timed,Rust integration tests) $(call CARGO_TEST,--test '*')
-	$(call timed,Rust doctests) $(call CARGO_TEST,--doc)
-	$(if $(WITH_DATA),,@echo 'THE IGNORED RUST TESTS DID NOT RUN: ../shared is absent.')
-
-bench: $(VENV)/.measuring ## the benchmarks at a size that takes minutes
+bench: release-core $(VENV)/.measuring ## the benchmarks at a size that takes minutes, on a fully optimised core
 	$(BIN)/python -m benchmarks
 
-bench-full: $(VENV)/.measuring ## the benchmarks at full size (hours)
+bench-full: release-core $(VENV)/.measuring ## the benchmarks at full size (hours)
 	$(BIN)/python -m benchmarks --full
 
-figures: $(VENV)/.measuring ## measure the README's figures and the main comparisons of docs/benchmarks.md (about half an hour)
+figures: release-core $(VENV)/.measuring ## measure the README's figures and the main comparisons of docs/benchmarks.md (about half an hour)
 	$(BIN)/python -m benchmarks --only mixed --only spark_fields --only queues --only events --only beside --only rules --only sites
 	$(BIN)/python -m benchmarks --full --only esper --only service --output benchmarks/results/full
 

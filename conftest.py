@@ -12,7 +12,10 @@ from tests.support import loopback
 _STARTUP = Path(loopback.__file__).with_name("startup")
 # The writers run with the Python of a release, and import its module paths.
 collect_ignore = [str(_STARTUP), "tests/releases/writers"]
-pytest_plugins = ["tests.support.migrated", "tests.support.scheduling", "tests.support.soak"]
+pytest_plugins = [
+    *(f"tests.support.{name}" for name in ("compiled_once", "migrated", "spark_session")),
+    *(f"tests.tiers.{name}" for name in ("scheduling", "selection", "soak")),
+]
 
 gc.set_threshold(20_000)  # with Python's default, a sixth of the time goes into garbage collection
 

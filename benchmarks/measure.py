@@ -6,6 +6,7 @@ import json
 import os
 import platform
 import statistics
+import sys
 import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
@@ -126,12 +127,14 @@ def machine() -> dict[str, Any]:
         ),
         platform.processor(),
     )
+    built = Path(sys.prefix, ".built")  # the Makefile writes the Cargo profile there
     return {
         "processor": model,
         "cores": len(os.sched_getaffinity(0)),
         "load_before": os.getloadavg()[0],
         "python": platform.python_version(),
         "system": platform.system(),
+        "core": built.read_text().strip() if built.exists() else "release",
         "date": time.strftime("%Y-%m-%d", time.gmtime()),
     }
 

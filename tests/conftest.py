@@ -1,6 +1,7 @@
 """What all tests share: the profiles of Hypothesis, the place of the repository, PostgreSQL, and empty stores.
 
-Profiles: `quick` (`make quick`), `ci` (the default, `make test`), `soak` (`make soak`) and `long` (`make endurance`).
+Profiles: `quick` (`make test`), `ci` (the default, and the other tiers), `soak` (`make soak`) and `long`
+(`make endurance`).
 """
 
 import os
@@ -55,11 +56,26 @@ def database(server: str) -> Iterator[str]:
 
 
 @pytest.fixture
-def postgresql_store(database: str) -> Iterator[Any]:
+def store_database(request: pytest.FixtureRequest, server: str) -> Iterator[str]:
+    """Like `database`, for a test that opens a store in the default schema: the store is a copy of a migrated one.
+
+    A test that also names `database` gets the same database from both, and migrates it.
+    """
+    from tests.support.databases import postgresql_in_use
+
+    if "database" in request.fixturenames:
+        yield request.getfixturevalue("database")
+    else:
+        with postgresql_in_use(server, has_store=True) as url:
+            yield url
+
+
+@pytest.fixture
+def postgresql_store(store_database: str) -> Iterator[Any]:
     """An empty store in PostgreSQL."""
     from sardonyx.store import Store
 
-    with Store(database) as store:
+    with Store(store_database) as store:
         yield store
 
 

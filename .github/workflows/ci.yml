@@ -18,15 +18,16 @@ concurrency:
 
 jobs:
   # The runner has no ../shared, so tests of recorded answers are skipped; see CONTRIBUTING.md.
-  # The parts of `make test` run side by side with locked dependencies, and once a week as a whole with the newest ones.
+  # Each tier has a job with the locked dependencies. Once a week, all of them run with the newest ones instead.
+  # The long tier has the random comparisons in full, so it tests the core as it is shipped.
   test:
     runs-on: ubuntu-24.04 # brings Rust, Chrome and chromedriver
-    timeout-minutes: 60
+    timeout-minutes: ${{ github.event_name == 'schedule' && 90 || 45 }}
     strategy:
       fail-fast: false
       matrix:
         python: ["3.11", "3.13"]
-        targets: ${{ fromJSON(github.event_name == 'schedule' && '["newest"]' || '["rust-test lint types", "python-test", "spark-test"]') }}
+        targets: ${{ fromJSON(github.event_name == 'schedule' && '["newest"]' || '["test", "test-long PROFILE=release", "test-servers", "test-spark", "test-alone", "test-rust"]') }}
     steps:
       - uses: actions/checkout@v5
         with:
@@ -34,8 +35,6 @@ jobs:
       - uses: actions/setup-python@v6
         with:
           python-version: ${{ matrix.python }}
-          cache: pip
-          cache-dependency-path: constraints.txt
       - uses: actions/setup-java@v5
         with:
           distribution: temurin

@@ -57,8 +57,6 @@ jobs:
       - uses: actions/setup-python@v6
         with:
           python-version: "3.11" # the oldest pandas and NumPy have no wheels for later versions
-          cache: pip
-          cache-dependency-path: constraints.txt
       - uses: actions/setup-java@v5
         with:
           distribution: temurin

@@ -118,7 +118,6 @@ def _interruptible():
     signal.signal(signal.SIGINT, former)
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("_interruptible")
 def test_a_bridge_sends_each_line_at_once_and_outlasts_a_crash_of_the_service(tmp_path):
     command = [sys.executable, "-m", "sardonyx", "publish", "--stream", "s", "--lines", "--ids", "unique"]

@@ -239,7 +239,6 @@ def test_shared_case_replayed(tmp_path: Path) -> None:
 
 
 @needs_cases
-@pytest.mark.slow
 def test_shared_case_of_growth() -> None:
     """100,000 orders and no ship at all: the state holds those of one window."""
     broker = Broker(join_runs.settings(0))

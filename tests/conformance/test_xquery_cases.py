@@ -269,7 +269,6 @@ COSTLY = (
 )
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("query", COSTLY, ids=lambda query: query[:24])
 @pytest.mark.timeout(60)
 def test_costly_queries(query: str) -> None:

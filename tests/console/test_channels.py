@@ -35,7 +35,6 @@ def press(browser, label, result):
     browser.wait_for(result)
 
 
-@pytest.mark.slow
 def test_from_a_cap_feed_to_a_mail(phone, mailbox, tmp_path):  # noqa: F811
     def set_up(base, code):
         phone.open(f"{base}/sign-in?code={code}")
@@ -133,7 +132,6 @@ def test_forms_change_headers_and_the_kind_of_an_endpoint(mailbox, tmp_path):  #
         assert "mail: a@example.org" in client.get("/endpoints?q=a@example").text
 
 
-@pytest.mark.slow
 def test_a_test_message_leaves_the_password_in_the_form(phone, mailbox, tmp_path):  # noqa: F811
     def add(base, code):
         phone.open(f"{base}/sign-in?code={code}")

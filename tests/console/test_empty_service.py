@@ -44,7 +44,6 @@ def test_every_page_and_form(streams, tmp_path, monkeypatch, repository):
     }
 
 
-@pytest.mark.slow
 def test_the_first_page_shows_a_command_that_works(browser, tmp_path):
     with serving(tmp_path / "Ann's folder") as service:
         browser.open(service.sign_in)

@@ -17,8 +17,6 @@ from tests.support import forking
 from tests.support.feeds import item, rss
 from tests.support.servers.smtp import mail_server
 
-pytestmark = pytest.mark.slow
-
 
 def article(number, title, text):
     link = f"https://news.example/{number}"

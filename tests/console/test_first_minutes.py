@@ -5,14 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from pathlib import Path
 
-import pytest
 from selenium.webdriver.common.by import By
 
 from tests.console.browser import Browser
 from tests.console.server import feed_of_alerts, publish
 from tests.service.process import serving
-
-pytestmark = pytest.mark.slow
 
 
 def test_alerts_of_a_feed_are_in_the_browser_after_one_command(

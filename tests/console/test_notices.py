@@ -2,13 +2,10 @@
 
 import asyncio
 
-import pytest
-
 from tests.service.channels.conftest import mailbox  # noqa: F401
 from tests.service.conftest import listening, make
 
 
-@pytest.mark.slow
 def test_a_fault_leads_from_the_overview_to_an_address(browser, mailbox, tmp_path):  # noqa: F811
     service = make(tmp_path, channels={"mail": {"url": mailbox.url()}})
     reporter = service.stages.publishing.conditions.about("https://example.org/" + "long" * 20, "news")

@@ -15,8 +15,6 @@ from tests.console.browser import Browser
 from tests.console.server import CAP, feed_of_alerts, fill_a_day, publish, put
 from tests.service.process import Process, serving
 
-pytestmark = pytest.mark.slow
-
 HOSTILE = (
     "<alert xmlns='urn:oasis:names:tc:emergency:cap:1.2'><identifier>h</identifier><info><headline>"
     "&lt;img src=x onerror=alert(1)>&lt;/title>&lt;script>alert(2)&lt;/script></headline></info></alert>"

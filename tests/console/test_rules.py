@@ -225,7 +225,6 @@ def test_a_tenant_gets_no_field_of_a_document_that_it_may_not_read(site):  # noq
             assert form.page.xpath("//a[@href = '/documents/2']") == []
 
 
-@pytest.mark.slow
 def test_rules_are_made_in_a_browser(browser, tmp_path):
     def choose(name, text):
         menu = Select(browser.find(f"#{name}"))

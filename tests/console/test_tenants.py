@@ -1,6 +1,5 @@
 """A tenant in a real browser."""
 
-import pytest
 import requests
 from selenium.webdriver.common.keys import Keys
 
@@ -8,7 +7,6 @@ from tests.console.server import publish
 from tests.service.process import serving
 
 
-@pytest.mark.slow
 def test_from_a_new_tenant_to_its_subscription_on_a_phone(browser, tmp_path):
     with serving(tmp_path) as service:
         publish(service, "shop", "order-1", "<order/>")

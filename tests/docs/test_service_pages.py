@@ -115,7 +115,6 @@ def test_the_condition_of_the_alerts_page_leaves_out_only_expired_alerts() -> No
     assert all(map(matches, ["2026-05-04T06:01:00-06:00", None, "", "soon"]))
 
 
-@pytest.mark.slow
 def test_the_steps_of_the_snapshot_page_notify_once_of_each_accident(tmp_path):
     page = manual.read("guides/snapshots.md")
     record = "<situation id='{}'><situationRecord xsi:type='{}'/></situation>"
@@ -139,7 +138,6 @@ def test_the_steps_of_the_snapshot_page_notify_once_of_each_accident(tmp_path):
     asyncio.run(follow())
 
 
-@pytest.mark.slow
 def test_the_steps_of_the_feeds_page_mail_the_items_with_a_keyword(tmp_path, monkeypatch):
     page = manual.read("guides/feeds.md", "Set it up from a file")
     monkeypatch.setenv("SMTP_USER", "me@example.org")

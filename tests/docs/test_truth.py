@@ -70,7 +70,7 @@ def test_continuous_integration_runs_what_readme_says(repository: Path) -> None:
     assert script.stat().st_mode & 0o111
     assert "set -euo pipefail" in text
     assert "rm -rf .venv" in text
-    assert text.rstrip().endswith("make test")
+    assert text.splitlines()[-2:] == ["make test", "make test-others"]
     assert "make test" in (repository / "README.md").read_text()
 
 

@@ -19,7 +19,7 @@ from tests.support.servers import kafka
 from tests.support.servers.message_brokers import RabbitMQ
 from tests.support.servers.smtp import mail_server
 
-pytestmark = [pytest.mark.soak, pytest.mark.slow, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.soak, pytest.mark.timeout(1200)]
 
 ORDER = b"<order total='250'><at>2026-05-04T10:00:00+02:00</at></order>"
 QUERY = "/order[@total > 100]"

@@ -17,8 +17,7 @@ WITHIN_BUDGET = {
 }  # fmt: skip
 
 
-# Each case spends a whole budget in a process of its own, so `make test` runs every fourth.
-@pytest.mark.slow
+# Each case spends a whole budget in a process of its own, so `make test-long` runs every fourth.
 @pytest.mark.parametrize(
     "name", [pytest.param(name, marks=[pytest.mark.soak] if number % 4 else []) for number, name in enumerate(CASES)]
 )

@@ -251,7 +251,6 @@ def test_credentials_are_found(credentials):
 
 
 @needs_data
-@pytest.mark.slow
 def test_as_many_entries_as_feedparser(monkeypatch):
     monkeypatch.delattr(socket, "create_connection")
     suites = [DATA / "suites" / name for name in ("feedparser", "feedvalidator", "gofeed")]

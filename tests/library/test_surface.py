@@ -4,6 +4,8 @@ import ast
 import importlib
 import inspect
 import pkgutil
+import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -81,7 +83,7 @@ def test_every_field_of_public_values_is_described() -> None:
 
 
 def test_the_stub_and_the_core_name_the_same_things() -> None:
-    """The quick part of `make types`, which compares signatures as well."""
+    """The cheap part of the next test."""
     tree = ast.parse((PACKAGE / "_core.pyi").read_text())
     checked = 0
     for node in tree.body:
@@ -96,6 +98,13 @@ def test_the_stub_and_the_core_name_the_same_things() -> None:
     typing_only = {node.name for node in tree.body if isinstance(node, ast.ClassDef | ast.FunctionDef)}
     missing = {name for name in dir(_core) if not name.startswith("_")} - typing_only
     assert missing == set()
+
+
+def test_the_stub_has_the_signatures_of_the_core(repository: Path) -> None:
+    options = ["--mypy-config-file", "pyproject.toml", "--allowlist", "tests/library/stubtest-allowlist.txt"]
+    command = [sys.executable, "-m", "mypy.stubtest", "sardonyx._core", *options]
+    done = subprocess.run(command, cwd=repository, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
 
 
 def test_the_package_is_typed() -> None:

@@ -21,8 +21,6 @@ from benchmarks.quotes import Quotes
 
 from sardonyx import Broker
 
-pytestmark = pytest.mark.slow
-
 
 def test_results_are_written_and_drawn(tmp_path: Path) -> None:
     figures = [
@@ -105,7 +103,6 @@ def test_plans_in_sql_agree() -> None:
             assert cost[f"{plan} by the cost model"] == pytest.approx(cost[plan], rel=0.15)
 
 
-@pytest.mark.slow
 def test_joins_in_tiny_sizes(tmp_path: Path) -> None:
     sizes = joins.Sizes(
         queries=(10, 60),

@@ -6,13 +6,19 @@ from pathlib import Path
 
 import yaml
 
-from tests.support.soak import PARTS, part_of
+from tests.tiers.soak import PARTS, part_of
 
 PREFIXES = [prefix for prefixes in PARTS.values() for prefix in prefixes]
 
 
 def make(repository: Path, *arguments: str) -> str:
-    return subprocess.run(["make", "-s", *arguments], cwd=repository, capture_output=True, text=True, check=True).stdout
+    return subprocess.run(
+        ["make", "-s", "PYTHON=python3", "VENV=absent", *arguments],
+        cwd=repository,
+        capture_output=True,
+        text=True,
+        check=True,
+    ).stdout
 
 
 def test_every_test_has_exactly_one_part() -> None:

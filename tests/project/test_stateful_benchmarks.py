@@ -9,8 +9,6 @@ from benchmarks.operators import OPERATORS, Operator
 
 from tests.support.oracles.esper import Esper
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.mark.parametrize("operator", OPERATORS, ids=lambda each: each.name)
 def test_near_misses_add_no_notifications(operator: Operator) -> None:

@@ -3,6 +3,7 @@
 `SARDONYX_TEST_PAIRS` sets the number of (document, expression) pairs, `SARDONYX_TEST_SEED` the first seed.
 """
 
+import math
 import os
 from dataclasses import dataclass
 
@@ -20,7 +21,7 @@ class Profile:
 
 
 PROFILES = {
-    "quick": Profile(pairs=20_000, populations=15, seconds=5),
+    "quick": Profile(pairs=3_000, populations=6, seconds=1),
     "ci": Profile(pairs=30_000, populations=30, seconds=5),
     "soak": Profile(pairs=150_000, populations=150, seconds=60),
     "long": Profile(pairs=10_000_000, populations=5_000, seconds=60),
@@ -36,13 +37,25 @@ property_settings = settings(
 )
 
 
-def rounds(quick: int, soak: int) -> pytest.MarkDecorator:
-    """Gives a test its parameter `count` twice: a small one, and a large one with the mark `soak`."""
+def few_or(few: int, usual: int) -> int:
+    """`few` under the profile `quick`, and `usual` under the others."""
+    return few if PROFILE is PROFILES["quick"] else usual
+
+
+def _counts(usual: int, soak: int) -> pytest.MarkDecorator:
     return pytest.mark.parametrize(
-        "count", [quick, pytest.param(soak, marks=[pytest.mark.soak, pytest.mark.timeout(1_800)])]
+        "count", [usual, pytest.param(soak, marks=[pytest.mark.soak, pytest.mark.timeout(1_800)])]
     )
 
 
+def rounds(usual: int, soak: int, few: int | None = None) -> pytest.MarkDecorator:
+    """Gives a test its parameter `count` twice: the usual one, and a large one with the mark `soak`.
+
+    Under the profile `quick`, the usual count is replaced by `few`, which by default is a fifth of it.
+    """
+    return _counts(few_or(few or math.ceil(usual / 5), usual), soak)
+
+
 def shortened(count: int) -> pytest.MarkDecorator:
-    """`rounds` for a long run whose `count` follows the profile: `make test` runs a third of what `make soak` does."""
-    return rounds(2 * count // 3, 2 * count) if PROFILE is PROFILES["ci"] else rounds(count, count)
+    """`rounds` for a long run whose `count` follows the profile: `make test-all` runs a third of the soak's rounds."""
+    return _counts(2 * count // 3, 2 * count) if PROFILE is PROFILES["ci"] else _counts(count, count)

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from sardonyx import Document, Subscription
-from tests.property.profiles import PAIRS, SEED
+from tests.property.profiles import PAIRS, SEED, few_or
 from tests.support.drivers.engine import MATCHERS, STRATEGIES
 from tests.support.drivers.mixed_runs import JOINS, Alone, Fault, Oracle, Player
 from tests.support.generators.mixed import (
@@ -27,7 +27,7 @@ from tests.support.generators.mixed import smaller as smaller_histories
 from tests.support.generators.pick import RandomPick
 from tests.support.generators.reduce import smallest
 
-WANTED = max(20_000, PAIRS // 10)
+WANTED = few_or(1_000, max(20_000, PAIRS // 10))
 # Mostly small ones: they are quick, and what fails in them is read at once. 16 sizes meet all 15 ways to answer.
 SIZES = (3, 10, 40, 5, 300, 8, 20, 2, 100, 5, 2_000, 15, 4, 60, 6, 150)
 SHOWN = 6
@@ -59,7 +59,7 @@ def test_alone_or_among_others(tmp_path: Path) -> None:
     pairs: Counter[str] = Counter()
     failures: defaultdict[str, list[tuple[History, Fault]]] = defaultdict(list)
     for number, made in enumerate(_histories()):
-        if number >= len(SIZES) and sum(pairs.values()) >= WANTED:
+        if number >= few_or(6, len(SIZES)) and sum(pairs.values()) >= WANTED:
             break
         player = Player(made, tmp_path, Oracle())
         for fault in player.play():

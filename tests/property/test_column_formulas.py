@@ -202,7 +202,7 @@ def _undecided(report: MatchReport, document: int) -> set[str]:
 
 
 @pytest.mark.parametrize("language", GRAMMARS)
-@rounds(quick=60, soak=3_000)
+@rounds(usual=60, soak=3_000)
 def test_formulas_judge_as_the_exact_evaluator(language: str, count: int) -> None:
     """Without zones and with two levels of them, in one segment, in two and merged, and with rows unregistered."""
     columnar = verified = divided = 0

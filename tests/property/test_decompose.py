@@ -3,7 +3,7 @@
 import pyarrow as pa
 
 from sardonyx import _core
-from tests.property.profiles import PROFILE, SEED
+from tests.property.profiles import PROFILE, SEED, few_or
 from tests.support.drivers import engine
 from tests.support.generators import documents, populations, xquery_populations
 from tests.support.generators.expressions import NAMESPACES
@@ -15,7 +15,7 @@ from tests.support.oracles.decomposed import Decomposed
 def test_filters() -> None:
     """A document satisfies a filter where an exact conjunction holds, and only where some conjunction does."""
     exact = necessary = 0
-    for round_ in range(PROFILE.populations * 2):
+    for round_ in range(few_or(30, PROFILE.populations * 2)):
         pick = RandomPick(SEED * 1_000_003 + round_)
         rows = [
             {"subscription_id": str(row), "query": query.text(), "namespaces": NAMESPACES, "ignore_namespaces": loose}

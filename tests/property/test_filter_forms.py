@@ -121,7 +121,7 @@ def test_the_text_that_a_broker_gives_back_means_the_same(count: int) -> None:
         assert [second[key] for key in made.subscriptions] == shown
 
 
-@rounds(5, 100)
+@rounds(5, 100, few=3)
 def test_explanations_and_warnings_tell_the_truth(count: int) -> None:
     now = to_microseconds(ARRIVAL)
     for made in make_rounds(500_000, count):
@@ -155,7 +155,7 @@ def undecided_of(report: MatchReport, documents: int) -> list[set[str]]:
     return found
 
 
-@rounds(5, 100)
+@rounds(5, 100, few=3)
 def test_what_a_small_budget_decides_is_right(count: int) -> None:
     """A computed value may cost only a part of the budget: with these, many are not known."""
     undecided = 0
@@ -169,7 +169,7 @@ def test_what_a_small_budget_decides_is_right(count: int) -> None:
     assert undecided > 0
 
 
-@rounds(3, 80)
+@rounds(3, 80, few=3)
 def test_sql_finds_every_match(count: int) -> None:
     for made in make_rounds(400_000, count):
         with Store() as store:

@@ -10,7 +10,7 @@ import pytest
 
 from sardonyx import Broker, _core
 from sardonyx.settings import BrokerSettings, JoinSettings
-from tests.property.profiles import PAIRS, SEED
+from tests.property.profiles import PAIRS, SEED, few_or
 from tests.support.drivers import join_runs
 from tests.support.generators.join_text import to_text
 from tests.support.generators.joins import Action, Scenario
@@ -26,8 +26,6 @@ from tests.support.oracles.join_queries import (
     Subscription,
 )
 from tests.support.oracles.join_witnesses import Material
-
-pytestmark = pytest.mark.slow
 
 SCENARIOS = max(PAIRS // 10_000, 8)
 DOCUMENTS = 220
@@ -137,12 +135,12 @@ def _counted(scenario: Scenario) -> list[int]:
     return counts
 
 
-SEEDS = range(SEED, SEED + SCENARIOS)
+SEEDS = range(SEED, SEED + few_or(1, SCENARIOS))
 
 
 def test_material() -> None:
     """Most scenarios have many results, and some have a few only."""
-    totals = [sum(counter.total() for counter in _expected(seed).told) for seed in SEEDS]
+    totals = [sum(counter.total() for counter in _expected(seed).told) for seed in range(SEED, SEED + SCENARIOS)]
     assert sum(total > 1_000 for total in totals) > len(totals) // 3
     assert max(totals) > 20_000
 

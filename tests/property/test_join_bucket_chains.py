@@ -55,7 +55,7 @@ def queries_of(random, chain=chain):
 
 
 @pytest.mark.parametrize("chain", [chain, chain_with_changing_keys])
-@rounds(12, 400)
+@rounds(12, 400, few=12)
 def test_random_streams(tmp_path, count, chain):
     met = Counter()
     for seed in range(SEED, SEED + count):

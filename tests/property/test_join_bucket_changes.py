@@ -10,7 +10,7 @@ pytest.importorskip("pyspark")
 from sardonyx import Document, JoinSettings, Subscription
 from sardonyx.spark.joins.timestamps import EventTimes
 from sardonyx.system.storage import LocalFolder
-from tests.property.profiles import PAIRS, SEED
+from tests.property.profiles import PAIRS, SEED, few_or
 from tests.support.drivers.join_buckets import Cluster, Oracle
 from tests.support.generators.mixed_joins import START, replayed_stream
 
@@ -47,7 +47,7 @@ def compared(folder, *steps, buckets=7):
 
 def test_random_changes_and_replays(tmp_path):
     met = Counter()
-    for seed in range(SEED, SEED + max(8, PAIRS // 4000)):
+    for seed in range(SEED, SEED + few_or(2, max(8, PAIRS // 4000))):
         oracle, cluster = Oracle(SETTINGS), Cluster(tmp_path / str(seed), SETTINGS, (2, 3, 7, 16)[seed % 4])
         for number, (subscriptions, batch) in enumerate(replayed_stream(seed, 10, (10, 16, 24)[seed % 3])):
             oracle.change(subscriptions)
@@ -58,7 +58,7 @@ def test_random_changes_and_replays(tmp_path):
             assert cluster.counts["repetitions"] == oracle.report.repetitions
             assert first in (None, cluster.stores), "a retry writes the same state"
             met.update(moved=len(cluster.plan.moved), void="void" in cluster.due, rows=found.total())
-    assert min(met.values()) > 20, met
+    assert min(met.values()) > few_or(5, 20), met
 
 
 def test_a_new_join_ignores_a_replay_now_and_later(tmp_path):

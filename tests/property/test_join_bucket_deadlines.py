@@ -120,7 +120,7 @@ def distinct(messages):
 
 
 @each_generator
-@rounds(20, 1500)
+@rounds(20, 1500, few=10)
 def test_random_streams(tmp_path, count, make):
     met = Counter()
     for seed, made in scenarios(count, make):

@@ -19,7 +19,7 @@ from sardonyx.spark.joins.buckets.batches import RETAINED_BATCHES, BatchLog
 from sardonyx.spark.joins.buckets.results import hot_key_warning
 from sardonyx.spark.joins.state import engine_of, moved
 from sardonyx.system.storage import LocalFolder
-from tests.property.profiles import PAIRS, SEED, shortened
+from tests.property.profiles import PAIRS, SEED, few_or, shortened
 from tests.support.drivers import join_runs
 from tests.support.drivers.join_buckets import Cluster, Oracle
 from tests.support.generators.joins import scenario
@@ -61,7 +61,7 @@ def documents(name, ids, second, more=""):
 def test_mixed_streams_with_changes_retries_and_lost_caches(tmp_path, monkeypatch):
     monkeypatch.setattr(segments, "PIECE_BYTES", 1000)
     kinds = Counter()
-    for seed in range(SEED, SEED + max(8, PAIRS // 4000)):
+    for seed in range(SEED, SEED + few_or(3, max(8, PAIRS // 4000))):
         both = Both(tmp_path / str(seed), buckets=(1, 2, 7, 16)[seed % 4])
         for number, (subscriptions, batch) in enumerate(mixed_stream(seed, 12, (6, 15, 30)[seed % 3])):
             both.change(subscriptions)

@@ -37,7 +37,7 @@ def scenario(seed):
     return Scenario(seed, lateness * SECOND_US, seed % 2 == 0, actions)
 
 
-@rounds(8, 300)
+@rounds(8, 300, few=4)
 def test_agrees_with_definition(tmp_path, count):
     notified = 0
     for seed in range(SEED, SEED + count):

@@ -7,7 +7,7 @@ from random import Random
 import pytest
 
 from sardonyx import Broker, BrokerSettings, Document, JoinSettings
-from tests.property.profiles import SEED, rounds
+from tests.property.profiles import SEED, few_or, rounds
 from tests.support.drivers import join_runs
 
 LEFT, RIGHT = "/m[id->a][v->p]", "/m[id->b][v->q]"
@@ -45,7 +45,7 @@ def test_updated_indexes_agree_with_new_ones(tmp_path, template, count):
         brokers = [Broker(BrokerSettings(joins=JoinSettings(lateness=timedelta(0), results=False))) for _ in range(2)]
         for broker in brokers:
             join_runs.register_many(broker, list(rows.values()))
-        for step in range(60):
+        for step in range(few_or(20, 60)):
             for name in (f"s{random.randrange(400)}" for _ in range(random.choice((1, 1, 2, 12)))):
                 if name in rows and random.random() < 0.5:
                     del rows[name]
@@ -63,7 +63,7 @@ def test_updated_indexes_agree_with_new_ones(tmp_path, template, count):
             updated, rebuilt = (told(broker.publish(document)) for broker in brokers)
             assert updated == rebuilt, (seed, step)
             notified += updated.total()
-        assert notified > 100
+        assert notified > few_or(10, 100)
 
 
 def test_an_edit_leaves_what_was_decided_for_other_joins():

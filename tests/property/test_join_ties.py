@@ -25,7 +25,7 @@ def notifications(made, subscription, query, grace_us=0):
     return [*found, *broker.advance(join_runs.timestamp(10**17))]
 
 
-@rounds(60, 2000)
+@rounds(60, 2000, few=60)
 def test_an_absence_is_uncertain_if_minus_grace_would_have_prevented_it(count):
     met = Counter()
     for seed in range(SEED, SEED + count):

@@ -8,12 +8,12 @@ from pathlib import Path
 import pytest
 
 from sardonyx import Broker, Document
-from tests.property.profiles import PAIRS, SEED, shortened
+from tests.property.profiles import PAIRS, SEED, few_or, shortened
 from tests.support.drivers import join_runs
 from tests.support.generators.joins import Scenario, scenario
 from tests.support.oracles.joins import TooManyError
 
-SCENARIOS = min(PAIRS // 10, 2_000 + PAIRS // 100)
+SCENARIOS = few_or(100, min(PAIRS // 10, 2_000 + PAIRS // 100))
 WINDOW_S = 10
 STREAMING = 20_000
 
@@ -33,7 +33,6 @@ WAYS = {"as it is": (False, False), "restarted": (True, False), "shuffled": (Fal
 """How scenarios are played: through a restart in the middle, and with batches in another order of arrival."""
 
 
-@pytest.mark.slow
 def test_material() -> None:
     """The scenarios have what is to be tested: joins of every kind, and much that just does not join."""
     found: Counter[str] = Counter()
@@ -67,7 +66,7 @@ def test_material() -> None:
     assert found["too many"] < 8
 
 
-@pytest.mark.parametrize("way", [pytest.param(way, marks=[pytest.mark.slow] if any(WAYS[way]) else []) for way in WAYS])
+@pytest.mark.parametrize("way", WAYS)
 @shortened(SCENARIOS)
 def test_agrees_with_definition(way: str, tmp_path: Path, count: int) -> None:
     """The same notifications with every call, the same late documents and repetitions, and the same results."""
@@ -84,7 +83,6 @@ def test_agrees_with_definition(way: str, tmp_path: Path, count: int) -> None:
     assert not failures, join_runs.smallest(failures, play)
 
 
-@pytest.mark.slow
 def test_ids_are_stable(tmp_path: Path) -> None:
     """The same notifications have the same ids in another order of arrival, after a restart and in another process."""
     compared = 0
@@ -99,7 +97,6 @@ def test_ids_are_stable(tmp_path: Path) -> None:
     assert compared > SCENARIOS // 20
 
 
-@pytest.mark.slow
 def test_cuts_into_batches_change_nothing() -> None:
     """Where nothing is late, any cuts into batches give the same notifications."""
     for seed in range(SEED, SEED + SCENARIOS // 20):

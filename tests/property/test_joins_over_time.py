@@ -100,7 +100,6 @@ def _near_misses(made: Scenario, name: str, query: Query) -> set[str]:
     }
 
 
-@pytest.mark.slow
 def test_material() -> None:
     """Even the quick scenarios have every operator firing and not firing, and every cause of firing."""
     found: Counter[str] = Counter()
@@ -139,7 +138,6 @@ def test_material() -> None:
     assert {name: found[name] for name in wanted if found[name] < LEAST} == {}, found
 
 
-@pytest.mark.slow
 def test_material_of_rules() -> None:
     """Even the quick scenarios have every kind of rule firing."""
     found: Counter[str] = Counter()

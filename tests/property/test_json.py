@@ -107,7 +107,7 @@ def test_different_keys_have_different_names() -> None:
     assert len(set(names)) == len(keys)
 
 
-@rounds(120, 3_000)
+@rounds(120, 3_000, few=120)
 @pytest.mark.parametrize("matcher", ["inverted", "xpush", "naive"])
 def test_answers_are_those_for_the_tree_of_the_oracle(matcher: MatcherName, count: int) -> None:
     ours, theirs = Broker(BrokerSettings(limits=JSON), matcher), Broker(matcher="naive")

@@ -13,7 +13,7 @@ from lxml import etree
 
 from sardonyx import _core, errors
 from sardonyx.inputs.element_graph import read_schema
-from tests.property.profiles import PROFILE, SEED
+from tests.property.profiles import PROFILE, SEED, few_or
 from tests.support.drivers import engine
 from tests.support.drivers.engine import STRATEGIES
 from tests.support.generators.pick import RandomPick
@@ -22,8 +22,8 @@ from tests.support.generators.xquery_groups import Group, groups
 from tests.support.oracles import saxon
 
 ROUNDS = max(2, PROFILE.populations // 10)
-PAIRS = 5_000
-QUERIES = 32  # per group and kind
+PAIRS = few_or(1_000, 5_000)
+QUERIES = few_or(8, 32)  # per group and kind
 POPULATION = 25
 EMPTY = re.compile(r"\s*(?:<[^<>]*/>)?\s*")
 FUNCTIONS = re.compile(r'^\s+\w+ = "([^":]+)", [0-9]+ ?\.\.=', re.MULTILINE)
@@ -67,7 +67,7 @@ def test_material(kind: str) -> None:
     found: Counter[str] = Counter()
     unexpected = []
     for at, group in enumerate(_groups()[:8]):
-        for query in _drawn(group, kind, at):
+        for query in _drawn(group, kind, at, 32):
             compiled, answers = saxon.Query(query.text, group.vocabulary.namespaces), []
             for payload in group.payloads:
                 outcome = compiled.run(payload)

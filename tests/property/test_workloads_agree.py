@@ -55,7 +55,6 @@ def population(queries: list[str], matcher: str, every: int = 1) -> Broker:
     return broker
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", SETS)
 def test_matchers_agree_on_whole_workloads(name: str) -> None:
     documents, queries = workload(name)

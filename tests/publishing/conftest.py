@@ -108,5 +108,5 @@ def make_rig(tmp_path: Path) -> Iterator[Callable[..., Rig]]:
 
 
 @pytest.fixture
-def rig(database: str, make_rig: Callable[..., Rig]) -> Rig:
-    return make_rig(database)
+def rig(store_database: str, make_rig: Callable[..., Rig]) -> Rig:
+    return make_rig(store_database)

@@ -14,12 +14,6 @@ from tests.support.kafka_admin import Administrator, Bystander
 from tests.support.servers import kafka
 
 
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    for item in items:
-        if "cluster" in getattr(item, "fixturenames", ()):
-            item.add_marker(pytest.mark.slow)
-
-
 @pytest.fixture(scope="package")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[str, kafka.Line]]:
     """The administrator's `bootstrap.servers`, and a second way to the same Kafka that can be cut."""

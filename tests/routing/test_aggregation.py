@@ -12,7 +12,7 @@ from sardonyx import Broker, Document, Subscription
 from sardonyx.routing import Network, Sites, entries
 from sardonyx.routing.covering import shapes_of
 from sardonyx.settings import Limits
-from tests.property.profiles import PROFILE, SEED
+from tests.property.profiles import PROFILE, SEED, few_or
 from tests.routing.aggregated import SETTINGS, element, held, line, query
 
 
@@ -70,7 +70,7 @@ def test_no_document_satisfies_a_covered_query_and_not_its_coverer():
     assert sum("[" in wide and bool(satisfying[narrow]) for wide, narrow in pairs) > 100
 
 
-@pytest.mark.parametrize("number", range(max(6, PROFILE.populations // 10)))
+@pytest.mark.parametrize("number", range(few_or(2, max(6, PROFILE.populations // 10))))
 def test_links_carry_what_they_would_without_aggregation(number):
     """Also in cycles, where a query that fed itself would never go."""
     rng = random.Random(SEED * 1_000 + number)

@@ -7,7 +7,7 @@ from typing import Any
 
 from sardonyx import Document, Subscription
 from sardonyx.routing import Network, parts, router
-from tests.property.profiles import PROFILE, SEED
+from tests.property.profiles import PROFILE, SEED, few_or
 from tests.routing.networks import Compared
 from tests.support.generators.pick import RandomPick
 
@@ -15,7 +15,7 @@ from tests.support.generators.pick import RandomPick
 def test_as_one_broker() -> None:
     """Random networks, subscriptions in all languages that come and go, and documents published anywhere."""
     told: Counter[str] = Counter()
-    for number in range(PROFILE.populations // 3):
+    for number in range(few_or(4, PROFILE.populations // 3)):
         compared = Compared(RandomPick(SEED * 1_000_003 + number))
         for _ in range(10):
             compared.register()

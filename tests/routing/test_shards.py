@@ -59,7 +59,7 @@ def test_networks_with_shards_are_as_one_broker(monkeypatch: pytest.MonkeyPatch,
     monkeypatch.setattr(Handover, "records", counted)
     monkeypatch.setattr(parts, "_WORTH", 1000)
     told = 0
-    for number in range(PROFILE.populations // 12):
+    for number in range(max(1, PROFILE.populations // 12)):
         compared = sharded(RandomPick(SEED * 1_000_003 + number), transformations)
         for _ in range(6 if transformations else 20):
             compared.register()

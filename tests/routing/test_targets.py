@@ -7,7 +7,7 @@ from collections import Counter
 import pyarrow as pa
 
 from sardonyx import _core
-from tests.property.profiles import PROFILE, SEED
+from tests.property.profiles import PROFILE, SEED, few_or
 from tests.support.drivers import engine
 from tests.support.generators import documents, populations
 from tests.support.generators.expressions import NAMESPACES
@@ -53,7 +53,7 @@ def registered(pick: Pick, names: int, count: int) -> list[dict[str, object]]:
 def test_targets_are_those_of_the_naive_matcher() -> None:
     """With filters that come and go, in several segments, and several streams."""
     told: Counter[str] = Counter()
-    for number in range(PROFILE.populations // 3):
+    for number in range(few_or(5, PROFILE.populations // 3)):
         pick = RandomPick(SEED * 1_000_003 + number)
         index, targets = _core.Index(), 1 + pick.below(7)
         for _ in range(5):

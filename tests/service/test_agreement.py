@@ -17,7 +17,6 @@ DOCUMENTS = 100
 SEED = 22
 
 
-@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore:.*can never match")
 def test_drafts_match_as_they_will(opened: Open) -> None:
     """10,000 pairs of a random draft and a random document: explained, tried on the store, and published."""

@@ -181,7 +181,6 @@ def test_a_browser_that_reconnects_is_told_to_try_again(service, monkeypatch):
         assert client.get("/v1/events", headers={**browser, "Authorization": "Bearer wrong"}).status_code == 401
 
 
-@pytest.mark.slow
 def test_an_area_gets_a_warning_where_the_database_cannot_compare_it(tmp_path, database):
     service = make(tmp_path, store=database, streams={"alerts": {"profile": "cap"}})
     fields = {"query": "/*", "stream": "alerts", "area": {"type": "Point", "coordinates": [8, 50]}}

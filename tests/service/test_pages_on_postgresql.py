@@ -5,7 +5,6 @@ from __future__ import annotations
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-import pytest
 from fastapi.testclient import TestClient
 
 from sardonyx.profiles import Profile
@@ -14,8 +13,6 @@ from sardonyx.service.sources.memory import Memory
 from sardonyx.store import Store, sources
 from tests.service.conftest import make
 from tests.support.feeds import folder_poller
-
-pytestmark = pytest.mark.slow
 
 CAP = Profile.load("cap")
 PATHS = ("/", "/try?stream=alerts", "/live", "/subscriptions?q=sever", "/endpoints", "/dead-letters", "/documents/1")

@@ -29,8 +29,6 @@ from tests.support import manual
 from tests.support.databases import empty_database, sql
 from tests.support.servers.pgbouncer import pooled
 
-pytestmark = pytest.mark.slow
-
 
 def test_documents_that_others_insert(
     opened: Open, database: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

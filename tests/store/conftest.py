@@ -88,7 +88,7 @@ Start = Callable[..., Any]
 @pytest.fixture(params=["sqlite", "postgresql"])
 def start(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Start]:
     """Opens a way with some settings; all those of one test share a database."""
-    url = request.getfixturevalue("database") if request.param == "postgresql" else str(tmp_path / "store.db")
+    url = request.getfixturevalue("store_database") if request.param == "postgresql" else str(tmp_path / "store.db")
     with ExitStack() as stack:
 
         def opened(kind: type[Way] = ServiceWay, delay: timedelta | None = None, **settings: Any) -> Way:

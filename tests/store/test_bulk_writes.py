@@ -33,7 +33,7 @@ def prepare(store: Store, place: str | Path) -> None:
 
 @pytest.fixture(params=["sqlite", "postgresql"])
 def place(request: pytest.FixtureRequest, tmp_path: Path) -> str | Path:
-    return request.getfixturevalue("database") if request.param == "postgresql" else tmp_path / "store.db"
+    return request.getfixturevalue("store_database") if request.param == "postgresql" else tmp_path / "store.db"
 
 
 def test_rows_and_fan_outs_keep_their_values_order_and_endpoints(place: str | Path) -> None:
@@ -80,7 +80,6 @@ def test_policies_and_rules_of_the_user_still_apply(database: str) -> None:
     assert (len(sql(database, LOG)), len(sql(database, "TABLE audit"))) == (2 * len(NAMES), len(NAMES))
 
 
-@pytest.mark.slow
 def test_documents_get_lz4_unless_a_compression_is_chosen() -> None:
     with postgresql.installed() as url:
         if url is None or not sql(url, "SELECT 1 FROM pg_settings WHERE 'lz4' = ANY (enumvals)"):
@@ -94,7 +93,6 @@ def test_documents_get_lz4_unless_a_compression_is_chosen() -> None:
         assert sql(url, "SELECT pg_column_compression(payload) FROM document ORDER BY number") == [("lz4",), ("pglz",)]
 
 
-@pytest.mark.slow
 def test_many_rows_through_pgbouncer(database: str) -> None:
     with pooled(database) as url, Store(url) as store:
         prepare(store, database)

@@ -6,14 +6,18 @@ import sqlite3
 import uuid
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
+from functools import cache
 from pathlib import Path
 from typing import Any
 
 import duckdb
 import psycopg
 
+from sardonyx.store import Store
+
 Database = str | Path
 """The URL of a PostgreSQL database, or a file of SQLite or (with the suffix .duckdb) DuckDB."""
+Snapshot = dict[tuple[str, str, str], object]
 
 APPLICATION = [
     # Its revision is also one of ours.
@@ -86,9 +90,9 @@ def sql(database: Database, *statements: str) -> list[tuple[Any, ...]]:
         return rows
 
 
-def snapshot(database: Database, only: Any = None) -> dict[tuple[str, str, str], object]:
+def snapshot(database: Database, only: Any = None) -> Snapshot:
     """The definitions and rows of all objects, or `only` some, by kind, schema and name."""
-    found: dict[tuple[str, str, str], object] = {}
+    found: Snapshot = {}
     with _connect(database) as connection:
         for kind, schema, name, definition in connection.execute(_OBJECTS[_dialect(database)]).fetchall():
             if only is None or (kind, schema, name) in only:
@@ -102,7 +106,10 @@ def unchanged(database: Database, may_add: bool = True) -> Iterator[None]:
     """Fail if any object that exists now is changed or gone at the end."""
     before = snapshot(database)
     yield
-    after = snapshot(database, before if may_add else None)
+    _assert_same(before, snapshot(database, before if may_add else None))
+
+
+def _assert_same(before: Snapshot, after: Snapshot) -> None:
     assert after == before, [key for key in before.keys() | after.keys() if before.get(key) != after.get(key)]
 
 
@@ -113,13 +120,29 @@ def empty_database(server: str, options: str = "") -> str:
     return server.replace("/postgres?", f"/{name}?")
 
 
-@contextmanager
-def postgresql_in_use(server: str) -> Iterator[str]:
-    """The URL of a new database with an application's objects, which must be unchanged at the end."""
+@cache
+def _template(server: str, has_store: bool) -> tuple[str, Snapshot]:
+    """The name of a database to copy, and the application's objects in it. A copy keeps their object ids."""
     url = empty_database(server)
-    sql(url, *APPLICATION, *_OTHER_SCHEMA)
-    with unchanged(url):
-        yield url
+    ((name,),) = sql(url, *APPLICATION, *_OTHER_SCHEMA, "SELECT current_database()")
+    objects = snapshot(url)
+    if has_store:
+        Store(url).close()
+    return name, objects
+
+
+@contextmanager
+def postgresql_in_use(server: str, has_store: bool = False) -> Iterator[str]:
+    """The URL of a new database with an application's objects, which must be unchanged at the end.
+
+    With `has_store`, it also has an empty store. Copying that takes a fifth of the time of running the migrations.
+    """
+    template, objects = _template(server, has_store)
+    url = empty_database(server, f"TEMPLATE {template}")
+    if has_store:
+        sql(url, f"UPDATE store SET identity = '{uuid.uuid4().hex}'")
+    yield url
+    _assert_same(objects, snapshot(url, objects))
 
 
 @contextmanager

@@ -1,7 +1,7 @@
 """A pytest plugin that gives new SQLite stores a copy of the migrated schema, instead of migrating each of them.
 
-The migrations run once in each test process. They still run for every store in PostgreSQL, for every upgrade, and in
-the processes that tests start.
+The migrations run once in each test process. They still run for every upgrade, and in the processes that tests start.
+For PostgreSQL, see the fixture `store_database`.
 """
 
 from __future__ import annotations

@@ -31,8 +31,6 @@ from sardonyx.workloads.files import DocumentsAs, SubscriptionsAs, write
 from tests.support import forking
 from tests.support.shared_data import DATA, needs_data
 
-pytestmark = pytest.mark.slow
-
 PACKAGED = {"bib": ["bib"], "book": ["book"], "psd": ["psd"], "nasa": ["nasa"], "feeds": ["rss", "atom"]}
 FOLDER = Path(stock.__file__).parent / "data"
 

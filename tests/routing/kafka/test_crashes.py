@@ -18,8 +18,6 @@ from tests.routing.kafka.crashes import DEADLY, WINDOWS, kill, stop
 from tests.routing.kafka_sites import STALE_AFTER_SECONDS, Sites, until
 from tests.support.servers import kafka
 
-pytestmark = pytest.mark.slow
-
 
 class Flow:
     """Documents that are published at one site, for subscribers at another."""

@@ -20,8 +20,6 @@ from tests.routing.kafka_sites import Sites, until
 from tests.support.kafka_acls import USUAL
 from tests.support.servers import kafka
 
-pytestmark = pytest.mark.slow
-
 LOCATIONS = {"a": (48.9, 2.4), "b": (51.5, -0.1), "c": (59.9, 10.7)}
 PARIS, TROMSO = "48.9,2.4", "69.6,18.9"
 

@@ -31,8 +31,6 @@ from tests.releases.pages import FIXTURES, blocks, label, today
 from tests.routing.kafka_sites import Sites, until
 from tests.support.servers import kafka
 
-pytestmark = pytest.mark.slow
-
 RING = [("a", "b"), ("b", "c"), ("c", "a")]
 SUBSCRIPTIONS = {
     "a": [Subscription("odd", "/order[@n mod 2 = 1]"), Subscription("orders", "/order", stream="orders")],

@@ -91,7 +91,7 @@ def test_documents_leave_once_and_received_ones_never(
     request: pytest.FixtureRequest,
     kind: str,
 ) -> None:
-    make = partial(make_service, store=request.getfixturevalue("database") if kind == "postgresql" else None)
+    make = partial(make_service, store=request.getfixturevalue("store_database") if kind == "postgresql" else None)
     sites = Sites(tmp_path, cluster[0], [("a", "a")])
     admin, topic, file = sites.admin, sites.settings["a"].topic, site_file(sites, "a")
     admin.configure(topic("documents"), {"max.message.bytes": "20000"})

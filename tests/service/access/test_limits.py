@@ -18,7 +18,7 @@ from tests.service.memory import CAP, kill_at_the_cap, peak_bytes
 from tests.service.process import Process, serving
 from tests.support.containers import zipped
 
-pytestmark = [pytest.mark.slow, pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")]
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")
 
 MIB = 2**20 * b" "
 PUT, POST = "PUT /v1/streams/s/documents/1", "POST /v1/streams/s/documents"

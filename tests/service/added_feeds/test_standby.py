@@ -4,14 +4,11 @@ import asyncio
 import signal
 
 import aiohttp
-import pytest
 
 from tests.service.added_feeds.conftest import news
 from tests.service.conftest import soon
 from tests.service.standby.node import nodes
 from tests.support.databases import sql
-
-pytestmark = pytest.mark.slow
 
 
 def test_a_standby_takes_over_added_feeds(database, tmp_path, web):

@@ -46,7 +46,6 @@ def address(tmp_path: Path) -> Iterator[tuple[str, dict[str, str]]]:
         thread.join(30)
 
 
-@pytest.mark.slow
 def test_every_route(address: tuple[str, dict[str, str]]) -> None:
     """Answers have the statuses and shapes that are described, and none is an internal error."""
     url, headers = address

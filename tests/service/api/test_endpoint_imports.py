@@ -189,9 +189,9 @@ def test_a_file_that_is_refused_changes_nothing(tmp_path):
         assert client.get("/v1/endpoints.jsonl").text == ""
 
 
-@pytest.mark.parametrize("is_postgresql", [False, pytest.param(True, marks=pytest.mark.slow)])
-def test_no_statement_or_name_lookup_per_endpoint(tmp_path, request, monkeypatch, is_postgresql):
-    service = make(tmp_path, store=request.getfixturevalue("database") if is_postgresql else None)
+@pytest.mark.parametrize("dialect", ["sqlite", "postgresql"])
+def test_no_statement_or_name_lookup_per_endpoint(tmp_path, request, monkeypatch, dialect):
+    service = make(tmp_path, store=request.getfixturevalue("store_database") if dialect == "postgresql" else None)
     statements, lookups, look_up = [], [], socket.getaddrinfo
     monkeypatch.setattr(socket, "getaddrinfo", lambda *given: lookups.append(given) or look_up(*given))
     with client_of(service) as client:

@@ -212,7 +212,7 @@ async def tenant_of(service):
 
 @pytest.mark.parametrize("store", ["sqlite", "postgresql"])
 def test_a_tenants_mail_starts_with_a_confirmation_and_ends_with_one_click(request, tmp_path, settings, mailbox, store):
-    settings["store"] = request.getfixturevalue("database") if store == "postgresql" else None
+    settings["store"] = request.getfixturevalue("store_database") if store == "postgresql" else None
 
     async def nothing_gets_through(tenant, reason):
         before = len(mailbox.mails)

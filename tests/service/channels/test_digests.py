@@ -67,7 +67,7 @@ async def hourly_and_urgent(service):
 @pytest.mark.parametrize("store", ["sqlite", "postgresql"])
 @pytest.mark.parametrize("event", ["notification", "crash"])
 def test_nothing_amid_its_release_splits_a_digest(request, tmp_path, settings, mailbox, monkeypatch, event, store):  # noqa: F811
-    settings["store"] = request.getfixturevalue("database") if store == "postgresql" else None
+    settings["store"] = request.getfixturevalue("store_database") if store == "postgresql" else None
     monkeypatch.setattr(waiting, "_DOCUMENTS", 20)
     monkeypatch.setattr(waiting, "_SUBSCRIPTIONS", 1)
     match = waiting._Round._match
@@ -151,7 +151,7 @@ def test_a_tenants_long_backlog_is_one_mail_with_a_link(site, settings, mailbox)
 
 @pytest.mark.parametrize("store", ["sqlite", "postgresql"])
 def test_the_link_shows_the_rest_and_nothing_else(request, tmp_path, settings, mailbox, store):  # noqa: F811
-    settings["store"] = request.getfixturevalue("database") if store == "postgresql" else None
+    settings["store"] = request.getfixturevalue("store_database") if store == "postgresql" else None
     settings["channels"]["mail"]["message_bytes"] = 12_000
     clock = SimulatedClock()
 

@@ -47,7 +47,6 @@ def call(service: Process, path: str, fields: object = None) -> str:
         return response.read().decode()
 
 
-@pytest.mark.slow
 def test_an_installed_connector_is_source_and_channel(example, tmp_path, monkeypatch):
     shutil.copytree(example, tmp_path / "package")
     install = "-m pip install --quiet --no-index --no-build-isolation --disable-pip-version-check --target"

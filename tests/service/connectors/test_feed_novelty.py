@@ -120,7 +120,6 @@ def test_a_footer_hides_no_update(tmp_path, is_upgraded):
 
 
 @needs_data
-@pytest.mark.slow
 def test_a_footer_on_real_feeds_sends_hardly_any_entry():
     counts = Counter()
     for path in sorted([*DATA.glob("*/feeds-blogs/*"), *DATA.glob("*/feeds-news/Rss20[FJ]*")]):

@@ -97,7 +97,7 @@ def rig(tmp_path, request, monkeypatch):
     Deadlines fire, and the warnings of joins are reported, only when the test says so.
     """
     stop_jobs(monkeypatch, "firing deadlines", "reporting the warnings of joins")
-    store = request.getfixturevalue("database") if getattr(request, "param", None) == "postgresql" else None
+    store = request.getfixturevalue("store_database") if getattr(request, "param", None) == "postgresql" else None
     with asyncio.Runner() as runner:
         made = Rig(tmp_path, store, runner)
         yield made

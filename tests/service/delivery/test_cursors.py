@@ -63,7 +63,6 @@ def test_a_restore_never_reissues_numbers(tmp_path, caplog):
     assert "API keys revoked" in caplog.text
 
 
-@pytest.mark.slow
 def test_a_start_amid_an_open_gap(tmp_path, database):
     """A new event stream gets no old notifications, and a metric shows that the log is held back."""
     service = make(tmp_path, store=database)
@@ -84,7 +83,6 @@ def test_a_start_amid_an_open_gap(tmp_path, database):
     asyncio.run(run())
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("reissued", [0, 1, 3, 5])
 def test_lost_commits(tmp_path, database, reissued, caplog):
     """Three notifications are lost, and some numbers are drawn again before the service can notice."""
@@ -110,7 +108,6 @@ def test_lost_commits(tmp_path, database, reissued, caplog):
     assert caplog.text.count("lost the notifications after number 1,") == 1
 
 
-@pytest.mark.slow
 def test_deleted_rows_are_not_lost_commits_but_reissued_numbers_are(database):
     with Store(database) as store, psycopg.connect(database) as slow:
         end = LogEnd(store)

@@ -58,9 +58,9 @@ def statements_on_endpoints(service: Service) -> Iterator[list[str]]:
     sa.event.remove(service.store.engine, "before_cursor_execute", note)
 
 
-@pytest.mark.parametrize("is_postgresql", [False, pytest.param(True, marks=pytest.mark.slow)])
-def test_no_statement_per_endpoint(tmp_path, request, is_postgresql):
-    service = make(tmp_path, store=request.getfixturevalue("database") if is_postgresql else None)
+@pytest.mark.parametrize("dialect", ["sqlite", "postgresql"])
+def test_no_statement_per_endpoint(tmp_path, request, dialect):
+    service = make(tmp_path, store=request.getfixturevalue("store_database") if dialect == "postgresql" else None)
     add_endpoints(service, NAMES[:100])
     add_endpoints(service, NAMES[100:110], attempts=1, failing_since=NOW)
     add_endpoints(service, NAMES[110:], paused_at=NOW)

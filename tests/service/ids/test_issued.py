@@ -35,8 +35,6 @@ from tests.support.containers import zipped
 from tests.support.feeds import Site, atom, item, rss, serving
 from tests.support.formats import SENT
 
-pytestmark = pytest.mark.slow
-
 
 def line(step: Step, **fields: str) -> dict[str, Any]:
     content = json.dumps({"payload": step.payload, **fields})

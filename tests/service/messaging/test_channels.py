@@ -17,8 +17,6 @@ from tests.support.queues import Queue
 from tests.support.servers.kafka import Line, free_port
 from tests.support.servers.message_brokers import MESSAGE_BYTES, Mosquitto
 
-pytestmark = pytest.mark.slow
-
 
 async def subscribe(service, query="/a", language="xpath", name="e"):
     await endpoints.put(service, name, channel="c")

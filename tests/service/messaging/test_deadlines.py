@@ -17,8 +17,6 @@ from tests.service.messaging.conftest import following
 from tests.support.queues import Queue, mqtt_client
 from tests.support.servers.message_brokers import Mosquitto
 
-pytestmark = pytest.mark.slow
-
 
 class AnsweringMosquitto(MqttLink):
     """Has no socket, and answers each ping at once."""

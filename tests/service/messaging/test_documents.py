@@ -19,8 +19,6 @@ from tests.service.messaging.conftest import documents, following, payloads, war
 from tests.support.queues import SCHEMES, Queue, rabbitmq_channel
 from tests.support.servers.message_brokers import MESSAGE_BYTES
 
-pytestmark = pytest.mark.slow
-
 NOW = datetime(2026, 5, 4, tzinfo=UTC)
 
 

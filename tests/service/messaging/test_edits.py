@@ -18,8 +18,6 @@ from tests.service.messaging.conftest import caught_up, drained, following, has_
 from tests.support.queues import Queue, mqtt_client, rabbitmq_channel, stomp_send
 from tests.support.servers.message_brokers import Artemis
 
-pytestmark = pytest.mark.slow
-
 A, B, C = b"<a/>", b"<b/>", b"<c/>"
 BACKLOG = [b"<n>%d</n>" % number for number in range(50)]
 

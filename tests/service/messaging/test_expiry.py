@@ -17,7 +17,6 @@ from tests.service.conftest import soon
 from tests.service.messaging.conftest import caught_up, connected, failure, following, has_lost, payloads, put, warnings
 from tests.support.queues import Queue, amqp10_connection, mqtt_client, rabbitmq_channel
 
-slow = pytest.mark.slow
 A = b"<a/>"
 
 
@@ -52,7 +51,6 @@ def as_streams(sources):
     return {str(at): {"sources": [each]} for at, each in enumerate(sources)}
 
 
-@slow
 def test_a_stop_that_outlasts_the_time_to_live_of_earlier_messages(queue, tmp_path):
     brief, lasting = queue.create(), Queue(queue.broker, queue.protocol).create()
     sources = [brief.source(), lasting.source()]
@@ -68,7 +66,6 @@ def test_a_stop_that_outlasts_the_time_to_live_of_earlier_messages(queue, tmp_pa
     asyncio.run(run())
 
 
-@slow
 def test_a_stop_that_outlasts_the_time_to_live_of_a_queue(rabbitmq, tmp_path):
     cases = [(1000, {}), (3_600_000, {}), (1000, {"assume_durable": True})]
     sources = [
@@ -85,7 +82,6 @@ def test_a_stop_that_outlasts_the_time_to_live_of_a_queue(rabbitmq, tmp_path):
     asyncio.run(run())
 
 
-@slow
 def test_a_backlog_that_outlasts_the_time_to_live(rabbitmq, tmp_path, monkeypatch):
     queue, clock = Queue(rabbitmq, "amqp091").create(arguments={"x-message-ttl": 600_000}), Ahead(0)
     acknowledge = BrokerSource.acknowledge
@@ -106,7 +102,6 @@ def test_a_backlog_that_outlasts_the_time_to_live(rabbitmq, tmp_path, monkeypatc
     asyncio.run(run())
 
 
-@slow
 @pytest.mark.parametrize("protocol", ["amqp091", "amqp10", "stomp"])
 def test_a_missing_queue_is_a_loss_also_once_it_is_declared_again(rabbitmq, tmp_path, protocol):
     queue = Queue(rabbitmq, protocol).create()
@@ -126,7 +121,6 @@ def test_a_missing_queue_is_a_loss_also_once_it_is_declared_again(rabbitmq, tmp_
     asyncio.run(run())
 
 
-@slow
 @pytest.mark.parametrize("assumes", [False, True])
 def test_a_shorter_session_than_asked_for(rabbitmq, tmp_path, monkeypatch, assumes):
     async def run():
@@ -137,7 +131,6 @@ def test_a_shorter_session_than_asked_for(rabbitmq, tmp_path, monkeypatch, assum
     asyncio.run(run())
 
 
-@slow
 def test_a_stop_that_outlasts_the_session(mosquitto, tmp_path, monkeypatch):
     async def state():
         async with following(tmp_path, queue.source()) as service:

@@ -12,8 +12,6 @@ from tests.service.messaging.conftest import documents, following, payloads, put
 from tests.support.cases.messages import assert_read_alike, cases_of, has_last, stored_by
 from tests.support.queues import Queue, mqtt_client, stomp_send
 
-pytestmark = pytest.mark.slow
-
 TEXT = "<?xml version='1.0' encoding='ISO-8859-1'?><r>Zürich</r>".encode()
 
 

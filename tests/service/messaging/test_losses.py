@@ -14,8 +14,6 @@ from tests.service.messaging.conftest import caught_up, documents, drained, foll
 from tests.support.queues import Queue, mqtt_client
 from tests.support.servers.message_brokers import USER, Mosquitto
 
-slow = pytest.mark.slow
-
 
 def numbered(count, size=0):
     return [b"<n id='%d'>%s</n>" % (number, b"x" * size) for number in range(count)]
@@ -32,7 +30,6 @@ def read(folder, queue, **settings):
     return asyncio.run(run())
 
 
-@slow
 def test_a_session_that_a_restart_has_deleted_is_a_loss(tmp_path):
     with Mosquitto(tmp_path / "broker") as broker:
         queue = Queue(broker, "mqtt")
@@ -43,7 +40,6 @@ def test_a_session_that_a_restart_has_deleted_is_a_loss(tmp_path):
     assert (is_lost, "has not kept the session" in told) == (True, True)
 
 
-@slow
 def test_a_crash_is_reported_although_an_older_session_is_there(tmp_path, monkeypatch):
     with Mosquitto(tmp_path / "broker", "persistence true") as broker:
         queue = Queue(broker, "mqtt")
@@ -59,7 +55,6 @@ def test_a_crash_is_reported_although_an_older_session_is_there(tmp_path, monkey
     assert (count, is_lost, "autosave_interval" in told) == (0, True, True)
 
 
-@slow
 def test_a_broker_that_grants_only_qos_0_is_not_durable(tmp_path):
     with Mosquitto(tmp_path / "broker", "max_qos 0") as broker:
         queue = Queue(broker, "mqtt")
@@ -67,7 +62,6 @@ def test_a_broker_that_grants_only_qos_0_is_not_durable(tmp_path):
     assert [(is_lost, "grants only QoS 0" in told) for _, is_lost, told in runs] == [(False, True), (True, True)]
 
 
-@slow
 def test_a_publisher_with_qos_0_is_reported_and_makes_the_next_stop_a_loss(mosquitto, tmp_path):
     queue = Queue(mosquitto, "mqtt")
 
@@ -83,7 +77,6 @@ def test_a_publisher_with_qos_0_is_reported_and_makes_the_next_stop_a_loss(mosqu
     assert [(is_lost, "publish with QoS 1" in told) for _, is_lost, told in runs] == [(True, True), (False, True)]
 
 
-@slow
 @pytest.mark.parametrize("sent", [120, 200])
 def test_drops_at_the_end_of_a_backlog_are_counted(tmp_path, sent):
     with Mosquitto(tmp_path / "broker", "max_queued_messages 150") as broker:
@@ -94,7 +87,6 @@ def test_drops_at_the_end_of_a_backlog_are_counted(tmp_path, sent):
     assert re.findall(r"skipped (\d+) packet ids", told) == ["50"] * is_lost
 
 
-@slow
 def test_without_the_right_to_read_the_version_the_next_message_shows_the_drops(tmp_path):
     (rights := tmp_path / "rights").write_text(f"user {USER}\ntopic readwrite #\n")
 
@@ -111,7 +103,6 @@ def test_without_the_right_to_read_the_version_the_next_message_shows_the_drops(
         asyncio.run(run(queue))
 
 
-@slow
 def test_packets_that_come_on_the_next_connection_are_no_loss(tmp_path, monkeypatch, caplog):
     """While the service does not read, Mosquitto drops the packets that fit neither the socket nor its queue."""
     monkeypatch.setattr(link, "_TICK_SECONDS", 0.2)

@@ -32,7 +32,6 @@ def test_the_settings_can_be_read(blocks):
     assert [each.connector for each in writing.channels.values()] == ["mqtt", "amqp10", "amqp091", "stomp"]
 
 
-@pytest.mark.slow
 def test_the_steps_lead_from_an_mqtt_stream_to_a_webhook(blocks, mosquitto, tmp_path, monkeypatch):
     monkeypatch.setenv("MQTT_PASSWORD", PASSWORD)
     text = blocks("yaml")[0].replace("mqtts://broker.example.org:8883", f"mqtt://127.0.0.1:{mosquitto.ports['mqtt']}")
@@ -55,7 +54,6 @@ def test_the_steps_lead_from_an_mqtt_stream_to_a_webhook(blocks, mosquitto, tmp_
     asyncio.run(run())
 
 
-@pytest.mark.slow
 def test_the_settings_of_mosquitto_keep_a_long_backlog_through_a_crash(blocks, tmp_path):
     bodies = [b"<n>%d</n>" % number for number in range(1050)]
 
@@ -87,7 +85,6 @@ def broker(request, rabbitmq):
     return request.getfixturevalue(request.param)
 
 
-@pytest.mark.slow
 def test_the_sources_get_what_is_sent_while_the_service_is_stopped(blocks, broker, tmp_path):
     bodies = [b"<n>%d</n>" % number for number in range(20)]
 
@@ -105,7 +102,6 @@ def test_the_sources_get_what_is_sent_while_the_service_is_stopped(blocks, broke
             asyncio.run(run(tmp_path / protocol, on(broker, example), example.get("destination", "flights")))
 
 
-@pytest.mark.slow
 def test_the_channels_deliver(blocks, broker, opened):
     (forwarding,) = manual.code(manual.read("guides/brokers.md", "Forward the documents themselves"), "yaml")
     examples = yaml.safe_load(blocks("yaml")[2])["channels"] | yaml.safe_load(forwarding)["channels"]

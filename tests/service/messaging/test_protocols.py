@@ -17,8 +17,6 @@ from tests.service.conftest import soon
 from tests.service.messaging.conftest import documents, drained, following, put, quick_with
 from tests.support.queues import SCHEMES, Queue, mqtt_client, rabbitmq_channel
 
-pytestmark = pytest.mark.slow
-
 A, B, C = b"<a/>", b"<b/>", b"<c/>"
 
 

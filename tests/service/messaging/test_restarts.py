@@ -25,8 +25,6 @@ from tests.service.messaging.conftest import (
 from tests.support.queues import Queue, rabbitmq_channel, stomp_send
 from tests.support.servers.message_brokers import Mosquitto
 
-pytestmark = pytest.mark.slow
-
 A, B, C = b"<a/>", b"<b/>", b"<c/>"
 QUEUE_PROTOCOLS = ("amqp091", "amqp10", "stomp")
 STREAM = {"x-queue-type": "stream"}

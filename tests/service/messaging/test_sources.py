@@ -25,8 +25,6 @@ from tests.service.records import announcement, shown
 from tests.support.feeds import reported, serving
 from tests.support.servers.kafka import Line, free_port
 
-pytestmark = pytest.mark.slow
-
 A, B, C = b"<a/>", b"<b/>", b"<c/>"
 
 

@@ -34,7 +34,7 @@ class Watched(Rig):
 def rig(tmp_path, request, monkeypatch):
     """Not started. On SQLite, unless the test is marked `on_both`."""
     stop_jobs(monkeypatch, "firing deadlines", "retention")
-    store = request.getfixturevalue("database") if getattr(request, "param", None) == "postgresql" else None
+    store = request.getfixturevalue("store_database") if getattr(request, "param", None) == "postgresql" else None
     with asyncio.Runner() as runner:
         made = Watched(tmp_path, store, runner)
         yield made

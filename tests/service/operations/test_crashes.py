@@ -21,8 +21,6 @@ from tests.service.conftest import soon
 from tests.service.process import Process
 from tests.service.receiver import Receiver, receiving
 
-pytestmark = pytest.mark.slow
-
 KINDS = 5
 PUBLISHERS = 8
 
@@ -44,7 +42,6 @@ def store_url(request: pytest.FixtureRequest) -> Iterator[str | None]:
 @pytest.mark.parametrize(
     "kills", [4, pytest.param(100, marks=[pytest.mark.soak, pytest.mark.timeout(3600)])], ids=["four", "hundred"]
 )
-@pytest.mark.slow
 @pytest.mark.parametrize("store_url", ["sqlite", "postgresql"], indirect=True)
 def test_every_answer_is_kept(tmp_path: Path, store_url: str | None, kills: int) -> None:
     """Every document answered with 200 is there with all its notifications, none twice; all are delivered in order."""

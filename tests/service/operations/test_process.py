@@ -42,7 +42,6 @@ def test_it_signs_in_once_and_stops_with_open_streams(tmp_path: Path) -> None:
         assert not reader.is_alive()
 
 
-@pytest.mark.slow
 @pytest.mark.private_server
 def test_it_stops_while_the_database_does_not_answer(tmp_path: Path, server: str, database: str) -> None:
     """An endpoint and a feed that do not answer hold it up no longer."""

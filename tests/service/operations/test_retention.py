@@ -43,9 +43,9 @@ def test_the_write_ahead_log_stays_small(tmp_path, monkeypatch, kind):
             assert not connection.execute(sa.select(table)).all()
 
 
-@pytest.mark.parametrize("on_postgresql", [False, True])
-def test_a_start_spares_what_is_undelivered_until_room_is_short(tmp_path, monkeypatch, request, on_postgresql):
-    store = request.getfixturevalue("database") if on_postgresql else None
+@pytest.mark.parametrize("dialect", ["sqlite", "postgresql"])
+def test_a_start_spares_what_is_undelivered_until_room_is_short(tmp_path, monkeypatch, request, dialect):
+    store = request.getfixturevalue("store_database") if dialect == "postgresql" else None
 
     async def test():
         service = make(tmp_path, clock := SimulatedClock(), store=store, streams={"s": {"keep_days": 1}})

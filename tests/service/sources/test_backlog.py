@@ -42,7 +42,7 @@ def fail_second_commit(service, monkeypatch):
 
 @pytest.mark.parametrize("engine", ["sqlite", "postgresql"])
 def test_an_interrupted_first_poll_of_many_batches(tmp_path, engine, request, monkeypatch, caplog):
-    store = request.getfixturevalue("database") if engine == "postgresql" else None
+    store = request.getfixturevalue("store_database") if engine == "postgresql" else None
     old = [item(f"old{n}", more=OLD if n % 2 else "") for n in range(250)]
 
     async def run():

@@ -18,8 +18,6 @@ from tests.service.standby.node import end_lock_session, holders
 from tests.support.databases import ADVISORY_WAITS, sql
 from tests.support.servers.pgbouncer import pooled
 
-pytestmark = pytest.mark.slow
-
 INSERT = "INSERT INTO document (document_id, payload) VALUES ('{}', '<a/>')"
 
 

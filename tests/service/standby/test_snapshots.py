@@ -10,8 +10,6 @@ from tests.service.orders import SHIPPED, order, ship
 from tests.service.tenants.conftest import Site
 from tests.support.databases import sql
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture
 def serve(database, tmp_path):

@@ -52,7 +52,6 @@ def test_failures_add_up_until_a_success_or_the_last_retry():
     asyncio.run(run())
 
 
-@pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="needs the packet filter of Linux")
 def test_delivery_resumes_after_the_database_host_vanished(tmp_path, database):
     async def run(relay):
@@ -74,7 +73,6 @@ def test_delivery_resumes_after_the_database_host_vanished(tmp_path, database):
         asyncio.run(run(relay))
 
 
-@pytest.mark.slow
 def test_a_blocked_log_reader_is_not_ready_and_leaves_the_lock_until_it_goes_on(tmp_path, database, caplog):
     service = make(tmp_path, store=database)
 
@@ -107,7 +105,6 @@ def test_a_blocked_log_reader_is_not_ready_and_leaves_the_lock_until_it_goes_on(
     assert "giving up the store's lock" in caplog.text
 
 
-@pytest.mark.slow
 def test_a_standby_takes_over_from_a_process_that_cannot_read_the_log(tmp_path, database, monkeypatch, caplog):
     stuck, standby = make(tmp_path / "1", store=database), make(tmp_path / "2", store=database)
 

@@ -15,8 +15,6 @@ from tests.service.standby.node import end_lock_session, nodes
 from tests.support.databases import sql
 from tests.support.servers.pgbouncer import pooled
 
-pytestmark = pytest.mark.slow
-
 SHIPPED = "//order->o[sku->a] FOLLOWED BY{a = b, 1 h} //ship->s[sku->b]"
 SOAK = [pytest.mark.soak, pytest.mark.timeout(3600)]
 

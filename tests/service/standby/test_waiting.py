@@ -18,8 +18,6 @@ from sardonyx.store.db.namespace import Lock
 from tests.service.standby.node import nodes
 from tests.support.databases import sql, unchanged
 
-pytestmark = pytest.mark.slow
-
 
 def holding(database):
     """The lock, as the service of an earlier release holds it."""

@@ -98,7 +98,7 @@ class Site:
 @pytest.fixture
 def site(tmp_path, request):
     """Not started. On SQLite, unless the test is marked `on_both`."""
-    store = request.getfixturevalue("database") if getattr(request, "param", None) == "postgresql" else None
+    store = request.getfixturevalue("store_database") if getattr(request, "param", None) == "postgresql" else None
     made = Site(tmp_path, store)
     with made.running:
         yield made

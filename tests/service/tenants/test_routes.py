@@ -10,7 +10,7 @@ import pytest
 
 from sardonyx.service.access.rules import ANYBODY, OPERATOR, RULES
 from sardonyx.service.accounts.sources import _id
-from tests.service.tenants.conftest import JOIN, User, on_both
+from tests.service.tenants.conftest import JOIN, User
 
 SECRET = "s3cret"
 """In everything that the victim owns, and in the stream that only it reads."""
@@ -170,7 +170,7 @@ async def response_to(app, key, method, path, query, kind, body):
     return sent[0]["status"], str(sent[0]["headers"]) + b"".join(each.get("body", b"") for each in sent[1:]).decode()
 
 
-@on_both
+@pytest.mark.parametrize("site", ["sqlite", pytest.param("postgresql", marks=pytest.mark.soak)], indirect=True)
 def test_no_route_shows_or_changes_what_another_tenant_has(site):
     # On a slow machine, the failing feeds would outlast the default timeout, and cause notices.
     operator = site.start(streams={f"{SECRET}-stream": {"profile": "cap"}}, broker={"joins": {"hold_timeout": "1 d"}})

@@ -45,6 +45,7 @@ def test_pipeline(spark) -> None:
 
 
 @pytest.mark.soak
+@pytest.mark.spark
 def test_join_stream() -> None:
     """In a process of its own, because the JVM resolves the example's relative paths."""
     before = """

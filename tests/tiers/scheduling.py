@@ -1,28 +1,22 @@
 """A pytest plugin for parallel runs: which tests share a worker, in which order they start, and where they write.
 
-With `--dist loadgroup --no-loadscope-reorder`, the files that took longest start first, so that no worker is left
-with a long file at the end. To record the durations from JUnit reports, run
-
-    python -m tests.support.scheduling REPORT...
+With `--dist loadgroup --no-loadscope-reorder`, the files with the longest recorded times start first, so that no worker
+is left with a long file at the end.
 """
 
-import json
 import os
 import shutil
-import sys
 import tempfile
 from collections import Counter
-from pathlib import Path
-from xml.etree import ElementTree
 
 import pytest
 
-DURATIONS = Path(__file__).parents[1] / "durations.json"
-"""Seconds by test file. A file that is not listed counts as short."""
+from tests.tiers import costs
 
 _SHARED_FIXTURES = ("cluster", "browser", "rabbitmq")
 """All files that use one of these run on one worker, so that Kafka, RabbitMQ or the browser starts once."""
-_SHORT_SECONDS = 3
+_CHEAP_SECONDS = 0.03
+"""The usual time of a test that has no recorded cost."""
 _MEMORY = "/dev/shm"
 _ROOM_BYTES = 8 << 30
 
@@ -49,31 +43,17 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     if not config.getoption("loadgroup", False):
         return
     groups: dict[str, str] = {}
+    # The few Spark tests of the everyday tier do not pay for a second session.
+    fixtures = ("spark", *_SHARED_FIXTURES) if config.getoption("tier") == "everyday" else _SHARED_FIXTURES
     for item in items:
-        shared = [name for name in _SHARED_FIXTURES if name in getattr(item, "fixturenames", ())]
+        shared = [name for name in fixtures if name in getattr(item, "fixturenames", ())]
         groups[_file(item)] = shared[0] if shared else groups.get(_file(item), _file(item))
-    durations, seconds = json.loads(DURATIONS.read_text()), Counter[str]()
-    for file, group in groups.items():
-        seconds[group] += durations.get(file, 0)
+    seconds = Counter[str]()
     for item in items:
+        seconds[groups[_file(item)]] += costs.recorded(item.stash[costs.NAME]).wall_seconds or _CHEAP_SECONDS
         item.add_marker(pytest.mark.xdist_group(groups[_file(item)]))
     items.sort(key=lambda item: -seconds[groups[_file(item)]])
 
 
 def _file(item: pytest.Item) -> str:
     return item.nodeid.partition("::")[0]
-
-
-def record(reports: list[str]) -> None:
-    """Write `DURATIONS` from JUnit reports of the family `xunit1`, which names each test's file."""
-    seconds = Counter[str]()
-    for report in reports:
-        for case in ElementTree.parse(report).iter("testcase"):
-            if "file" in case.attrib:  # the test of a crashed worker has none
-                seconds[case.attrib["file"]] += float(case.attrib["time"])
-    long = {file: round(total) for file, total in sorted(seconds.items()) if total > _SHORT_SECONDS}
-    DURATIONS.write_text(json.dumps(long, indent=0) + "\n")
-
-
-if __name__ == "__main__":
-    record(sys.argv[1:])

@@ -1,0 +1,129 @@
+"""A pytest plugin that selects the tests of one tier: `pytest --tier NAME`.
+
+A test's fixtures and its recorded cost decide its tier. `whole_paths.toml` adds a few tests on real servers to the
+everyday tier. A random comparison is in two tiers: it has a few rounds in the everyday tier, and all in another.
+"""
+
+from __future__ import annotations
+
+import tomllib
+from functools import cache
+from pathlib import Path
+
+import pytest
+
+from tests.tiers import costs
+from tests.tiers.costs import CHEAP, Cost
+
+TIERS = ("everyday", "long", "servers", "spark", "alone")
+
+WHOLE_PATHS = tomllib.loads(Path(__file__).with_name("whole_paths.toml").read_text(encoding="utf-8"))
+_WHOLE_PATH_IDS = {test for group in WHOLE_PATHS.values() for tests in group.values() for test in tests}
+
+_SERVER_FIXTURES = {"server", "cluster", "browser", "rabbitmq", "mosquitto"}
+_SERVER_PARAMETERS = {"postgresql", "postgresql alone", "moved", "rabbitmq", "mosquitto"}
+"""With these parameters, a fixture requests a server only when the test runs."""
+
+FEW_ROUNDS = Cost(4.0, 12.0)
+"""The most that a few rounds of a random comparison take in the everyday tier."""
+
+_SURPRISE_SECONDS = 2
+"""An everyday test is reported if it takes this much more CPU time than twice its recorded cost."""
+
+COLLECTED = pytest.StashKey[list[pytest.Item]]()
+"""All collected tests, including those of other tiers and of the soak."""
+_METER = pytest.StashKey[costs.Meter]()
+
+
+def needs(item: pytest.Item) -> str | None:
+    """The tier that provides a test with Spark, a server or an idle machine; None if the test needs none of them."""
+    parameters = item.callspec.params.values() if hasattr(item, "callspec") else ()
+    if item.get_closest_marker("alone"):
+        return "alone"
+    if "spark" in item.fixturenames or item.get_closest_marker("spark"):
+        return "spark"
+    names = {value for value in parameters if isinstance(value, str)}
+    return "servers" if _SERVER_FIXTURES.intersection(item.fixturenames) or _SERVER_PARAMETERS & names else None
+
+
+@cache
+def _has_sizes_of_profile(module: object) -> bool:
+    from tests.property import profiles  # it reads the profile, which is chosen after the plugins are imported
+
+    sizes = ("PROFILE", "PAIRS", "few_or", "rounds", "shortened")
+    return any(getattr(module, name, None) is getattr(profiles, name) for name in sizes)
+
+
+def is_random(item: pytest.Item) -> bool:
+    """Whether a test may do less under the profile `quick`."""
+    if not isinstance(item, pytest.Function):
+        return False
+    return getattr(item.obj, "is_hypothesis_test", False) or _has_sizes_of_profile(item.module)
+
+
+def cost_name(item: pytest.Item, is_everyday: bool) -> str:
+    """The name of a test in `costs.tsv`."""
+    variants = filter(None, [needs(item), "few rounds" if is_everyday and is_random(item) else None])
+    return " ".join([item.nodeid.partition("[")[0], *(f"({variant})" for variant in variants)])
+
+
+def ids_of(item: pytest.Item) -> list[str]:
+    """The ids by which `whole_paths.toml` can name a test: that of the case, of its function and of its file."""
+    return [item.nodeid, item.nodeid.partition("[")[0], item.nodeid.partition("::")[0]]
+
+
+def _everyday_limit(item: pytest.Item) -> Cost:
+    return FEW_ROUNDS if is_random(item) else CHEAP
+
+
+def tiers_of(item: pytest.Item) -> set[str]:
+    """The tiers that run a test; none for a test of the soak."""
+    if item.get_closest_marker("soak"):
+        return set()
+    needed = needs(item)
+    is_cheap = needed is None and not costs.recorded(cost_name(item, is_everyday=True)).exceeds(_everyday_limit(item))
+    if not is_cheap and _WHOLE_PATH_IDS.isdisjoint(ids_of(item)):
+        return {needed or "long"}
+    return {"everyday", needed or "long"} if is_random(item) else {"everyday"}
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--tier", choices=TIERS, help="run only the tests of this tier, and measure their costs")
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_configure(config: pytest.Config) -> None:
+    config.stash[COLLECTED] = []
+    if config.getoption("tier"):
+        config.stash[_METER] = costs.Meter()
+        config.pluginmanager.register(config.stash[_METER])
+    if config.getoption("tier") == "everyday":
+        config.option.hypothesis_profile = "quick"
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    item.config.stash[COLLECTED].append(item)
+
+
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    tier, selected, deselected = config.getoption("tier"), [], []
+    for item in items:
+        item.stash[costs.NAME] = cost_name(item, tier == "everyday")
+        (selected if tier is None or tier in tiers_of(item) else deselected).append(item)
+    config.hook.pytest_deselected(items=deselected)
+    items[:] = selected
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
+    """Save the measurements, and name the everyday tests that cost far more than is recorded."""
+    tier = config.getoption("tier")
+    if not tier or not (measured := config.stash[_METER].measured()):
+        return
+    costs.REPORTS.mkdir(parents=True, exist_ok=True)
+    costs.write(costs.REPORTS / f"costs-{tier}.tsv", measured)
+    if tier == "everyday":
+        for name, cost in measured.items():
+            if cost.cpu_seconds > _SURPRISE_SECONDS + 2 * costs.recorded(name).cpu_seconds:
+                terminalreporter.write_line(
+                    f"{name} took {cost.cpu_seconds:.1f} CPU seconds; `make costs` records that"
+                )
