@@ -32,7 +32,7 @@ def published(store, *documents):
 @pytest.fixture(params=["sqlite", "postgresql"])
 def shop(request, tmp_path):
     """The application's database."""
-    place = request.getfixturevalue("store_database") if request.param == "postgresql" else tmp_path / "shop.db"
+    place = request.getfixturevalue("database") if request.param == "postgresql" else tmp_path / "shop.db"
     sql(place, *TABLES)
     return place
 
