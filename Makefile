@@ -146,11 +146,11 @@ $(SPARK_CLASSES): $(VENV)/.tools | install
 	$(TESTING) JDK_JAVA_OPTIONS='$(SHORT_JVM)' $(BIN)/python -m tests.support.spark_classes $@
 
 # CONTRIBUTING.md describes the tiers. Only the tests need the core, so the other steps run beside its build.
-test: java $(VENV)/.profile-$(PROFILE) ## lints, types, the cheap tests and whole paths on real servers (about 12 minutes the first time)
+test: java $(VENV)/.profile-$(PROFILE) ## lints, types, the cheap tests and whole paths on real servers (16 minutes the first time on two slow cores)
 	+@$(TOGETHER) install browser lint types
 	@$(MAKE) --no-print-directory test-everyday
 
-test-all: test test-others ## every tier: all tests except the soak (under an hour on two cores)
+test-all: test test-others ## every tier: all tests except the soak (over an hour on two slow cores)
 
 # Tests on servers often wait, and the Rust compiler uses that time.
 test-others: install browser pgbouncer ## the tiers that `make test` leaves out; it goes on after a tier has failed
