@@ -30,7 +30,7 @@ from sardonyx.publishing.settings import PublishingSettings, StreamRules, read_f
 from sardonyx.service import contracts
 from sardonyx.service.schedules import zone_named
 from sardonyx.settings import Settings
-from sardonyx.system.locations import local_path
+from sardonyx.system.locations import is_postgresql_url, local_path
 from sardonyx.system.logs import LogFormat
 
 __all__ = ["ChannelSettings", "RequestLimits", "ServiceSettings", "SourceSettings", "StreamSettings", "WebhookSettings"]
@@ -197,6 +197,12 @@ class _ProcessSettings(Settings, frozen=True):
     notices: NoticeSettings | None = Field(
         default=None, description="Who is told of failures. Without it, the console or the API sets the address."
     )
+    retention_connections: int = Field(
+        default=16,
+        ge=1,
+        le=32,
+        description="The most connections on which retention deletes in PostgreSQL. It uses one while that keeps up.",
+    )
     log_format: LogFormat = Field(
         default="text",
         description="The log of `sardonyx serve`. With `json`, each line is an object with `time`, `level`, `logger`, "
@@ -251,7 +257,7 @@ class ServiceSettings(
     @property
     def is_postgresql(self) -> bool:
         """Whether the store is in PostgreSQL."""
-        return (self.store or "").startswith(("postgresql://", "postgresql+"))
+        return is_postgresql_url(self.store or "")
 
     @property
     def root_path(self) -> str:

@@ -67,6 +67,8 @@ KINDS: Mapping[str, Kind] = {
     "disk-filling": Kind("", "The disk is filling up", "The disk is no longer filling up"),
     "disk-full": Kind("", "The disk is full", "The disk is no longer full"),
     "delivery-held": Kind("", "Delivery waits for a transaction", "Delivery no longer waits for a transaction"),
+    "retention-behind": Kind("", "Retention has fallen behind", "Retention has caught up"),
+    "store-encoding": Kind("", "The database is not in UTF8", "The database is now in UTF8"),
     "store-rewound": Kind("", "The database has lost commits", "The database has lost no further commits"),
     "service-interrupted": Kind("", "The service was interrupted", "The service has had no further interruptions"),
 }
