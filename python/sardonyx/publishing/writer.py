@@ -33,12 +33,12 @@ from sardonyx.store import Store, notifications, sources
 from sardonyx.store.changes import withdrawn
 from sardonyx.store.db import timeouts
 from sardonyx.store.db.failures import ConflictError, retried
-from sardonyx.store.documents import is_storable
 from sardonyx.store.following import open_served as open_store
 from sardonyx.store.lookup import Lookup
 from sardonyx.store.matching import Matches
 from sardonyx.store.publishing import Transaction
 from sardonyx.store.records import Published
+from sardonyx.store.unstorable import publish_around_refusals
 
 __all__ = ["OnStored", "Witness", "Writer", "Written", "open_store"]
 
@@ -224,9 +224,25 @@ class Writer:
             has_own_id = has_own_id or document.has_stated_id or document.repeat_key is not None
         if not has_own_id:
             return None
-        return Outline.of(document) if is_storable(document.document_id) else document  # which becomes a dead letter
+        is_storable = references.lookup.storable_ids(document.stream, [document.document_id])
+        return Outline.of(document) if is_storable else document  # which becomes a dead letter
 
     def _commit(self, call: _Call, portion: _Portion, run: Sequence[Document], outlines: Sequence[Outline]) -> None:
+        unwritten = list(outlines)
+
+        def write(rows: slice) -> Sequence[Published]:
+            self._transactions.repair()
+            outcomes = self._commit_once(call, run[rows], unwritten)
+            unwritten.clear()
+            return outcomes
+
+        published = publish_around_refusals(self._store, run, self._population.broker.generation, write)
+        self.intake.log_refusals(published)
+        portion.refused.update(outcome.dead_letter for outcome in published if outcome.dead_letter is not None)
+        if unwritten:  # the database has refused every document
+            write(slice(0))
+
+    def _commit_once(self, call: _Call, run: Sequence[Document], outlines: Sequence[Outline]) -> Sequence[Published]:
         for_joins = list(self._demand.readers(run))
         dated = self._dated(run, for_joins)
         times = stated_times(self._settings.broker, [dated[at] for at in for_joins])
@@ -246,15 +262,14 @@ class Writer:
                 call.on_stored(connection, list(numbers.values()), witnesses)
             self._check(transaction, published)
         self._transactions.committed()
-        self.intake.log_refusals(published)
         self._remarks.note(published)
-        portion.refused.update(each.dead_letter for each in published if each.dead_letter is not None)
         call.written.stored += len(numbers)
         counts = [len(each.subscriptions) for each in published]
         call.written.notifications += sum(counts)
         if max(counts, default=0) > notifications.MANY:  # they are queued, and the service is not to write them all
             while retried(partial(notifications.flush_next, self._store)):
                 pass
+        return published
 
     def _dated(self, run: Sequence[Document], for_joins: Sequence[int]) -> list[Document]:
         """Documents for joins get the time of their arrival, if they say none."""

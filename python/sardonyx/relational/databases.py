@@ -17,7 +17,7 @@ import pyarrow as pa
 from sardonyx.relational.steps import translated
 from sardonyx.relational.tables import MATCHING, TABLES, TEMPORARY_TABLES, Table
 from sardonyx.store import Store
-from sardonyx.store.db import bulk, engines, wal
+from sardonyx.store.db import bulk, engines, sessions, wal
 from sardonyx.store.db.catalog import Catalog, Component
 from sardonyx.store.db.namespace import Lock, Namespace
 
@@ -269,21 +269,36 @@ class PostgresqlConnection(_StoredConnection):
     empty = "TRUNCATE"
     temporary_schema = "pg_temp"
 
-    def __init__(self, raw: Any, namespace: Namespace) -> None:
+    def __init__(self, store: Store) -> None:
+        self._engine, self._is_closed = store.engine, False
+        raw, namespace = engines.private_connection(store.engine), store.namespace
         super().__init__(raw, Catalog("postgresql", self.execute, namespace))
-        self.keeps_temporary_tables = not engines.is_pooled(raw)
+        self.keeps_temporary_tables = not sessions.is_pooled(raw)
         disabled = ("enable_hashjoin", "enable_mergejoin", "enable_seqscan", "enable_bitmapscan", "jit")
         self._settings = "; ".join([namespace.set_search_path(), *(f"SET LOCAL {name} = off" for name in disabled)])
         self._executing = threading.Lock()
 
     def execute(self, statement: str) -> list[tuple[Any, ...]]:
         with self._executing:
-            if self._raw.info.transaction_status == psycopg.pq.TransactionStatus.IDLE:
-                # Statements that are sent together share a transaction, which a BEGIN among them keeps open.
-                cursor = self._raw.execute(f"{self._settings}; {statement}", prepare=False).set_result(-1)
-            else:
-                cursor = self._raw.execute(statement)
+            if self._raw.closed and not self._is_closed:
+                if statement == "ROLLBACK":  # the transaction has ended with its connection
+                    return []
+                self._raw = engines.private_connection(self._engine)
+                self._temporary = set()
+            try:
+                if self._raw.info.transaction_status == psycopg.pq.TransactionStatus.IDLE:
+                    # Statements that are sent together share a transaction, which a BEGIN among them keeps open.
+                    cursor = sessions.execute_alone(self._raw, f"{self._settings}; {statement}")
+                else:
+                    cursor = self._raw.execute(statement)
+            except psycopg.errors.ReadOnlySqlTransaction:
+                self._raw.close()  # the next call looks for a writable server
+                raise
         return cursor.fetchall() if cursor.description else []
+
+    def close(self) -> None:
+        self._is_closed = True
+        super().close()
 
     def _begin(self, writes: bool, patience: float) -> None:
         self.execute(f"BEGIN ISOLATION LEVEL {'READ COMMITTED' if writes else 'REPEATABLE READ'}")
@@ -310,4 +325,4 @@ def connected(store: Store) -> Connection:
     """A connection of its own to the database of a store."""
     if store.engine.dialect.name == "sqlite":
         return SqliteConnection(store)
-    return PostgresqlConnection(engines.private_connection(store.engine), store.namespace)
+    return PostgresqlConnection(store)

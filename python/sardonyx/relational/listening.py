@@ -12,7 +12,7 @@ from sardonyx.errors import SettingsError
 from sardonyx.model import Notification
 from sardonyx.store import Store
 from sardonyx.store.contents import as_notifications
-from sardonyx.store.db import engines
+from sardonyx.store.db import engines, sessions
 from sardonyx.store.db.catalog import Catalog
 from sardonyx.store.db.components import INSTALLATION
 from sardonyx.store.db.failures import DATABASE_ERRORS, is_disconnect
@@ -80,10 +80,12 @@ def listen(
     that commits late has smaller ones than those that were read already.
     """
     with closing(engines.private_connection(store.engine)) as connection:
-        catalog = Catalog(store.engine.dialect.name, lambda text: connection.execute(text).fetchall(), store.namespace)
+        catalog = Catalog(
+            store.engine.dialect.name, lambda text: sessions.execute_alone(connection, text).fetchall(), store.namespace
+        )
         check_listening(catalog)
         cursor = _Cursor(catalog, after)
-        is_pooled = engines.is_pooled(connection)
+        is_pooled = sessions.is_pooled(connection)
         if not is_pooled:
             connection.execute(f"LISTEN {identifier(store.namespace.channel)}")
         heard = time.monotonic()

@@ -165,13 +165,13 @@ class Matcher:
         batch = payloads.many(documents, streams, arrival)
         found: list[tuple[int, tuple[pa.RecordBatch, pa.RecordBatch]]] = []
         with self._matching:
-            version = self._reader.state()[0]
-            if version != self._reader.stored_version(self._store):
-                if version:
-                    self.population.update_if_free()
-                else:
-                    self.population.update()
             try:
+                version = self._reader.state()[0]
+                if version != self._reader.stored_version(self._store):
+                    if version:
+                        self.population.update_if_free()
+                    else:
+                        self.population.update()
                 with self._reader.transaction():
                     self._follow()
                     for part in batch.parts:
@@ -183,7 +183,7 @@ class Matcher:
                             said = self._match_part(given, of, at, threads, steps)
                             found += [(part.start + start, batches) for batches in said]
             except BaseException:
-                # Temporary tables may have been rolled back.
+                # Temporary tables may have been rolled back, or lost with the connection.
                 self._seen = (0, 0)
                 raise
         matches, errors = payloads.collect(found, batch.unreadable)

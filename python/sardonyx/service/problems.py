@@ -27,7 +27,7 @@ from sardonyx.service.accounts.channels import ChannelConflictError
 from sardonyx.service.accounts.sources import SourceConflictError, UnknownSourceError
 from sardonyx.service.publishing.publisher import BusyError
 from sardonyx.service.tenants.throttle import ThrottledError
-from sardonyx.store.db.failures import DATABASE_ERRORS, VALUE_ERRORS, failure_of
+from sardonyx.store.db.failures import DATABASE_ERRORS, VALUE_ERRORS, failure_of, is_refused_value
 from sardonyx.store.db.fence import DisplacedError
 
 __all__ = ["Problem", "ProblemDetails", "add_handlers", "documented", "of_letter", "problem_of"]
@@ -139,6 +139,9 @@ def problem_of(error: Exception) -> Problem:
         return Problem(507, "disk_full", "nothing can be stored; delivery continues", {"Retry-After": "60"})
     if failure == "out_of_range":
         return Problem(422, "invalid_field", "a number or time in the request is out of range")
+    if is_refused_value(error):
+        cause = str(getattr(error, "orig", error)).partition("\n")[0]
+        return Problem(422, "invalid_field", f"the database refuses a value: {cause}")
     if failure == "io_error":
         _log.error("writing to the store's disk failed", exc_info=error)
         said = "writing to the disk failed: it is full or damaged, or a file limit is reached"

@@ -12,6 +12,7 @@ from sardonyx.service.publishing.condition_texts import ENDPOINT_GONE, SOURCE_GO
 from sardonyx.service.publishing.conditions import KINDS, Reporter
 from sardonyx.service.publishing.stage import ROOM_BYTES
 from sardonyx.service.wiring import Stages
+from sardonyx.store.db.charsets import MOVE_TO_UTF8, charset_of
 from sardonyx.store.scope import tenant_of
 from sardonyx.store.service import watched
 from sardonyx.store.service.conditions import Condition, Key
@@ -80,6 +81,7 @@ class Watch:
 
     def _look_at_store(self, known: Mapping[Key, Condition]) -> None:
         self._disk()
+        self._encoding()
         self._endpoints(known)
         self._letters()
 
@@ -119,6 +121,15 @@ class Watch:
         elif room >= ROOM_BYTES:
             text = f"{room >> 20:,} MiB are left for {folder}, and publishing stops at {ROOM_BYTES >> 20} MiB. {advice}"
             self._service.begin("disk-filling", text)
+
+    def _encoding(self) -> None:
+        charset = charset_of(self._store.engine.dialect)
+        if charset.name == "UTF8":
+            self._service.end("store-encoding")
+            return
+        lost = "ids and results with other characters" if charset.is_limited else "rows that are not in UTF-8"
+        text = f"Its encoding is {charset.name}, so {lost} become dead letters; {MOVE_TO_UTF8}"
+        self._service.begin("store-encoding", text, after=timedelta())
 
     def _endpoints(self, known: Mapping[Key, Condition]) -> None:
         """`Notices.about_endpoint` begins these conditions a moment before the store shows the failure."""

@@ -23,6 +23,7 @@ from sardonyx.inputs.trimmed import forms
 from sardonyx.model import DeadLetter, Document, in_utc
 from sardonyx.store import tables
 from sardonyx.store.db import engines
+from sardonyx.store.db.charsets import Charset
 from sardonyx.store.db.namespace import Lock
 
 LONGEST_MESSAGE = 2000
@@ -87,7 +88,7 @@ def is_storable(name: str) -> bool:
         return False
 
 
-def refusal(document: Document) -> DeadLetter | None:
+def refusal(document: Document, charset: Charset | None = None) -> DeadLetter | None:
     """The dead letter of a document whose id, stream or times a database cannot hold; None for all others."""
     for what, name in (("document_id", document.document_id), ("stream", document.stream or "")):
         if not is_storable(name):
@@ -95,6 +96,8 @@ def refusal(document: Document) -> DeadLetter | None:
             reason = f"has a NUL or surrogate character or more than {LONGEST_NAME} bytes"
             message = f"{known} {reason}, which the store cannot hold"
             return DeadLetter("invalid_field", message, document_id=document.document_id)
+        if charset is not None and (lacking := charset.refusal(what, name)):
+            return DeadLetter("encoding", lacking, document_id=document.document_id)
     for what, moment in (("timestamp", document.timestamp), ("arrival", document.arrival)):
         try:
             _ = None if moment is None or moment.tzinfo is UTC else in_utc(moment)

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import os
+import re
 import weakref
 from collections.abc import Iterator
 from contextlib import contextmanager
+from urllib.parse import unquote_plus
 
 import sqlalchemy as sa
 
@@ -15,14 +17,16 @@ from sardonyx.store.changes import first_with
 from sardonyx.store.db.catalog import Catalog
 from sardonyx.store.db.database import has_once_per, has_tenants
 from sardonyx.store.db.schema import check_not_newer, has_store, is_current
-from sardonyx.store.store import Store
-from sardonyx.system.locations import redacted
+from sardonyx.store.store import Store, WritableStore
+from sardonyx.system.locations import is_postgresql_url, redacted
 
 __all__ = ["StoreReader", "open_served"]
 
 
 class _UnmigratedStore(Store):
     """Only for reading subscriptions, whose columns are the same in all releases."""
+
+    _purpose = "reading"
 
     def _migrate(self) -> None:
         """Leave that to the owner: an earlier release cannot open a migrated store."""
@@ -31,7 +35,7 @@ class _UnmigratedStore(Store):
 def open_served(url: str, schema: str | None = None) -> Store:
     """A service's store, for a further writer. It is never created or upgraded. Raises `SettingsError`."""
     name = f"the store {redacted(url)}"
-    if not url.startswith(("postgresql://", "postgresql+")):
+    if not is_postgresql_url(url):
         raise SettingsError(
             f"{name} is a SQLite file, which only the service can write; move it to PostgreSQL, and set `store`"
         )
@@ -43,7 +47,7 @@ def open_served(url: str, schema: str | None = None) -> Store:
             state = "is of an earlier release" if has_store(catalog) else "does not exist"
             raise SettingsError(f"{name} {state}; check `store` and `schema`, and start this release's service first")
 
-    return Store(url, schema=schema, precheck=require_current)
+    return WritableStore(url, schema=schema, precheck=require_current)
 
 
 class StoreReader:
@@ -88,14 +92,15 @@ class StoreReader:
                 raise missing
             check_not_newer(catalog)
 
-        try:
-            url = sa.make_url(given)
-        except (sa.exc.ArgumentError, ValueError):
-            url = None
-        if url is None or "@" in (url.host or ""):  # the driver would report a part of the password as the host
-            raise SettingsError(f"{self.name} has no valid URL; percent-encode special characters of its password")
-        if url.get_backend_name() == "sqlite" and not os.path.isfile(url.database or ""):
-            raise missing
-        schema = next(iter(url.normalized_query.get("schema", ())), None)
-        address = url.difference_update_query(["schema"]).render_as_string(hide_password=False)
+        address, schema = given, None
+        if found := re.search(r"(?<=[?&])schema=([^&]*)&?", given):  # libpq would refuse this parameter
+            address = (given[: found.start()] + given[found.end() :]).rstrip("?&")
+            schema = unquote_plus(found[1]) or None
+        if not is_postgresql_url(address):
+            try:
+                url = sa.make_url(address)
+            except (sa.exc.ArgumentError, ValueError):
+                raise SettingsError(f"{self.name} has no valid URL") from None
+            if url.get_backend_name() == "sqlite" and not os.path.isfile(url.database or ""):
+                raise missing
         return _UnmigratedStore(address, schema=schema, precheck=require_store)

@@ -16,6 +16,7 @@ from sardonyx.model import DeadLetter, Document
 from sardonyx.store import notifications, once, tables, withholding
 from sardonyx.store.contents import select_among
 from sardonyx.store.db import engines
+from sardonyx.store.db.charsets import charset_of, json_parameter
 from sardonyx.store.db.database import Database
 from sardonyx.store.db.failures import ConflictError
 from sardonyx.store.db.namespace import Lock
@@ -172,10 +173,18 @@ class Lookup:
 
     def __init__(self, source: Database | Transaction | sa.Connection) -> None:
         self._source = source.connection if isinstance(source, Transaction) else source
+        self._charset = charset_of(self._source.engine.dialect)
+
+    def storable_ids(self, stream: str | None, ids: Iterable[str]) -> list[str]:
+        """Those of some ids that a stored document of a stream could have. Asking for another would fail."""
+        names = filter(is_storable, ids)
+        if self._charset.is_limited:
+            return [name for name in names if not self._charset.missing(name + (stream or ""))]
+        return list(names)
 
     def known_ids(self, stream: str | None, ids: Iterable[str]) -> list[str]:
         """Those of some document ids that a stream has."""
-        if not (names := list(filter(is_storable, ids))):
+        if not (names := self.storable_ids(stream, ids)):
             return []
         with self._connection() as connection:
             known = _KNOWN_IDS[connection.dialect.name]
@@ -194,7 +203,7 @@ class Lookup:
     def numbers(self, ids: Collection[str], streams: Collection[str] | None) -> dict[str, dict[str, int]]:
         """By id and stream, the numbers of stored documents; without `streams`, in all but tenants' notices."""
         found: dict[str, dict[str, int]] = {}
-        names = list(filter(is_storable, ids))
+        names = self.storable_ids(None, ids)
         with self._connection() as connection:
             for stream in connection.scalars(_STREAMS).all() if streams is None else streams:
                 for start in range(0, len(names), _IDS):
@@ -387,7 +396,7 @@ class Lookup:
 
     def reach(self, stream: str | None, ids: Collection[StatedId]) -> dict[int, int]:
         """By number, how many recipients the documents have that may state one of some ids. Only on PostgreSQL."""
-        names, aliases = [name for _, name in ids if is_storable(name)], [_digest(*each) for each in ids]
+        names, aliases = self.storable_ids(stream, (name for _, name in ids)), [_digest(*each) for each in ids]
         with self._connection() as connection:
             return dict(engines.execute(connection, _REACH, stream or "", names, aliases).fetchall())
 
@@ -398,7 +407,7 @@ class Lookup:
 
     def outlines_by_ids(self, stream: str | None, ids: Iterable[str]) -> dict[str, str]:
         """By id, the outlines of unwanted documents."""
-        if not (names := list(filter(is_storable, ids))):
+        if not (names := self.storable_ids(stream, ids)):
             return {}
         with self._connection() as connection:
             asked, given = _OUTLINES_BY_IDS[connection.dialect.name], json.dumps(names, ensure_ascii=False)
@@ -412,11 +421,15 @@ class Lookup:
 
     def add_outlines(self, outlines: Sequence[OutlineRow], now: datetime) -> None:
         """Keep some outlines. Raises `ConflictError` if another writer has taken one of their ids."""
-        rows = sorted((it.document.stream or "", it.document.document_id, it.alias, it.text) for it in outlines)
+        rows = sorted(
+            (row.document.stream or "", row.document.document_id, row.alias, self._charset.escaped(row.text))
+            for row in outlines
+            if self.storable_ids(row.document.stream, [row.document.document_id])
+        )
         if rows:
             with self._connection(writes=True) as connection:
-                dialect = connection.dialect.name
-                added = engines.execute(connection, _ADD_OUTLINES[dialect], as_written(now, dialect), json.dumps(rows))
+                dialect, given = connection.dialect.name, json_parameter(connection, rows)
+                added = engines.execute(connection, _ADD_OUTLINES[dialect], as_written(now, dialect), given)
                 if added.rowcount < len(rows):
                     raise ConflictError("another writer has an unwanted document with the same id")
 

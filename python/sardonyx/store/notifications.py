@@ -28,6 +28,7 @@ from sardonyx._core import concatenated, json_texts
 from sardonyx.inputs.items import joined_bytes, json_array
 from sardonyx.store import tables
 from sardonyx.store.db import engines
+from sardonyx.store.db.charsets import json_parameter
 from sardonyx.store.db.database import Database, has_extras
 from sardonyx.store.fan_outs import FanOutColumns
 
@@ -180,7 +181,7 @@ def append(connection: sa.Connection, backlog: Backlog, rows: Sequence[Row], fan
             continue
         small += len(ids) if len(ids) <= MANY else 0
         parts = (ids[start : start + MANY] for start in range(0, len(ids), MANY))
-        batches += [{"document": each.document, "subscription_ids": json.dumps(part)} for part in parts]
+        batches += [{"document": each.document, "subscription_ids": json_parameter(connection, part)} for part in parts]
     _insert(connection, rows)
     _insert_fan_outs(connection, direct)
     if batches:
@@ -219,7 +220,7 @@ def release(connection: sa.Connection, subscription_ids: Collection[str], later:
             f"DELETE FROM {tables.held_notification.name} WHERE subscription_id {_AMONG[connection.dialect.name]} "
             f"RETURNING {', '.join(COLUMNS)}, endpoint"
         )
-        taken = connection.exec_driver_sql(take, (json.dumps(list(subscription_ids)),))
+        taken = connection.exec_driver_sql(take, (json_parameter(connection, list(subscription_ids)),))
         rows = [dict(zip((*COLUMNS, "endpoint"), row, strict=True)) for row in sorted(taken)]
     if rows := [*rows, *later]:
         connection.execute(sa.insert(tables.notification), rows)
@@ -233,7 +234,7 @@ def release_unread(connection: sa.Connection, subscription_ids: Collection[str])
     dialect, columns = connection.dialect.name, f"{', '.join(COLUMNS)}, endpoint"
     held = f"FROM {tables.held_notification.name} WHERE subscription_id {_AMONG[dialect]}"
     insert = f"INSERT INTO notification ({columns}) SELECT {columns} {{}} ORDER BY document, subscription_id"
-    names = (json.dumps(list(subscription_ids)),)
+    names = (json_parameter(connection, list(subscription_ids)),)
     if dialect == "postgresql":
         take = f"WITH taken AS (DELETE {held} RETURNING {columns}) "
         connection.exec_driver_sql(take + insert.format("FROM taken"), names)
@@ -252,7 +253,9 @@ def _insert(connection: sa.Connection, rows: Sequence[Row]) -> None:
     details = (", details", _DETAILS[dialect]) if has_details else ("", "")
     for part in _parts(rows, _row_size):
         if dialect == "sqlite" or len(part) < _COPIED_FROM or not _copy(connection, part, has_details=has_details):
-            engines.execute(connection, _INSERT_NOTIFICATIONS[dialect].format(*details), json.dumps(part))
+            engines.execute(
+                connection, _INSERT_NOTIFICATIONS[dialect].format(*details), json_parameter(connection, part)
+            )
 
 
 def _insert_fan_outs(connection: sa.Connection, fan_outs: Sequence[FanOut]) -> None:

@@ -17,6 +17,7 @@ from sardonyx.model import DeadLetter, Document
 from sardonyx.store import tables
 from sardonyx.store.contents import Allowance
 from sardonyx.store.db import engines
+from sardonyx.store.db.charsets import json_parameter
 from sardonyx.store.db.database import Database
 from sardonyx.store.documents import write_letters
 from sardonyx.store.notifications import Row
@@ -291,7 +292,9 @@ class Ledger:
         return self._allowance is None or self._allowance.charge(self._connection, name, size)
 
     def _run(self, statements: dict[str, str], rows: Sequence[object]) -> Any:
-        return engines.execute(self._connection, statements[self._connection.dialect.name], json.dumps(rows))
+        return engines.execute(
+            self._connection, statements[self._connection.dialect.name], json_parameter(self._connection, rows)
+        )
 
 
 def _ms(moment: datetime) -> int:

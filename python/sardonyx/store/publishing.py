@@ -17,6 +17,7 @@ from sardonyx.model import DeadLetter, Document, Notification
 from sardonyx.store import join_advances, notifications, tables, withholding
 from sardonyx.store.columns import PublishedColumns, concatenated
 from sardonyx.store.contents import Allowance, share_results, write_derived
+from sardonyx.store.db.charsets import Charset, charset_of
 from sardonyx.store.db.database import has_details
 from sardonyx.store.details import Details, plain_details
 from sardonyx.store.documents import id_conflict, maybe_refused, quarantine, refusal, write_documents, write_letters
@@ -25,6 +26,7 @@ from sardonyx.store.matching import Matcher, Matches, Select
 from sardonyx.store.notifications import Backlog, FanOut, Row, with_details
 from sardonyx.store.once import KeysOf, Ledger, without_repeats
 from sardonyx.store.records import Published
+from sardonyx.store.unstorable import storable_rows
 from sardonyx.store.waiting import let_wait
 
 UNREADABLE = {
@@ -151,8 +153,9 @@ class Transaction(NamedTuple):
 
     def _storable(self, run: Sequence[Document]) -> tuple[Sequence[Document], dict[str, DeadLetter]]:
         """The documents that the store can hold, and by id the dead letters of the others."""
-        doubtful = maybe_refused(run, self.policy.document_bytes)
-        refused = {each.document_id: letter for each in doubtful if (letter := self._refusal(each)) is not None}
+        charset = charset_of(self.connection.dialect)
+        doubtful = run if charset.is_limited else maybe_refused(run, self.policy.document_bytes)
+        refused = {each.document_id: letter for each in doubtful if (letter := self._refusal(each, charset))}
         storable = without(run, refused) if refused else run
         if self.policy.displaced is not None and (displaced := list(self.policy.displaced(storable))):
             refused |= {each.document_id: id_conflict(each.document_id) for each in displaced}
@@ -206,6 +209,8 @@ class Transaction(NamedTuple):
         policy, fan_outs = self.policy, found.columns
         if fan_outs is None or not isinstance(new, DocumentColumns) or found.notifications or found.derived:
             return None
+        if fan_outs.has_results and charset_of(self.connection.dialect).is_limited:
+            return None
         if found.letters:  # unreadable documents are withdrawn
             fan_outs = fan_outs.filter(pc.is_in(fan_outs.document_ids, new.ids))
         if not fan_outs.document_ids.equals(new.ids):  # a join came or went, and the documents that met it are missing
@@ -246,10 +251,10 @@ class Transaction(NamedTuple):
             return Published(*about, refused=refused[name], dead_letter=self._refuse(document, refused[name]))
         return Published(*about, duplicates[name], tuple(recipients.get(duplicates[name], ())), is_duplicate=True)
 
-    def _refusal(self, document: Document) -> DeadLetter | None:
+    def _refusal(self, document: Document, charset: Charset) -> DeadLetter | None:
         size, limit = len(document.payload or b""), self.policy.document_bytes
         if limit is None or size <= limit:
-            return refusal(document)
+            return refusal(document, charset)
         message = f"bytes of a document: {size} given, the setting document_bytes allows {limit}"
         return DeadLetter("limit", message, document_id=document.document_id)
 
@@ -366,6 +371,8 @@ class Transaction(NamedTuple):
         return rows
 
     def _admitted(self, stream: str | None, rows: list[Row], letters: list[DeadLetter]) -> list[Row]:
+        rows, unstorable = storable_rows(self.connection, rows)
+        letters += unstorable
         if self.policy.allowance is None:
             return share_results(self.connection, rows, self.policy.result_copies_bytes)
         rows, refused = self.policy.allowance.admit(self.connection, stream, rows)

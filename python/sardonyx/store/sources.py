@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import hashlib
+import json
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import datetime
 from functools import cache
@@ -33,6 +35,10 @@ _UPDATE = sa.update(source).filter_by(**_KEY)
 _SELECT_ITEMS = sa.select(source_item).filter_by(**_KEY)
 _INSERT_ITEM = sa.insert(source_item).values(_KEY)
 _DELETE_ITEM = sa.delete(source_item).filter_by(**_KEY, item=sa.bindparam("outdated"))
+_LONGEST_KEY = 2600
+"""The bytes of a source's name, stream and item that surely fit into an entry of a PostgreSQL index."""
+_HASHED = "\x1bsha256:"
+"""Begins the key of a longer item. The column `mark` then holds the item and its mark as JSON."""
 
 
 def load(store: Store, source_id: str, stream: str) -> tuple[Any, dict[str, str]]:
@@ -42,7 +48,19 @@ def load(store: Store, source_id: str, stream: str) -> tuple[Any, dict[str, str]
         if (row := connection.execute(_SELECT, key).one_or_none()) is None:
             connection.execute(_INSERT[connection.dialect.name], key)  # another thread may be creating it too
             row = connection.execute(_SELECT, key).one()
-        return row, {each.item: each.mark for each in connection.execute(_SELECT_ITEMS, key)}
+        stored = ((found.item, found.mark) for found in connection.execute(_SELECT_ITEMS, key))
+        return row, dict(json.loads(mark) if item.startswith(_HASHED) else (item, mark) for item, mark in stored)
+
+
+def _item_row(key: Mapping[str, str], item: str, mark: str = "") -> dict[str, str]:
+    """The parameters that insert an item of the source with a key."""
+    if len(json.dumps("".join((*key.values(), item)))) <= _LONGEST_KEY and not item.startswith(_HASHED):
+        return {**key, "item": item, "mark": mark}
+    return {**key, "item": _hashed(item), "mark": json.dumps([item, mark])}
+
+
+def _hashed(item: str) -> str:
+    return _HASHED + hashlib.sha256(json.dumps(item).encode()).hexdigest()
 
 
 def save(
@@ -53,10 +71,12 @@ def save(
     with store.writing() as connection:
         if values:
             connection.execute(_UPDATE, key | values)
-        if outdated := [{**key, "outdated": item} for item in (*removed, *marks)]:
+        # An earlier release may have stored a long item as it is.
+        names = {name for item in (*removed, *marks) for name in (item, _item_row(key, item)["item"])}
+        if outdated := [{**key, "outdated": name} for name in sorted(names)]:
             connection.execute(_DELETE_ITEM, outdated)
         if marks:
-            connection.execute(_INSERT_ITEM, [{**key, "item": item, "mark": marks[item]} for item in marks])
+            connection.execute(_INSERT_ITEM, [_item_row(key, item, marks[item]) for item in marks])
 
 
 def replace_marks(store: Store, changes: Iterable[tuple[tuple[str, str], Mapping[str, str]]]) -> None:
@@ -66,7 +86,7 @@ def replace_marks(store: Store, changes: Iterable[tuple[tuple[str, str], Mapping
             key = {"name": source_id, "in_stream": stream}
             connection.execute(sa.delete(source_item).filter_by(**_KEY), key)
             if marks:
-                connection.execute(_INSERT_ITEM, [{**key, "item": item, "mark": marks[item]} for item in marks])
+                connection.execute(_INSERT_ITEM, [_item_row(key, item, marks[item]) for item in marks])
 
 
 def begin_backlog(store: Store, source_id: str, stream: str, since: datetime) -> None:

@@ -26,6 +26,7 @@ from sardonyx.store import tables
 from sardonyx.store.changes import Changes, first_with, load, read_changes
 from sardonyx.store.contents import as_notifications
 from sardonyx.store.db.catalog import Catalog
+from sardonyx.store.db.charsets import charset_of
 from sardonyx.store.db.database import Database, has_details, has_once_per, may_drain, version_of
 from sardonyx.store.documents import arrived, key, refusal, runs, stored
 from sardonyx.store.matching import Matches
@@ -36,6 +37,7 @@ from sardonyx.store.reference_data.lookups import Declared, Lookups
 from sardonyx.store.reference_data.matcher import LookupMatcher
 from sardonyx.store.reference_data.matcher import notifications as notifications_of
 from sardonyx.store.subscriptions import Delivery, Registration, RegistrationPolicy, unregister
+from sardonyx.store.unstorable import storable_notifications
 from sardonyx.store.waiting import is_overtaken, notify_overtaken
 from sardonyx.subscriptions.tabular import FIELDS, Defaults
 
@@ -190,11 +192,11 @@ class Store(Database):
         Join state is in the broker, not in the store, and is not rolled back if writing fails. A new
         broker gets it from `Broker.restore_state`; publishing the documents again does not bring it back.
         """
-        given = arrived(payloads.published(documents))
+        given, charset = arrived(payloads.published(documents)), charset_of(self.engine.dialect)
         # Matching comes first, so that no lock is held meanwhile. Joins must not meet a duplicate.
         with self.reading() as connection:
             version = version_of(connection)
-            storable = [document for document in given if refusal(document) is None]
+            storable = [document for document in given if refusal(document, charset) is None]
             unseen = set(map(key, storable)) - stored(connection, storable)
             is_behind = (
                 version != self._caught_up
@@ -209,7 +211,7 @@ class Store(Database):
         matched = []
         with_lookups = self._lookup_matcher(getattr(publisher, "settings", None), version)
         for run in runs(given):
-            new = [document for document in run if key(document) in unseen and refusal(document) is None]
+            new = [document for document in run if key(document) in unseen and refusal(document, charset) is None]
             unseen.difference_update(map(key, new))
             matched.append((run, _Prematched(new, publisher, self.notification_ids, with_lookups)))
         notifications: list[Notification] = []
@@ -220,8 +222,9 @@ class Store(Database):
             for run, found in matched:
                 answers = publishing.publish(run, found.narrow)
                 refused = [each.refused for each in answers if each.refused is not None]
-                notifications += found.matches.notifications
-                letters += (*found.matches.letters, *refused)
+                written, unstorable = storable_notifications(charset, found.matches.notifications)
+                notifications += written
+                letters += (*found.matches.letters, *unstorable, *refused)
                 repetitions += sum(each.is_duplicate for each in answers)
         letters.sort(key=lambda letter: letter.kind != "invalid_field")
         return PublishReport(tuple(notifications), tuple(letters), len(given), repetitions)
@@ -250,7 +253,8 @@ class Store(Database):
                 with_lookups.add_to(matches, [], broker.notification_ids)
             with self.writing(publishes=True) as connection:
                 Transaction(connection, PublishPolicy(), version).advance(matches)
-        return PublishReport(tuple(matches.notifications), tuple(matches.letters), 0, derived=report.derived)
+        written, unstorable = storable_notifications(charset_of(self.engine.dialect), matches.notifications)
+        return PublishReport(tuple(written), (*matches.letters, *unstorable), 0, derived=report.derived)
 
     def _lookup_matcher(self, settings: BrokerSettings | None, version: int) -> StoredLookups:
         found = self._with_lookups
@@ -293,6 +297,12 @@ class Store(Database):
             rows = connection.execute(asked.add_columns(columns.details) if has_details(connection) else asked).all()
             found = as_notifications(connection, self.notification_ids, rows)
         return [(row.number, each) for row, each in zip(rows, found, strict=True)]
+
+
+class WritableStore(Store):
+    """A store that never connects to a replica, whose outdated rows the service would take for lost commits."""
+
+    _purpose = "writing"
 
 
 class _Prematched:

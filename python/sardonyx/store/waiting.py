@@ -29,6 +29,7 @@ from sardonyx.store.documents import write_letters
 from sardonyx.store.matching import Matcher, Matches, Select
 from sardonyx.store.notifications import COLUMNS, Backlog, Row, flush, release, release_unread
 from sardonyx.store.once import KeysOf, Ledger
+from sardonyx.store.unstorable import storable_rows
 from sardonyx.subscriptions.tabular import SCHEMA
 
 __all__ = ["Delayed", "catch_up", "is_overtaken", "let_wait", "match_waiting", "notify_overtaken"]
@@ -391,6 +392,8 @@ class _Round:
             for each, result in recipients
         ]
         self._store.notification_ids.observe([(name, stream)] if rows and self._ids.warns else ())
+        rows, unstorable = storable_rows(connection, rows)
+        refused += ((number, letter) for letter in unstorable)
         received = min(document.received_at, datetime.now(UTC))
         if self._allowance is None:
             rows = share_results(connection, rows, self._copies_bytes)

@@ -9,7 +9,7 @@ from urllib.parse import unquote
 
 from sardonyx.errors import SettingsError
 
-__all__ = ["is_remote", "local_path", "redacted", "uri_scheme"]
+__all__ = ["is_postgresql_url", "is_remote", "local_path", "redacted", "uri_scheme"]
 
 # One slash is enough, because `pathlib` collapses two. One letter is a Windows drive.
 _SCHEME = re.compile(r"([A-Za-z][A-Za-z0-9+.-]+):(?:/|$)")
@@ -31,6 +31,11 @@ def is_remote(value: object) -> bool:
     return isinstance(value, str | os.PathLike) and uri_scheme(value) not in (None, "file")
 
 
+def is_postgresql_url(location: str) -> bool:
+    """Whether a location has one of libpq's two schemes, or that of a PostgreSQL driver of SQLAlchemy."""
+    return re.match(r"postgres(?:ql(?:\+\w+)?)?://", location) is not None
+
+
 def redacted(location: str) -> str:
     """A path as it is, or a URI without credentials and query, for messages.
 
@@ -39,6 +44,8 @@ def redacted(location: str) -> str:
     """
     if uri_scheme(location) is None:
         return location
+    # An `@` in a secret parameter would otherwise be taken for the end of the credentials.
+    location = re.sub(r"([?&])\w*(?:password|secret|_key)=.*", r"\1", location, flags=re.DOTALL)
     return re.sub(r"(:/+)[^/]*:[^@]*@(?:[^/?]*@)?", r"\1***@", location, count=1).partition("?")[0]
 
 

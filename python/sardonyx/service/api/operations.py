@@ -10,6 +10,7 @@ from fastapi.concurrency import run_in_threadpool
 from fastapi.responses import PlainTextResponse
 
 from sardonyx.service.service import Service
+from sardonyx.store.db.sessions import READ_ONLY
 
 __all__ = ["router"]
 
@@ -47,7 +48,9 @@ def _obstacle(service: Service) -> str | None:
     try:
         service.check()
     except Exception as error:  # noqa: BLE001  whatever it is, it is not ready
-        is_told = isinstance(error, OSError) and error.errno in (errno.ENOSPC, errno.ESTALE)
+        if READ_ONLY in str(error):  # the rest of the message names hosts
+            return READ_ONLY
+        is_told = isinstance(error, OSError) and error.errno in (errno.ENOSPC, errno.ESTALE, errno.EROFS)
         return error.strerror if isinstance(error, OSError) and is_told else type(error).__name__
     return None
 

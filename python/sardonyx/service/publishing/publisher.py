@@ -47,6 +47,7 @@ from sardonyx.store.records import Published
 from sardonyx.store.service import pipelines
 from sardonyx.store.service.join_snapshots import OPERATOR
 from sardonyx.store.service.operator_joins import OperatorJoins
+from sardonyx.store.unstorable import publish_around_refusals
 from sardonyx.system.group_commit import GroupCommit
 from sardonyx.system.serial_thread import SerialThread
 
@@ -270,7 +271,18 @@ class Publisher:
         self._thread.close()
 
     def _write(self, group: Sequence[_Request]) -> Sequence[Published]:
-        return retried(partial(self._write_once, group))
+        if len(group) > 1:  # after an error, each request comes again alone
+            return retried(partial(self._write_once, group))
+        ((documents, also, is_dated, read),) = group
+
+        def write(rows: slice) -> Sequence[Published]:
+            is_last = rows.stop == len(documents)
+            part = documents if is_last and not rows.start else documents[rows]
+            # The source's progress holds only once its last document is written.
+            progress = read if read is None or is_last else read._replace(largest_us={})
+            return retried(partial(self._write_once, [(part, also, is_dated, progress)]))
+
+        return publish_around_refusals(self._store, documents, self._population.broker.generation, write)
 
     def _write_once(self, group: Sequence[_Request]) -> Sequence[Published]:
         if not (parts := in_parts([own for own, *_ in group])):

@@ -17,7 +17,7 @@ from sardonyx.system.storage import Folder, open_folder
 
 __all__ = ["Built", "FileSource", "Source", "is_external", "is_store", "open_source"]
 
-_STORE_URL = re.compile(r"(?:postgresql|sqlite)(?:\+\w+)?://|jdbc:\w+:")
+_STORE_URL = re.compile(r"(?:postgresql|postgres|sqlite)(?:\+\w+)?://|jdbc:\w+:")
 _TABLE = "table:"
 
 

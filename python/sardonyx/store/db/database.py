@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import tempfile
 import threading
@@ -9,7 +10,7 @@ from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from pathlib import Path
-from typing import Self
+from typing import ClassVar, Self
 
 import sqlalchemy as sa
 
@@ -19,9 +20,11 @@ from sardonyx.notification_ids import IdRule, NotificationIds
 from sardonyx.store import tables
 from sardonyx.store.db import engines, wal
 from sardonyx.store.db.catalog import Catalog, executor
+from sardonyx.store.db.failures import is_disconnect
 from sardonyx.store.db.kept_writer import KeptWriter
 from sardonyx.store.db.namespace import literal
 from sardonyx.store.db.schema import is_own_file, locate, migrate
+from sardonyx.store.db.sessions import Purpose
 
 _FEW_PAGES = 500
 """So many pages of SQLite's log are moved while others wait."""
@@ -51,6 +54,8 @@ _BEYOND = {
 class Database:
     """The base of `Store`: opens and migrates the database. Thread-safe."""
 
+    _purpose: ClassVar[Purpose] = "either"
+
     def __init__(
         self,
         url: str | os.PathLike[str] | None = None,
@@ -64,7 +69,7 @@ class Database:
         if url is None:
             self._folder = tempfile.TemporaryDirectory(prefix="sardonyx-store-")
             url = Path(self._folder.name, "store.db")
-        self.engine = engines.create(os.fspath(url))
+        self.engine = engines.create(os.fspath(url), purpose=self._purpose)
         self._turns = Turns() if self.engine.dialect.name == "sqlite" else nullcontext()
         self._kept_writer = KeptWriter(self.engine, self._turns) if self.engine.dialect.name == "sqlite" else None
         try:
@@ -174,6 +179,22 @@ class Database:
         """The number of the last change of the subscriptions."""
         with self.reading() as connection:
             return version_of(connection)
+
+
+def check_writable(database: Database, *, may_retry: bool = True) -> None:
+    """Raise the error that a write would meet at its start. It changes nothing, and waits for no other writer."""
+    if database.engine.dialect.name == "sqlite":
+        _ = database.version
+        if not os.access(str(database.engine.url.database), os.W_OK):
+            raise OSError(errno.EROFS, "the store's file is read-only")
+        return
+    try:
+        with database.writing() as connection:
+            engines.execute(connection, "UPDATE store SET version = version WHERE false")
+    except sa.exc.DBAPIError as error:
+        if not (may_retry and is_disconnect(error)):
+            raise
+        check_writable(database, may_retry=False)  # publishing also tries a new connection
 
 
 def version_of(connection: sa.Connection) -> int:

@@ -11,14 +11,17 @@ from typing import Any, cast
 import sqlalchemy as sa
 
 from sardonyx.errors import SettingsError
-from sardonyx.store.db import timeouts, wal
-from sardonyx.store.db.catalog import executor
+from sardonyx.store.db import charsets, sessions, timeouts, wal
+from sardonyx.store.db.catalog import Execute, executor
+from sardonyx.store.db.failures import is_read_only
 from sardonyx.store.db.fence import fence_of
 from sardonyx.store.db.namespace import Lock, Namespace, literal
 from sardonyx.store.db.pool import ClosingPool
-from sardonyx.system.locations import redacted
+from sardonyx.store.db.urls import parse_postgresql
+from sardonyx.system.locations import is_postgresql_url, redacted
 
 __all__ = [
+    "autocommit",
     "close",
     "confine",
     "copy",
@@ -26,7 +29,6 @@ __all__ = [
     "create",
     "enable_wal",
     "execute",
-    "is_pooled",
     "lock",
     "private_connection",
 ]
@@ -42,19 +44,19 @@ WHERE name = 'default_toast_compression' AND source = 'default' AND 'lz4' = ANY 
 """The server has lz4, and nobody has chosen a compression. With pglz, a document costs it three times as much."""
 
 
-def create(url: str, defaults: Mapping[str, str] | None = None) -> sa.Engine:
+def create(url: str, defaults: Mapping[str, str] | None = None, *, purpose: sessions.Purpose = "either") -> sa.Engine:
     """The engine for a file or URL. Raises `SettingsError` unless that is SQLite or PostgreSQL.
 
     `defaults` are parameters of libpq in place of those in `timeouts`; the URL and the environment outrank both.
     """
+    if is_postgresql_url(url):
+        return _postgresql(parse_postgresql(url), defaults or {}, purpose)
     if "://" not in url:
         url = f"sqlite:///{url}"
     try:
         parsed = sa.make_url(url)
-    except sa.exc.ArgumentError:
+    except (sa.exc.ArgumentError, ValueError):
         raise SettingsError(f"{redacted(url)!r} is neither a file nor the URL of a database") from None
-    if parsed.get_backend_name() == "postgresql":
-        return _postgresql(parsed, defaults or {})
     if parsed.get_backend_name() != "sqlite" or parsed.database in (None, "", ":memory:"):
         raise SettingsError(f"{redacted(url)!r} is not a store; give a SQLite file or a PostgreSQL URL")
     return _sqlite(parsed)
@@ -66,26 +68,33 @@ def close(engine: sa.Engine) -> None:
     engine.dispose()
 
 
-def _postgresql(parsed: sa.URL, defaults: Mapping[str, str]) -> sa.Engine:
-    # COPY sends UTF-8, whatever the encoding of the database is.
-    engine = sa.create_engine(
-        parsed.set(drivername="postgresql+psycopg"),
-        connect_args={**timeouts.client_parameters(parsed, defaults), "client_encoding": "UTF8"},
-        poolclass=ClosingPool,
-        max_overflow=_CONNECTIONS,
-        hide_parameters=True,
-    )
+def _postgresql(parsed: sa.URL, defaults: Mapping[str, str], purpose: sessions.Purpose) -> sa.Engine:
+    try:
+        engine = sa.create_engine(
+            parsed,
+            connect_args=timeouts.client_parameters(parsed, defaults),
+            poolclass=ClosingPool,
+            max_overflow=_CONNECTIONS,
+            hide_parameters=True,
+        )
+    except sa.exc.ArgumentError as error:
+        raise SettingsError(f"{redacted(str(parsed))!r} is no valid URL: {error}") from None
 
-    @sa.event.listens_for(engine, "connect", insert=True)
-    def prepare(connection: Any, _record: object) -> None:
-        if is_pooled(connection):
-            # Prepared statements are session state.
-            connection.prepare_threshold = None
-        else:
-            timeouts.set_on_server(connection)
-        connection.commit()
+    @sa.event.listens_for(engine, "do_connect")
+    def connect(_dialect: object, _record: object, _arguments: object, parameters: Mapping[str, Any]) -> Any:
+        return sessions.connect(purpose, parameters)
+
+    @sa.event.listens_for(engine, "handle_error")
+    def leave_read_only_server(context: Any) -> None:
+        if purpose != "lookup" and _must_reconnect(context.connection, context.original_exception):
+            context.is_disconnect = True
 
     return engine
+
+
+def _must_reconnect(connection: sa.Connection | None, error: BaseException) -> bool:
+    """Whether a write has met a read-only server. A caller that has set a savepoint goes on without the write."""
+    return is_read_only(error) and connection is not None and not connection.in_nested_transaction()
 
 
 def _sqlite(parsed: sa.URL) -> sa.Engine:
@@ -169,6 +178,14 @@ def execute(connection: sa.Connection, statement: str, *parameters: object) -> A
         raise _translated(connection, driver, statement, error) from error
 
 
+@contextmanager
+def autocommit(engine: sa.Engine) -> Iterator[Execute]:
+    """A function that runs each query in its own PostgreSQL transaction; it raises as SQLAlchemy does."""
+    with engine.connect().execution_options(isolation_level="AUTOCOMMIT") as connection:
+        settings = sessions.local_settings(connection.connection.dbapi_connection)
+        yield lambda query: execute(connection, settings + query).set_result(-1).fetchall()
+
+
 def lock(connection: sa.Connection, which: Lock) -> None:
     """Wait for an advisory lock, and hold it until the transaction ends. SQLite has one writer, and needs none."""
     if connection.dialect.name == "postgresql":
@@ -203,7 +220,7 @@ def _copying(connection: sa.Connection, statement: str) -> Iterator[Any]:
 
 def _translated(connection: sa.Connection, driver: Any, statement: str, error: Any) -> Exception:
     dialect = connection.dialect
-    if is_lost := dialect.is_disconnect(error, driver, None):
+    if is_lost := dialect.is_disconnect(error, driver, None) or _must_reconnect(connection, error):
         connection.invalidate(error)
         connection.engine.dispose()  # after a restart of the server, the idle connections are dead too
     base = dialect.loaded_dbapi.Error
@@ -235,6 +252,7 @@ def confine(engine: sa.Engine, namespace: Namespace) -> None:
         f"SET LOCAL sardonyx.publishing_schema = {literal(namespace.schema)}"
     )
     with engine.connect() as asking:
+        charsets.detect(asking)
         publishing += "; SET LOCAL default_toast_compression = lz4" if executor(asking)(_MAY_USE_LZ4) else ""
 
     @sa.event.listens_for(engine, "begin")
@@ -242,13 +260,15 @@ def confine(engine: sa.Engine, namespace: Namespace) -> None:
         options = connection.get_execution_options()
         if options.get("isolation_level") == "AUTOCOMMIT":
             return
+        settings = sessions.local_settings(connection.connection.dbapi_connection)
         fence = None if options.get("reads") else fence_of(connection)
         if fence is None:
-            executor(connection)(publishing if options.get("publishes") else statement)
+            executor(connection)(settings + (publishing if options.get("publishes") else statement))
             return
         fence.check()
         # One round trip, as without a fence.
-        cursor = execute(connection, f"{publishing if options.get('publishes') else read_committed}; {fence.prologue}")
+        settings += publishing if options.get("publishes") else read_committed
+        cursor = execute(connection, f"{settings}; {fence.prologue}")
         while cursor.nextset():
             pass
         fence.verify(cursor.fetchall())
@@ -266,11 +286,3 @@ def private_connection(engine: sa.Engine) -> Any:
     if engine.dialect.name == "postgresql":
         connection.autocommit = True
     return connection
-
-
-def is_pooled(connection: Any) -> bool:
-    """Whether a psycopg connection goes through a pooler, so that session state would reach other clients.
-
-    A pooler announces a process id of its own making, since it has to route cancel requests.
-    """
-    return bool(connection.execute("SELECT pg_backend_pid()").fetchone()[0] != connection.info.backend_pid)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 import time
 from collections.abc import Callable
-from typing import Literal, TypeVar
+from typing import Any, Literal, TypeVar
 
 from sqlalchemy import exc
 
@@ -14,6 +14,13 @@ VALUE_ERRORS = (exc.StatementError, OverflowError)
 """What a parameter can raise that its column cannot hold."""
 _CONFLICTS = ("40001", "40P01")
 """A serialisation failure, and a deadlock."""
+UNTRANSLATABLE = ("22021", "22P05")
+"""Bytes that are invalid in an encoding, and a character that an encoding lacks."""
+_REFUSED_VALUES = (*UNTRANSLATABLE, "22001", "22008", "22009")
+"""Also a text that is too long for its column, and a time or UTC offset out of range."""
+_VIOLATIONS = ("23514", "54000")
+"""A check, and the size of an index entry. Without a constraint's name they concern all rows, as when a partition is
+missing or transaction ids have run out."""
 _ATTEMPTS = 30
 _PAUSE_SECONDS = 0.01
 _T = TypeVar("_T")
@@ -36,7 +43,7 @@ def retried(work: Callable[[], _T]) -> _T:
 
 
 def failure_of(error: BaseException) -> Literal["disk_full", "io_error", "out_of_range", "unavailable"] | None:
-    """Why a database operation failed; None for any other error. Unavailable: restarting, locked or unreachable."""
+    """Why a database operation failed; None for any other error. Unavailable: down, locked or read-only."""
     if isinstance(error, exc.TimeoutError):
         return "unavailable"
     cause = getattr(error, "orig", error)
@@ -51,8 +58,22 @@ def failure_of(error: BaseException) -> Literal["disk_full", "io_error", "out_of
         return None
     import psycopg  # slow to import, and SQLite does not need it
 
-    is_lost = error.connection_invalidated or isinstance(cause, psycopg.OperationalError)
+    is_lost = error.connection_invalidated or isinstance(cause, psycopg.OperationalError) or is_read_only(cause)
     return "unavailable" if is_lost or code.startswith("SQLITE_BUSY") else None
+
+
+def is_read_only(error: BaseException) -> bool:
+    """Whether an error of psycopg says that the server does not accept writes."""
+    return getattr(error, "sqlstate", None) == "25006"
+
+
+def is_refused_value(error: BaseException) -> bool:
+    """Whether the database has refused a value, so that repeating is useless, but other rows may succeed."""
+    cause: Any = getattr(error, "orig", error)
+    code = getattr(cause, "sqlite_errorname", None) or getattr(cause, "sqlstate", None)
+    if code in _VIOLATIONS:
+        return cause.diag.constraint_name is not None
+    return code in (*_REFUSED_VALUES, "SQLITE_TOOBIG", "SQLITE_CONSTRAINT_CHECK")
 
 
 def is_disconnect(error: BaseException) -> bool:

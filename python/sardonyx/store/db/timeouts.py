@@ -30,10 +30,12 @@ _SERVER = {
 }
 
 
-def client_parameters(url: sa.URL, defaults: Mapping[str, str]) -> dict[str, str]:
+def client_parameters(url: sa.URL, defaults: Mapping[str, str]) -> dict[str, str | None]:
     """The parameters of libpq to add to a URL: from the environment or a service file, else `defaults`, else ours."""
     given = _configured(url)
-    wanted = {**_CLIENT, **defaults}
+    if given.get("target_session_attrs") == "any":  # libpq's default
+        del given["target_session_attrs"]
+    wanted = {"target_session_attrs": None, **_CLIENT, **defaults}
     return {name: given.get(name, value) for name, value in wanted.items() if name not in url.query}
 
 

@@ -15,6 +15,7 @@ import sqlalchemy as sa
 from sardonyx.notification_ids import NotificationIds, notification_id
 from sardonyx.store import tables
 from sardonyx.store.contents import select_among
+from sardonyx.store.db.column_types import MOMENT, is_substitute
 from sardonyx.store.db.database import has_extras
 from sardonyx.store.details import Details
 from sardonyx.store.records import StoredNotification
@@ -31,9 +32,12 @@ _INLINE_BYTES = 4096
 _notification, _document = tables.notification.c, tables.document.c
 _shared, _derived = tables.shared_result.c, tables.derived_document.c
 _KEYS: Any = sa.bindparam("keys", expanding=True)
+_PAYLOAD = sa.cast(_document.payload, sa.LargeBinary)
+"""SQLite keeps a payload as text if a program inserts it so."""
+_NO_TIME = "is no time in the years 1 to 9999"
 
 
-def _sized(column: sa.Column[Any], size: sa.ColumnElement[int]) -> tuple[Any, Any]:
+def _sized(column: sa.ColumnElement[Any], size: sa.ColumnElement[int]) -> tuple[Any, Any]:
     return size.label("size"), sa.case((size <= _INLINE_BYTES, column)).label("inline")
 
 
@@ -49,8 +53,8 @@ _Row = namedtuple("_Row", NOTIFICATIONS.selected_columns.keys())  # type: ignore
 _DOCUMENTS = sa.select(
     _document.number,
     _document.stream,
-    _document.timestamp,
-    *_sized(_document.payload, sa.func.length(_document.payload)),
+    sa.type_coerce(_document.timestamp, MOMENT),
+    *_sized(_PAYLOAD, sa.func.length(_document.payload)),
 ).where(_document.number.in_(_KEYS))
 _DERIVED = sa.select(
     _derived.document_id, _derived.stream, *_sized(_derived.payload, sa.func.length(_derived.payload))
@@ -61,7 +65,7 @@ _LOAD = {
     "shared": sa.select(_shared.document, _shared.digest, _shared.result).where(
         sa.tuple_(_shared.document, _shared.digest).in_(_KEYS)
     ),
-    "document": sa.select(_document.number, _document.payload).where(_document.number.in_(_KEYS)),
+    "document": sa.select(_document.number, _PAYLOAD).where(_document.number.in_(_KEYS)),
     "derived": sa.select(_derived.document_id, _derived.payload).where(_derived.document_id.in_(_KEYS)),
 }
 
@@ -79,6 +83,8 @@ class Page:
     """Set by readers of the log: the highest number with the page's filter that retention had deleted by then."""
     timestamps: dict[int, datetime] = field(default_factory=dict)
     """By notification number, the time of each document whose payload is included."""
+    faults: dict[int, str] = field(default_factory=dict)
+    """By number, what the notifications lack whose times could not be read."""
 
 
 @dataclass(slots=True)
@@ -141,7 +147,11 @@ def read_page(
         about = (row.number, ids.issued(row, stream), number, row.document_id, stream, row.subscription_id)
         text, data = result.value if result else None, payload.value if payload else None
         page.notifications.append(StoredNotification(*about, row.endpoint, text, row.notified_at, data, said))
-        if payload and payload.timestamp:
+        if is_substitute(row.notified_at):
+            page.faults[row.number] = f"is dated {row.notified_at:%Y-%m-%d}, because its notified_at {_NO_TIME}"
+        if payload and is_substitute(payload.timestamp):
+            page.faults[row.number] = f"is delivered without the timestamp of its document, which {_NO_TIME}"
+        elif payload and payload.timestamp:
             page.timestamps[row.number] = payload.timestamp
     return page
 

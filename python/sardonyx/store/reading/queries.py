@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import sys
 from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 from typing import Any, TypeVar
 
 import sqlalchemy as sa
@@ -16,6 +17,7 @@ from sardonyx.store.documents import LONGEST_MESSAGE
 from sardonyx.store.reading import history, search
 from sardonyx.store.reading.by_subscription import by_subscription
 from sardonyx.store.reading.pages import NOTIFICATIONS, Page, read_page
+from sardonyx.store.reading.unreadable import read_around
 from sardonyx.store.records import (
     Attempt,
     Cause,
@@ -395,10 +397,9 @@ class Queries:
             asked = asked.order_by(_notification.number.desc() if newest else _notification.number).limit(limit)
         else:
             asked = by_subscription(asked, self.scope.stored(subscription_id), newest=newest).limit(limit)
-        with self.store.reading() as connection:
-            page = read_page(
-                connection, self.store.notification_ids, asked, most_bytes, payload_bytes=payload_bytes, longest=longest
-            )
+        read = partial(read_page, most_bytes=most_bytes, payload_bytes=payload_bytes, longest=longest)
+        ids = self.store.notification_ids
+        page = read_around(self.store, asked, lambda connection, query: read(connection, ids, query))
         page.notifications = [self.scope.record(each) for each in page.notifications]
         return page
 

@@ -21,7 +21,8 @@ from uuid import UUID
 import sqlalchemy as sa
 
 from sardonyx.errors import LookupFailedError
-from sardonyx.store.db import engines
+from sardonyx.store.db import engines, sessions
+from sardonyx.store.db.charsets import Charset
 from sardonyx.store.reference_data.settings import LookupSettings
 
 __all__ = ["LookupQuery", "Values"]
@@ -49,8 +50,6 @@ _MAGNITUDES = {
 }
 """The least and the greatest positive number of each floating-point type. `numeric` holds every key."""
 _TEXT_TYPES = ("text", "bpchar")
-_SINGLE_BYTE = re.compile(r"LATIN\d+|ISO_8859_\d|WIN\d+|KOI8[RU]")
-"""Encodings of PostgreSQL whose characters are exactly those of Python's codec."""
 _CONNECT_SECONDS = 2.0
 """The shortest `connect_timeout` of libpq."""
 
@@ -61,7 +60,8 @@ class LookupQuery:
     def __init__(self, settings: LookupSettings, store_url: str) -> None:
         self._seconds = settings.timeout_seconds
         waits = {"connect_timeout": math.ceil(self._seconds), "tcp_user_timeout": math.ceil(2000 * self._seconds)}
-        self._engine = engines.create(settings.database or store_url, {name: str(waits[name]) for name in waits})
+        defaults = {name: str(waits[name]) for name in waits}
+        self._engine = engines.create(settings.database or store_url, defaults, purpose="lookup")
         if self._engine.dialect.name == "postgresql":
             sa.event.listen(self._engine, "connect", _tolerate_times)
         self._rows = f"WITH sardonyx_lookup (k, v) AS (\n{settings.query.strip().rstrip(';')}\n)"
@@ -125,9 +125,11 @@ class LookupQuery:
         """Each result tells the type of the key column; where that is not `kind`, the query is repeated."""
         with self._engine.connect() as connection:
             limit = f"SET LOCAL statement_timeout = {math.ceil(1000 * self._seconds)}"
-            connection.exec_driver_sql(f"SET TRANSACTION READ ONLY; SET LOCAL DateStyle = ISO; {limit}")
             driver: Any = connection.connection.driver_connection
-            keys = _encodable(keys, driver.info.parameter_status("server_encoding") or "")
+            connection.exec_driver_sql(f"SET TRANSACTION READ ONLY; {sessions.local_settings(driver, 'lookup')}{limit}")
+            charset = Charset(driver.info.parameter_status("server_encoding") or "UTF8")
+            if charset.is_limited:  # a key with other characters has no row, and would fail the query
+                keys = [key for key in keys if not charset.missing(key)]
             rows = self._rows.replace("%", "%%")
             while True:
                 key = "k::text" if kind == "text" else "k"
@@ -166,18 +168,6 @@ def _in_thread(query: Callable[[], list[Any]], seconds: float) -> list[Any]:
         raise TimeoutError(f"timeout: no response from the database in {seconds:g} s") from None
 
 
-def _encodable(keys: Collection[str], server_encoding: str) -> Collection[str]:
-    """Without the keys that the database's encoding lacks characters for: they have no row, and would fail the query.
-
-    >>> [_encodable(["é", "€", "ж"], each) for each in ("LATIN1", "WIN1252", "KOI8R", "UTF8")]
-    [['é'], ['é', '€'], ['ж'], ['é', '€', 'ж']]
-    """
-    if not _SINGLE_BYTE.fullmatch(server_encoding):
-        return keys
-    codec = server_encoding.replace("WIN", "cp").replace("KOI8", "koi8_")
-    return [key for key in keys if len(key.encode(codec, "ignore")) == len(key)]
-
-
 def _tolerate_times(connection: Any, _record: object) -> None:
     """A time that Python cannot hold, such as `infinity`, is read as bytes: it fails its key, not the whole query."""
     import psycopg  # slow to import, and only PostgreSQL needs it
@@ -192,7 +182,7 @@ def _tolerate_times(connection: Any, _record: object) -> None:
 
         return type(strict.__name__, (strict,), {"load": load})
 
-    loaders = {"date": times.DateLoader, "timestamp": times.TimestampLoader, "timestamptz": times.TimestamptzLoader}
+    loaders = {"date": times.DateLoader, "timestamp": times.TimestampLoader}
     loaders |= {"time": times.TimeLoader, "timetz": times.TimetzLoader, "interval": times.IntervalLoader}
     for name, strict in loaders.items():
         connection.adapters.register_loader(name, tolerant(strict))

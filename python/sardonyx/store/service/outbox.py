@@ -13,7 +13,7 @@ import sqlalchemy as sa
 
 from sardonyx.model import DeadLetter, Document
 from sardonyx.store import tables
-from sardonyx.store.db.catalog import executor
+from sardonyx.store.db import engines
 from sardonyx.store.db.database import Database
 from sardonyx.store.documents import as_bytes, write_letters
 from sardonyx.store.horizon import Horizon
@@ -88,8 +88,8 @@ class Outbox:
         """The documents after the cursor, in order; fewer if they are large."""
         sizes = sa.select(_document.number, sa.func.length(_document.payload)).where(_document.number > self.cursor)
         if self._horizon is not None:
-            with self._store.engine.connect().execution_options(isolation_level="AUTOCOMMIT") as connection:
-                sizes = sizes.where(_document.number <= self._horizon.advance(executor(connection)))
+            with engines.autocommit(self._store.engine) as execute:
+                sizes = sizes.where(_document.number <= self._horizon.advance(execute))
         with self._store.reading() as connection:
             last, total = self.cursor, 0
             for number, size in connection.execute(sizes.order_by(_document.number).limit(limit)).all():

@@ -8,7 +8,7 @@ import socket
 import threading
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -16,7 +16,7 @@ import sqlalchemy as sa
 from filelock import lock_descriptor
 
 from sardonyx.errors import SettingsError
-from sardonyx.store.db import engines
+from sardonyx.store.db import engines, sessions
 from sardonyx.store.db.catalog import Catalog
 from sardonyx.store.db.namespace import Lock, Namespace, literal
 from sardonyx.store.db.schema import check_not_newer, locate
@@ -28,6 +28,7 @@ _LEASE_SECONDS = 20
 """PostgreSQL ends the lock's session after so long without a heartbeat."""
 _PATIENCE_SECONDS = 10.0
 """A process that was just killed may still hold it."""
+_IS_READ_ONLY = "SELECT pg_is_in_recovery() OR current_setting('default_transaction_read_only')::boolean"
 _log = logging.getLogger("sardonyx")
 
 
@@ -45,7 +46,7 @@ class ServiceLock:
     """
 
     def __init__(self, folder: Path, url: str | None = None, schema: str | None = None) -> None:
-        self._engine = None if url is None else engines.create(url)
+        self._engine = None if url is None else engines.create(url, purpose="writing")
         self._folder, self._schema = folder, schema
         self.reason_to_yield: Callable[[], str | None] = lambda: None
         """While this returns a reason, the advisory lock is left to a standby. It must not block."""
@@ -123,12 +124,10 @@ class ServiceLock:
 
     def _renew_or_take(self, engine: sa.Engine) -> str | None:
         if self._is_held:
-            try:
-                self._connection.execute("SELECT 1")
-            except engine.dialect.loaded_dbapi.Error:
-                self._disconnect()
-            else:
-                return None
+            with suppress(engine.dialect.loaded_dbapi.Error):
+                if not self._connection.execute(_IS_READ_ONLY).fetchone()[0]:
+                    return None
+            self._disconnect()
         if self._connection is None:
             self._connect(engine)
         return self._take(self._connection)
@@ -141,7 +140,7 @@ class ServiceLock:
         finally:
             engine.dispose()
         self._connection = engines.private_connection(engine)
-        self._is_pooled = engines.is_pooled(self._connection)
+        self._is_pooled = sessions.is_pooled(self._connection)
 
     def _disconnect(self) -> None:
         self._is_held = False
@@ -150,9 +149,9 @@ class ServiceLock:
             self._connection = None
 
     def _take(self, connection: Any) -> str | None:
-        if connection.execute("SELECT pg_is_in_recovery()").fetchone()[0]:
+        if connection.execute(_IS_READ_ONLY).fetchone()[0]:
             self._disconnect()  # a replica has advisory locks of its own, and the URL may lead elsewhere next time
-            return "the database is a read-only replica"
+            return sessions.READ_ONLY
         # A pooler lends a session for one transaction only, so one stays open. It has neither a transaction id nor a
         # snapshot, and does not hold back VACUUM.
         scope, function = ("LOCAL", "xact_lock") if self._is_pooled else ("SESSION", "lock")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Collection
 from datetime import datetime, timedelta
+from functools import partial
 from typing import Any
 
 import sqlalchemy as sa
@@ -13,6 +14,7 @@ from sardonyx.store import Store, tables
 from sardonyx.store.db import engines
 from sardonyx.store.prefixes import has_prefix, is_prefixed, prefix_of
 from sardonyx.store.reading.pages import NOTIFICATIONS, Page, read_page
+from sardonyx.store.reading.unreadable import read_around
 from sardonyx.store.service.delivery import deleted
 
 _MANY_FOLLOWED = 300
@@ -30,10 +32,13 @@ def read(
     """The next notifications that fit into a number of bytes, with `deleted_up_to`."""
     asked = _between(after, up_to, limit, _condition(key))
     longest = sys.maxsize if all_payloads else LONGEST_PAYLOAD
-    with store.reading() as connection:
-        page = read_page(connection, store.notification_ids, asked, most_bytes, payload_bytes=longest)
+
+    def read_with_gap(connection: sa.Connection, query: sa.Executable) -> Page:
+        page = read_page(connection, store.notification_ids, query, most_bytes, payload_bytes=longest)
         page.deleted_up_to = deleted.up_to(connection, key)
-    return page
+        return page
+
+    return read_around(store, asked, read_with_gap)
 
 
 def deleted_up_to(store: Store, key: Filter) -> int:
@@ -70,9 +75,8 @@ def read_any(
         wanted |= has_prefix(column) & prefix_of(column).in_(prefixes)
     is_all = None in keys or len(names) + len(prefixes) > _MANY_FOLLOWED
     asked = _between(after, up_to, limit, sa.true() if is_all else wanted)
-    with store.reading() as connection:
-        ids = store.notification_ids
-        return read_page(connection, ids, asked, most_bytes, payload_bytes=LONGEST_PAYLOAD, longest=longest)
+    read_within = partial(read_page, most_bytes=most_bytes, payload_bytes=LONGEST_PAYLOAD, longest=longest)
+    return read_around(store, asked, lambda connection, query: read_within(connection, store.notification_ids, query))
 
 
 def _between(after: int, up_to: int, limit: int, wanted: sa.ColumnElement[bool]) -> sa.Select[*tuple[Any, ...]]:

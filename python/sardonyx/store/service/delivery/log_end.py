@@ -5,7 +5,8 @@ from __future__ import annotations
 import threading
 
 from sardonyx.store import Store
-from sardonyx.store.db.catalog import Execute, executor
+from sardonyx.store.db import engines
+from sardonyx.store.db.catalog import Execute
 from sardonyx.store.horizon import Horizon, sequence_sql
 from sardonyx.store.service.delivery.log import number_before
 
@@ -13,7 +14,7 @@ __all__ = ["LogEnd"]
 
 # Every row up to `end` existed at `seen_at`, so one that was created later has a reissued number.
 _INSPECT = """
-SELECT coalesce((SELECT number FROM {table} WHERE number <= {end} AND extract(epoch FROM notified_at) <= {seen_at}
+SELECT coalesce((SELECT number FROM {table} WHERE number <= {end} AND extract(epoch FROM notified_at) <= '{seen_at}'
         ORDER BY number DESC LIMIT 1), 0),
     (SELECT coalesce(max(number), 0) FROM {table} WHERE number <= {end}),
     coalesce(pg_sequence_last_value({sequence}), 0),
@@ -42,9 +43,9 @@ class LogEnd:
         engine = self._store.engine
         if engine.dialect.name == "sqlite":  # its single writer commits in order
             return number_before(self._store, None)
-        with self._advancing, engine.connect().execution_options(isolation_level="AUTOCOMMIT") as connection:
+        with self._advancing, engines.autocommit(engine) as execute:
             if self.rewound_to is None:
-                self._advance(executor(connection))
+                self._advance(execute)
             return self._end
 
     def _advance(self, execute: Execute) -> None:

@@ -102,7 +102,10 @@ def count_matches(store: Store, up_to: int, *, can_wait: bool = False) -> bool:
 
 def _add(store: Store, rows: Sequence[sa.Row[Any]]) -> None:
     """Add to the counts of some subscriptions, and remember the last of them."""
-    given = json.dumps([tuple(row) for row in rows], default=str)
+    # A time that Python cannot hold was read as bytes.
+    given = json.dumps(
+        list(map(tuple, rows)), default=lambda time: time.decode() if isinstance(time, bytes) else str(time)
+    )
     with store.writing() as connection:
         # In this order, as whoever registers subscriptions does: otherwise each could wait for the other.
         connection.execute(sa.update(tables.store).values(counted_subscription=rows[-1][0]))

@@ -10,6 +10,7 @@ import sqlalchemy as sa
 from sardonyx.errors import SettingsError
 from sardonyx.store import Store, tables
 from sardonyx.store.db import engines
+from sardonyx.store.db.column_types import EXACT_TEXT
 from sardonyx.store.horizon import sequence_sql
 
 __all__ = ["copy_to_postgresql"]
@@ -26,7 +27,9 @@ def copy_to_postgresql(source: Store, target: Store, on_rows: Callable[[int], No
     def rows_of(table: sa.Table) -> Iterator[Sequence[Any]]:
         nonlocal count
         # SQLite keeps a payload as text if a program inserts it so.
-        columns = [sa.cast(it, it.type) if isinstance(it.type, sa.LargeBinary) else it for it in table.c]
+        columns: list[Any] = [sa.cast(it, it.type) if isinstance(it.type, sa.LargeBinary) else it for it in table.c]
+        # COPY takes quoted texts as they are stored.
+        columns = [sa.type_coerce(column, sa.Text) if column.type is EXACT_TEXT else column for column in columns]
         for row in reader.execute(sa.select(*columns).order_by(*table.primary_key)):
             # PostgreSQL refuses NUL, which SQLite has kept where a message or an answer quotes another program.
             yield [it.replace("\0", "\ufffd") if isinstance(it, str) else it for it in row]

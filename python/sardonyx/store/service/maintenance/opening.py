@@ -19,6 +19,8 @@ from sardonyx.store.db.schema import has_store, is_own_file, schemas_with_stores
 from sardonyx.store.horizon import check_sequence
 from sardonyx.store.reading import search
 from sardonyx.store.service.maintenance.backup import has_subscriptions
+from sardonyx.store.store import WritableStore
+from sardonyx.system.locations import is_postgresql_url
 
 __all__ = ["open_store", "start_id_rule"]
 
@@ -68,8 +70,8 @@ def start_id_rule(store: Store, *, records: bool) -> bool:
 
 
 def _open(url: str, schema: str | None, is_in_data_folder: bool) -> Store:
-    if url.startswith(("postgresql://", "postgresql+")):
-        return Store(url, schema=schema, precheck=_check_postgresql)
+    if is_postgresql_url(url):
+        return WritableStore(url, schema=schema, precheck=_check_postgresql)
     if not is_in_data_folder:
         return Store(url, precheck=lambda catalog: _check_sqlite(catalog, url))
     Path(url).touch(mode=0o600)  # it holds the secrets of endpoints
