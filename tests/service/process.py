@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import signal
 import subprocess
@@ -36,12 +37,14 @@ class Process:
             command, stdout=subprocess.PIPE, stderr=self._errors, text=True, env={**os.environ, "PYTHONUNBUFFERED": "1"}
         )
         assert self.process.stdout is not None
-        first = self.process.stdout.readline()
+        is_json = "json" in options
+        lines = (json.loads(line)["message"] if is_json else line for line in iter(self.process.stdout.readline, ""))
+        first = next(lines, "")
         if not first.startswith("Sardonyx listens at "):
             self.end(signal.SIGKILL)
             raise RuntimeError(f"the service did not start: {(folder / 'errors').read_text()[-2000:]}")
         self.url = first.removeprefix("Sardonyx listens at ").strip()
-        self.sign_in = self.process.stdout.readline().split()[-1]
+        self.sign_in = next(lines).split()[-1]
         self.headers = {"Authorization": f"Bearer {(folder / 'data' / 'key').read_text().strip()}"}
 
     def end(self, kind: signal.Signals = signal.SIGINT) -> int:

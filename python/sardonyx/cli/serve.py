@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import logging
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
 import click
 
-from sardonyx.cli import common
+from sardonyx.cli import codes, common
 from sardonyx.cli.relational import SCHEMA
-from sardonyx.system.logs import start_log
+from sardonyx.system.logs import LIFECYCLE, json_line, start_log
 
 DATA = click.option(
     "--data", type=click.Path(file_okay=False, path_type=Path), metavar="DIR",
@@ -30,6 +32,9 @@ CONFIG = click.option(
 )
 @click.option("--feed", "feeds", multiple=True, metavar="URL", help="An RSS or Atom feed to read. May be repeated.")
 @click.option(
+    "--host", metavar="ADDRESS", help="The address to listen on; 0.0.0.0 accepts other machines.  [default: 127.0.0.1]"
+)
+@click.option(
     "--port", type=click.IntRange(0, 65535), help="The port to listen on; 0 picks a free one.  [default: 8484]"
 )
 @SCHEMA
@@ -40,6 +45,7 @@ def serve(
     config: str | None,
     profile: str | None,
     feeds: tuple[str, ...],
+    host: str | None,
     port: int | None,
     schema: str | None,
     log_format: str | None,
@@ -54,28 +60,49 @@ def serve(
       sardonyx serve --profile cap --feed https://example.org/alerts.rss
       sardonyx serve --config service.yaml
     """
-    with common.failures():
+    with _failures(log_format):
         # Its packages are an extra, and take a while to load.
         from sardonyx.service import ServiceSettings
         from sardonyx.service.operations.server import run
 
-        given: dict[str, Any] = {"data": data, "port": port, "schema": schema, "log_format": log_format}
+        given: dict[str, Any] = {"data": data, "host": host, "port": port, "schema": schema, "log_format": log_format}
         settings = ServiceSettings.read(config, **given)
         if profile or feeds:
             stream = {"profile": profile, "sources": [{"feed": feed} for feed in feeds]}
             streams = {**settings.streams, Path(profile or "feeds").resolve().name: stream}
             settings = ServiceSettings.read(config, **given, streams=streams)
 
-        start_log(settings.log_format)
-        logging.getLogger("sardonyx.notices").setLevel(logging.INFO)
+    start_log(settings.log_format)
+    for name in ("sardonyx.notices", LIFECYCLE):
+        logging.getLogger(name).setLevel(logging.INFO)
 
-        def started(address: str, link: str) -> None:
-            click.echo(f"Sardonyx listens at {address}\nSign in, once:  {link}\nStop it with Ctrl-C.")
+    def show(*lines: str) -> None:
+        # The sign-in link is a secret, so it goes to standard output, and not through a logger.
+        click.echo("\n".join(map(json_line, lines) if settings.log_format == "json" else lines))
 
-        def waiting(address: str, reason: str) -> None:
-            click.echo(f"Standing by at {address}: {reason}")
+    def started(address: str, link: str) -> None:
+        show(f"Sardonyx listens at {address}", f"Sign in, once:  {link}", "Stop it with Ctrl-C.")
 
+    def waiting(address: str, reason: str) -> None:
+        show(f"Standing by at {address}: {reason}")
+
+    with _failures(settings.log_format):
         run(settings, started, waiting if standby else None)
+
+
+@contextmanager
+def _failures(log_format: str | None) -> Iterator[None]:
+    """As `common.failures`, but in a JSON log the message that ends the command is JSON too."""
+    try:
+        with common.failures():
+            yield
+    except (click.ClickException, KeyboardInterrupt) as error:
+        if log_format != "json":
+            raise
+        start_log("json")
+        is_interrupt = isinstance(error, KeyboardInterrupt)
+        logging.getLogger(LIFECYCLE).error("%s", "interrupted" if is_interrupt else error)
+        raise click.exceptions.Exit(codes.INTERRUPTED if is_interrupt else codes.FAILED) from error
 
 
 @click.command()

@@ -11,10 +11,21 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import cache
 
-from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram, generate_latest
+from prometheus_client import (
+    CollectorRegistry,
+    Counter,
+    Gauge,
+    GCCollector,
+    Histogram,
+    Info,
+    PlatformCollector,
+    ProcessCollector,
+    generate_latest,
+)
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
+from sardonyx import __version__
 from sardonyx.broker import Broker
 from sardonyx.model import DeadLetter
 from sardonyx.service.delivery.attempts import Attempt
@@ -56,6 +67,9 @@ class Metrics(Collector):
         self.registry.register(self)
         self._state = _State(queries, broker, stalls)
         self.registry.register(self._state)
+        for collector in (ProcessCollector, PlatformCollector, GCCollector):
+            collector(registry=self.registry)
+        Info("sardonyx_build", "The version of Sardonyx.", registry=self.registry).info({"version": __version__})
         self._documents = Counter(
             "sardonyx_documents", "Published documents, by outcome.", ["stream", "outcome"], registry=self.registry
         )

@@ -15,8 +15,8 @@ from sardonyx.errors import SettingsError
 
 __all__ = ["read"]
 
-_OF_COMMANDS = ("SARDONYX_API_KEY", "SARDONYX_URL")
-"""Variables that options of the command line read."""
+_OF_COMMANDS = ("SARDONYX_API_KEY", "SARDONYX_UPGRADE_COPY", "SARDONYX_URL")
+"""Variables that options of the command line, or the store, read."""
 
 S = TypeVar("S", bound=BaseModel)
 

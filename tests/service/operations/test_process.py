@@ -5,8 +5,11 @@ from __future__ import annotations
 import asyncio
 import json
 import os
+import platform
 import signal
 import socket
+import subprocess
+import sys
 import threading
 from datetime import UTC, datetime
 from operator import itemgetter
@@ -17,9 +20,12 @@ import pytest
 import requests
 from click.testing import CliRunner
 
+from sardonyx import __version__
 from sardonyx.cli import main
+from sardonyx.store.db.schema import _known_revisions
 from tests.service.conftest import soon
 from tests.service.process import serving
+from tests.support import forking
 
 
 def test_it_signs_in_once_and_stops_with_open_streams(tmp_path: Path) -> None:
@@ -106,7 +112,54 @@ def test_the_log_has_times_and_levels_and_names_each_notice(tmp_path: Path, log_
     fields = itemgetter("time", "level", "message")
     found = [fields(json.loads(each)) if log_format == "json" else tuple(each.split(" ", 2)) for each in lines]
     assert {each[1:] for each in found} == {
+        (
+            "INFO",
+            f"Sardonyx {__version__} is starting (process {process.process.pid}, Python {platform.python_version()})",
+        ),
+        ("INFO", f"created a store with the schema {_known_revisions()[-1]}"),
+        ("INFO", f"serving on 127.0.0.1, port {process.url.rpartition(':')[2]}"),
+        ("INFO", "stopping on SIGINT"),
+        ("INFO", f"Sardonyx {__version__} has stopped"),
         ("WARNING", "Invalid HTTP request received."),
         ("INFO", "notice: The disk is full"),
     }
     assert {datetime.fromisoformat(each[0]).tzinfo for each in found} == {UTC}
+
+
+def test_the_host_option_and_the_metrics_of_the_process(tmp_path: Path) -> None:
+    with serving(tmp_path, "--host", "127.0.0.2", host="127.0.0.1") as process:
+        assert process.url.startswith("http://127.0.0.2:")
+        with requests.Session() as session:
+            session.trust_env = False  # a proxy's exceptions rarely have this address
+            lines = session.get(f"{process.url}/metrics", headers=process.headers).text.splitlines()
+        assert process.end(signal.SIGTERM) == 0
+    metrics = dict(line.rsplit(" ", 1) for line in lines if not line.startswith("#"))
+    assert metrics[f'sardonyx_build_info{{version="{__version__}"}}'] == "1.0"
+    for name in ("resident_memory_bytes", "cpu_seconds_total", "open_fds", "start_time_seconds"):
+        assert float(metrics[f"process_{name}"]) > 0
+    assert "stopping on SIGTERM" in (tmp_path / "errors").read_text()
+
+
+@pytest.mark.parametrize(
+    ("settings", "option", "message"),
+    [("prot: 1", "--log-format=json", "prot"), ("log_format: json", "--standby", "--standby needs")],
+)
+def test_a_json_log_has_the_error_that_ends_the_command(
+    tmp_path: Path, settings: str, option: str, message: str
+) -> None:
+    (config := tmp_path / "service.yaml").write_text(settings)
+    command = forking.command("serve", "--config", str(config), "--data", str(tmp_path), "--port=0", option)
+    with open(tmp_path / "output", "wb") as output:
+        assert forking.Popen(command, stdout=output, stderr=output).wait() == 2
+    line = json.loads((tmp_path / "output").read_text())
+    assert line["level"] == "ERROR" and message in line["message"]
+
+
+def test_a_json_log_has_uncaught_exceptions() -> None:
+    program = (
+        "import threading; from sardonyx.system.logs import start_log; start_log('json');"
+        "thread = threading.Thread(target=lambda: 1 / 0); thread.start(); thread.join(); {}['key']"
+    )
+    lines = subprocess.run([sys.executable, "-c", program], capture_output=True, check=False).stderr.splitlines()
+    errors = [json.loads(line)["exception"].splitlines()[-1] for line in lines]
+    assert errors == ["ZeroDivisionError: division by zero", "KeyError: 'key'"]

@@ -52,7 +52,9 @@ def test_it_writes_nothing_and_outlasts_an_outage(server, database, tmp_path):
             sql(server, f"ALTER DATABASE {name} ALLOW_CONNECTIONS true")
             await node.says("another process serves the store", times=2)
             assert await node.ends(signal.SIGTERM) == 0
-        assert all(line.startswith("Standing by at http://127.0.0.1:") for line in node.output.splitlines())
+        first, *lines, last = node.output.splitlines()
+        assert "is starting" in first and last.endswith("has stopped")
+        assert all(line.startswith("Standing by at http://127.0.0.1:") for line in lines)
         assert [path.name for path in node.data.iterdir()] == ["lock"]
 
     with (

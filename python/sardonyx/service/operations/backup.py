@@ -14,6 +14,7 @@ from sardonyx.service.settings import STORE_FILE, ServiceSettings
 from sardonyx.store import Store
 from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.db.namespace import identifier
+from sardonyx.store.db.upgrade_copy import without_copies
 from sardonyx.store.service.delivery import claim
 from sardonyx.store.service.delivery.lock import ServiceLock
 from sardonyx.store.service.maintenance.backup import copy_store, identity
@@ -80,7 +81,9 @@ def _restore_to_postgresql(settings: ServiceSettings, source: Path, on_rows: Cal
         size = copy_store(source, copy, skip_numbers=is_backup)
         if is_backup:
             _remove_indexes(settings, source)
-        copy_to_postgresql(stack.enter_context(Store(copy)), target, on_rows)
+        with without_copies():
+            upgraded = stack.enter_context(Store(copy))
+        copy_to_postgresql(upgraded, target, on_rows)
     if is_backup:
         _warn_of_revoked_secrets()
     if names := [name for name, each in settings.lookups.items() if each.database is None]:

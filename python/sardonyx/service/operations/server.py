@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import errno
+import logging
 import os
+import platform
 import resource
+import signal
 import socket
 import sys
 from collections.abc import Awaitable, Callable
@@ -14,6 +17,7 @@ from types import FrameType
 from fastapi import FastAPI
 from starlette.types import ASGIApp, Receive, Scope, Send
 
+from sardonyx import __version__
 from sardonyx.errors import SettingsError
 from sardonyx.profiles import Profile
 from sardonyx.service.api import shortcut
@@ -30,6 +34,7 @@ from sardonyx.service.tenants.keys import read_key_file
 from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.db.fence import DisplacedError
 from sardonyx.store.service.delivery.lock import ServiceLock
+from sardonyx.system.logs import LIFECYCLE
 from sardonyx.system.memory import tune_garbage_collector
 from sardonyx.system.shutdown import end_within
 
@@ -40,6 +45,7 @@ _END_SECONDS = 15
 _SWITCH_SECONDS = 0.0005
 """Threads hand over the interpreter so often; by default a request may wait ten times as long for it."""
 _FILES = 65_536
+_log = logging.getLogger(LIFECYCLE)
 
 
 class Server(Listener):
@@ -55,6 +61,7 @@ class Server(Listener):
         super().__init__(self._app, forwarded_allow_ips=allowed)
         self._service = service
         self._on_start, self._on_displaced = on_start, on_displaced
+        self._signal: signal.Signals | None = None
 
     async def startup(self, sockets: list[socket.socket] | None = None) -> None:
         """Begin to listen."""
@@ -65,10 +72,15 @@ class Server(Listener):
         self._service.stages.channels.listen_on(self.servers[0].sockets[0].getsockname()[1])
         self._on_start(address_of(self.servers[0].sockets[0]))
 
-    def handle_exit(self, sig: int, frame: FrameType | None) -> None:
-        """Begin to stop."""
+    def handle_exit(self, sig: int, frame: FrameType | None) -> None:  # noqa: ARG002
+        """Begin to stop; after a second Ctrl-C, without waiting for requests.
+
+        Uvicorn's own handler would raise the signal again after the shutdown, but an orderly stop has the exit code 0.
+        """
         end_within(_END_SECONDS)
-        super().handle_exit(sig, frame)
+        if self.should_exit and sig == signal.SIGINT:
+            self.force_exit = True
+        self._signal, self.should_exit = signal.Signals(sig), True
 
     async def on_tick(self, counter: int) -> bool:
         """What is to be done ten times a second; True to stop."""
@@ -79,10 +91,9 @@ class Server(Listener):
 
     async def shutdown(self, sockets: list[socket.socket] | None = None) -> None:
         """End event streams, finish requests, and close the service."""
+        _log.info("stopping%s", "" if self._signal is None else f" on {self._signal.name}")
         self._service.log.close()
         await super().shutdown(sockets)
-        # It did what the signal asked for: this is no interruption.
-        self._captured_signals.clear()
 
 
 def _dispatch(app: FastAPI, whole: ASGIApp, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
@@ -113,7 +124,7 @@ def _listen(settings: ServiceSettings) -> socket.socket:
         return socket.create_server((settings.host, settings.port), family=family)
     except OSError as error:
         if error.errno != errno.EADDRINUSE:
-            raise
+            raise OSError(error.errno, f"{error.strerror}; check --host and --port, or these settings") from error
         raise OSError(error.errno, f"{error.strerror}; choose another port with --port") from error
 
 
@@ -131,6 +142,14 @@ def run(
             "--standby needs a database that two processes can share: set `store` to a postgresql:// URL. "
             "On SQLite, let a supervisor restart the service"
         )
+    _log.info("Sardonyx %s is starting (process %d, Python %s)", __version__, os.getpid(), platform.python_version())
+    _serve(settings, on_start, on_wait)
+    _log.info("Sardonyx %s has stopped", __version__)
+
+
+def _serve(
+    settings: ServiceSettings, on_start: Callable[[str, str], None], on_wait: Callable[[str, str], None] | None
+) -> None:
     _allow_files()
     with _listen(settings) as listening:
         try:
@@ -142,6 +161,7 @@ def run(
 
         def started(address: str) -> None:
             tune_garbage_collector()
+            _log.info("serving on %s, port %d", *listening.getsockname()[:2])
             on_start(address, f"{settings.public_url or address}/sign-in?code={service.keys.sign_in_code()}")
 
         sys.setswitchinterval(_SWITCH_SECONDS)

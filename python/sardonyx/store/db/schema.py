@@ -6,7 +6,7 @@ import logging
 import threading
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from pathlib import Path
 
 import sqlalchemy as sa
@@ -14,8 +14,11 @@ import sqlalchemy as sa
 from sardonyx.errors import MissingExtraError, SettingsError
 from sardonyx.store import tables
 from sardonyx.store.db.catalog import Catalog, Component, executor
+from sardonyx.store.db.charsets import charset_of
 from sardonyx.store.db.components import STORE, VERSION_TABLE
 from sardonyx.store.db.namespace import Lock, Namespace, check_schema_name, identifier, literal
+from sardonyx.store.db.upgrade_copy import keeping_copy
+from sardonyx.system.logs import LIFECYCLE
 
 __all__ = ["check_not_newer", "has_store", "is_own_file", "locate", "migrate", "schemas_with_stores"]
 
@@ -41,6 +44,7 @@ _ATTEMPTS = 20
 _PAUSE_SECONDS = 0.8
 
 _log = logging.getLogger("sardonyx")
+_lifecycle = logging.getLogger(LIFECYCLE)
 _alembic = threading.Lock()
 """`alembic.op` is global."""
 
@@ -94,6 +98,7 @@ def migrate(connection: sa.Connection, namespace: Namespace | None = None) -> bo
 
     Returns False if this role may not upgrade the store or its tables stay locked, but `Store` can work on it as it is.
     Raises `SettingsError`, before writing, if one of their names is in use or the store is of a later release.
+    A SQLite store is copied before its upgrade, and that error is also raised if the copy fails.
     """
     namespace = namespace or locate(connection.engine, None)
     catalog = Catalog.of(connection, namespace)
@@ -102,6 +107,11 @@ def migrate(connection: sa.Connection, namespace: Namespace | None = None) -> bo
         # Two processes that open a new store at once: one creates the tables, the other waits.
         catalog.execute(f"SELECT pg_advisory_xact_lock({namespace.lock(Lock.MIGRATION)})")
     if not has_store(catalog):
+        if (encoding := charset_of(connection.dialect).name) != "UTF8":
+            raise SettingsError(
+                f"the database has the encoding {encoding}, but a new store needs UTF8; create a database with "
+                "CREATE DATABASE name ENCODING 'UTF8' TEMPLATE template0"
+            )
         catalog.require_unused(STORE)
         # IF NOT EXISTS would need the privilege to create schemas even if it exists.
         exists = f"SELECT 1 FROM pg_namespace WHERE nspname = {literal(namespace.schema)}"
@@ -112,8 +122,17 @@ def migrate(connection: sa.Connection, namespace: Namespace | None = None) -> bo
         check_not_newer(catalog)
         revision = revisions[0]
     else:
-        revision = _take_over_version(connection, catalog)
-    known = _known_revisions()
+        revision = _shared_revision(catalog)
+    if revision == _known_revisions()[-1] and _revisions(catalog, VERSION_TABLE):
+        return True
+    with nullcontext() if is_postgresql or revision is None else keeping_copy(catalog, revision):
+        return _bring_up_to_date(connection, catalog, revision)
+
+
+def _bring_up_to_date(connection: sa.Connection, catalog: Catalog, revision: str | None) -> bool:
+    known, namespace, is_postgresql = _known_revisions(), catalog.namespace, catalog.dialect == "postgresql"
+    if revision is not None and not _revisions(catalog, VERSION_TABLE):
+        _take_over_version(connection, catalog, revision)
     if revision != known[-1] and (revision is None or _revisions(catalog, VERSION_TABLE)):
         with _if_permitted(connection, revision):
             if is_postgresql and revision is not None:
@@ -148,6 +167,7 @@ def _if_permitted(connection: sa.Connection, revision: str | None) -> Iterator[N
         code = getattr(error.orig, "sqlstate", None) or getattr(error.orig, "sqlite_errorname", None)
         if code not in _POSTPONED or (revision or "") < _OLDEST_USABLE:
             raise
+        _lifecycle.info("the upgrade is postponed, and the store keeps the schema %s: %s", revision, error.orig)
 
 
 def _known_revisions() -> list[str]:
@@ -163,20 +183,24 @@ def _revisions(catalog: Catalog, table: str) -> list[str]:
     ]
 
 
-def _take_over_version(connection: sa.Connection, catalog: Catalog) -> str:
-    """Give a store that has none its own version table; returns its revision.
+def _shared_revision(catalog: Catalog) -> str:
+    """The revision of a store that has no version table of its own."""
+    if catalog.matching_tables({"store": ["counted_subscription"]}):
+        return _LAST_SHARED_REVISION
+    recorded = _revisions(catalog, _SHARED_TABLE)
+    if len(recorded) == 1 and recorded[0] in _known_revisions():
+        return recorded[0]
+    raise SettingsError(f"neither {VERSION_TABLE} nor {_SHARED_TABLE} has the store's version; restore a backup")
+
+
+def _take_over_version(connection: sa.Connection, catalog: Catalog, revision: str) -> None:
+    """Give a store that has none its own version table.
 
     `alembic_version` is ours only if it holds exactly the revision of the store beside it. A role that may not move it
     leaves that to the next one that may.
     """
     catalog.require_unused(Component({}, [VERSION_TABLE], implicit=[f"{VERSION_TABLE}_pkc"]))
     recorded = _revisions(catalog, _SHARED_TABLE)
-    if catalog.matching_tables({"store": ["counted_subscription"]}):
-        revision = _LAST_SHARED_REVISION
-    elif len(recorded) == 1 and recorded[0] in _known_revisions():
-        revision = recorded[0]
-    else:
-        raise SettingsError(f"neither {VERSION_TABLE} nor {_SHARED_TABLE} has the store's version; restore a backup")
     shared, own = map(catalog.namespace.qualified, (_SHARED_TABLE, VERSION_TABLE))
     is_ours = recorded == [revision]
     if is_ours and catalog.dialect == "postgresql":
@@ -196,7 +220,6 @@ def _take_over_version(connection: sa.Connection, catalog: Catalog) -> str:
     with _if_permitted(connection, revision):
         for statement in statements:
             catalog.execute(statement)
-    return revision
 
 
 def _upgrade_in_attempts(connection: sa.Connection, catalog: Catalog, revision: str) -> None:
@@ -231,5 +254,11 @@ def _upgrade(connection: sa.Connection, schema: str | None, revision: str | None
     context = MigrationContext.configure(connection, opts=options)
     with _alembic, Operations.context(context):
         for script in reversed(list(scripts.iterate_revisions("head", revision))):
+            if revision is not None:
+                _lifecycle.info("running migration %s: %s", script.revision, " ".join(script.doc.split()))
             script.module.upgrade()
     context.stamp(scripts, "head")
+    if revision is None:
+        _lifecycle.info("created a store with the schema %s", scripts.get_current_head())
+    else:
+        _lifecycle.info("migrated the store from the schema %s to %s", revision, scripts.get_current_head())

@@ -1,0 +1,113 @@
+"""The copy of a SQLite store with which an upgrade can be undone.
+
+It is taken in the upgrade's transaction, before the first write, so it has exactly the data that is migrated. It gets
+its name only when the migrations have succeeded, so a process that fails and restarts does not pile up copies.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import logging
+import os
+import shutil
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from contextvars import ContextVar
+from itertools import count
+from pathlib import Path
+
+import sqlalchemy as sa
+
+from sardonyx.errors import SettingsError
+from sardonyx.store.db.catalog import Catalog
+from sardonyx.store.db.copies import write_copy
+from sardonyx.system.durable import fsync_path
+from sardonyx.system.logs import LIFECYCLE
+
+__all__ = ["keeping_copy", "without_copies"]
+
+_VARIABLE = "SARDONYX_UPGRADE_COPY"
+_SPARE_BYTES = 256 * 2**20
+"""The room that the copy of a large store must leave, for the migrations and for publishing."""
+_is_enabled = ContextVar("copies_before_upgrade", default=True)
+_log = logging.getLogger(LIFECYCLE)
+
+
+@contextmanager
+def without_copies() -> Iterator[None]:
+    """Upgrade without a copy within this block, for a store that is itself a temporary copy."""
+    token = _is_enabled.set(False)
+    try:
+        yield
+    finally:
+        _is_enabled.reset(token)
+
+
+@contextmanager
+def keeping_copy(catalog: Catalog, revision: str) -> Iterator[None]:
+    """Copy a SQLite store before the block upgrades it from `revision`. The caller holds the write lock.
+
+    Raises `SettingsError` before the block if no copy can be made.
+    """
+    choice = os.environ.get(_VARIABLE)
+    if choice == "off" or not _is_enabled.get() or _is_read_only(catalog):
+        yield
+        return
+    ((file,),) = catalog.execute("SELECT CAST(file AS BLOB) FROM pragma_database_list WHERE name = 'main'")
+    source = Path(os.fsdecode(file))
+    folder = Path(choice) if choice else source.parent
+    # Several stores of one name may share the folder.
+    partial = folder / f"{source.name}.{hashlib.sha256(file).hexdigest()[:8]}.partial"
+    ((size,),) = catalog.execute("SELECT page_count * page_size FROM pragma_page_count, pragma_page_size")
+    try:
+        _copy(source, partial, size)
+        yield
+        target = partial.rename(_unused_path(folder, f"{source.name}.schema-{revision}"))
+        fsync_path(folder)
+    finally:
+        _remove(partial)
+    _log.warning("the store from before the upgrade is kept as %s; delete that file if you will not go back", target)
+
+
+def _is_read_only(catalog: Catalog) -> bool:
+    """Such a store is used without an upgrade."""
+    try:
+        catalog.execute("UPDATE store SET version = version WHERE 0")
+    except sa.exc.DBAPIError as error:
+        if getattr(error.orig, "sqlite_errorname", None) != "SQLITE_READONLY":
+            raise
+        return True
+    return False
+
+
+def _copy(source: Path, partial: Path, size: int) -> None:
+    _remove(partial)  # left by a process that was killed
+    try:
+        _check_room(partial.parent, size + min(size, _SPARE_BYTES))
+        _log.info("copying the store %s (%s) before its upgrade", source, _mebibytes(size))
+        write_copy(source, partial)
+    except (OSError, SettingsError) as error:
+        raise SettingsError(
+            f"{source} cannot be copied to {partial.parent} before its upgrade: {error}. The store is unchanged. "
+            f"The variable {_VARIABLE} can name another folder, or be `off` to upgrade without a copy"
+        ) from error
+
+
+def _check_room(folder: Path, needed: int) -> None:
+    if (free := shutil.disk_usage(folder).free) < needed:
+        raise SettingsError(f"that needs {_mebibytes(needed)}, and only {_mebibytes(free)} are free")
+
+
+def _mebibytes(size: int) -> str:
+    return f"{size / 2**20:,.1f} MiB"
+
+
+def _unused_path(folder: Path, stem: str) -> Path:
+    paths = (folder / (f"{stem}.bak" if number == 1 else f"{stem}.{number}.bak") for number in count(1))
+    return next(path for path in paths if not path.exists())
+
+
+def _remove(database: Path) -> None:
+    for suffix in ("", "-journal", "-wal", "-shm"):
+        with suppress(OSError):
+            os.unlink(f"{database}{suffix}")
