@@ -9,6 +9,7 @@ from collections.abc import Callable, Coroutine, Iterator, Sequence
 from contextlib import closing, contextmanager
 from datetime import UTC, datetime
 from functools import wraps
+from pathlib import Path
 from typing import Any
 
 import pyarrow as pa
@@ -46,14 +47,14 @@ class InProcess:
 
 
 @contextmanager
-def driving(settings: ServiceSettings) -> Iterator[Driver]:
+def driving(settings: ServiceSettings, file: Path | None = None) -> Iterator[Driver]:
     """A driver; the worker of its tasks ends with it."""
-    with closing(Driver(settings.store, settings.schema_name, settings.publishing)) as driver:
+    with closing(Driver(settings.store, settings.schema_name, settings.publishing, file)) as driver:
         try:
             yield driver
         finally:
             if (cached := target._WRITERS.pop(driver.target(None).name, None)) is not None:
-                cached[0].close()
+                cached.resources.close()
 
 
 def run_topics(settings: ServiceSettings, executors: Any = None, **options: Any) -> Counts:
@@ -73,7 +74,8 @@ class Job:
         assert key is not None
         run = Run.begin(driver.store, key)
         assert run is not None
-        self.run, self._task = run, RowTask(driver.target(None), run, run.state(driver.store).options)
+        token, state = driver.prepare(run)
+        self.run, self._task = run, RowTask(driver.target(None, token), run, state.options)
 
     def task(self, *rows: tuple[Any, Any, datetime | None]) -> Counts:
         """Publish rows of an id, a payload and a time."""

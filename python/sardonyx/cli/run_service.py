@@ -43,7 +43,10 @@ def run_service(file: Path, given: Mapping[str, Any], on_batch: Callable[[BatchR
     def report(batch: TopicBatch) -> None:
         on_batch(BatchReport(batch.number, batch.version, batch.counts._asdict(), 0, batch.duration_s, {}))
 
-    with common.interruptible(), closing(Driver(settings.store, settings.schema_name, settings.publishing)) as driver:
+    with (
+        common.interruptible(),
+        closing(Driver(settings.store, settings.schema_name, settings.publishing, file)) as driver,
+    ):
         executors = SparkExecutors(local_session(given["cores"] or 2).sparkContext)
         connections = given["connections"] or CONNECTIONS
         publish_topics(driver, topics, executors, report, trigger_s=trigger_s, connections=connections)
@@ -51,6 +54,7 @@ def run_service(file: Path, given: Mapping[str, Any], on_batch: Callable[[BatchR
 
 def topics_of(settings: ServiceSettings, stream: str | None = None) -> list[Topic]:
     """The topics with `runs_on: spark`, of one stream or of all. Raises `SettingsError` if there is none."""
+    from sardonyx.publishing.shared_settings import servers_of
     from sardonyx.service.connectors.kafka.cluster import clusters_of
     from sardonyx.service.connectors.kafka.settings import TopicSettings
     from sardonyx.store.pipelines import Key
@@ -70,7 +74,11 @@ def topics_of(settings: ServiceSettings, stream: str | None = None) -> list[Topi
     from sardonyx.spark.publishing.topics import Topic  # needs the extra `kafka`
 
     clusters = clusters_of(settings)
-    return [Topic(Key(each.name, name), clusters[each.kafka], str(each.topic)) for name, each in sources]
+    servers = {name: servers_of(cluster) for name, cluster in settings.kafka.items()}
+    return [
+        Topic(Key(source.name, name), clusters[source.kafka], str(source.topic), source.kafka, servers[source.kafka])
+        for name, source in sources
+    ]
 
 
 def _trigger(given: str | None) -> float | None:

@@ -19,7 +19,9 @@ from sardonyx.service.connectors.apprise.stored import open_stored
 from sardonyx.service.maintenance import Maintenance
 from sardonyx.service.publishing.upgrade import adopt_stored
 from sardonyx.service.settings import ServiceSettings
+from sardonyx.service.sharing import share_settings
 from sardonyx.service.wiring import Stages
+from sardonyx.store.db.database import check_writable
 from sardonyx.store.db.fence import DisplacedError
 from sardonyx.store.records import Published
 from sardonyx.store.service.delivery.claim import Claim
@@ -103,6 +105,7 @@ class Service(Account, OldService):
         """Begin to deliver. Raises `SettingsError` as `claim` does."""
         stages = self.stages
         await asyncio.to_thread(self.claim)
+        await asyncio.to_thread(share_settings, stages)
         await stages.feeds.load()  # before any deadline can fire
         await asyncio.to_thread(adopt_stored, self.references)
         await asyncio.to_thread(stages.publishing.save_tenant_joins)
@@ -139,7 +142,7 @@ class Service(Account, OldService):
         """Raise an error if no document can be published, or another process delivers."""
         if self.is_displaced:
             raise DisplacedError
-        _ = self.store.version
+        check_writable(self.store)
         self.stages.publishing.check_room()
 
     async def accept(self, documents: Sequence[Document]) -> list[Published]:

@@ -234,6 +234,8 @@ class Run(NamedTuple):
         added = {name: _pipeline[name] + count for name, count in (counts or Counts())._asdict().items() if count}
         with database.writing(publishes=True) as connection:
             self._update(connection, added | state | ({"batches": _pipeline.batches + 1} if ends_batch else {}))
+            if ends_batch:  # failed tasks have left theirs
+                connection.execute(sa.delete(tables.settings_lease).filter_by(**self.key._asdict()))
 
     def _update(self, connection: sa.Connection, values: Mapping[str, Any]) -> None:
         own = sa.update(tables.pipeline).where(_pipeline.run == self.token)

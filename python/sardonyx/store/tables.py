@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-from datetime import UTC, datetime
-
 from sqlalchemy import (
     BigInteger,
     Boolean,
     Column,
-    DateTime,
     Double,
     ForeignKey,
     Index,
@@ -17,13 +14,13 @@ from sqlalchemy import (
     MetaData,
     Table,
     Text,
-    TypeDecorator,
     UniqueConstraint,
     false,
     func,
 )
 
-from sardonyx.model import in_utc
+from sardonyx.store.db.column_types import EVENT_TIME, EXACT_TEXT, MESSAGE
+from sardonyx.store.db.column_types import MOMENT as MOMENT
 from sardonyx.store.prefixes import has_prefix, prefix_of
 
 __all__ = [
@@ -86,30 +83,6 @@ NUMBER = BigInteger().with_variant(Integer, "sqlite")
 
 _NOW = func.current_timestamp()
 
-
-class _Moment(TypeDecorator[datetime]):
-    """A moment, written in UTC: SQLite would keep the digits and forget the zone."""
-
-    impl = DateTime
-    cache_ok = True
-
-    def process_bind_param(self, value: datetime | None, _dialect: object) -> datetime | None:
-        """What is written or compared."""
-        if value is None:
-            return None
-        try:
-            return in_utc(value)
-        except OverflowError:
-            # Some hours before the first or after the last moment.
-            return value.replace(tzinfo=UTC)
-
-    def process_result_value(self, value: datetime | None, _dialect: object) -> datetime | None:
-        """What is read, with its zone."""
-        return value if value is None or value.tzinfo is not None else value.replace(tzinfo=UTC)
-
-
-MOMENT = _Moment(timezone=True)
-
 store = Table(
     "store",
     metadata,
@@ -157,7 +130,7 @@ subscription = Table(
     Column("silence_told_at", MOMENT),
     Column("is_isolated", Boolean),
     Column("suspended_at", MOMENT),
-    Column("suspended_reason", Text),
+    Column("suspended_reason", MESSAGE),
     Column("size_bytes", NUMBER),
     Column("once_per", Text),
     Column("once_per_seconds", Double),
@@ -214,7 +187,7 @@ document = Table(
     Column("number", NUMBER, primary_key=True),
     Column("document_id", Text, nullable=False),
     Column("stream", Text, nullable=False, server_default=""),
-    Column("timestamp", MOMENT),
+    Column("timestamp", EVENT_TIME),
     Column("received_at", MOMENT, nullable=False, server_default=_NOW),
     Column("payload", LargeBinary, nullable=False),
     UniqueConstraint("stream", "document_id"),
@@ -304,19 +277,19 @@ dead_letter = Table(
     Column("document", NUMBER, ForeignKey("document.number", ondelete="CASCADE"), index=True),
     Column("subscription_id", Text),
     Column("kind", Text, nullable=False),
-    Column("message", Text, nullable=False),
+    Column("message", MESSAGE, nullable=False),
     Column("line", NUMBER),
     Column("column", NUMBER),
     Column("refused_at", MOMENT, nullable=False, server_default=_NOW),
-    Column("document_id", Text, index=True),
-    Column("stream", Text),
+    Column("document_id", EXACT_TEXT, index=True),
+    Column("stream", EXACT_TEXT),
     Column("payload", LargeBinary),
     Column("endpoint", Text),
     Column("notification", NUMBER),
     Column("source_id", Text),
-    Column("content_type", Text),
-    Column("content_encoding", Text),
-    Column("timestamp", MOMENT),
+    Column("content_type", MESSAGE),
+    Column("content_encoding", MESSAGE),
+    Column("timestamp", EVENT_TIME),
     Index("sardonyx_dead_letter_kind", "kind", "refused_at"),
     sqlite_autoincrement=True,
 )
@@ -464,7 +437,7 @@ endpoint = Table(
     Column("failing_since", MOMENT),
     Column("due_at", MOMENT),
     Column("paused_at", MOMENT),
-    Column("paused_reason", Text),
+    Column("paused_reason", MESSAGE),
     Column("gap_up_to", NUMBER),
     Column("changed_at", MOMENT, nullable=False, server_default=_NOW),
     Column("former_secret_expires_at", MOMENT),
@@ -521,7 +494,7 @@ attempt = Table(
     Column("attempted_at", MOMENT, nullable=False),
     Column("duration_ms", Double, nullable=False),
     Column("status", Integer),
-    Column("answer", Text),
+    Column("answer", MESSAGE),
     Index(None, "endpoint", "last_notification"),
     sqlite_autoincrement=True,
 )
@@ -532,13 +505,13 @@ source = Table(
     metadata,
     Column("source_id", Text, primary_key=True),
     Column("stream", Text, primary_key=True),
-    Column("etag", Text),
-    Column("last_modified", Text),
+    Column("etag", EXACT_TEXT),
+    Column("last_modified", EXACT_TEXT),
     Column("checked_at", MOMENT),
     Column("succeeded_at", MOMENT),
     Column("due_at", MOMENT),
     Column("failures", Integer, nullable=False, server_default="0"),
-    Column("error", Text),
+    Column("error", MESSAGE),
     Column("repairs", Text),
     Column("backlog_since", MOMENT),
     Column("withheld_count", NUMBER),
@@ -556,8 +529,8 @@ source_item = Table(
     metadata,
     Column("source_id", Text, primary_key=True),
     Column("stream", Text, primary_key=True),
-    Column("item", Text, primary_key=True),
-    Column("mark", Text, nullable=False),
+    Column("item", EXACT_TEXT, primary_key=True),
+    Column("mark", EXACT_TEXT, nullable=False),
 )
 """The entries and files of sources that are published; what is no longer in its source stays for a week.
 
@@ -578,7 +551,7 @@ feed = Table(
     metadata,
     *(Column(name, Text, primary_key=True) for name in ("source_id", "stream")),
     *(Column(name, Text, nullable=False) for name in ("tenant", "url")),
-    Column("title", Text),
+    Column("title", MESSAGE),
     Column("every_seconds", Double, nullable=False),
     Column("notify_backlog", Boolean, nullable=False),
     Column("added_at", MOMENT, nullable=False),
@@ -701,7 +674,7 @@ join_clock = Table(
 dated_stream = Table(
     "sardonyx_dated_stream",
     metadata,
-    Column("stream", Text, primary_key=True),
+    Column("stream", EXACT_TEXT, primary_key=True),
     Column("is_dated", Boolean, nullable=False),
 )
 """Whether the last document that joins got from a stream has stated its own time."""
@@ -722,7 +695,7 @@ uptime = Table(
 outage = Table(
     "sardonyx_outage",
     metadata,
-    *(Column(name, Text, primary_key=True) for name in ("source", "stream")),
+    *(Column(name, EXACT_TEXT, primary_key=True) for name in ("source", "stream")),
     Column("place", Integer, primary_key=True, autoincrement=False),
     Column("cause", Text, nullable=False),
     Column("since", MOMENT, nullable=False),
@@ -733,8 +706,8 @@ outage = Table(
 condition = Table(
     "sardonyx_condition",
     metadata,
-    *(Column(name, Text, primary_key=True) for name in ("subject", "stream", "kind", "cause")),
-    Column("text", Text, nullable=False),
+    *(Column(name, EXACT_TEXT, primary_key=True) for name in ("subject", "stream", "kind", "cause")),
+    Column("text", MESSAGE, nullable=False),
     Column("since", MOMENT, nullable=False),
     Column("due_at", MOMENT, nullable=False),
     Column("until", MOMENT),
@@ -767,7 +740,8 @@ pipeline = Table(
     Column("options", Text, nullable=False),
     Column("is_revoked", Boolean, nullable=False),
     Column("run", Text, unique=True),
-    *(Column(name, Text) for name in ("error", "topic_id")),
+    Column("error", MESSAGE),
+    Column("topic_id", Text),
     *(Column(name, MOMENT) for name in ("reported_at", "completed_until", "lost_at")),
     Column("interval_seconds", Double),
     Column("end_offsets", NUMBER),
@@ -788,6 +762,24 @@ pipeline_offset = Table(
     Column("next_offset", NUMBER, nullable=False),
 )
 """How far Spark has published the partitions of a topic."""
+
+shared_settings = Table(
+    "sardonyx_shared_settings",
+    metadata,
+    Column("token", Text, primary_key=True),
+    Column("content", Text, nullable=False),
+    Column("is_draining", Boolean, nullable=False),
+)
+"""One row while the service leaves sources to Spark: its publishing settings as JSON, without secrets. While it
+`is_draining`, the service is about to replace it, and no task gets a lease."""
+
+settings_lease = Table(
+    "sardonyx_settings_lease",
+    metadata,
+    Column("lease", Text, primary_key=True),
+    *(Column(name, Text, nullable=False) for name in ("source_id", "stream")),
+)
+"""A row for each portion of messages that a task has begun to publish, and not finished."""
 
 pipeline_document = Table(
     "sardonyx_pipeline_document",

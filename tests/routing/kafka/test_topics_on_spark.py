@@ -25,7 +25,8 @@ from sardonyx.service import Service, ServiceSettings
 from sardonyx.store.pipelines import RevokedError, Run
 from sardonyx.store.service import kafka_offsets
 from tests.service.conftest import soon
-from tests.support.kafka_admin import Administrator
+from tests.support.databases import sql
+from tests.support.kafka_admin import Administrator, until
 from tests.support.servers import kafka
 
 pytest.importorskip("pyspark")
@@ -47,13 +48,14 @@ class Setup:
         self.admin.create(self.topic, partitions=2)
         self.cluster_name = "main"
         self.options: dict[str, Any] = {}
+        self.rules: dict[str, Any] = {}
 
     def settings(self, runs_on: str = "spark") -> ServiceSettings:
         source = {"kafka": self.cluster_name, "topic": self.topic, "group": self.topic, "runs_on": runs_on}
         source |= self.options
         return ServiceSettings(
             data=self._folder, store=self._database, kafka={self.cluster_name: self.admin.cluster},
-            streams={"s": {"sources": [source]}}, broker={"joins": {"grace": "0 s"}},
+            streams={"s": {"sources": [source], **self.rules}}, broker={"joins": {"grace": "0 s"}},
         )  # fmt: skip
 
     @asynccontextmanager
@@ -147,6 +149,42 @@ async def test_a_run_stops_when_the_service_takes_its_topic_back(setup: Setup) -
         with pytest.raises(RevokedError, match="no longer leave"):
             await running
         assert (setup.told(service), service.dead_letters()) == (["j:0-0"], [])
+
+
+@on_event_loop
+async def test_settings_that_change_within_a_batch_lose_and_repeat_nothing(
+    setup: Setup, database: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The service restarts with `events` while the first record is committed, and its offset is not."""
+
+    def advance_late(run: Run, store: Any, topic_id: str, partition: int, offset: int) -> int:
+        if offset == 1 and not is_committed.is_set():
+            is_committed.set()
+            until(lambda: sql(database, "SELECT is_draining FROM sardonyx_shared_settings")[0][0], "the change")
+        return advance(run, store, topic_id, partition, offset)
+
+    advance, is_committed = Run.advance, threading.Event()
+    monkeypatch.setattr(Run, "advance", advance_late)
+    monkeypatch.setattr(ranges, "_RECORDS", 1)
+    monkeypatch.setattr("sardonyx.store.shared_settings._DRAIN_SECONDS", 120)
+    async with setup.serving() as service:
+        service.register(Subscription("door", "/door"))
+    setup.admin.send(setup.topic, [("door-7", "<door/>")] * 4, partition=0)
+    running = asyncio.create_task(setup.run())
+    await soon(is_committed.is_set)
+    setup.rules = {"events": True}
+    async with setup.serving() as service:
+        assert (await running)[:3] == (4, 4, 0)
+        assert len(setup.told(service)) == 4
+
+
+@on_event_loop
+async def test_a_run_with_another_kafka_than_the_service_names_the_key(setup: Setup) -> None:
+    cluster = {"bootstrap.servers": setup.admin.cluster["bootstrap.servers"].replace("127.0.0.1", "localhost")}
+    async with setup.serving() as service:
+        with pytest.raises(PublishingError, match=r"kafka\.main\.bootstrap\.servers has none of the service's"):
+            await asyncio.to_thread(run_topics, setup.settings().model_copy(update={"kafka": {"main": cluster}}))
+        await soon(lambda: "on Spark: kafka.main.bootstrap.servers" in (service.sources()[0].error or ""))
 
 
 @on_event_loop

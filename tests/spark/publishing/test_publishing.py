@@ -11,6 +11,7 @@ import httpx2
 import pytest
 
 from sardonyx.errors import SettingsError
+from tests.service.conftest import client_of, make
 from tests.service.process import serving
 from tests.support import manual
 from tests.support.kafka_admin import until
@@ -18,6 +19,7 @@ from tests.support.kafka_admin import until
 pytest.importorskip("pyspark")
 
 from sardonyx.spark import publish_each_batch
+from tests.spark.spark_support import drop
 
 PASSWORD = "n0t-for-plans"
 
@@ -74,6 +76,25 @@ def test_the_job_of_the_manual(spark: Any, database: str, tmp_path: Path, monkey
     assert any("MapInArrow" in each for each in plans)
     files = [each.read_bytes() for each in (*(tmp_path / "state").rglob("*"), tmp_path / "errors") if each.is_file()]
     assert PASSWORD not in repr([plans, files, names["each"]._driver.target(None)])
+
+
+def test_a_stream_waits_for_a_secret_and_can_be_stopped(spark: Any, store_database: str, tmp_path: Path) -> None:
+    settings = {"store": store_database, "streams": {"shop": {"sources": [{"pipeline": "orders"}]}}}
+    (file := tmp_path / "old.yaml").write_text(json.dumps(settings))
+    drop(tmp_path / "inbox", "0.txt", "<order/>")
+    service = make(tmp_path, **settings, lookups={"credit": {"query": "SELECT 1, 2", "database": store_database}})
+    with client_of(service):
+        until(lambda: bool(service.sources()[0].pipeline), "the grant")
+        publish = publish_each_batch(file, "orders", payload="value", document_id="value")
+        writer = spark.readStream.text(str(tmp_path / "inbox")).writeStream.foreachBatch(publish)
+        query = writer.option("checkpointLocation", str(tmp_path / "state")).start()
+        try:
+            until(lambda: "lookups.credit.database" in (service.sources()[0].error or ""), "the error")
+            assert query.isActive
+        finally:
+            query.stop()
+        until(lambda: not publish._publishing.locked(), "the end of the batch")
+    assert not (tmp_path / "state" / "commits" / "0").exists()
 
 
 def test_sqlite_is_refused(tmp_path: Path) -> None:

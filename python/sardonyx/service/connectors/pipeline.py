@@ -47,4 +47,8 @@ class JobSettings(SourceSettings, frozen=True):
         """The source that follows the job."""
         from sardonyx.service.sources.pipelines import PipelineSource  # settings load without the service
 
-        return PipelineSource(context, Options(self.record, self.skip_repeated_records, None, self.ignore_formatting))
+        return PipelineSource(context, self.spark_options())
+
+    def spark_options(self) -> Options:
+        """The settings of this source that Spark's tasks need."""
+        return Options(self.record, self.skip_repeated_records, None, self.ignore_formatting)

@@ -70,10 +70,9 @@ class PipelineSource(Source):
     async def _grant(self) -> None:
         store, key, options = self._store, self._key, self._options
         state = await asyncio.to_thread(load, store, key)
-        if state is not None and not state.is_revoked and state.options.group == options.group:
-            if state.options != options:
-                await asyncio.to_thread(pipelines.set_options, store, key, options)
-        elif self._start is not None:
+        if state is not None and not state.is_revoked:
+            return  # it got its options when the service shared its settings
+        if self._start is not None:
             await asyncio.to_thread(pipelines.grant, store, key, options, await self._start())
         else:
             await _retire(self._shared, key)

@@ -53,6 +53,11 @@ class Execution:
         """`StreamingQuery.runId`."""
         return str(self._java.runId().toString())
 
+    @private("following a streaming query")
+    def is_active(self) -> bool:
+        """`StreamingQuery.isActive`, which is false as soon as `stop` is called."""
+        return bool(self._java.isActive())
+
     @private("finding the checkpoint of a streaming query")
     def checkpoint(self) -> str:
         """The `checkpointLocation`, as Spark has resolved it."""

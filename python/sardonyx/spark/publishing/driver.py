@@ -1,4 +1,4 @@
-"""`Driver`: the driver's connection to the service's store, and the index that it sends to new workers."""
+"""`Driver`: the driver's connection to the service's store, its settings, and the index for new workers."""
 
 from __future__ import annotations
 
@@ -8,15 +8,21 @@ import threading
 import time
 import uuid
 from collections import deque
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from sardonyx.errors import SardonyxError, SettingsError
 from sardonyx.publishing.settings import PublishingSettings
+from sardonyx.publishing.shared_settings import SharedSettings
 from sardonyx.publishing.writer import open_store
-from sardonyx.spark.publishing.target import Target
-from sardonyx.store import SavedIndex
+from sardonyx.spark.publishing.target import Target, current_state
+from sardonyx.store import SavedIndex, shared_settings
 from sardonyx.store.db.failures import DATABASE_ERRORS
+from sardonyx.store.pipelines import Pipeline, Run
+from sardonyx.store.shared_settings import SettingsChangedError
 
 if TYPE_CHECKING:
     from pyspark import SparkContext
@@ -54,10 +60,13 @@ def reason(error: BaseException) -> str:
 class Driver:
     """Thread-safe."""
 
-    def __init__(self, url: str | None, schema: str | None, settings: PublishingSettings) -> None:
+    def __init__(
+        self, url: str | None, schema: str | None, settings: PublishingSettings, file: Path | None = None
+    ) -> None:
         """Raises `SettingsError` unless `url` is a store in PostgreSQL that a service of this release has opened.
 
-        Raises `PublishingError` if the database cannot be reached.
+        Raises `PublishingError` if the database cannot be reached. The local `settings` supply what the store does
+        not hold; they are read again whenever their `file` changes.
         """
         if not url:
             raise SettingsError(
@@ -73,10 +82,63 @@ class Driver:
         self._shipped: tuple[int, float] | None = None
         """The store's version and the time when an index was last sent."""
         self._broadcasts: deque[FileBroadcast] = deque()
+        self._file, self._file_content = file and file.absolute(), b""
+        self._local, self._broker = settings, settings.broker
+        self.kafka_servers: Mapping[str, Sequence[str]] = {}
+        """By cluster, the service's bootstrap servers as of the last `prepare`."""
 
-    def target(self, context: SparkContext | None) -> Target:
-        """What the tasks of a batch get. Without a `context`, each process indexes the subscriptions itself."""
+    def prepare(self, run: Run) -> tuple[str, Pipeline]:
+        """Before a batch: take the service's current settings. Returns their token, and the state of the source.
+
+        Raises `SettingsMismatchError` while they cannot be taken, `RevokedError`, and the errors of the database.
+        """
+        while True:
+            token, state = current_state(self.store, run)
+            with self._shipping, suppress(SettingsChangedError):
+                self._reread_file()
+                if (token, self._local) != (self._target.token, self._target.local):
+                    self._take_settings(token)
+                return token, state
+
+    def is_replaced(self, token: str) -> bool:
+        """Whether the service is known to have replaced the settings with a token. It waits for a change to end."""
+        with suppress(*DATABASE_ERRORS):
+            return shared_settings.current_token(self.store) != token
+        return False
+
+    def _reread_file(self) -> None:
+        try:
+            if (
+                self._file is not None
+                and self._file.is_file()
+                and (content := self._file.read_bytes()) != self._file_content
+            ):
+                self._file_content = content
+                self._local = PublishingSettings.read(self._file)
+        except (OSError, SettingsError):  # the error may quote a line with a password
+            _LOG.warning("%s is no longer a valid settings file; the run keeps its earlier content", self._file)
+
+    def _take_settings(self, token: str) -> None:
+        shared = SharedSettings.from_json(shared_settings.load(self.store, token))
+        with tempfile.TemporaryDirectory(prefix="sardonyx-settings-") as folder:
+            broker = shared.resolve(self._local, Path(folder)).broker
+        if keys := shared.overridden(self._local):
+            _LOG.warning("the service's settings differ from those of this run, and prevail: %s", ", ".join(keys))
+        if broker != self._broker:  # the index lacks the subscriptions that the former limits refused
+            for file in Path(self._folder.name).glob("*.sdx"):
+                file.unlink()
+            self._target, self._shipped = replace(self._target, index=None), None
+        self._broker, self.kafka_servers = broker, shared.kafka_servers
+        self._target = replace(self._target, local=self._local, token=token)
+
+    def target(self, context: SparkContext | None, token: str | None = None) -> Target:
+        """What the tasks of a batch get. Without a `context`, each process indexes the subscriptions itself.
+
+        Raises `SettingsChangedError` if another thread has taken newer settings than those with the `token`.
+        """
         with self._shipping:
+            if token not in (None, self._target.token):
+                raise SettingsChangedError
             if context is not None and self._is_outdated():
                 self._ship(context)
             return self._target
@@ -91,7 +153,7 @@ class Driver:
         from sardonyx.spark.jvm.broadcast import FileBroadcast, largest_broadcast
 
         version, index = self.store.version, None
-        file = SavedIndex(self.store, self._folder.name, self._target.settings.broker, skips_lookups=True).save()
+        file = SavedIndex(self.store, self._folder.name, self._broker, skips_lookups=True).save()
         if (size := file.stat().st_size) <= largest_broadcast(context):
             self._broadcasts.append(broadcast := FileBroadcast(context, file))
             index = file.name, broadcast

@@ -11,6 +11,7 @@ from collections import defaultdict
 from collections.abc import Mapping
 from contextlib import suppress
 from datetime import UTC, datetime
+from pathlib import Path
 from typing import Any
 
 from pyspark.sql import Column, DataFrame
@@ -19,6 +20,7 @@ from pyspark.sql.streaming.query import StreamingQuery
 
 from sardonyx.errors import SettingsError
 from sardonyx.publishing.settings import PublishingSettings, read_file
+from sardonyx.publishing.shared_settings import SettingsMismatchError
 from sardonyx.spark.interpreters import for_workers
 from sardonyx.spark.jvm.queries import Execution
 from sardonyx.spark.portability import require_classic
@@ -27,12 +29,13 @@ from sardonyx.spark.publishing.row_task import COUNTS, RowTask
 from sardonyx.spark.streams.caught_up import KafkaEnds, is_replay, last_progress, shows_no_backlog
 from sardonyx.store import pipelines
 from sardonyx.store.db.failures import DATABASE_ERRORS
-from sardonyx.store.pipelines import Counts, Run
+from sardonyx.store.pipelines import Counts, Options, Run
 
 __all__ = ["PublishEachBatch", "publish_each_batch"]
 
 _PATIENCE_S = 60.0
 """So long the progress may be unknown before the user is told."""
+_RETRY_S = 2.0
 _LOG = logging.getLogger("sardonyx")
 
 
@@ -54,6 +57,9 @@ def publish_each_batch(
     `document_id` must be the same when Spark repeats a row, which then adds nothing. `timestamp` is the event time
     for joins. The function also takes a table, as `each(df, 0)`. It needs classic Spark and the extra `service`.
 
+    Rows are published by the service's current settings, which are in the store. If these need a secret that the file
+    lacks, a stream waits until the file has it, and a table raises `SettingsError`.
+
     Raises `SettingsError` unless the store is in PostgreSQL, and the service has run with this source. A batch
     raises it if a source of the stream has `failOnDataLoss` off.
 
@@ -64,7 +70,7 @@ def publish_each_batch(
     if connections < 1:
         raise SettingsError(f"connections is {connections}; it must be at least 1")
     said = read_file(service)
-    driver = Driver(said.get("store"), said.get("schema"), PublishingSettings.read(service))
+    driver = Driver(said.get("store"), said.get("schema"), PublishingSettings.read(service), Path(service))
     try:
         key = pipelines.find(driver.store, f"pipeline:{pipeline}")
         if key is None or (run := Run.begin(driver.store, key)) is None:
@@ -100,7 +106,7 @@ class PublishEachBatch:
             try:
                 if (query := Execution.current(batch.sparkSession)) is not None:
                     self._adopt(query)
-                counts = self._publish(batch)
+                counts = self._publish_by_current_settings(batch, query)
                 self._run.report(self._store, counts, ends_batch=True, error=None)
             except Exception as error:
                 self._may_have_partial = True
@@ -128,8 +134,37 @@ class PublishEachBatch:
             self._run.reposition(self._store, query_id, {}, has_lost=former is not None)
         self._adopted = run_id
 
-    def _publish(self, batch: DataFrame) -> Counts:
-        options, context = self._run.state(self._store).options, batch.sparkSession.sparkContext
+    def _publish_by_current_settings(self, batch: DataFrame, query: Execution | None) -> Counts:
+        """Tasks take new settings themselves. The batch is repeated only if a change has made one of them fail."""
+        while True:
+            token, options = self._await_settings(query)
+            try:
+                return self._publish(batch, token, options)
+            except Exception:
+                if not self._driver.is_replaced(token) or (query is not None and not query.is_active()):
+                    raise
+                self._may_have_partial = True
+
+    def _await_settings(self, query: Execution | None) -> tuple[str, Options]:
+        """The token of the service's settings, and the source's options. Only an active query waits for them."""
+        reported = None
+        while True:
+            try:
+                token, state = self._driver.prepare(self._run)
+            except SettingsMismatchError as error:
+                if query is None or not query.is_active():
+                    raise
+                if reported != error.message:
+                    _LOG.warning("%s waits: %s", self._run.key, reported := error.message)
+                self._run.report(self._store, error=reported)
+                time.sleep(_RETRY_S)
+            else:
+                if reported is not None:
+                    self._run.report(self._store, error=None)
+                return token, state.options
+
+    def _publish(self, batch: DataFrame, token: str, options: Options) -> Counts:
+        context = batch.sparkSession.sparkContext
         payload, name, moment = (sf.col(each) if isinstance(each, str) else each for each in self._columns)
         assert name is not None
         assert payload is not None
@@ -137,7 +172,7 @@ class PublishEachBatch:
         rows = batch.select(payload.alias("payload"), name.cast("string").alias("name"), time_us.alias("time_us"))
         if (kind := rows.schema[0].dataType.simpleString()) not in ("binary", "string"):
             raise SettingsError(f"payload must be binary or a string, but it is {kind}")
-        task = for_workers(RowTask(self._driver.target(context), self._run, options))
+        task = for_workers(RowTask(self._driver.target(context, token), self._run, options))
         counts = rows.coalesce(options.tasks(self._connections)).mapInArrow(task, COUNTS)
         return Counts.total(Counts(*row) for row in counts.collect())
 

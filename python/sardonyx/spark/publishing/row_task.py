@@ -11,6 +11,7 @@ from sardonyx.inputs.messages import Message
 from sardonyx.model import DeadLetter, from_microseconds
 from sardonyx.spark.publishing.target import Target
 from sardonyx.store.pipelines import Counts, Options, Run
+from sardonyx.store.shared_settings import SettingsChangedError, leased
 
 __all__ = ["COUNTS", "RowTask"]
 
@@ -29,12 +30,25 @@ class RowTask:
     options: Options
 
     def __call__(self, batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
-        """Publish the rows in their order, and give the `Counts`."""
-        counts = Counts()
-        with self.target.writing(self.run, self.options) as source:
-            for batch in batches:
-                for start in range(0, batch.num_rows, _ROWS):
-                    counts = Counts.total((counts, source.publish(_messages(batch.slice(start, _ROWS)))))
+        """Publish the rows in their order, and give the `Counts`.
+
+        If the service's settings change, the remaining rows are published by the new ones. Rows have no offsets, so
+        a new task would have to begin with the first row again.
+        """
+        counts, target, options = Counts(), self.target, self.options
+        portions = (batch.slice(start, _ROWS) for batch in batches for start in range(0, batch.num_rows, _ROWS))
+        rows = next(portions, None)
+        while rows is not None:
+            try:
+                with target.writing(self.run, options) as source:
+                    while rows is not None:
+                        with leased(source.store, self.run.key):
+                            published = source.publish(_messages(rows))
+                        counts, rows = Counts.total((counts, published)), next(portions, None)
+            except SettingsChangedError:
+                target, options = target.renewed(self.run)
+                if options.ignore_formatting and not self.options.ignore_formatting:
+                    raise  # the driver must repeat the batch in a single task
         yield pa.RecordBatch.from_pylist([counts._asdict()])
 
 

@@ -8,30 +8,53 @@ import time
 from collections import OrderedDict
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 import sqlalchemy as sa
 
 from sardonyx.inputs.messages import Message, MessageReader
 from sardonyx.publishing.settings import PublishingSettings
+from sardonyx.publishing.shared_settings import SettingsMismatchError, SharedSettings
 from sardonyx.publishing.writer import Witness, Writer, open_store
 from sardonyx.spark.task_overhead import reduce_task_overhead
-from sardonyx.store import Store
-from sardonyx.store.pipelines import Counts, Options, Run, add_reformatted
+from sardonyx.store import Store, shared_settings
+from sardonyx.store.pipelines import Counts, Options, Pipeline, Run, add_reformatted
+from sardonyx.store.shared_settings import SettingsChangedError, SettingsFence
 
 if TYPE_CHECKING:
     from pyspark import Broadcast
 
-__all__ = ["SourceWriter", "Target"]
+__all__ = ["SourceWriter", "Target", "current_state"]
 
 _CACHED_WRITERS = 2
-_WRITERS: OrderedDict[str, tuple[Store, Writer]] = OrderedDict()
+_WRITERS: OrderedDict[str, _CachedWriter] = OrderedDict()
 """Those of this Python worker, which runs one task at a time, by `Target.name`."""
 
 
+class _CachedWriter(NamedTuple):
+    resources: ExitStack
+    """Closes the store, and removes the files of the settings."""
+    store: Store
+    writer: Writer
+    token: str
+    local: PublishingSettings
+
+
+def current_state(store: Store, run: Run) -> tuple[str, Pipeline]:
+    """The token of the service's settings, and the state of a source. Raises `RevokedError`, `SettingsMismatchError`.
+
+    The token is read first, so that old options never get past the fence of new settings.
+    """
+    token, state = shared_settings.current_token(store), run.state(store)
+    if token is None:
+        raise SettingsMismatchError("the service has not finished storing its settings; start or restart it")
+    return token, state
+
+
 class SourceWriter(NamedTuple):
-    """Publishes the messages of one source. Its methods raise `RevokedError`, and the errors of the database."""
+    """Publishes the messages of one source. Raises `RevokedError`, `SettingsChangedError` and database errors."""
 
     store: Store
     writer: Writer
@@ -70,34 +93,57 @@ class Target:
     """Unique to a driver, so that a worker keeps no subscriptions of a store that was restored since."""
     url: str = field(repr=False)
     schema: str | None
-    settings: PublishingSettings = field(repr=False)
+    local: PublishingSettings = field(repr=False)
+    """The settings of the driver's file. They supply only what the store does not hold, such as passwords."""
+    token: str = ""
+    """Names the version of the service's settings that tasks publish by, and that `index` was built with."""
     index: tuple[str, Broadcast[Any]] | None = None
     """The name and the content of a saved index, which spares a new worker reading all subscriptions."""
 
     @contextmanager
     def writing(self, run: Run, options: Options) -> Iterator[SourceWriter]:
-        """For one task. Spark keeps idle workers, so the connections end with the task."""
+        """For one task. Spark keeps idle workers, so the connections end with the task.
+
+        Raises `SettingsChangedError` if the `token` is outdated, and `SettingsMismatchError`.
+        """
+        if (cached := _WRITERS.get(self.name)) and (cached.token, cached.local) != (self.token, self.local):
+            _WRITERS.pop(self.name).resources.close()
+        del cached  # frees the former index before the next one is built
         if self.name not in _WRITERS:
             _WRITERS[self.name] = self._open()
             while len(_WRITERS) > _CACHED_WRITERS:
-                _WRITERS.popitem(last=False)[1][0].close()
+                _WRITERS.popitem(last=False)[1].resources.close()
         reduce_task_overhead()
-        store, writer = _WRITERS[self.name]
+        store, writer = _WRITERS[self.name].store, _WRITERS[self.name].writer
         try:
             yield SourceWriter(store, writer, run, options)
+        except SettingsChangedError:
+            _WRITERS.pop(self.name).resources.close()
+            raise
         finally:
             store.engine.dispose()
             store.lookups.disconnect()
 
-    def _open(self) -> tuple[Store, Writer]:
-        with ExitStack() as on_error, ExitStack() as files:
-            store = on_error.enter_context(open_store(self.url, self.schema))
+    def renewed(self, run: Run) -> tuple[Target, Options]:
+        """The target and a source's options under the service's current settings. Raises as `current_state`."""
+        with open_store(self.url, self.schema) as store:
+            token, state = current_state(store, run)
+        return replace(self, token=token, index=None), state.options
+
+    def _open(self) -> _CachedWriter:
+        with ExitStack() as resources, ExitStack() as files:
+            store = resources.enter_context(open_store(self.url, self.schema))
+            shared = SharedSettings.from_json(shared_settings.load(store, self.token))
+            settings_folder = resources.enter_context(tempfile.TemporaryDirectory(prefix="sardonyx-settings-"))
+            settings = shared.resolve(self.local, Path(settings_folder))
+            SettingsFence(store.engine, store.namespace, self.token).install()
+            rule = settings.broker.notification_ids  # the service's, whatever the executor's environment says
+            store.notification_ids.rule, store.notification_ids.warns = rule, rule == "without_stream"
             folder = files.enter_context(tempfile.TemporaryDirectory(prefix="sardonyx-index-"))
             if self.index is not None:
                 from sardonyx.spark.jvm.broadcast import broadcast_file
 
                 name, content = self.index
                 os.symlink(files.enter_context(broadcast_file(content)), os.path.join(folder, name))
-            writer = Writer(self.settings, store, folder)
-            on_error.pop_all()
-        return store, writer
+            writer = Writer(settings, store, folder)
+            return _CachedWriter(resources.pop_all(), store, writer, self.token, self.local)

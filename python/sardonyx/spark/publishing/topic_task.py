@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from contextlib import closing
 from dataclasses import dataclass, field
 from functools import partial
 from typing import NamedTuple
@@ -11,12 +10,13 @@ from typing import NamedTuple
 from sardonyx.kafka.clients import Consumer, KafkaException
 from sardonyx.kafka.cluster import Cluster
 from sardonyx.kafka.completion import HEADER, group_of
-from sardonyx.kafka.ranges import Range, range_reader, read_range
+from sardonyx.kafka.ranges import Range, borrowed_range_reader, read_range
 from sardonyx.kafka.records import read_record
 from sardonyx.spark.publishing.driver import PublishingError, reason
 from sardonyx.spark.publishing.target import SourceWriter, Target
 from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.pipelines import Counts, Options, RevokedError, Run
+from sardonyx.store.shared_settings import SettingsChangedError, leased
 
 __all__ = ["Outcome", "TopicTask", "prefiltered"]
 
@@ -42,6 +42,7 @@ class TopicTask:
     """Any number of attempts may run, also at once: each skips what the store's offsets cover.
 
     The offset moves after the documents are committed. What is published again in between is a duplicate.
+    A change of the service's settings ends the task after its current portion, and the driver starts a new one.
     """
 
     target: Target
@@ -57,14 +58,14 @@ class TopicTask:
         try:
             with (
                 self.target.writing(self.run, self.options) as source,
-                closing(range_reader(self.cluster, str(self.options.group))) as consumer,
+                borrowed_range_reader(self.cluster, str(self.options.group), self.topic) as consumer,
             ):
                 for wanted in ranges:
                     for more in self._publish(source, consumer, wanted):
                         counts = Counts.total((counts, more))
         except KafkaException as error:
             return Outcome(counts, self.cluster.explain(error))
-        except (RevokedError, PublishingError, *DATABASE_ERRORS) as error:
+        except (RevokedError, SettingsChangedError, PublishingError, *DATABASE_ERRORS) as error:
             return Outcome(counts, reason(error))
         return Outcome(counts)
 
@@ -75,6 +76,8 @@ class TopicTask:
             for records, offset in read_range(consumer, self.topic, wanted._replace(start=position)):
                 if any(name == HEADER for each in records for name, _ in each.headers or ()):
                     raise prefiltered(self.topic)
-                yield source.publish([read_record(reader, each, self.topic).message for each in records])
-                if (position := advance(offset)) > offset:
+                with leased(source.store, self.run.key):
+                    yield source.publish([read_record(reader, each, self.topic).message for each in records])
+                    position = advance(offset)
+                if position > offset:
                     break

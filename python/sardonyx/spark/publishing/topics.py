@@ -20,10 +20,12 @@ from sardonyx.errors import SettingsError
 from sardonyx.kafka.clients import KafkaException
 from sardonyx.kafka.cluster import Cluster
 from sardonyx.kafka.ranges import Extent, Probe, Range
+from sardonyx.publishing.shared_settings import SettingsMismatchError
 from sardonyx.spark.publishing.driver import CONNECTIONS, HEARTBEAT_S, Driver, PublishingError, reason
 from sardonyx.spark.publishing.topic_task import Outcome, TopicTask, prefiltered
 from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.pipelines import Counts, Key, Pipeline, RevokedError, Run
+from sardonyx.store.shared_settings import SettingsChangedError
 
 if TYPE_CHECKING:
     from pyspark import SparkContext
@@ -43,6 +45,9 @@ class Topic(NamedTuple):
     key: Key
     cluster: Cluster
     name: str
+    cluster_name: str
+    servers: Sequence[str]
+    """The bootstrap servers, as this run's settings spell them."""
 
 
 class TopicBatch(NamedTuple):
@@ -191,15 +196,19 @@ class _Loop:
                 if self._trigger_s is None:
                     raise SettingsError(f"{self._topic.key}: {missing}")
                 return missing
-            self._publish(self._run)
+            while not self._stop.is_set():
+                with suppress(SettingsChangedError):  # the batch goes on from its offsets, by the new settings
+                    self._publish(self._run)
+                    break
         except (KafkaException, TimeoutError) as error:
             return self._topic.cluster.explain(error)
-        except (PublishingError, *DATABASE_ERRORS) as error:
+        except (PublishingError, SettingsMismatchError, *DATABASE_ERRORS) as error:
             return reason(error)
         return None
 
     def _publish(self, run: Run) -> None:
-        began, state = time.monotonic(), run.state(self._store)
+        began, (token, state) = time.monotonic(), self._driver.prepare(run)
+        self._check_servers()
         probe = self._probe = self._probe or Probe(self._topic.cluster, self._topic.name, str(state.options.group))
         until, extent = datetime.now(UTC), probe.extent()
         if began >= self._search_at:
@@ -210,12 +219,12 @@ class _Loop:
         ranges = [Range(number, starts[number], end) for number, _, end in extent.ranges if starts[number] < end]
         if ranges:
             run.report(self._store, end_offsets=_total(extent), interval_seconds=self._trigger_s or 0)
-            target = self._driver.target(self._executors.context)
+            target = self._driver.target(self._executors.context, token)
             task = TopicTask(target, run, state.options, self._topic.cluster, self._topic.name, extent.topic_id)
             outcomes = self._job(run, probe, task, ranges)
             self._counts = Counts.total([self._counts, *(each.counts for each in outcomes)])
             if error := next((each.error for each in outcomes if each.error), None):
-                raise PublishingError(error)
+                raise SettingsChangedError if self._driver.is_replaced(token) else PublishingError(error)
         done = {"completed_until": until, "end_offsets": _total(extent), "interval_seconds": self._trigger_s or 0}
         run.report(self._store, self._counts, ends_batch=True, error=None, **done)
         counts, self._counts = self._counts, Counts()
@@ -225,6 +234,15 @@ class _Loop:
             self._batches += 1
         with suppress(KafkaException):  # only the store's offsets count
             probe.commit(extent.topic_id, starts | {each.partition: each.end for each in ranges})
+
+    def _check_servers(self) -> None:
+        """Refuse to read another Kafka than the service names. Its credentials are not in the store."""
+        name = self._topic.cluster_name
+        if (servers := self._driver.kafka_servers.get(name)) and set(servers).isdisjoint(self._topic.servers):
+            raise SettingsMismatchError(
+                f"kafka.{name}.bootstrap.servers has none of the service's servers ({', '.join(servers)}). Restart the "
+                "run with the service's setting; if Spark needs another address, write it as ${NAME} in both files"
+            )
 
     def _starts(self, run: Run, probe: Probe, state: Pipeline, extent: Extent) -> dict[int, int]:
         is_same = state.topic_id == extent.topic_id

@@ -11,6 +11,8 @@ from __future__ import annotations
 
 import logging
 import secrets
+from collections.abc import Callable
+from typing import ClassVar, TypeVar
 
 import sqlalchemy as sa
 
@@ -19,12 +21,13 @@ from sardonyx.store import tables
 from sardonyx.store.db.catalog import executor
 from sardonyx.store.db.namespace import Lock, Namespace
 
-__all__ = ["DisplacedError", "Fence", "fence_of"]
+__all__ = ["DisplacedError", "Fence", "TokenFence", "fence_of"]
 
 _DRAIN_TIMEOUT = "2s"
 """How long a takeover waits for the former process's transactions before it aborts them."""
 _LOCK_NOT_AVAILABLE = "55P03"
 _NO_PRIVILEGE = "42501"
+_T = TypeVar("_T")
 _log = logging.getLogger("sardonyx")
 
 
@@ -35,64 +38,86 @@ class DisplacedError(SettingsError):
         super().__init__(message)
 
 
-class Fence:
-    """The exclusive right of one engine to write as the service. Thread-safe."""
+class TokenFence:
+    """Lets an engine write only while a table holds a token. Thread-safe."""
 
-    def __init__(self, engine: sa.Engine, namespace: Namespace) -> None:
-        """Take that right, as soon as the former owner's open transactions have ended or been aborted."""
+    table: ClassVar[sa.Table]
+    lock: ClassVar[Lock]
+    error: ClassVar[Callable[[], SettingsError]]
+    """What a write raises once the token is replaced."""
+    writers: ClassVar[str]
+    """What the log calls the holders of the former token."""
+
+    def __init__(self, engine: sa.Engine, namespace: Namespace, token: str) -> None:
         self.is_lost = False
-        # Random, since a counter would repeat itself after a restore.
-        self._token = secrets.token_hex(16)
-        self._engine, self._namespace = engine, namespace
-        self._key = namespace.lock(Lock.WRITING)
-        self.select_token = f"SELECT token FROM {namespace.qualified(tables.fence.name)}"
+        self._engine, self._namespace, self._token = engine, namespace, token
+        self._key = namespace.lock(self.lock)
+        self.select_token = f"SELECT token FROM {namespace.qualified(self.table.name)}"
         self.prologue = f"SELECT pg_advisory_xact_lock_shared({self._key}); {self.select_token}"
         """What a write transaction begins with, in READ COMMITTED; `verify` takes the last result."""
-        while not self._replace_token():
-            self._abort_writers()
-        engine.update_execution_options(fence=self)
+
+    def install(self) -> None:
+        """Check the token in every later write transaction of the engine."""
+        self._engine.update_execution_options(fence=self)
 
     def verify(self, rows: object) -> None:
-        """Raise `DisplacedError` unless the result of `select_token` is this fence's token."""
+        """Raise `error` unless the result of `select_token` is this fence's token."""
         if rows != [(self._token,)]:
             self.is_lost = True
         self.check()
 
     def check(self) -> None:
-        """Raise `DisplacedError` if a takeover has been noticed; does not ask the database."""
+        """Raise `error` if another token has been noticed; does not ask the database."""
         if self.is_lost:
-            raise DisplacedError
+            raise type(self).error()
 
-    def _replace_token(self) -> bool:
-        try:
-            with self._engine.begin() as connection:
-                executor(connection)(
-                    f"SET TRANSACTION ISOLATION LEVEL READ COMMITTED; SET LOCAL lock_timeout = '{_DRAIN_TIMEOUT}'; "
-                    f"SET LOCAL statement_timeout = 0; SELECT pg_advisory_xact_lock({self._key})"
-                )
-                connection.execute(sa.delete(tables.fence))
-                connection.execute(sa.insert(tables.fence).values(token=self._token))
-        except sa.exc.DBAPIError as error:
-            if getattr(error.orig, "sqlstate", None) != _LOCK_NOT_AVAILABLE:
-                raise
-            return False
-        return True
+    def exclusively(self, write: Callable[[sa.Connection], _T]) -> _T:
+        """Run the transaction that replaces the token, once the open fenced transactions have ended or been aborted."""
+        while True:
+            try:
+                with self._engine.begin() as connection:
+                    executor(connection)(
+                        f"SET TRANSACTION ISOLATION LEVEL READ COMMITTED; SET LOCAL lock_timeout = '{_DRAIN_TIMEOUT}'; "
+                        f"SET LOCAL statement_timeout = 0; SELECT pg_advisory_xact_lock({self._key})"
+                    )
+                    return write(connection)
+            except sa.exc.DBAPIError as error:
+                if getattr(error.orig, "sqlstate", None) != _LOCK_NOT_AVAILABLE:
+                    raise
+            self._abort_writers()
 
     def _abort_writers(self) -> None:
-        """A frozen or unreachable process never ends its transactions. Only a service takes this lock."""
-        holders = self._namespace.select_holders(Lock.WRITING)
+        """A frozen or unreachable process never ends its transactions. Only fenced writers take this lock."""
+        holders = self._namespace.select_holders(self.lock)
         try:
             with self._engine.begin() as connection:
                 aborted = executor(connection)(f"SELECT pg_terminate_backend(pid) FROM ({holders}) AS holders")
         except sa.exc.DBAPIError as error:
             if getattr(error.orig, "sqlstate", None) != _NO_PRIVILEGE:
                 raise
-            _log.warning("waiting for transactions of the former service, which this role may not abort")
+            _log.warning("waiting for transactions of %s, which this role may not abort", self.writers)
         else:
-            _log.warning("aborted %d open transactions of the former service", len(aborted))
+            _log.warning("aborted %d open transactions of %s", len(aborted), self.writers)
 
 
-def fence_of(connection: sa.Connection | sa.Engine) -> Fence | None:
-    """The fence of an engine's writes; None unless a service has claimed its store."""
-    fence: Fence | None = connection.get_execution_options().get("fence")
+class Fence(TokenFence):
+    """The exclusive right of one engine to write as the service. Thread-safe."""
+
+    table, lock, error, writers = tables.fence, Lock.WRITING, DisplacedError, "the former service"
+
+    def __init__(self, engine: sa.Engine, namespace: Namespace) -> None:
+        """Take that right, as soon as the former owner's open transactions have ended or been aborted."""
+        # Random, since a counter would repeat itself after a restore.
+        super().__init__(engine, namespace, secrets.token_hex(16))
+        self.exclusively(self._replace_token)
+        self.install()
+
+    def _replace_token(self, connection: sa.Connection) -> None:
+        connection.execute(sa.delete(tables.fence))
+        connection.execute(sa.insert(tables.fence).values(token=self._token))
+
+
+def fence_of(connection: sa.Connection | sa.Engine) -> TokenFence | None:
+    """The fence of an engine's writes; None unless a service has claimed its store, or it is that of a Spark task."""
+    fence: TokenFence | None = connection.get_execution_options().get("fence")
     return fence

@@ -24,6 +24,7 @@ class Lock(IntEnum):
     WRITING = 7305806227
     QUARANTINE = 7305806228
     REFERENCES = 7305806229
+    SETTINGS = 7305806230
 
 
 @dataclass(frozen=True, slots=True)

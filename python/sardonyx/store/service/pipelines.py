@@ -14,7 +14,7 @@ from sardonyx.store import Store, tables
 from sardonyx.store.pipelines import Key, Options, Pipeline, load_in, replace_offsets
 from sardonyx.store.reading import history
 
-__all__ = ["Start", "Unjoined", "grant", "keys", "mark_joined", "remove", "revoke", "set_options", "unjoined"]
+__all__ = ["Start", "Unjoined", "apply_options", "grant", "keys", "mark_joined", "remove", "revoke", "unjoined"]
 
 _PAGE_ROWS, _PAGE_BYTES = 500, 16 * 2**20
 _queued = tables.pipeline_document.c
@@ -59,11 +59,15 @@ def grant(store: Store, key: Key, options: Options, start: Start | None = None) 
         replace_offsets(connection, key, {} if start is None else start.offsets)
 
 
-def set_options(store: Store, key: Key, options: Options) -> None:
-    """Replace a source's options, from the next batch on."""
-    with store.writing() as connection:
-        own = sa.update(tables.pipeline).filter_by(**key._asdict())
-        connection.execute(own.values(options=json.dumps(options._asdict())))
+def apply_options(connection: sa.Connection, sources: Mapping[Key, Options]) -> None:
+    """Give the granted sources their new options. Revoke those that are not among `sources`, or have another group."""
+    for row in connection.execute(sa.select(tables.pipeline).filter_by(is_revoked=False)).all():
+        key = Key(row.source_id, row.stream)
+        options, update = sources.get(key), sa.update(tables.pipeline).filter_by(**key._asdict())
+        if options is not None and options.group == Options(**json.loads(row.options)).group:
+            connection.execute(update.values(options=json.dumps(options._asdict())))
+        else:
+            connection.execute(update.values(is_revoked=True, run=None))
 
 
 def revoke(store: Store, key: Key) -> Pipeline | None:

@@ -86,10 +86,16 @@ class TopicSettings(SourceSettings, frozen=True):
         from sardonyx.service.connectors.kafka.source import SparkTopicSource, TopicSource  # need the extra `kafka`
 
         cluster = Cluster(f"kafka.{self.kafka}", context.shared.settings.kafka[self.kafka])
-        group = self.group or f"sardonyx-service-{context.service_id}-{context.stream}"
+        group = self._group(context.service_id, context.stream)
         skips_history = cluster.config.get("auto.offset.reset") in ("latest", "largest", "end")
         topic = TopicSource(context, cluster, self._topics[0], group, f"{self.name} {group}" if skips_history else None)
         if self.runs_on == "spark":
-            options = Options(self.record, self.skip_repeated_records, group, self.ignore_formatting)
-            return SparkTopicSource(context, options, topic)
+            return SparkTopicSource(context, self.spark_options(context.service_id, context.stream), topic)
         return topic
+
+    def spark_options(self, service_id: str, stream: str) -> Options:
+        """The settings of this source that Spark's tasks need."""
+        return Options(self.record, self.skip_repeated_records, self._group(service_id, stream), self.ignore_formatting)
+
+    def _group(self, service_id: str, stream: str) -> str:
+        return self.group or f"sardonyx-service-{service_id}-{stream}"
