@@ -1,4 +1,4 @@
-"""The body of a message as the bytes of its documents: content encoding, compression, charset, members and records."""
+"""The body of a message as the bytes of its documents: encoding, prefix, compression, charset, members and records."""
 
 from __future__ import annotations
 
@@ -15,6 +15,7 @@ from sardonyx.inputs.documents import FileReader
 from sardonyx.inputs.encoding import as_bytes
 from sardonyx.inputs.items import Item, Records, each_item
 from sardonyx.inputs.messages import Message
+from sardonyx.inputs.schema_registry import has_prefix, without_prefix
 from sardonyx.inputs.streams import unreadable
 from sardonyx.model import DeadLetter
 from sardonyx.settings import Limits
@@ -34,7 +35,8 @@ def is_plain(message: Message) -> bool:
     """Whether a message has nothing to decode or unpack. Only its first bytes are read."""
     if message.fault is not None or not message.payload:
         return True
-    return not (any(_labels(message.content_type, message.content_encoding)) or is_packed(message.payload))
+    is_labelled = any(_labels(message.content_type, message.content_encoding))
+    return not (is_labelled or is_packed(message.payload) or has_prefix(message.payload))
 
 
 def served(body: bytes, content_type: str | None) -> Message:
@@ -46,7 +48,7 @@ def decoded(message: Message, limits: Limits) -> Message:
     """A message whose payload reads correctly without `content_type` and `content_encoding`, or that has a fault.
 
     The payload may still be packed in a format that is recognised by its content. Only then does a `content_type`
-    remain, for `FileReader.items`. Thread-safe.
+    remain, for `FileReader.items`. Schema Registry's prefix is removed. Thread-safe.
 
     >>> sent = Message(zlib.compress("<é/>".encode("latin-1")), content_encoding="deflate, ISO-8859-1")
     >>> decoded(sent, Limits()).payload.decode()
@@ -54,13 +56,20 @@ def decoded(message: Message, limits: Limits) -> Message:
     """
     body = message.payload
     is_deflated, content_type = _labels(message.content_type, message.content_encoding)
-    if not (is_deflated or content_type) or message.fault is not None or not isinstance(body, bytes):
+    if (
+        not (is_deflated or content_type or has_prefix(body))
+        or message.fault is not None
+        or not isinstance(body, bytes)
+    ):
         return message
     if is_deflated and not is_packed(body):
         try:
             body = _inflated(body, limits.document_bytes)
         except DocumentError as error:
             return message._replace(fault=DeadLetter.of(error))
+    if isinstance(document := without_prefix(body), DocumentError):  # after inflating: deflate may begin with a zero
+        return message._replace(fault=DeadLetter.of(document))
+    body = document
     if content_type and container_format(body[:HEAD_BYTES]) in _COMPRESSIONS:
         # An archive, a large dump and damaged data are left to whoever unpacks the message.
         first = next(FileReader(limits=limits).items(body, "", on_skip=lambda _: None), None)

@@ -21,7 +21,7 @@ def test_the_cases_of_all_ways(queue, tmp_path):
     async def run():
         async with following(tmp_path, streams={"shop": {"sources": [queue.create().source()]}}) as service:
             await put(queue, *(each.body for each in cases), headers=[each.headers for each in cases])
-            await soon(lambda: has_last(service) and len(service.dead_letters()) >= 3)
+            await soon(lambda: has_last(service) and len(service.dead_letters()) >= 4)
             assert_read_alike("queue", *stored_by(service))
             assert "set obey_stream_header" in warnings(service)
             assert "its header timestamp is 'soon'" in warnings(service)

@@ -43,6 +43,11 @@ def packed(compress, codec="utf-8"):
     return lambda text: compress(text.encode(codec))
 
 
+def prefixed(data, schema_id=7):
+    """A message as Schema Registry's serialisers write it."""
+    return b"\0" + schema_id.to_bytes(4) + data
+
+
 def deflated(name, outcome, encode, label="deflate", **by_way):
     return case(name, outcome, {"content-encoding": label}, encode, **by_way)
 
@@ -92,6 +97,18 @@ CASES = [
         "* *",
         encode=lambda text: zipped({"a.xml": text.encode(), "b.xml": f"{text}\n".encode()}),
         pipeline="!encoding",
+    ),
+    case("schema prefix", encode=packed(prefixed)),
+    case("schema prefix and charset", "*", LATIN, packed(prefixed, "latin-1")),
+    case("schema prefix that begins like UTF-32", encode=lambda text: prefixed(text.encode(), ord("<") << 8)),
+    case("schema prefix and Avro", "!encoding", encode=lambda text: prefixed(b"\x54" + text.encode())),
+    deflated("deflated schema prefix", "*", packed(lambda data: zlib.compress(prefixed(data)))),
+    case("UTF-16 that begins with a zero", encode=packed(bytes, "utf-16-be"), declared="UTF-16"),
+    case(
+        "UTF-32 that begins with a zero",
+        "*",
+        {"content-type": "text/xml; charset=utf-32be"},
+        packed(bytes, "utf-32-be"),
     ),
     case("malformed", "!not_well_formed", encode=lambda text: text[:-2].encode()),
     case("last", "id-last", {"document-id": "id-last"}),

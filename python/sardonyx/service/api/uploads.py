@@ -244,7 +244,12 @@ class Upload:
     def _decoded(self, body: bytes) -> bytes:
         """A body that is not packed. A body that is to be refused for its size is not copied."""
         limits = self._service.settings.broker.limits
-        return body if len(body) > limits.document_bytes else as_bytes(decoded(self._message(body), limits).payload)
+        if len(body) > limits.document_bytes:
+            return body
+        message = decoded(self._message(body), limits)
+        if message.fault is not None:
+            raise Problem(422, message.fault.kind, message.fault.message)
+        return as_bytes(message.payload)
 
     def _document(self, payload: bytes) -> Document:
         return Document(self._document_id or "", payload, self.stream, self._timestamp)

@@ -1,4 +1,4 @@
-"""Compressed payloads in a column, unpacked on the workers in batches of bounded size."""
+"""Payloads that are compressed or behind Schema Registry's prefix, unpacked on the workers in bounded batches."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from sardonyx._core import container_format
 from sardonyx.errors import DocumentError, EncodingError
 from sardonyx.inputs.containers import HEAD_BYTES
 from sardonyx.inputs.documents import FileReader
+from sardonyx.inputs.schema_registry import has_prefix, without_prefix
 from sardonyx.settings import Limits
 
 __all__ = ["only_document", "unpacked"]
@@ -20,7 +21,7 @@ __all__ = ["only_document", "unpacked"]
 BATCH_BYTES = 16 * 1024 * 1024
 """Unpacked bytes after which a batch ends."""
 
-_STARTS_XML = np.isin(np.arange(256), list(b"<\0\xfe\xff"))
+_STARTS_XML = np.isin(np.arange(256), list(b"<\xfe\xff"))
 _PADDING = np.isin(np.arange(256), list(b" \t\r\n\xef\xbb\xbf"))
 """White space and a byte order mark, which may precede XML and wrappers alike."""
 _PADDING_BYTES = 16
@@ -52,7 +53,9 @@ def unpacked(
 
 
 def only_document(payload: bytes, reader: FileReader) -> bytes | DocumentError:
-    """The one document in compressed data or an archive, or why there is not exactly one."""
+    """The one document in compressed data, in an archive or behind a prefix, or why there is not exactly one."""
+    if has_prefix(payload):
+        return without_prefix(payload)
     found = [item.payload for item in islice(reader.items(payload, "payload", on_skip=lambda _: None), 2)]
     if errors := [each for each in found if isinstance(each, DocumentError)]:
         return DocumentError(errors[0].message, kind=errors[0].kind)  # without frames, which hold what was read
@@ -65,7 +68,7 @@ def only_document(payload: bytes, reader: FileReader) -> bytes | DocumentError:
 
 
 def _packed_rows(payloads: pa.Array) -> set[int]:
-    """The rows that are compressed or archives. XML is ruled out by its first bytes, without a call for each row."""
+    """The rows that need `only_document`. XML is ruled out by its first bytes, without a call for each row."""
     is_large = pa.types.is_large_binary(payloads.type)
     if not (is_large or pa.types.is_binary(payloads.type)) or not payloads.total_values_length:
         return set()
@@ -79,4 +82,5 @@ def _packed_rows(payloads: pa.Array) -> set[int]:
             break
         starts += is_padded
     others = np.flatnonzero(~_STARTS_XML[first_bytes]).tolist()
-    return {row for row in others if container_format((payloads[row].as_py() or b"")[:HEAD_BYTES])}
+    heads = ((row, (payloads[row].as_py() or b"")[:HEAD_BYTES]) for row in others)
+    return {row for row, head in heads if has_prefix(head) or container_format(head)}

@@ -26,6 +26,7 @@ from sardonyx.inputs.documents import FileReader
 from sardonyx.inputs.encoding import as_bytes
 from sardonyx.inputs.entities import Entities
 from sardonyx.inputs.items import Item, Records
+from sardonyx.inputs.schema_registry import without_prefix
 from sardonyx.inputs.streams import unreadable
 from sardonyx.settings import Limits
 from sardonyx.spark.accumulators import logging_on_driver
@@ -150,7 +151,9 @@ class SplitTask:
             if (content := file.files[self.content][file.row].as_py()) is None:
                 return [Item("", None, MissingPayloadError("the payload is null"))]
             content_type = self.content_type and file.files[self.content_type][file.row].as_py()
-            return reader.runs(as_bytes(content), path or "", content_type=content_type)
+            if isinstance(body := without_prefix(as_bytes(content)), DocumentError):
+                return [reader.failure(body)]
+            return reader.runs(body, path or "", content_type=content_type)
         self._note_opened(path, None)
         if file.error is not None:
             return [reader.failure(unreadable(file.error))]
