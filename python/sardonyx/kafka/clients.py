@@ -13,6 +13,8 @@ from operator import methodcaller
 from typing import Any, TypeVar
 
 from sardonyx.errors import MissingExtraError, SettingsError
+from sardonyx.kafka import oauth
+from sardonyx.kafka.idle_clients import IdleClients
 from sardonyx.kafka.records import UNREADABLE, Received
 
 try:
@@ -50,6 +52,7 @@ __all__ = [
     "TopicCollection",
     "TopicPartition",
     "admin",
+    "borrowed_reader",
     "commit_with",
     "committed",
     "concurrently",
@@ -151,11 +154,23 @@ _CONSUMERS_ONLY = ("auto.offset.", "check.crcs", "fetch.", "group.", "heartbeat.
 _PRODUCERS_ONLY = ("acks", "batch.", "compression.", "delivery.", "linger.", "message.send.", "message.timeout.",
                    "queue.buffering.", "request.required.", "retries", "sticky.", "transaction.")  # fmt: skip
 
+_READERS: IdleClients[Consumer] = IdleClients(methodcaller("close"))
+_ADMINS: IdleClients[AdminClient] = IdleClients(lambda _: None)  # one disconnects when its last user drops it
+
 
 def _for(cluster: Mapping[str, Any], others: tuple[str, ...]) -> dict[str, Any]:
-    """The settings without those that are for another kind of client, of which librdkafka would warn."""
+    """The settings without those that are for another kind of client, of which librdkafka would warn.
+
+    A token callback that they name is imported and tried, which raises `SettingsError` and `KafkaException`.
+    """
+    settings = oauth.for_librdkafka(cluster)
+    if isinstance(callback := settings.get(oauth.CALLBACK), oauth.TokenCallback):
+        try:
+            callback()  # a new client would wait for ten seconds, and then fail without the cause
+        except oauth.TokenError as error:
+            raise KafkaException(KafkaError(KafkaError._AUTHENTICATION, str(error))) from None
     # A `transactional.id` in copied settings belongs to another application.
-    return {name: value for name, value in cluster.items() if not name.startswith((*others, "transactional.id"))}
+    return {name: value for name, value in settings.items() if not name.startswith((*others, "transactional.id"))}
 
 
 def _dotted(own: Mapping[str, Any]) -> dict[str, Any]:
@@ -195,9 +210,35 @@ def consumer(cluster: Mapping[str, Any], group: str, **own: Any) -> Consumer:
     return Consumer(settings | _dotted(own), logger=LOG)
 
 
-def reader(cluster: Mapping[str, Any], group: str) -> Consumer:
+def reader(cluster: Mapping[str, Any], group: str, **own: Any) -> Consumer:
     """A consumer for a short look, which is soon told that there is no more."""
-    return consumer(cluster, group, enable_partition_eof=True, fetch_wait_max_ms=10)
+    return consumer(cluster, group, **{"enable_partition_eof": True, "fetch_wait_max_ms": 10, **own})
+
+
+@contextmanager
+def borrowed_reader(cluster: Mapping[str, Any], group: str, topic: str, **own: Any) -> Iterator[Consumer]:
+    """A `reader` of a topic for a block that runs often. With OAuth, later blocks reuse the reader and its token.
+
+    A reader whose block raises `KafkaException` is closed, so that a retry signs in again. Thread-safe.
+    """
+    settings, is_reusable = {**cluster, "group.id": group, **own}, oauth.uses_oauth(cluster)
+    kept = _READERS.take(settings) if is_reusable else None
+    client = reader(cluster, group, **own) if kept is None else kept
+    try:
+        if kept is not None:
+            while client.poll(0) is not None:  # errors from its idle time say nothing about this block
+                pass
+            client.list_topics(topic, WAIT_S)  # the topic may have new partitions, or have been re-created
+        yield client
+    except KafkaException:
+        is_reusable = False
+        raise
+    finally:
+        if is_reusable:
+            client.unassign()
+            _READERS.keep(settings, client)
+        else:
+            client.close()
 
 
 def producer(cluster: Mapping[str, Any], transactional_id: str, timeout_ms: int = 30_000, **own: Any) -> Producer:
@@ -228,7 +269,20 @@ def plain_producer(cluster: Mapping[str, Any]) -> Producer:
 
 
 def admin(cluster: Mapping[str, Any]) -> AdminClient:
-    """A client for topics and groups. Keep it until its futures are done."""
+    """A client for topics and groups. Keep it until its futures are done.
+
+    With OAuth, callers share a client and its token, unless they ask for its errors with an `error_cb`.
+    """
+    if not oauth.uses_oauth(cluster) or "error_cb" in cluster:
+        return _new_admin(cluster)
+    if (client := _ADMINS.take(cluster)) is None:
+        client = _new_admin(cluster)
+    _ADMINS.keep(cluster, client)
+    client.poll(0)  # drains its log queue
+    return client
+
+
+def _new_admin(cluster: Mapping[str, Any]) -> AdminClient:
     settings = _for(cluster, _CONSUMERS_ONLY + _PRODUCERS_ONLY)
     # Its requests go to the broker that the last metadata named as controller. If that one dies, they all time out
     # until the next refresh, which by default is five minutes away.

@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from sardonyx.errors import MissingExtraError, SardonyxError, SettingsError
+from sardonyx.kafka.oauth import without_sign_in
 from sardonyx.system.redaction import redact
 from sardonyx.system.variables import expand
 
@@ -31,8 +32,8 @@ class Cluster:
         self._secrets = [str(value) for name, value in self.config.items() if _SECRET.search(name) and value]
         try:
             # Without servers, librdkafka only checks the settings.
-            Producer(self.config | {"bootstrap.servers": "", "log_level": 0})
-        except (KafkaException, TypeError, ValueError) as error:
+            Producer(without_sign_in(self.config) | {"bootstrap.servers": "", "log_level": 0})
+        except (KafkaException, SettingsError, TypeError, ValueError) as error:
             raise SettingsError(f"{place}: {self.explain(error)}") from None
 
     def explain(self, error: BaseException) -> str:

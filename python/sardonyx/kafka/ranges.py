@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterator, Mapping
+from contextlib import AbstractContextManager
 from typing import NamedTuple
 
 from sardonyx.kafka import clients
@@ -13,7 +14,7 @@ from sardonyx.kafka.completion import Completion, group_of
 from sardonyx.kafka.connection import CHECK_SECONDS, Connection
 from sardonyx.kafka.records import Received
 
-__all__ = ["Extent", "Probe", "Range", "range_reader", "read_range"]
+__all__ = ["Extent", "Probe", "Range", "borrowed_range_reader", "read_range"]
 
 _EARLIEST, _LATEST = -2, -1
 """The timestamps that ask Kafka for the start and for the end of a partition."""
@@ -94,10 +95,10 @@ class Probe:
         self._consumer.close()
 
 
-def range_reader(cluster: Cluster, group: str) -> clients.Consumer:
-    """A consumer for `read_range`, which the caller closes. It does not join the group."""
+def borrowed_range_reader(cluster: Cluster, group: str, topic: str) -> AbstractContextManager[clients.Consumer]:
+    """A `clients.borrowed_reader` for `read_range`. It does not join the group."""
     # By default, librdkafka hands out a record that was damaged on the broker's disk.
-    return clients.reader({"check.crcs": True, **cluster.config}, group)
+    return clients.borrowed_reader({"check.crcs": True, **cluster.config}, group, topic)
 
 
 def read_range(consumer: clients.Consumer, topic: str, wanted: Range) -> Iterator[tuple[list[Received], int]]:

@@ -97,8 +97,8 @@ class Ledger:
 
     def _load_snapshots(self, offsets: dict[int, int]) -> None:
         # These records are known to be committed, and an open transaction before them must not hide them.
-        options = {"isolation_level": "read_uncommitted", "fetch_wait_max_ms": 10}
-        with closing(clients.consumer(self._settings.cluster(), self._settings.group, **options)) as reader:
+        options = {"isolation_level": "read_uncommitted", "enable_partition_eof": False}
+        with clients.borrowed_reader(self._settings.cluster(), self._settings.group, self._topic, **options) as reader:
             reader.assign([TopicPartition(self._topic, number, offset) for number, offset in offsets.items()])
             deadline = time.monotonic() + clients.WAIT_S
             while offsets:
