@@ -35,6 +35,12 @@ def repository() -> Path:
 
 
 @pytest.fixture
+def postgresql_servers(request: pytest.FixtureRequest) -> postgresql.Servers:
+    """The folder of all PostgreSQL servers, for a test that starts further ones."""
+    return request.config.stash[_SERVERS]
+
+
+@pytest.fixture
 def server(request: pytest.FixtureRequest) -> str:
     """The URL of the PostgreSQL server that all workers share, or with the marker `private_server` of the worker's own.
 

@@ -18,7 +18,7 @@ from sardonyx.relational import Matcher, install, listen, update
 from sardonyx.relational.installation import Position
 from sardonyx.store import Store
 from tests.relational.waiting import SOON, make, told
-from tests.support.databases import ADVISORY_WAITS, empty_database, sql, unchanged
+from tests.support.databases import ADVISORY_WAITS, empty_database, sql, store_in_encoding, unchanged
 from tests.support.stored_documents import insert, letters, notified
 
 INSERT = "INSERT INTO document (document_id, payload) VALUES (%s, %s)"
@@ -234,12 +234,12 @@ def test_roles_that_own_nothing(database: str) -> None:
 
 
 def test_a_database_in_latin1(server: str) -> None:
-    """`install` refuses it before writing; a process matches there."""
+    """`install` refuses it before writing; a process matches in a store that exists there."""
     url = empty_database(server, "ENCODING 'LATIN1' LOCALE 'C' TEMPLATE template0")
     with unchanged(url, may_add=False):
         done = CliRunner().invoke(main, ["relational", "install", url])
     assert done.exit_code == 2 and "LATIN1" in done.output
-    with Store(url) as store, closing(Matcher(store)) as matcher:
+    with Store(store_in_encoding(server, "LATIN1")) as store, closing(Matcher(store)) as matcher:
         store.register_many([("é", "/é[. = 'é']")])
         assert matcher.match_batch(["<é>é</é>"]).ids() == [["é"]]
 

@@ -9,11 +9,13 @@ from contextlib import closing, contextmanager
 from functools import cache
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import duckdb
 import psycopg
 
 from sardonyx.store import Store
+from sardonyx.store.db.charsets import Charset
 
 Database = str | Path
 """The URL of a PostgreSQL database, or a file of SQLite or (with the suffix .duckdb) DuckDB."""
@@ -73,7 +75,9 @@ def _dialect(database: Database) -> str:
 
 def _connect(database: Database) -> closing[Any]:
     if isinstance(database, str):
-        return closing(psycopg.connect(database, autocommit=True, prepare_threshold=None))
+        session = psycopg.connect(database, autocommit=True, prepare_threshold=None, client_encoding="UTF8")
+        session.execute("SET DateStyle = ISO")  # psycopg reads no other style; PgBouncer keeps it for each client
+        return closing(session)
     if _dialect(database) == "duckdb":
         return closing(duckdb.connect(database))
     connection = sqlite3.connect(database, isolation_level=None)
@@ -118,6 +122,14 @@ def empty_database(server: str, options: str = "") -> str:
     name = f"test_{uuid.uuid4().hex}"
     sql(server, f"CREATE DATABASE {name} {options}")
     return server.replace("/postgres?", f"/{name}?")
+
+
+def store_in_encoding(server: str, encoding: str) -> str:
+    """The URL of a store in a new database that is not UTF8, as only earlier releases create it."""
+    url = empty_database(server, f"ENCODING '{encoding}' LOCALE 'C' TEMPLATE template0")
+    with mock.patch("sardonyx.store.db.schema.charset_of", return_value=Charset("UTF8")):
+        Store(url).close()
+    return url
 
 
 @cache

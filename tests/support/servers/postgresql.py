@@ -16,7 +16,7 @@ import tarfile
 import tempfile
 import time
 import zipfile
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
@@ -57,7 +57,8 @@ class Servers:
             fcntl.flock(lock, fcntl.LOCK_EX)
             if not (home / "data" / "postmaster.pid").exists():
                 self._unpack()
-                self._start(home, parameters)
+                self._create(home)
+                self.start(name, **parameters)
         return f"postgresql://postgres@/postgres?host={home}"
 
     def crash(self, name: str) -> None:
@@ -82,15 +83,26 @@ class Servers:
         (self.folder / "unpacking").rename(self.folder / "programs")
         self.folder.chmod(0o755)
 
-    def _start(self, home: Path, parameters: Mapping[str, str]) -> None:
-        data, log = home / "data", home / "log"
+    def _create(self, home: Path) -> None:
+        data = home / "data"
         home.mkdir()
         if account := _account():
             os.chown(home, account["user"], account["group"])
         self._run("initdb", "-D", data, "-U", "postgres", "-E", "UTF8", "--locale=C.UTF-8", "--no-sync")
+
+    def shut_down(self, name: str) -> None:
+        """Stop a server in order, so that its replicas get all that it has committed."""
+        self._run("pg_ctl", "-D", self.folder / name / "data", "-w", "-t", 300, "-m", "fast", "stop")
+
+    def start(self, name: str, **parameters: str) -> None:
+        """Start a server that exists, and is stopped."""
+        home = self.folder / name
+        data, log = home / "data", home / "log"
         settings = f"-c listen_addresses='' -c unix_socket_directories={home} -c fsync=off"
         # Room for the index of a million subscriptions; it is taken only when it is used.
         settings += " -c shared_buffers=1GB -c max_prepared_transactions=2"
+        # Sardonyx must not rely on UTC and ISO. In this zone, the first moment of the year 1 is in the year 1 BC.
+        settings += " -c TimeZone=America/New_York -c DateStyle=SQL,DMY"
         settings += "".join(f" -c {name}={value}" for name, value in parameters.items())
         started = time.monotonic()
         try:

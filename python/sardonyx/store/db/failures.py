@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import random
 import time
 from collections.abc import Callable
@@ -23,6 +24,9 @@ _VIOLATIONS = ("23514", "54000")
 missing or transaction ids have run out."""
 _ATTEMPTS = 30
 _PAUSE_SECONDS = 0.01
+_OUTAGE_SECONDS = 120.0
+"""How long `OutageWaiter` waits for the database, as in a switchover."""
+_RECONNECT_SECONDS = 1.0
 _T = TypeVar("_T")
 
 
@@ -40,6 +44,32 @@ def retried(work: Callable[[], _T]) -> _T:
                 raise
         time.sleep(random.uniform(0, attempt * _PAUSE_SECONDS))  # noqa: S311  it only spreads the writers out
     return work()
+
+
+class OutageWaiter:
+    """Waits out one outage of the database, for a caller whose failure would end a whole job. For one thread."""
+
+    def __init__(self) -> None:
+        self._deadline: float | None = None
+
+    def wait(self, error: Exception) -> None:
+        """Return when it is time for another attempt. Raises the error if it is no outage, or that lasts too long."""
+        if failure_of(error) != "unavailable" or (self._deadline is not None and time.monotonic() >= self._deadline):
+            raise error
+        if self._deadline is None:  # a new connection may succeed at once
+            self._deadline = time.monotonic() + _OUTAGE_SECONDS
+            warning = "the store is unavailable; retrying for %g s: %s"
+            logging.getLogger("sardonyx").warning(warning, _OUTAGE_SECONDS, getattr(error, "orig", error))
+        else:
+            time.sleep(_RECONNECT_SECONDS)
+
+    def call(self, work: Callable[[], _T]) -> _T:
+        """Call a function until it succeeds; raises as `wait` does."""
+        while True:
+            try:
+                return work()
+            except DATABASE_ERRORS as error:
+                self.wait(error)
 
 
 def failure_of(error: BaseException) -> Literal["disk_full", "io_error", "out_of_range", "unavailable"] | None:

@@ -14,6 +14,7 @@ __all__ = ["parse_postgresql"]
 _DRIVER = "postgresql+psycopg"
 _PORTS = re.compile(r"[0-9, ]*")
 _HOST_NAME = re.compile(r"[\w.:-]+")
+_SLASH_IN_PASSWORD = re.compile(r"[\w+]+://[^/@:]*:[^/@]*/[^?]*@")
 _HOST_WITH_PORT = re.compile(r"[\w.-]*:[0-9]*")
 
 
@@ -40,10 +41,10 @@ def _is_ambiguous(url: str, parsed: sa.URL) -> bool:
 
     For SQLAlchemy, `+` in a parameter is a space, `host` may be repeated or have a port, and a password may have `/`.
     """
-    host, password = parsed.query.get("host", ""), parsed.password or ""
+    host = parsed.query.get("host", "")
     if not isinstance(host, str) or _HOST_WITH_PORT.fullmatch(host):
         return True
-    return ("+" in url.partition("?")[2] and bool(parsed.query)) or ("/" in password and "?" not in password)
+    return ("+" in url.partition("?")[2] and bool(parsed.query)) or bool(_SLASH_IN_PASSWORD.match(url))
 
 
 def _by_sqlalchemy(url: str) -> sa.URL | None:
