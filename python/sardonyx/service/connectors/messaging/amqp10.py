@@ -44,6 +44,8 @@ _SYMBOLIC_DESCRIPTORS = {
 }
 _STREAM_FILTER = proton.symbol("rabbitmq:stream-offset-spec")
 _TOO_LARGE = "amqp:link:message-size-exceeded"
+_MOST_TRIP_TICKS = 3 * HEARTBEAT_SECONDS
+"""A link ticks every second. This is longer than the heartbeat timeout, which gives a more precise error."""
 
 
 def read_message(encoded: bytes, tag: int | None, *, states_first_acquirer: bool) -> Delivery:
@@ -101,6 +103,10 @@ class Amqp10Link(Link):
         self._numbers = count()
         self._is_rabbitmq = False
         self._query: QueueQuery | None = None
+        self._waiting_trips: list[object] = []
+        """The reply keys of the round trips that the next session will answer."""
+        self._trip_ticks: int | None = None
+        """The ticks without a message since the session of a round trip began; None if there is no such session."""
 
     async def _log_in(self) -> None:
         address, connection, sasl = self.address, self._connection, self._engine.sasl()
@@ -192,6 +198,10 @@ class Amqp10Link(Link):
         self._engine.idle_timeout = 0 if self._is_paused else 2 * HEARTBEAT_SECONDS
         self._engine.tick(time.monotonic())
         self._run()
+        if self._trip_ticks is not None and not self._is_paused:
+            self._trip_ticks += 1
+            if self._trip_ticks > _MOST_TRIP_TICKS:
+                self.fail("the broker keeps the connection open, but does not answer a request")
 
     def _log_out(self) -> None:
         self._connection.close()
@@ -208,10 +218,20 @@ class Amqp10Link(Link):
 
     def round_trip(self) -> Reply:
         """Begin a session, which ends once the broker has answered. Proton has no lighter request."""
-        session = self._new_session()
-        session.reply_key = key = object()
+        self._waiting_trips.append(key := object())
+        self._begin_trip()
         self._run()
         return self._expect(key)
+
+    def _begin_trip(self) -> None:
+        """Begin one session for all waiting round trips, unless the broker has yet to end the previous one.
+
+        Proton reuses a channel as soon as it has sent the end of its session. RabbitMQ never answers a new session on a
+        channel whose earlier session is still ending.
+        """
+        if self._waiting_trips and self._trip_ticks is None:
+            self._new_session().reply_keys = self._waiting_trips
+            self._waiting_trips, self._trip_ticks = [], 0
 
     def send(self, record: Record) -> Reply:
         """Send to the channel's address."""
@@ -255,11 +275,14 @@ class Amqp10Link(Link):
                 self._on_outcome(event.delivery)
             case proton.Event.CONNECTION_REMOTE_OPEN:
                 self._answer("login")
-            case proton.Event.SESSION_REMOTE_OPEN if hasattr(event.session, "reply_key"):
-                self._answer(event.session.reply_key)
+            case proton.Event.SESSION_REMOTE_OPEN if hasattr(event.session, "reply_keys"):
+                for key in event.session.reply_keys:
+                    self._answer(key)
                 event.session.close()
-            case proton.Event.SESSION_REMOTE_CLOSE if hasattr(event.session, "reply_key"):
+            case proton.Event.SESSION_REMOTE_CLOSE if hasattr(event.session, "reply_keys"):
                 event.session.free()
+                self._trip_ticks = None
+                self._begin_trip()
             case proton.Event.LINK_REMOTE_OPEN:
                 # A broker that refuses a link attaches it without a terminus, and then detaches it with the reason.
                 terminus = self._link.remote_source if self._link.is_receiver else self._link.remote_target
@@ -275,6 +298,8 @@ class Amqp10Link(Link):
                 self._on_closed(self._engine.condition)
 
     def _receive(self) -> None:
+        if self._trip_ticks is not None:
+            self._trip_ticks = 0  # the answer may stand behind a backlog
         while (delivery := self._link.current) is not None and (delivery.aborted or not delivery.partial):
             encoded = None if delivery.aborted else bytes(self._link.recv(delivery.pending) or b"")
             self._link.advance()
