@@ -14,7 +14,7 @@ from sardonyx.relational import install
 from sardonyx.service.accounts import endpoints
 from sardonyx.service.settings import SourceSettings
 from sardonyx.store import Delivery
-from sardonyx.store.service.maintenance import retention
+from sardonyx.store.service.maintenance import batches
 from tests.service.clock import SimulatedClock
 from tests.service.conftest import client_of, listening, make, soon
 from tests.service.receiver import receiving
@@ -26,7 +26,7 @@ PAID = "shop//order->o[k->a] FOLLOWED BY{a = b, 1 h} shop//pay->p[k->b] PUBLISH 
 @pytest.mark.parametrize("has_archive", [False, True])
 def test_notifications_of_derived_streams_last_30_days(opened, has_archive, monkeypatch, caplog):
     """Whether an older notification is kept for ever, or no other one is left."""
-    monkeypatch.setattr(retention, "_AT_A_TIME", 2)
+    monkeypatch.setattr(batches, "_AT_A_TIME", 2)
     clock = SimulatedClock()
 
     async def go():

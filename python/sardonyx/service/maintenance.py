@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
+import threading
 import time
 from collections.abc import Awaitable, Callable
-from datetime import datetime
+from datetime import datetime, timedelta
 from functools import partial
 
 from sardonyx.service.contracts.backoff import Backoff
@@ -26,6 +28,12 @@ _SHORT_BYTES = 200 * 2**20
 """With less room, retention does not wait for its interval. Publishing stops at half of this."""
 _SHORT_SECONDS = 30.0
 """The interval of retention while room is short."""
+_RUN_SECONDS = 120.0
+"""A longer run of retention is resumed with a new time, so that one stream's backlog delays no other work."""
+_BEHIND_SECONDS = 1800
+"""The operator is told when retention has not finished for so long."""
+_SLOW = "Look for locks and load on the database. On PostgreSQL, raise retention_connections or run fewer Spark tasks"
+_LISTED_STREAMS = 5
 _logger = logging.getLogger("sardonyx")
 
 
@@ -40,6 +48,12 @@ class Maintenance:
         self._not_before = 0.0
         self._started_at: datetime | None = None
         """The service's start, until retention has run for that time."""
+        self._behind_since: float | None = None
+        """The monotonic time of the first run of retention since the last one that finished."""
+        self._why_behind, self._must_resume = _SLOW, False
+        self._reporter = stages.publishing.conditions.about()
+        description = "For how long retention has been running or failing without finishing."
+        stages.metrics.gauge("sardonyx_retention_behind_seconds", description, self._behind_seconds)
 
     async def run(
         self, started_at: datetime, keep_claim: Callable[[], Awaitable[None]],
@@ -62,7 +76,7 @@ class Maintenance:
             _every(15, "retrying confirmation requests", retry_confirmations),
             _every(60, "counting matches", self.watch),
             _every(1, "retention", self.make_room),
-            _every(600, "retention and saving state", self.tidy),
+            _every(600, "retention and saving state", partial(self.tidy, _RUN_SECONDS)),
             return_exceptions=True,  # so that a cancelled run ends only when all jobs have
         )
 
@@ -98,6 +112,9 @@ class Maintenance:
     async def report_conditions(self) -> None:
         """Look for faults, and publish the notices that are due."""
         if not self._stages.is_displaced:
+            if self._behind_seconds() > _BEHIND_SECONDS:
+                text = f"Expired documents are not deleted in time, so the store grows. {self._why_behind}"
+                self._reporter.begin("retention-behind", text, after=timedelta())
             try:
                 await self._watch.look()
             finally:
@@ -120,41 +137,71 @@ class Maintenance:
             await self._publishing.notices.about_silence(silence)
             await asyncio.to_thread(mark_reported, self._store, silence, now)
 
-    async def tidy(self) -> None:
-        """Delete what is too old, look for unusual silence, and save the index."""
-        await self._delete_old(self._stages.clock.now())
+    async def tidy(self, seconds: float = math.inf) -> None:
+        """Delete what is too old, for about `seconds` at most, look for unusual silence, and save the index."""
+        await self._delete_old(self._stages.clock.now(), seconds)
         await self.watch(learnt=True)
         await asyncio.to_thread(self._publishing.save)
         self._stages.tenants.strikes.expire()
 
     async def make_room(self) -> None:
-        """Run retention ahead of its interval: at the start, and while room is short."""
+        """Run retention ahead of its interval: at the start, while it has a backlog, and while room is short."""
         if self._stages.is_displaced:
             return
         if (started_at := self._started_at) is not None:
             self._started_at = None
             # What has expired while the service was down gets the time until the next run to be delivered.
-            await self._delete_old(started_at, is_start=True)
+            await self._delete_old(started_at, _RUN_SECONDS, is_start=True)
+        if self._must_resume:
+            await self._delete_old(self._stages.clock.now(), _RUN_SECONDS, is_resumed=True)
         if time.monotonic() >= self._not_before and await asyncio.to_thread(self._is_room_short):
-            await self._delete_old(self._stages.clock.now())
+            await self._delete_old(self._stages.clock.now(), _RUN_SECONDS)
             self._not_before = time.monotonic() + _SHORT_SECONDS
 
     def _is_room_short(self) -> bool:
         free = self._publishing.free_bytes()
         return free < _SHORT_BYTES and free + self._store.reusable_bytes() < _SHORT_BYTES
 
-    async def _delete_old(self, now: datetime, *, is_start: bool = False) -> None:
-        stages = self._stages
+    def _behind_seconds(self) -> float:
+        since = self._behind_since
+        return 0.0 if since is None else time.monotonic() - since
+
+    async def _delete_old(
+        self, now: datetime, seconds: float, *, is_start: bool = False, is_resumed: bool = False
+    ) -> None:
+        """Run retention, and note whether it has caught up."""
+        async with self._deleting:
+            began = time.monotonic()
+            self._behind_since = self._behind_since or began
+            try:
+                unfinished = await self._run_retention(now, seconds, is_start, is_resumed)
+            except Exception as error:
+                cause = str(getattr(error, "orig", error)).partition("\n")[0]
+                self._why_behind = f"Retention fails: {cause}"
+                # The streams that have not failed may have a backlog.
+                self._must_resume = not is_start and time.monotonic() - began >= seconds
+                raise
+            self._must_resume = bool(unfinished) and not is_start
+            if unfinished:
+                self._why_behind = f"Streams with a backlog include {', '.join(unfinished[:_LISTED_STREAMS])}. {_SLOW}"
+            else:
+                self._behind_since, self._why_behind = None, _SLOW
+                if not is_start:  # that run leaves the undelivered documents
+                    self._reporter.end("retention-behind")
+
+    async def _run_retention(self, now: datetime, seconds: float, is_start: bool, is_resumed: bool) -> list[str]:
+        stages, stop = self._stages, threading.Event()
         gaps: dict[str, int] = {}
         try:
-            async with self._deleting:
-                up_to, keep_days = await asyncio.to_thread(self._deletable), self._publishing.population.keep_days
-                await asyncio.to_thread(
-                    retention.delete_old, self._store, keep_days, now, gaps, up_to,
-                    is_start=is_start, is_disk_full=self._publishing.free_bytes() < _SHORT_BYTES,
-                )  # fmt: skip
+            up_to, keep_days = await asyncio.to_thread(self._deletable), self._publishing.population.keep_days
+            return await asyncio.to_thread(
+                retention.delete_old, self._store, keep_days, now, gaps, up_to,
+                is_start=is_start, is_disk_full=self._publishing.free_bytes() < _SHORT_BYTES, is_resumed=is_resumed,
+                connections=stages.settings.retention_connections, seconds=seconds, stop=stop,
+            )  # fmt: skip
         finally:
-            for name in gaps:
+            stop.set()  # after a cancellation, the thread would hold up the end of the process
+            for name in list(gaps):
                 _logger.warning(
                     "retention deleted notifications that the endpoint %s had not received; it is sent a gap", name
                 )

@@ -30,20 +30,20 @@ from sardonyx.service.operations.backup import backup, restore
 from sardonyx.service.problems import problem_of
 from sardonyx.service.tenants.keys import Keys
 from sardonyx.store import Delivery, Store, match_waiting, tables
-from sardonyx.store.service.maintenance import retention
+from sardonyx.store.service.maintenance import batches, retention
 from tests.service.clock import SimulatedClock
 from tests.service.conftest import Open, client_of, listening, make
 
 
 def test_old_documents_are_deleted_faster_than_new_ones_come(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Publishers take turns with deleting, and write more in each turn than is usually deleted."""
-    monkeypatch.setattr(retention, "_DELETED_AT_A_TIME", 10)
+    monkeypatch.setattr(batches, "_DELETED_AT_A_TIME", 10)
     delete, left = retention._delete_documents, list[int]()
     with Store(tmp_path / "store.db") as store:
         broker = store.broker()
 
         def publish(count: int) -> int:
-            start = retention.last_document(store)
+            start = batches.last_document(store)
             store.publish([Document(str(start + each), "<a/>", "s") for each in range(count)], broker)
             with store.reading() as connection:
                 return connection.scalar(sa.select(sa.func.count()).select_from(tables.document)) or 0

@@ -11,7 +11,7 @@ import sqlalchemy as sa
 
 from sardonyx import Document, Subscription
 from sardonyx.store import Store, tables
-from sardonyx.store.service.maintenance import retention
+from sardonyx.store.service.maintenance import batches, retention
 from tests.service.clock import SimulatedClock
 from tests.service.conftest import make, soon
 
@@ -20,7 +20,7 @@ LARGE = f"<a>{'x' * 100_000}</a>"
 
 @pytest.mark.parametrize("kind", ["documents", "results", "dead letters", "one document"])
 def test_the_write_ahead_log_stays_small(tmp_path, monkeypatch, kind):
-    monkeypatch.setattr(retention, "_BATCH_BYTES", 500_000)
+    monkeypatch.setattr(batches, "_BATCH_BYTES", 500_000)
     table = {"results": tables.notification, "dead letters": tables.dead_letter}.get(kind, tables.document)
     document = {"stream": "s", "payload": LARGE.encode()}
     row = {

@@ -2,36 +2,68 @@
 
 from __future__ import annotations
 
+import json
+from collections.abc import Sequence
+from typing import NamedTuple
+
 import sqlalchemy as sa
-from sqlalchemy.dialects import postgresql, sqlite
 
 from sardonyx.store import tables
-from sardonyx.store.prefixes import has_prefix, prefix_of
+from sardonyx.store.prefixes import prefix_of
 from sardonyx.store.scope import prefix_in
 from sardonyx.store.store import Store
 
-__all__ = ["forget_unregistered", "note", "up_to"]
+__all__ = ["LastDeleted", "forget_unregistered", "note", "up_to"]
 
-_deleted, _told, _subscription = tables.deleted.c, tables.notification.c, tables.subscription.c
+_deleted, _subscription = tables.deleted.c, tables.subscription.c
 _OF_ALL = sa.select(tables.store.c.deleted_up_to)
 _OF_SOME = sa.select(sa.func.max(_deleted.up_to)).where(_deleted.reader.in_(sa.bindparam("names", expanding=True)))
 _IS_REGISTERED = sa.select(_subscription.number).where(_subscription.subscription_id == sa.bindparam("name"))
 _EARLIER = ""
 """The reader whose number counts for all: it is not known whose notifications earlier releases have deleted."""
+_GIVEN = {
+    "sqlite": "WITH given (name, number) AS (SELECT key, value FROM json_each(:numbers))",
+    "postgresql": "WITH given (name, number) AS "
+    "(SELECT key, CAST(value AS bigint) FROM json_each_text(CAST(:numbers AS json)))",
+}
+_RAISE_READERS = """
+INSERT INTO sardonyx_deleted (reader, up_to) SELECT name, number FROM given WHERE true
+ON CONFLICT (reader) DO UPDATE SET up_to = excluded.up_to WHERE sardonyx_deleted.up_to < excluded.up_to
+"""
+_UNDELIVERED = "SELECT name, number FROM given JOIN endpoint ON endpoint_id = name WHERE number > endpoint.cursor"
+# Another stream may have made a gap that reaches further.
+_RAISE_GAP = sa.text(
+    "UPDATE endpoint SET gap_up_to = :number WHERE endpoint_id = :name AND coalesce(gap_up_to, 0) < :number"
+)
 
 
-def note(connection: sa.Connection, *chosen: sa.ColumnElement[bool]) -> None:
-    """Remember, for each subscription and each tenant, the last of some notifications that are about to be deleted."""
-    insert = (postgresql if connection.dialect.name == "postgresql" else sqlite).insert(tables.deleted)
-    name, last, new = _told.subscription_id, sa.func.max(_told.number), insert.excluded.up_to
-    for rows in (
-        sa.select(name, last).where(*chosen, name != _EARLIER).group_by(name),
-        sa.select(prefix_of(name), last).where(*chosen, has_prefix(name), name.contains(":")).group_by(prefix_of(name)),
-    ):
-        upsert = insert.from_select(["reader", "up_to"], rows).on_conflict_do_update(
-            index_elements=["reader"], set_={"up_to": new}, where=_deleted.up_to < new
-        )
-        connection.execute(upsert)
+class LastDeleted(NamedTuple):
+    """The highest number among some deleted notifications of one subscription to one endpoint."""
+
+    subscription_id: str
+    endpoint: str | None
+    number: int
+
+
+def note(connection: sa.Connection, deleted: Sequence[LastDeleted]) -> dict[str, int]:
+    """Record one or more deletions for the store, each subscription and each tenant, in the deleting transaction.
+
+    Returns the endpoints that had not received some of the notifications, each with the number of the last one.
+    """
+    readers, endpoints, given = dict[str, int](), dict[str, int](), _GIVEN[connection.dialect.name]
+    for name, endpoint, number in sorted(deleted, key=lambda row: row.number):
+        readers[name] = readers[prefix_in(name)] = number
+        if endpoint is not None:
+            endpoints[endpoint] = number
+    last = max(readers.values())
+    readers.pop(_EARLIER, None)
+    connection.execute(sa.update(tables.store).where(tables.store.c.deleted_up_to < last).values(deleted_up_to=last))
+    connection.execute(sa.text(f"{given} {_RAISE_READERS}"), {"numbers": json.dumps(readers, ensure_ascii=False)})
+    numbers = json.dumps(endpoints, ensure_ascii=False)
+    gaps = connection.execute(sa.text(f"{given} {_UNDELIVERED}"), {"numbers": numbers}).all()
+    if gaps:
+        connection.execute(_RAISE_GAP, [gap._asdict() for gap in gaps])
+    return {gap.name: gap.number for gap in gaps}
 
 
 def up_to(connection: sa.Connection, key: tuple[str, str] | None) -> int:

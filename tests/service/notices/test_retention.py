@@ -1,0 +1,49 @@
+"""The operator is told when retention falls behind, and when it has caught up."""
+
+from datetime import timedelta
+
+import pytest
+import sqlalchemy as sa
+
+from sardonyx import Document
+from sardonyx.service import maintenance
+from sardonyx.store.service.maintenance import batches
+from tests.support.databases import sql
+
+
+@pytest.fixture
+def service(rig, monkeypatch):
+    """It has three expired documents, and deletes one in each step."""
+    monkeypatch.setattr(batches, "_DELETED_AT_A_TIME", 1)
+    started = rig.start()
+    started.stages.publishing.population.keep_days["old"] = 1
+    rig.run(started.publish_many([Document(name, "<a/>", "old") for name in "abc"]))
+    rig.clock.move(timedelta(days=2))
+    return started
+
+
+def behind_seconds(service):
+    return service.metrics.registry.get_sample_value("sardonyx_retention_behind_seconds")
+
+
+def test_a_lasting_backlog_is_told_and_resumed_at_once(rig, service, monkeypatch):
+    rig.run(service._maintenance.make_room())  # the run at the start
+    rig.run(service._maintenance.tidy(seconds=0))
+    assert len(service.documents(stream="old")) == 2 and behind_seconds(service) > 0
+    assert rig.wait(minutes=10) == []
+    monkeypatch.setattr(maintenance, "_BEHIND_SECONDS", 0)
+    (notice,) = rig.notices_after(minutes=10)
+    assert notice.get("kind") == "retention-behind" and "include old." in "".join(notice.itertext())
+    rig.run(service._maintenance.make_room())
+    assert not service.documents(stream="old") and behind_seconds(service) == 0
+    assert rig.wait(minutes=10) == ["retention-behind-ended"]
+
+
+def test_a_lasting_failure_is_told_with_its_cause(rig, service, monkeypatch):
+    monkeypatch.setattr(maintenance, "_BEHIND_SECONDS", 0)
+    trigger = "CREATE TRIGGER hold BEFORE DELETE ON document BEGIN SELECT RAISE(ABORT, 'legal hold'); END"
+    sql(service.settings.data / "sardonyx.db", trigger)
+    with pytest.raises(sa.exc.IntegrityError):
+        rig.run(service.tidy())
+    (notice,) = rig.notices_after(minutes=10)
+    assert "Retention fails: legal hold" in "".join(notice.itertext())

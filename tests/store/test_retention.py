@@ -1,0 +1,199 @@
+"""Retention takes the streams in turn, on several connections, and spares what is still needed."""
+
+import threading
+import uuid
+from concurrent.futures import ThreadPoolExecutor
+from datetime import UTC, datetime, timedelta
+
+import psycopg
+import pytest
+import sqlalchemy as sa
+
+from sardonyx.store import Store, tables
+from sardonyx.store.service.maintenance import batches, cascade, retention, rounds
+from tests.support.databases import sql
+from tests.support.kafka_admin import until
+
+NOW = datetime(2030, 1, 1, tzinfo=UTC)
+OLD = NOW - timedelta(days=2)
+GRANTED = pytest.mark.parametrize("store", ["postgresql granted"], indirect=True)
+ON_POSTGRESQL = pytest.mark.parametrize("store", ["postgresql", "postgresql granted"], indirect=True)
+_FILLERS = {sa.Text: "x", sa.LargeBinary: b"x", sa.DateTime: NOW}
+
+
+@pytest.fixture(params=["sqlite", "postgresql"])
+def store(request, tmp_path, monkeypatch):
+    """Steps have two rows. Only the granted role may turn off the triggers of foreign keys."""
+    monkeypatch.setattr(batches, "_DELETED_AT_A_TIME", 2)
+    monkeypatch.setattr(batches, "_POSTGRESQL_ROWS", 2)
+    monkeypatch.setattr(rounds, "_is_too_slow", lambda *_: True)
+    url = tmp_path / "store.db"
+    if request.param != "sqlite":
+        url, role = request.getfixturevalue("store_database"), f"test_{uuid.uuid4().hex}"
+        own_tables = ", ".join([*tables.metadata.tables, "sardonyx_version"])
+        sql(url, f"CREATE ROLE {role} LOGIN CONNECTION LIMIT 21", f"GRANT ALL ON {own_tables} TO {role}")
+        if request.param.endswith("granted"):
+            # The grants on a parameter share one row for the whole server.
+            lock = "LOCK pg_parameter_acl IN SHARE ROW EXCLUSIVE MODE"
+            sql(url, f"{lock}; GRANT SET ON PARAMETER session_replication_role TO {role}")
+        url = url.replace("postgres@", f"{role}@")
+    with Store(url) as opened:
+        with opened.writing() as connection:
+            assert cascade._may_skip_triggers(connection) == request.param.endswith("granted")
+        yield opened
+
+
+def add(store, table, *rows):
+    """Insert rows, with fillers in the other columns that need a value."""
+    required = (column for column in table.columns if not column.nullable and column.server_default is None)
+    fillers = {column.name: _FILLERS.get(type(getattr(column.type, "impl", column.type)), 1) for column in required}
+    with store.writing() as connection:
+        connection.execute(sa.insert(table), [fillers | row for row in rows])
+
+
+def add_documents(store, streams):
+    """An expired document for each letter, with a notification of the same number to the stream's endpoint."""
+    rows = {name: [] for name in (tables.document, tables.notification)}
+    for number, stream in enumerate(streams, 1):
+        shared = {"number": number, "document_id": str(number)}
+        rows[tables.document].append(shared | {"stream": stream, "received_at": OLD})
+        rows[tables.notification].append(
+            shared | {"document": number, "subscription_id": f"@t:{stream}", "endpoint": stream}
+        )
+    for table, values in rows.items():
+        add(store, table, *values)
+
+
+def values(store, column=tables.document.c.number):
+    with store.reading() as connection:
+        return connection.scalars(sa.select(column).order_by(column)).all()
+
+
+def delete(store, gaps=None, **options):
+    return retention.delete_old(store, {"a": 1, "b": 1, "ages": 10**7}, NOW, {} if gaps is None else gaps, **options)
+
+
+def test_each_stream_has_a_turn_before_the_time_is_up(store):
+    add_documents(store, [*"aaaabbbbc", "ages"])
+    times = [OLD, OLD, OLD + timedelta(hours=1), NOW]
+    outlines = ({"stream": "b", "document_id": str(number), "received_at": time} for number, time in enumerate(times))
+    add(store, tables.alert_outline, *outlines)
+    assert delete(store, seconds=0) == ["a", "b"]
+    assert values(store) == [3, 4, 7, 8, 9, 10]
+    assert values(store, tables.alert_outline.c.document_id) == ["2", "3"]
+    assert delete(store, is_resumed=True) == []
+    assert values(store) == [9, 10]
+    assert values(store, tables.alert_outline.c.document_id) == ["3"]
+
+
+def test_needed_documents_stay_and_hold_up_no_others(store):
+    add_documents(store, "aaaabaaaaaa")
+    for number, table in enumerate((tables.waiting_document, tables.notification_batch, tables.held_notification), 1):
+        add(store, table, {"document": number})
+    add(store, tables.pipeline_document, {"document": 4, "source_id": "unjoined"}, {"document": 6, "source_id": None})
+    add(store, tables.endpoint, {"endpoint_id": "b", "cursor": 0, "time_zone": "UTC"})  # it waits for a digest
+    with store.writing() as connection:
+        for number, time in ((7, NOW), (9, NOW + timedelta(days=400))):
+            connection.execute(sa.update(tables.document).filter_by(number=number).values(received_at=time))
+    assert delete(store, up_to=10, connections=4) == []
+    assert values(store) == values(store, tables.notification.c.document) == [1, 2, 3, 4, 5, 7, 9, 11]
+
+
+@pytest.mark.parametrize("store", ["sqlite", "postgresql granted"], indirect=True)
+def test_no_row_outlives_its_document(store):
+    add_documents(store, "aca")
+    dependents = [table for table in cascade._DEPENDENTS if table is not tables.notification]
+    for table in dependents:
+        keys = {"document", "number"}.intersection(table.c.keys())
+        add(store, table, *(dict.fromkeys(keys, number) | {"document_id": str(number)} for number in (1, 2, 3)))
+    with store.writing() as connection:
+        assert cascade.delete_documents(connection, [1, 3]) == [("@t:a", "a", 3)]
+    assert [values(store, table.c.document) for table in cascade._DEPENDENTS] == [[2]] * 11
+
+
+@pytest.mark.parametrize("store", ["sqlite"], indirect=True)
+def test_a_stop_ends_the_run_after_the_current_step(store, monkeypatch):
+    add_documents(store, "aaaabb")
+    stop, note = threading.Event(), batches.note
+    monkeypatch.setattr(batches, "note", lambda *arguments: stop.set() or note(*arguments))
+    assert delete(store, stop=stop) == ["a", "b"]
+    assert values(store) == [3, 4, 5, 6]
+
+
+def wait_for_a_lock(url):
+    waiting = "SELECT 1 FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'"
+    until(lambda: sql(url, waiting), "retention waits")
+
+
+@ON_POSTGRESQL
+def test_connections_overtake_each_other_and_keep_the_highest_gap(store, store_database):
+    add_documents(store, "ab" * 8)
+    add(store, tables.endpoint, {"endpoint_id": "a", "cursor": 0}, {"endpoint_id": "b", "cursor": 16})
+    gaps = {}
+    with ThreadPoolExecutor() as threads, psycopg.connect(store_database) as other:
+        other.execute("INSERT INTO sardonyx_withheld VALUES (5)")  # its foreign key locks the document
+        running = threads.submit(delete, store, gaps, connections=4)
+        until(lambda: values(store) == [5, 7], "the later steps commit")
+        wait_for_a_lock(store_database)
+    assert running.result() == values(store) == values(store, tables.withheld.c.document) == []
+    assert gaps == {"a": 15}
+    assert values(store, tables.endpoint.c.gap_up_to) == [15, None]
+    assert values(store, tables.store.c.deleted_up_to) == [16]
+    assert sql(store_database, "SELECT * FROM sardonyx_deleted") == [("@t:", 16)]
+
+
+@GRANTED
+def test_retention_yields_to_a_registration_that_redirects_notifications(store, store_database):
+    add_documents(store, "aa")
+    add(store, tables.endpoint, {"endpoint_id": "new", "cursor": 0})
+    gaps = {}
+    with ThreadPoolExecutor() as threads, psycopg.connect(store_database) as other:
+        other.execute("SET deadlock_timeout = '5min'; SELECT FROM store FOR UPDATE")
+        running = threads.submit(delete, store, gaps)
+        wait_for_a_lock(store_database)
+        assert other.execute("UPDATE notification SET endpoint = 'new'").rowcount == 2
+    assert running.result() == values(store) == []
+    assert gaps == {"new": 2}
+
+
+@GRANTED
+def test_a_foreign_key_of_the_user_holds_and_stops_only_its_stream(store, store_database):
+    add_documents(store, "abbbb")
+    sql(store_database, "CREATE TABLE pinned (document bigint REFERENCES document)", "INSERT INTO pinned VALUES (1)")
+    with pytest.raises(sa.exc.IntegrityError, match="pinned"):
+        delete(store)
+    assert values(store) == values(store, tables.notification.c.document) == [1]
+
+
+@GRANTED
+@pytest.mark.parametrize(
+    "hook",
+    [
+        "TRIGGER audit AFTER DELETE ON document FOR EACH ROW EXECUTE FUNCTION audit()",
+        "TRIGGER audit AFTER DELETE ON notification FOR EACH ROW EXECUTE FUNCTION audit()",
+        "RULE audit AS ON DELETE TO document DO ALSO INSERT INTO audited VALUES (OLD.number)",
+    ],
+)
+def test_triggers_and_rules_of_the_user_run(store, store_database, hook):
+    add_documents(store, "a")
+    sql(
+        store_database,
+        "CREATE TABLE audited (number bigint)",
+        "CREATE FUNCTION audit() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER "
+        "AS 'BEGIN INSERT INTO audited VALUES (OLD.number); RETURN NULL; END'",
+        f"CREATE {hook}",
+    )
+    delete(store)
+    assert sql(store_database, "SELECT * FROM audited") == [(1,)]
+
+
+@GRANTED
+def test_half_of_the_free_connections_stay_free(store):
+    assert rounds.usable_connections(store, 2) == 2
+    assert 2 < rounds.usable_connections(store, 32) <= 10
+
+
+def test_further_connections_are_only_for_a_run_that_gains_too_slowly():
+    assert not rounds._is_too_slow(timedelta(), 1)
+    assert not rounds._is_too_slow(timedelta(minutes=10), 60)
+    assert rounds._is_too_slow(timedelta(minutes=2), 60)
