@@ -73,8 +73,7 @@ def serve(
             settings = ServiceSettings.read(config, **given, streams=streams)
 
     start_log(settings.log_format)
-    for name in ("sardonyx.notices", LIFECYCLE):
-        logging.getLogger(name).setLevel(logging.INFO)
+    logging.getLogger("sardonyx.notices").setLevel(logging.INFO)
 
     def show(*lines: str) -> None:
         # The sign-in link is a secret, so it goes to standard output, and not through a logger.

@@ -44,12 +44,13 @@ def _log_uncaught(error: BaseException | None) -> None:
 
 
 def start_log(log_format: LogFormat) -> None:
-    """Write the warnings and errors of all loggers to standard error, unless the process has set up logging."""
+    """Write the lifecycle, and all warnings and errors, to standard error, unless the process has set up logging."""
     handler = logging.StreamHandler()
     handler.setFormatter(_Json() if log_format == "json" else _Text())
     logging.basicConfig(handlers=[handler])
     if handler in logging.root.handlers:
         logging.captureWarnings(capture=True)
+        logging.getLogger(LIFECYCLE).setLevel(logging.INFO)
         if log_format == "json":  # Python would print these tracebacks as plain text
             sys.excepthook = lambda _kind, error, _traceback: _log_uncaught(error)
             sys.unraisablehook = lambda failure: _log_uncaught(failure.exc_value)
