@@ -27,7 +27,7 @@ from tests.support.servers.message_brokers import PASSWORD, USER, Artemis
 
 from benchmarks.measure import Figure
 from benchmarks.service import serving
-from sardonyx.service.connectors.messaging.stomp import FrameReader
+from sardonyx.service.connectors.messaging.stomp_frames import FrameReader
 
 __all__ = ["run"]
 

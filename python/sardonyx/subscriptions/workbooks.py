@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import posixpath
 import warnings
 import zipfile
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager, suppress
 from itertools import islice
 from pathlib import Path
-from typing import Any
+from typing import IO, Any
 from xml.parsers import expat
 
 from sardonyx.errors import MissingExtraError, SardonyxError, SubscriptionFileError
@@ -29,7 +30,7 @@ _STREAMED = (["worksheet", "sheetData", "row"], ["sst", "si"])
 
 def has_header(path: Path) -> bool:
     """Whether a visible sheet starts like a table of subscriptions."""
-    with _opened(path, ReadOptions()) as book:
+    with _opened(path, ReadOptions()) as (book, _):
         visible = (sheet for sheet in book.worksheets if sheet.sheet_state == "visible")
         return any(_find_header(_rows(sheet), SUBSCRIPTIONS)[0] for sheet in visible)
 
@@ -38,7 +39,8 @@ def read_workbook(path: Path, options: ReadOptions) -> Iterator[SubscriptionBatc
     """`.xlsx`: every visible sheet that has a header as in CSV. Formulas count with their saved values."""
     skipped = []
     found = size = 0
-    with _opened(path, options) as book:
+    with _opened(path, options) as (book, archive):
+        members = _sheet_members(archive)
         for sheet in book.worksheets:
             rows, prefix = _rows(sheet), f"{path}[{sheet.title}]"
             line, cells, title = _find_header(rows, options.kind)
@@ -48,7 +50,8 @@ def read_workbook(path: Path, options: ReadOptions) -> Iterator[SubscriptionBatc
             found += 1
             header = columns.read_header(cells, f"{prefix}:{line}", options, title=title)
             yield from notices(*header.warnings)
-            check = _unsaved_formulas(sheet, header)
+            with archive.open(members[sheet.title]) as source:
+                check = _unsaved_formulas(source, header)
             for batch in columns.from_rows(_fitted(rows, len(cells)), header, path, prefix, options, check):
                 size += batch.table.nbytes
                 options.check(path, size=size)
@@ -61,7 +64,7 @@ def read_workbook(path: Path, options: ReadOptions) -> Iterator[SubscriptionBatc
 
 
 @contextmanager
-def _opened(path: Path, options: ReadOptions) -> Iterator[Any]:
+def _opened(path: Path, options: ReadOptions) -> Iterator[tuple[Any, zipfile.ZipFile]]:
     try:
         import openpyxl
     except ModuleNotFoundError:
@@ -75,8 +78,8 @@ def _opened(path: Path, options: ReadOptions) -> Iterator[Any]:
                 # They are about styles that saving the workbook would lose.
                 warnings.filterwarnings("ignore", module="openpyxl")
                 book = openpyxl.load_workbook(file, read_only=True, data_only=True, keep_links=False)
-            with closing(book):
-                yield book
+            with closing(book), zipfile.ZipFile(file) as archive:
+                yield book, archive
     except SardonyxError:
         raise
     except Exception as error:  # openpyxl has no error class: damage surfaces as KeyError, TypeError and others
@@ -91,7 +94,36 @@ def _rows(sheet: Any) -> _Rows:
         yield line, ["" if value is None else _text(value) for value in values]
 
 
-def _unsaved_formulas(sheet: Any, header: columns.Header) -> Callable[[int, list[str]], str | None]:
+def _sheet_members(archive: zipfile.ZipFile) -> dict[str, str]:
+    """For each sheet's title, the member of the archive that holds its XML."""
+    parts = _attributes_of("Override", archive, "[Content_Types].xml")
+    main_parts = (part["PartName"] for part in parts if part["ContentType"].endswith(".main+xml"))
+    workbook = next(main_parts, "xl/workbook.xml").lstrip("/")
+    folder, name = posixpath.split(workbook)
+    relationships = _attributes_of("Relationship", archive, posixpath.join(folder, "_rels", f"{name}.rels"))
+    targets = {relationship.get("Id"): relationship["Target"] for relationship in relationships}
+    return {
+        sheet["name"]: posixpath.normpath(posixpath.join(folder, targets[sheet["id"]])).lstrip("/")
+        for sheet in _attributes_of("sheet", archive, workbook)
+        if sheet.get("id")
+    }
+
+
+def _attributes_of(element: str, archive: zipfile.ZipFile, member: str) -> list[dict[str, str]]:
+    """The attributes of each element with some name in a member of the archive. Prefixes are ignored."""
+    found = []
+
+    def start(tag: str, attributes: dict[str, str]) -> None:
+        if tag.rpartition(":")[2] == element:
+            found.append({name.rpartition(":")[2]: value for name, value in attributes.items()})
+
+    parser = expat.ParserCreate()
+    parser.StartElementHandler = start
+    parser.Parse(archive.read(member))
+    return found
+
+
+def _unsaved_formulas(source: IO[bytes], header: columns.Header) -> Callable[[int, list[str]], str | None]:
     """A check for rows in which a field is a formula without a value: openpyxl reads that as an empty cell."""
     from openpyxl.utils import get_column_letter
 
@@ -113,10 +145,9 @@ def _unsaved_formulas(sheet: Any, header: columns.Header) -> Callable[[int, list
 
     parser = expat.ParserCreate()
     parser.StartElementHandler = start
-    # The public way to see formulas is to load the workbook a second time, with all its strings.
-    with sheet._get_source() as source:
-        while block := source.read(1 << 20):
-            parser.Parse(block)
+    # To show formulas, openpyxl would have to load the workbook a second time, with all its strings.
+    while block := source.read(1 << 20):
+        parser.Parse(block)
 
     def check(line: int, cells: list[str]) -> str | None:
         for name, position in header.positions.items():

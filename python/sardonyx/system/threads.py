@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import threading
 from collections.abc import Callable, Iterator
-from concurrent.futures import Executor, Future, ThreadPoolExecutor
+from concurrent.futures import Executor, Future
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from functools import partial
@@ -61,14 +61,14 @@ class OwnThreads:
     def used_by(self, caller: object) -> Iterator[None]:
         """Inside, and in tasks that begin there, `asyncio.to_thread` takes these threads if `caller` is foreign.
 
-        That wraps the running loop's default executor, which goes on serving all other code.
+        That wraps the running loop's `run_in_executor`. Its default executor goes on serving all other code.
         """
         if type(caller).__module__.startswith("sardonyx."):
             yield
             return
         if (loop := asyncio.get_running_loop()) not in _prepared:
             _prepared.add(loop)
-            loop.set_default_executor(_ByCaller(getattr(loop, "_default_executor", None)))
+            _route_by_caller(loop)
         token = _current.set(self)
         try:
             yield
@@ -98,22 +98,16 @@ class OwnThreads:
         return result
 
 
-class _ByCaller(ThreadPoolExecutor):
-    """A default executor that hands each call to the caller's `OwnThreads`, or else to the former executor."""
+def _route_by_caller(loop: Any) -> None:
+    """Make a loop run calls for its default executor in the caller's `OwnThreads`, if the caller has any.
 
-    def __init__(self, former: Executor | None) -> None:
-        super().__init__(thread_name_prefix="asyncio")
-        self._former = former
+    Replacing the default executor would discard one that the application has set: asyncio has no way to read it.
+    """
+    run_in_executor = loop.run_in_executor
 
-    def submit(self, work: Callable[..., _T], /, *arguments: Any, **keywords: Any) -> Future[_T]:
-        """The event loop calls this in the context of the task that wants a thread."""
-        call = partial(work, *arguments, **keywords)
-        if (own := _current.get()) is not None:
-            return own.submit(call)
-        return super().submit(call) if self._former is None else self._former.submit(call)
+    def route(executor: Executor | None, func: Callable[..., Any], *arguments: Any) -> Any:
+        if executor is None and (threads := _current.get()) is not None:
+            return asyncio.wrap_future(threads.submit(partial(func, *arguments)), loop=loop)
+        return run_in_executor(executor, func, *arguments)
 
-    def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
-        """End the shared threads. Those of `OwnThreads` are daemons, which nobody waits for."""
-        super().shutdown(wait, cancel_futures=cancel_futures)
-        if self._former is not None:
-            self._former.shutdown(wait, cancel_futures=cancel_futures)
+    loop.run_in_executor = route

@@ -292,6 +292,19 @@ def test_a_formula_without_a_saved_value_is_named(client: TestClient) -> None:
     assert list(exported(client)) == ["7"]
 
 
+@pytest.mark.parametrize("folder", [b"/xl/worksheets/", b"worksheets/", b"../xl/worksheets/"])
+def test_formulas_are_found_in_their_sheet_whatever_its_file_is_called(client: TestClient, folder: bytes) -> None:
+    header = ["id", "query", "stream"]
+    written = zipfile.ZipFile(io.BytesIO(workbook(A=[header, ["a", "/a", "=X1"]], B=[header, ["b", "/b"]])))
+    with written, zipfile.ZipFile(out := io.BytesIO(), "w") as saved:
+        for name in written.namelist():
+            part = written.read(name).replace(b'Target="/xl/worksheets/', b'Target="' + folder)
+            part = part.replace(b"sheet1.xml", b"z.xml").replace(b"workbook.xml", b"book.xml")
+            saved.writestr(name.replace("sheet1.xml", "z.xml").replace("workbook.xml", "book.xml"), part)
+    assert "stream is a formula without a saved value" in str(send(client, XLSX, out.getvalue())["refused"])
+    assert list(exported(client)) == ["b"]
+
+
 def test_filters_that_are_only_words_get_one_warning(client: TestClient) -> None:
     report = send(client, CSV, "id,query\na,/order\nb,python\nc,fox or owl\nd,order[total]\n")
     (warning,) = report["warnings"]

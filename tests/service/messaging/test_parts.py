@@ -11,7 +11,7 @@ from sardonyx.errors import MissingExtraError, SettingsError
 from sardonyx.service import ServiceSettings
 from sardonyx.service.connectors.messaging.amqp10 import read_message
 from sardonyx.service.connectors.messaging.redeliveries import Redeliveries
-from sardonyx.service.connectors.messaging.stomp import FrameReader
+from sardonyx.service.connectors.messaging.stomp_frames import FrameReader, encode_frame
 from tests.service.conftest import make
 from tests.service.messaging.conftest import failure, following
 from tests.support.servers.closing import stream_server
@@ -84,7 +84,12 @@ def test_settings_show_no_secrets():
     assert "s3cret" not in repr(settings)
 
 
-@pytest.mark.parametrize("library", SOURCES)
+def test_stomp_needs_no_library(monkeypatch):
+    monkeypatch.setitem(sys.modules, "stomp", None)
+    assert ServiceSettings(streams={"s": {"sources": [SOURCES["stomp"]]}}).streams["s"].sources[0].connector == "stomp"
+
+
+@pytest.mark.parametrize("library", ["paho", "proton", "pika"])
 def test_a_missing_library_names_its_extra(library, monkeypatch):
     monkeypatch.setitem(sys.modules, library, None)
     with pytest.raises(MissingExtraError, match=re.escape(f"pip install 'sardonyx[{next(iter(SOURCES[library]))}]'")):
@@ -183,6 +188,19 @@ def test_stomp_frames_are_found_however_the_bytes_are_cut(size):
         ("RECEIPT", None, b""),
         ("MESSAGE", None, b"\n<a/>\n\n"),
     ]
+
+
+def test_stomp_headers_are_escaped_except_in_the_login():
+    encoded = encode_frame("SEND", {"a:b": "ü\\n\r\n", "absent": None, "content-length": 9}, b"\0x")
+    assert encoded == "SEND\na\\cb:ü\\\\n\\r\\n\ncontent-length:2\n\n\0x\0".encode()
+    (frame,) = FrameReader().frames(encoded)
+    assert (frame.headers["a:b"], frame.body) == ("ü\\n\r\n", b"\0x")
+    assert encode_frame("CONNECT", {"passcode": "a:\\b"}) == b"CONNECT\npasscode:a:\\b\n\n\0"
+
+
+def test_odd_stomp_headers_do_not_stop_the_reader():
+    (frame,) = FrameReader().frames(b"MESSAGE\nid:first\nid:second\nno colon\npath:c:\\temp\nlatin:\xfc\nempty:\n\n\0")
+    assert frame.headers == {"id": "first", "path": "c:\\temp", "latin": "\ufffd", "empty": ""}
 
 
 def test_the_bodies_of_amqp_1_0():

@@ -49,7 +49,7 @@ class _Protocol(NamedTuple):
     key: str
     """The name of the connector, of its extra, and of its module in this package."""
     link_class: str
-    library: str
+    library: str | None
     scheme: str
     """With an `s` at its end, the scheme stands for TLS."""
     port: int
@@ -59,7 +59,7 @@ class _Protocol(NamedTuple):
 _MQTT = _Protocol("mqtt", "MqttLink", "paho", "mqtt", 1883, 8883)
 _AMQP10 = _Protocol("amqp10", "Amqp10Link", "proton", "amqp", 5672, 5671)
 _AMQP091 = _Protocol("amqp091", "Amqp091Link", "pika", "amqp", 5672, 5671)
-_STOMP = _Protocol("stomp", "StompLink", "stomp", "stomp", 61613, 61614)
+_STOMP = _Protocol("stomp", "StompLink", None, "stomp", 61613, 61614)
 PROTOCOLS = tuple(each.key for each in (_MQTT, _AMQP10, _AMQP091, _STOMP))
 
 
@@ -124,7 +124,7 @@ class _Connection(Settings, frozen=True):
 
     def _require_extra(self, place: str) -> None:
         key = self.protocol.key
-        if find_spec(self.protocol.library) is None:
+        if self.protocol.library and find_spec(self.protocol.library) is None:
             raise MissingExtraError(f"{place}: {key} needs a library that is missing: pip install 'sardonyx[{key}]'")
 
     def _address(self, place: str) -> Address:

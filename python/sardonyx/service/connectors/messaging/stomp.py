@@ -1,11 +1,9 @@
-"""`StompLink`: STOMP 1.2, with stomp.py. It needs the extra `stomp`."""
+"""`StompLink`: a client of STOMP 1.2."""
 
 from __future__ import annotations
 
-import os
-import re
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Mapping, Sequence
 from datetime import datetime
 from itertools import count
 from typing import Any, Literal
@@ -27,21 +25,10 @@ from sardonyx.service.connectors.messaging.link import (
     TooLargeError,
     as_seconds,
 )
+from sardonyx.service.connectors.messaging.stomp_frames import FrameReader, encode_frame
 
-# Otherwise importing the library blocks on DNS, to look up the names of this machine.
-os.environ.setdefault("STOMP_SKIP_HOSTNAME_SCAN", "1")
+__all__ = ["StompLink"]
 
-from stomp.protocol import Protocol12
-from stomp.transport import BaseTransport
-from stomp.utils import parse_frame
-
-__all__ = ["FrameReader", "StompLink"]
-
-_LINE_ENDS = re.compile(rb"[\r\n]*")
-_END_OF_HEADERS = re.compile(rb"\r?\n\r?\n")
-_TRANSPORT_TIME = re.compile(rb"^timestamp:\d+\r?\n", re.MULTILINE)
-"""The time of the broker or of a client library. Artemis puts it before the publisher's header, which it would hide."""
-_HEADER_BYTES = 16 * 2**20
 _WINDOWS = {"prefetch-count": PREFETCH, "activemq.prefetchSize": PREFETCH, "consumer-window-size": 8 * 2**20}
 """For RabbitMQ, ActiveMQ Classic and Artemis; the last is in bytes."""
 _OWN_HEADERS = frozenset({"ack", "content-length", "destination", "message-id", "subscription"})
@@ -56,60 +43,11 @@ _LARGE_BYTES = 4_000_000
 """By default, RabbitMQ disconnects at a frame of 4 MiB, without saying why."""
 
 
-class FrameReader:
-    """Finds the frames in a stream of bytes. The library does so only in a thread that reads from its own socket."""
-
-    def __init__(self) -> None:
-        self._unread = bytearray()
-        self._frame: Any = None
-        """The frame whose body is still arriving."""
-        self._searched = 0
-
-    def frames(self, data: bytes) -> Iterator[Any]:
-        """The frames that some more bytes complete. Raises `ValueError` for what is not STOMP."""
-        self._unread += data
-        while self._frame is not None or self._read_headers():
-            if (length := self._frame.headers.get("content-length", "").strip()).isdecimal():
-                end = int(length) if len(self._unread) > int(length) else -1
-            else:
-                end, self._searched = self._unread.find(0, self._searched), len(self._unread)
-            if end < 0:
-                return
-            if self._unread[end] != 0:
-                raise ValueError("a frame is longer than its content-length")
-            frame, self._frame, self._searched = self._frame, None, 0
-            frame.body = bytes(self._unread[:end])
-            del self._unread[: end + 1]
-            yield frame
-
-    def _read_headers(self) -> bool:
-        if heartbeats := _LINE_ENDS.match(self._unread):
-            del self._unread[: heartbeats.end()]
-        if (found := _END_OF_HEADERS.search(self._unread)) is None:
-            if len(self._unread) > _HEADER_BYTES:
-                raise ValueError("the headers of a frame do not end")
-            return False
-        self._frame = parse_frame(_TRANSPORT_TIME.sub(b"", bytes(self._unread[: found.end()])))
-        del self._unread[: found.end()]
-        return True
-
-
-class _Transport(BaseTransport):  # type: ignore[misc]
-    """The library's transport for a socket that is already open."""
-
-    def __init__(self, address: Address, write: Callable[[bytes], None]) -> None:
-        super().__init__()
-        self.current_host_and_port = (address.host, address.port)
-        self.vhost = address.virtual_host or "/"
-        self.send = write
-
-
 class StompLink(Link):
     """Acknowledges each message by itself, and asks for a receipt for each message that it sends."""
 
     def __init__(self, address: Address, client_id: str, settings: Any) -> None:
         super().__init__(address, client_id, settings)
-        self._client = Protocol12(_Transport(address, self._write))
         self._reader = FrameReader()
         self._receipts = map(str, count())
         self._large_reply: Reply | None = None
@@ -151,11 +89,19 @@ class StompLink(Link):
             self._doubt_durability()
         return "inequivalent arg" in refusal or "ACCESS_REFUSED" in refusal
 
+    def _send_frame(self, command: str, headers: Mapping[str, object], body: bytes = b"") -> None:
+        self._write(encode_frame(command, headers, body))
+
     async def _log_in(self) -> None:
-        headers = {"heart-beat": f"{HEARTBEAT_SECONDS * 1000},{HEARTBEAT_SECONDS * 1000}"}
-        if self._settings.client_id is not None:
-            headers["client-id"] = self._client_id
-        self._client.connect(self.address.username, self.address.password, headers=headers, with_connect_command=True)
+        headers = {
+            "accept-version": "1.2",
+            "client-id": None if self._settings.client_id is None else self._client_id,
+            "heart-beat": f"{HEARTBEAT_SECONDS * 1000},{HEARTBEAT_SECONDS * 1000}",
+            "host": self.address.virtual_host or "/",
+            "login": self.address.username,
+            "passcode": self.address.password,
+        }
+        self._send_frame("CONNECT", headers)
         await self._wait_for("login")
 
     async def _subscribe(self) -> None:
@@ -166,7 +112,8 @@ class StompLink(Link):
             if self._broker == "Artemis" and destination.startswith("/queue/"):
                 headers.setdefault("subscription-type", "ANYCAST")  # or it takes a new destination for a topic
             self._check_destination(headers)
-        self._client.subscribe(destination, self._client_id, "client-individual", headers)
+        headers |= {"destination": destination, "id": self._client_id, "ack": "client-individual"}
+        self._send_frame("SUBSCRIBE", headers)
         await self._wait_for_subscription()
 
     def _rabbitmq_queue(self, headers: dict[str, Any]) -> str:
@@ -273,17 +220,18 @@ class StompLink(Link):
             self._write(b"\n")
 
     def _log_out(self) -> None:
-        self._client.send_frame("DISCONNECT")
+        self._send_frame("DISCONNECT", {})
 
     def acknowledge(self, tags: Sequence[Any]) -> None:
         """Send an `ACK` for each message."""
         for tag in tags:
-            self._client.ack(tag)
+            self._send_frame("ACK", {"id": tag})
 
     def round_trip(self) -> Reply:
         """An empty transaction, with a receipt."""
         receipt = next(self._receipts)
-        self._client.abort(self._client.begin(receipt), receipt=receipt)
+        self._send_frame("BEGIN", {"transaction": receipt})
+        self._send_frame("ABORT", {"transaction": receipt, "receipt": receipt})
         return self._expect(receipt)
 
     def send(self, record: Record) -> Reply:
@@ -296,8 +244,11 @@ class StompLink(Link):
             **{name: value for name, value in record.headers.items() if name != "timestamp"},
             "amqp-message-id": record.message_id,
             "receipt": (receipt := next(self._receipts)),
+            "destination": self._destination,
         }
-        self._client.send(self._destination, record.body, record.content_type, headers)
+        if record.content_type:
+            headers["content-type"] = record.content_type
+        self._send_frame("SEND", headers, record.body)
         reply = self._expect(receipt)
         self._large_reply = reply if len(record.body) > _LARGE_BYTES else None
         return reply
