@@ -9,11 +9,13 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 pytest.importorskip("pyspark")
 import pyspark
+from pyspark.errors import PySparkRuntimeError
 
 from sardonyx.spark import PipelineSettings, join, read_results, run_pipeline, session
 from tests.spark.spark_support import configured, drop, orders, wait_until
@@ -94,6 +96,37 @@ def test_a_pipeline_leaves_other_jobs_running(spark, tmp_path):
         finally:
             (tmp_path / "finish").touch()
         assert other.result() == [7]
+
+
+PARQUET_ROWS, ORC_ROWS = (f"spark.sql.{name}.columnarReaderBatchSize" for name in ("parquet", "orc"))
+
+
+@pytest.mark.parametrize("file_format", ["parquet", "orc"])
+def test_a_scan_holds_few_documents_at_a_time(spark, tmp_path, file_format):
+    spark.range(320, numPartitions=1).write.format(file_format).save(path := str(tmp_path / "table"))
+    rows = spark.read.format(file_format).schema("id long").load(path)
+    assert len(rows.collect()) == 320
+    to_rows = rows._jdf.queryExecution().executedPlan().child()
+    assert to_rows.metrics().apply("numInputBatches").value() == 10
+
+
+@pytest.mark.parametrize("way", ["local", "cluster", "spark-submit", "connect"])
+@pytest.mark.parametrize("chosen_in", ["settings", "spark-defaults.conf"])
+def test_every_new_session_gets_small_batches_unless_the_user_chose_a_size(monkeypatch, way, chosen_in):
+    def start(settings):
+        configuration.update(settings)
+        return Mock(conf=Mock(get=configuration.get, set=configuration.__setitem__))
+
+    configuration, settings = {}, {"spark.master": "yarn"} if way == "cluster" else {}
+    (settings if chosen_in == "settings" else configuration)[ORC_ROWS] = "4096"
+    monkeypatch.setattr(session, "SparkSession", Mock(active=Mock(side_effect=PySparkRuntimeError("no session"))))
+    monkeypatch.setattr(session, "uses_connect", lambda: way == "connect")
+    monkeypatch.setattr(session, "launched_settings", lambda **_: {} if way == "spark-submit" else None)
+    monkeypatch.setattr(session, "is_local", lambda _: True)
+    monkeypatch.setattr(session, "_start", start)
+    monkeypatch.setattr(session, "_connect", start)
+    session.local_session(settings=settings)
+    assert (configuration[PARQUET_ROWS], configuration[ORC_ROWS]) == ("32", "4096")
 
 
 PROGRAM = """

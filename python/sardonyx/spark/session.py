@@ -8,19 +8,34 @@ import os
 import shlex
 import sys
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from importlib.resources import as_file, files
 from itertools import pairwise
 from weakref import WeakSet
 
-from pyspark.errors import PySparkRuntimeError
+from pyspark.errors import PySparkException, PySparkRuntimeError
 from pyspark.sql import SparkSession
 
 from sardonyx.errors import SettingsError
 from sardonyx.spark.jvm.sessions import launched_settings
-from sardonyx.spark.portability import is_connect, is_local, uses_connect
+from sardonyx.spark.portability import SPARK, is_connect, is_local, uses_connect
 
-__all__ = ["SETTINGS", "local_session"]
+__all__ = ["BATCH_SIZES", "SETTINGS", "local_session"]
+
+_ROWS_PER_VECTOR = ("32", "by default a vector on the heap holds thousands of documents, whatever their size")
+
+BATCH_SIZES: dict[str, tuple[str, str]] = {
+    "spark.sql.parquet.columnarReaderBatchSize": _ROWS_PER_VECTOR,
+    "spark.sql.orc.columnarReaderBatchSize": _ROWS_PER_VECTOR,
+    "spark.sql.orc.columnarWriterBatchSize": _ROWS_PER_VECTOR,
+    "spark.sql.execution.arrow.maxBytesPerBatch": (
+        "4m",
+        "the JVM copies each batch several times; large ones cost page faults and cache misses",
+    ),
+}
+"""The limits on the documents that a task holds at once, with the reason. They apply to clusters too."""
+if SPARK < (4, 0):
+    BATCH_SIZES["spark.sql.execution.arrow.maxRecordsPerBatch"] = ("256", "this Spark has no limit in bytes")
 
 SETTINGS: Mapping[str, tuple[str, str]] = {
     "spark.ui.enabled": ("false", "no web server for a local run"),
@@ -35,10 +50,7 @@ SETTINGS: Mapping[str, tuple[str, str]] = {
         "10",
         "every batch retained keeps the index file that it was pinned to; only the last batch is ever replayed",
     ),
-    "spark.sql.execution.arrow.maxBytesPerBatch": (
-        "4m",
-        "the JVM copies each batch several times; large ones cost page faults and cache misses",
-    ),
+    **BATCH_SIZES,
     "spark.sql.execution.arrow.pyspark.validateSchema.enabled": (
         "true",
         "a mistake in a column's type is named instead of read as other data",
@@ -83,6 +95,7 @@ def local_session(
 
     Otherwise the session is local: `cores` is the number of parallel tasks, `driver_memory` the memory of the
     whole JVM, and `settings` override `SETTINGS`. The workers use this Python interpreter, and the loopback address.
+    Every session that it starts reads Parquet and ORC in small batches, unless you have set their sizes.
     Not thread-safe: environment variables are set while the JVM starts.
     """
     settings = dict(settings or {})
@@ -100,6 +113,7 @@ def local_session(
                 _OWN.add(session)
                 if not is_local(session.sparkContext):
                     atexit.register(session.sparkContext.stop)  # otherwise the cluster takes the exit for a failure
+        _limit_batches(session)
     else:
         if session in _OWN:
             SparkSession.builder.config(map=dict(settings)).getOrCreate()
@@ -107,6 +121,14 @@ def local_session(
     if ignored := [name for name, value in settings.items() if session.conf.get(name, None) != value]:
         _LOG.warning("Spark was configured elsewhere, so these settings are not applied: %s", ", ".join(ignored))
     return session
+
+
+def _limit_batches(session: SparkSession) -> None:
+    """Apply `BATCH_SIZES` where the user has set nothing. Only a running session shows `spark-defaults.conf`."""
+    for name, (value, _) in BATCH_SIZES.items():
+        with suppress(PySparkException):  # a managed Spark Connect server may reserve a setting for itself
+            if session.conf.get(name, None) is None:
+                session.conf.set(name, value)
 
 
 def _connect(settings: dict[str, str]) -> SparkSession:
@@ -125,7 +147,7 @@ def _launch(cores: int, defaults: dict[str, str], settings: dict[str, str]) -> S
     with as_file(files("sardonyx.spark") / "log4j2.properties") as log4j:
         defaults = defaults | {"spark.driver.extraJavaOptions": f"-Dlog4j2.configurationFile={log4j.as_uri()}"}
         if given["spark.master"].partition("[")[0] == "local":
-            defaults |= {name: value for name, (value, _) in SETTINGS.items()}
+            defaults |= {name: value for name, (value, _) in SETTINGS.items() if name not in BATCH_SIZES}
             defaults["spark.sql.shuffle.partitions"] = str(cores)
             defaults["spark.driver.extraJavaOptions"] += f" {_LATE_COMPILING}"
             interpreter = given.get("spark.pyspark.python") or os.environ.get("PYSPARK_PYTHON") or sys.executable

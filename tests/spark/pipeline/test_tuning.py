@@ -55,6 +55,14 @@ def test_the_settings_of_the_user_win(spark):
         assert tuning(spark, own)[OPEN_COST] == "1"
 
 
+def test_a_pipeline_reads_small_batches_in_a_session_of_the_user(spark):
+    rows, settings = "spark.sql.parquet.columnarReaderBatchSize", PipelineSettings(source="in", subscriptions="s.txt")
+    with configured(spark, {rows: "4096"}):
+        assert rows not in tuning(spark, settings)
+        spark.conf.unset(rows)
+        assert tuning(spark, settings)[rows] == "32"
+
+
 def test_workers_that_share_their_imports_draw_different_random_numbers(spark):
     def draw(batches):
         import numpy as np

@@ -9,11 +9,9 @@ from pyspark.sql import SparkSession
 from sardonyx.spark.jvm.sessions import cloned
 from sardonyx.spark.pipeline.settings import PipelineSettings
 from sardonyx.spark.portability import is_local
-from sardonyx.spark.session import SETTINGS
+from sardonyx.spark.session import BATCH_SIZES
 
 __all__ = ["private_session", "tuning"]
-
-_ARROW_BYTES = "spark.sql.execution.arrow.maxBytesPerBatch"
 
 _OPEN_COST = "spark.sql.files.openCostInBytes"
 _LOCAL_DOCUMENT_BYTES = 16 * 1024
@@ -37,7 +35,7 @@ def tuning(spark: SparkSession, settings: PipelineSettings, *, has_local_documen
     context = spark.sparkContext
     wanted = {
         **_EARLY_DATES,
-        _ARROW_BYTES: SETTINGS[_ARROW_BYTES][0],
+        **{name: value for name, (value, _) in BATCH_SIZES.items()},
         _OPEN_COST: str(_LOCAL_DOCUMENT_BYTES if has_local_documents else _FILE_BYTES),
         # A micro-batch gets the status of each of its files again, by default in up to 10,000 tasks.
         _LISTING_TASKS: str(max(_LEAST_LISTING_TASKS, 2 * context.defaultParallelism)),
