@@ -105,8 +105,9 @@ class SharedSettings:
             (file := folder / f"{number}.geojson").write_text(text, "utf-8", "surrogatepass")
             for name in names:
                 streams[name]["geocodes"] = file
+        values: dict[str, Any] = {**self.values, "lookups": lookups, "broker": broker, "streams": streams}
         try:
-            return PublishingSettings(**self.values | {"lookups": lookups, "broker": broker, "streams": streams})
+            return PublishingSettings(**values)
         except SettingsError as error:
             raise SettingsMismatchError(f"the service's {error.message}. Run the service's release on Spark") from None
 

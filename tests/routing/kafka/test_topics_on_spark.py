@@ -184,7 +184,7 @@ async def test_a_run_with_another_kafka_than_the_service_names_the_key(setup: Se
     async with setup.serving() as service:
         with pytest.raises(PublishingError, match=r"kafka\.main\.bootstrap\.servers has none of the service's"):
             await asyncio.to_thread(run_topics, setup.settings().model_copy(update={"kafka": {"main": cluster}}))
-        await soon(lambda: "on Spark: kafka.main.bootstrap.servers" in (service.sources()[0].error or ""))
+        await soon(lambda: any("on Spark: kafka.main." in str(source.error) for source in service.sources()))
 
 
 @on_event_loop

@@ -19,7 +19,6 @@ from sardonyx.publishing.shared_settings import SettingsMismatchError
 from sardonyx.service import Service
 from sardonyx.service.sharing import share_settings
 from sardonyx.store import pipelines, shared_settings
-from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.db.fence import DisplacedError
 from sardonyx.store.pipelines import Counts, Key, Options, RevokedError, Run
 from sardonyx.store.service.pipelines import Start, grant
@@ -141,15 +140,14 @@ def test_a_change_aborts_the_transaction_of_a_frozen_task(
 ) -> None:
     def freeze(*arguments: Any) -> None:
         note_stored(*arguments)
-        services.restart(quotas={"joins": 1})
+        services.restart(broker={"limits": {"depth": 1}})
 
     monkeypatch.setattr(shared_settings, "_DRAIN_SECONDS", 0)
     monkeypatch.setattr("sardonyx.store.db.fence._DRAIN_TIMEOUT", "100ms")
     job, note_stored = Job(driver), Run.note_stored
-    with monkeypatch.context() as patch, pytest.raises(DATABASE_ERRORS):
-        patch.setattr(Run, "note_stored", freeze)
-        job.task(("1", "<a/>", None))
-    assert job.task(("1", "<a/>", None)).stored == 1
+    monkeypatch.setattr(Run, "note_stored", freeze)
+    assert job.task(("1", "<a><b/></a>", None)) == Counts(documents=1, dead_letters=1)
+    assert services.active.documents() == []
 
 
 def test_a_complete_batch_leaves_no_lease(services: Services, driver: Driver) -> None:

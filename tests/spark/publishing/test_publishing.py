@@ -84,7 +84,7 @@ def test_a_stream_waits_for_a_secret_and_can_be_stopped(spark: Any, store_databa
     drop(tmp_path / "inbox", "0.txt", "<order/>")
     service = make(tmp_path, **settings, lookups={"credit": {"query": "SELECT 1, 2", "database": store_database}})
     with client_of(service):
-        until(lambda: bool(service.sources()[0].pipeline), "the grant")
+        until(lambda: any(source.pipeline for source in service.sources()), "the grant")
         publish = publish_each_batch(file, "orders", payload="value", document_id="value")
         writer = spark.readStream.text(str(tmp_path / "inbox")).writeStream.foreachBatch(publish)
         query = writer.option("checkpointLocation", str(tmp_path / "state")).start()

@@ -28,7 +28,7 @@ from sardonyx.spark.publishing.driver import CONNECTIONS, HEARTBEAT_S, Driver, r
 from sardonyx.spark.publishing.row_task import COUNTS, RowTask
 from sardonyx.spark.streams.caught_up import KafkaEnds, is_replay, last_progress, shows_no_backlog
 from sardonyx.store import pipelines
-from sardonyx.store.db.failures import DATABASE_ERRORS
+from sardonyx.store.db.failures import DATABASE_ERRORS, OutageWaiter
 from sardonyx.store.pipelines import Counts, Options, Run
 
 __all__ = ["PublishEachBatch", "publish_each_batch"]
@@ -105,9 +105,9 @@ class PublishEachBatch:
         with self._publishing:
             try:
                 if (query := Execution.current(batch.sparkSession)) is not None:
-                    self._adopt(query)
-                counts = self._publish_by_current_settings(batch, query)
-                self._run.report(self._store, counts, ends_batch=True, error=None)
+                    OutageWaiter().call(lambda: self._adopt(query))
+                counts = OutageWaiter().call(lambda: self._publish_by_current_settings(batch, query))
+                OutageWaiter().call(lambda: self._run.report(self._store, counts, ends_batch=True, error=None))
             except Exception as error:
                 self._may_have_partial = True
                 self._has_failed.set()

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
+from functools import partial
 
 import pyarrow as pa
 
 from sardonyx.inputs.messages import Message
 from sardonyx.model import DeadLetter, from_microseconds
 from sardonyx.spark.publishing.target import Target
+from sardonyx.store.db.failures import DATABASE_ERRORS, OutageWaiter
 from sardonyx.store.pipelines import Counts, Options, Run
 from sardonyx.store.shared_settings import SettingsChangedError, leased
 
@@ -37,7 +39,7 @@ class RowTask:
         """
         counts, target, options = Counts(), self.target, self.options
         portions = (batch.slice(start, _ROWS) for batch in batches for start in range(0, batch.num_rows, _ROWS))
-        rows = next(portions, None)
+        rows, outage = next(portions, None), OutageWaiter()
         while rows is not None:
             try:
                 with target.writing(self.run, options) as source:
@@ -45,8 +47,11 @@ class RowTask:
                         with leased(source.store, self.run.key):
                             published = source.publish(_messages(rows))
                         counts, rows = Counts.total((counts, published)), next(portions, None)
+                        outage = OutageWaiter()
+            except DATABASE_ERRORS as error:
+                outage.wait(error)
             except SettingsChangedError:
-                target, options = target.renewed(self.run)
+                target, options = outage.call(partial(target.renewed, self.run))
                 if options.ignore_formatting and not self.options.ignore_formatting:
                     raise  # the driver must repeat the batch in a single task
         yield pa.RecordBatch.from_pylist([counts._asdict()])
