@@ -215,7 +215,10 @@ def connector_tables(base: Any) -> Iterator[str]:
     brokers = [name for name, cls in connectors.items() if issubclass(cls, _Connection)]
     users: dict[str, list[str]] = {}
     for name, cls in connectors.items():
-        for row in setting_rows(cls):
+        rows = list(setting_rows(cls))
+        for key, item in cls.model_fields.items():
+            rows += (row for inner in settings_in(item.annotation) for row in setting_rows(inner, f"{key}."))
+        for row in rows:
             if name not in brokers or row not in connection_rows():
                 users.setdefault(row, []).append(name)
     groups: dict[tuple[str, ...], list[str]] = {}

@@ -117,3 +117,4 @@ class ChannelSettings(_Released, frozen=True):
     message_bytes: int | None = Field(default=None, ge=100)
     concurrency: int = Field(default=8, ge=1, le=256)
     timeout_seconds: float = Field(default=60, gt=0)
+    oauth: Any = Field(default=None, repr=False)

@@ -7,7 +7,9 @@ import email
 import email.policy
 import re
 import socket
+import ssl
 import threading
+from base64 import b64decode
 from collections.abc import Iterator
 from contextlib import contextmanager
 
@@ -27,6 +29,8 @@ class Mailbox:
         self.refuse_recipient = lambda address: None
         self.refuse_mail = lambda mail: None
         """Both return an SMTP reply, or None to accept."""
+        self.accepts_token = lambda token: False
+        """Decides a login with XOAUTH2."""
 
     def url(self, credentials: str = "") -> str:
         return f"mailto://{credentials}127.0.0.1:{self.port}?from=alerts@example.org"
@@ -54,6 +58,15 @@ class Mailbox:
         self.mails.append(mail)
         return "250 OK"
 
+    async def auth_XOAUTH2(self, server, arguments):
+        response = b64decode(arguments[1]) if arguments[1:] else await server.challenge_auth("")
+        user, token = re.fullmatch("user=(.+)\x01auth=Bearer (.+)\x01\x01", response.decode()).groups()
+        self.logins.append((user, token))
+        if self.accepts_token(token):
+            return AuthResult(success=True)
+        assert await server.challenge_auth('{"status": "401"}') == b""
+        return AuthResult(success=False, handled=False, message=f"535 5.7.3 {token} is refused")
+
     def authenticate(self, server, session, envelope, mechanism, login):
         self.logins.append((login.login.decode(), login.password.decode()))
         if login.password.startswith(b"wrong"):
@@ -61,16 +74,23 @@ class Mailbox:
         return AuthResult(success=True)
 
 
+class _LongLines(SMTP):
+    line_length_limit = 12_288  # for the response in a login (RFC 4954); commands keep their limit of 512 bytes
+
+
 @contextmanager
-def mail_server() -> Iterator[Mailbox]:
-    """A server on a free port, in a thread of its own."""
+def mail_server(*, tls: ssl.SSLContext | None = None, long_lines: bool = False, **options) -> Iterator[Mailbox]:
+    """A server on a free port, in a thread of its own. `tls` is for implicit TLS; `options` are aiosmtpd's."""
     mailbox, stop = Mailbox(), threading.Event()
 
     def session() -> SMTP:
-        return SMTP(mailbox, hostname="localhost", authenticator=mailbox.authenticate, auth_require_tls=False)
+        protocol = _LongLines if long_lines else SMTP
+        return protocol(
+            mailbox, hostname="localhost", authenticator=mailbox.authenticate, auth_require_tls=False, **options
+        )
 
     async def serve(listener: socket.socket) -> None:
-        async with stream_server(await asyncio.get_running_loop().create_server(session, sock=listener)):
+        async with stream_server(await asyncio.get_running_loop().create_server(session, sock=listener, ssl=tls)):
             await asyncio.to_thread(stop.wait)
 
     with socket.create_server(("127.0.0.1", 0)) as listener:

@@ -178,7 +178,7 @@ def _open(
     try:
         return stages.channels.open(name, settings), secret
     except (SettingsError, MissingExtraError) as error:
-        raise SettingsError(str(error).removeprefix(f"channels.{name}.url: ")) from None
+        raise SettingsError(str(error).removeprefix(f"channels.{name}.").removeprefix("url: ")) from None
 
 
 def _check_recipient(opened: OpenChannel, recipient: str | None) -> None:

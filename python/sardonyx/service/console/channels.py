@@ -25,6 +25,7 @@ _SHOWN = {
     "push": ("server",),
     "chat": (),
 }
+_OAUTH_SHOWN = ("token_url", "client_id", "scope")
 _SECRET = {"mail": "password", "push": "token", "chat": "url"}
 _ALL_TENANTS = "*"
 _MAY_HOLD_SECRET = re.compile(r"@|\?|://.*/.")
@@ -57,6 +58,10 @@ def _fields(form: Form) -> ChannelFields:
     values: dict[str, Any] = {name: form.get(name, "") for name in _SHOWN[kind]}
     values = {name: value for name, value in values.items() if value or name not in ("port", "encryption")}
     secret = form.get(_SECRET[kind]) or ("" if form.get("clear_token") else None)
+    if kind == "mail" and any(map(form.get, _OAUTH_SHOWN)):
+        # One input takes either secret, since password managers misread a form with two.
+        values["oauth"] = {name: form.get(name, "") for name in _OAUTH_SHOWN} | {"client_secret": secret}
+        secret = None
     return fields_of(
         {**values, "kind": kind, _SECRET[kind]: secret, "tenants": None if _ALL_TENANTS in tenants else tenants}
     )
@@ -64,7 +69,9 @@ def _fields(form: Form) -> ChannelFields:
 
 def _form_of(fields: ChannelFields) -> Form:
     tenants = _ALL_TENANTS if fields.tenants is None else " ".join(fields.tenants)
-    return {name: str(value or "") for name, value in fields.model_dump().items()} | {"tenants": tenants}
+    values = fields.model_dump()
+    values |= values.pop("oauth", None) or {}
+    return {name: str(value or "") for name, value in values.items()} | {"tenants": tenants}
 
 
 def _address_on(account: Account, name: str | None) -> str | None:
@@ -123,6 +130,9 @@ def router(pages: Pages) -> APIRouter:
         if kind == "mail" and (address := _address_on(request.state.account, changed)) is not None:
             shown["notices"] = form.get("notices", address)
         shown |= {name: "" for name in ("host", "server") if _MAY_HOLD_SECRET.search(shown.get(name, ""))}
+        shown |= {name: form.get(name, "") for name in _OAUTH_SHOWN}
+        if re.search("@|client_secret=", shown["token_url"]):
+            shown["token_url"] = ""
         return pages(
             request,
             template,

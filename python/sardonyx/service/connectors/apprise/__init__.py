@@ -1,1 +1,1 @@
-"""Mail, chat and push as kinds of endpoint, sent with Apprise."""
+"""Mail, chat and push as kinds of endpoint, configured by Apprise URLs."""

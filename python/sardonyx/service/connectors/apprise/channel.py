@@ -22,7 +22,11 @@ from sardonyx.service.connectors.apprise.outcomes import Fault, Reply, failure_o
 from sardonyx.service.connectors.apprise.pacing import Holds, Throttle
 from sardonyx.service.connectors.apprise.rendering import Rendering
 from sardonyx.service.connectors.apprise.services import traits_of
+from sardonyx.service.connectors.apprise.smtp.client import Mailer
+from sardonyx.service.connectors.apprise.smtp.mime import Content
+from sardonyx.service.connectors.apprise.smtp.oauth import AccessTokens, OAuthSettings, TokenError
 from sardonyx.service.delivery.text import one_line
+from sardonyx.service.outgoing import Networks
 from sardonyx.system.redaction import redact
 from sardonyx.system.threads import in_daemon_thread
 
@@ -37,6 +41,8 @@ _ADDRESS = re.compile(
 _NAME = re.compile(r"[+#@-]?\w[\w.-]{0,99}", re.ASCII)
 _UNREAD = re.compile(r"(do[-_.]?not|no)[-_.]?reply", re.IGNORECASE)
 _SAMPLES = ("recipient", "+12025550123", "recipient@example.org")
+_MAIL_PROTOCOLS = ("mailto", "deltachat")
+"""The Apprise plugins whose messages go over SMTP."""
 _SENDER_NAME = "Sardonyx"
 _URGENT = 2
 """Threads for tests and confirmations, which a user waits for, and which must not queue behind notifications."""
@@ -64,7 +70,7 @@ class Shipment:
     message_id: str = field(default_factory=lambda: uuid4().hex)
     """The part of a mail's Message-ID before the `@`."""
     reached: set[Any] = field(default_factory=set)
-    """Apprise's record of the URL's targets that have the message."""
+    """The URL's targets that have the message."""
     memo: dict[Any, Any] = field(default_factory=dict)
     """What Apprise remembers of these targets."""
     overdue: asyncio.Future[Reply] | None = None
@@ -78,8 +84,11 @@ class Shipment:
 class Channel:
     """A configured channel. `check` and `layout` are thread-safe; `send` belongs to one event loop."""
 
-    def __init__(self, name: str, settings: Any) -> None:
-        """Takes `AppriseSettings`. Raises `SettingsError` for a URL that Apprise cannot use, or `MissingExtraError`."""
+    def __init__(self, name: str, settings: Any, networks: Networks = ()) -> None:
+        """Takes `AppriseSettings`, and the internal networks that an OAuth token server may be in.
+
+        Raises `SettingsError` for a URL or OAuth client that cannot be used, or `MissingExtraError`.
+        """
         try:
             import apprise
         except ModuleNotFoundError as error:
@@ -99,7 +108,8 @@ class Channel:
         self.holds = Holds()
         self._accepted_at = float("-inf")
         """The monotonic time at which the last accepted attempt began."""
-        wire.install()
+        tokens = self._access_tokens(networks)
+        self._mailer: Mailer | None = None
         try:
             self._url = settings.expanded_url()
             self._secrets = _secrets(self._url)
@@ -108,6 +118,12 @@ class Channel:
                 self._url += f"{'&' if '?' in self._url else '?'}to={_PLACEHOLDER}"
             self.takes_recipient = _PLACEHOLDER in self._url
             plugin = self._sample_plugin()
+            if plugin.protocol in _MAIL_PROTOCOLS:
+                self._mailer = Mailer(self._url, plugin, tokens, self._warn_of_refused_copy)
+            elif tokens is not None:
+                raise SettingsError("oauth is only for SMTP, so the URL must start with mailtos://")
+            else:
+                wire.install()
         except SettingsError as error:
             raise SettingsError(f"channels.{name}.url: {error}") from None
         self.service_name = str(plugin.service_name)
@@ -115,6 +131,19 @@ class Channel:
         self._warn_of_ignored_settings(plugin)
         if self.is_smtp:
             self._warn_of_unread_bounces(plugin.from_addr[1])
+
+    def _access_tokens(self, networks: Networks) -> AccessTokens | None:
+        if self.settings.oauth is None:
+            return None
+        try:
+            # With half of the attempt's time, a token server that hangs is named as the cause.
+            return AccessTokens(OAuthSettings(**dict(self.settings.oauth)), networks, self.settings.timeout_seconds / 2)
+        except SettingsError as error:
+            raise SettingsError(f"channels.{self.name}.{error}") from None
+
+    def _warn_of_refused_copy(self, reply: str) -> None:
+        """The outcome leaves this out, since a tenant may read it."""
+        _log.warning("the channel %s sent a mail, but a copy was refused: %s", self.name, self._redacted(reply))
 
     def _warn_of_unread_bounces(self, sender: str) -> None:
         """Bounces go to the envelope's sender, which Apprise takes from `from=`, or makes up from user and host."""
@@ -206,7 +235,7 @@ class Channel:
         self, recipient: str | None, title: str, body: str, headers: Mapping[str, str], *, is_urgent: bool = False,
         shipment: Shipment | None = None, html: str = "",
     ) -> Reply:  # fmt: skip
-        """Send plain text when a thread is free; `headers` and `html` are for SMTP. Every failure is in the reply.
+        """Send plain text when a thread is free; `headers` and `html` are for mail. Every failure is in the reply.
 
         The reply holds no secret. Pass the same `shipment` when a message is sent again. Cancelling returns at once.
         The thread then keeps its slot until it ends, but never delays the process's exit.
@@ -268,36 +297,34 @@ class Channel:
 
     def _send(self, recipient: str | None, message: Message, headers: Mapping[str, str], shipment: Shipment) -> Reply:
         """One attempt, in a thread of its own. The reply's text may hold secrets."""
-        exchange = wire.Exchange(shipment.message_id, bool(re.search(r"[?&]redirect=", self._url)))
+        exchange = wire.Exchange(bool(re.search(r"[?&]redirect=", self._url)))
         with capturing() as report, wire.observing(exchange):
             try:
-                # Apprise sets these for its own retries, which bypass the targets that have the message.
-                self._apprise.plugins.base._delivery_tracker.set(shipment.reached)
-                self._apprise.plugins.base._delivery_memo.set(shipment.memo)
                 plugin = self._checked_plugin(recipient)
                 exchange.find_refusal = traits_of(str(plugin.service_name)).refusal
                 rendering = self._rendering(plugin)
                 if not rendering.fits(*message):
                     reason = f"the message cannot be shortened to the channel's size of {rendering.size}"
                     return Reply("retry", f"{reason}; raise message_bytes, or shorten public_url", is_unsent=True)
-                if self.is_smtp:
-                    plugin.headers.update(headers)
-                    name, address = plugin.from_addr
-                    plugin.from_addr = (self.settings.sender_name or name or _SENDER_NAME, address)
-                    exchange.text_part = message.body if message.html else None
+                if self._mailer is not None:
+                    if self.is_smtp:
+                        name, address = plugin.from_addr
+                        plugin.from_addr = (self.settings.sender_name or name or _SENDER_NAME, address)
+                    content = Content(*rendering.mail_parts(*message), headers, shipment.message_id)
+                    self._mailer.send(plugin, content, shipment.reached)
+                    return self._success(exchange)
+                # Apprise sets these for its own retries, which bypass the targets that have the message.
+                self._apprise.plugins.base._delivery_tracker.set(shipment.reached)
+                self._apprise.plugins.base._delivery_memo.set(shipment.memo)
                 if plugin.notify(**rendering.arguments(*message)):
                     return self._success(exchange)
+            except TokenError as error:
+                return Reply("retry", str(error), is_unsent=True)
             except Exception as error:  # noqa: BLE001  a traceback could show the URL
                 report.error = error
         return failure_of(report, exchange, self._url, takes_recipient=self.takes_recipient)
 
     def _success(self, exchange: wire.Exchange) -> Reply:
-        refusals = "; ".join(
-            f"a copy was refused: {code} {text.decode(errors='replace')}"
-            for code, text in exchange.refused_copies.values()
-        )
-        if refusals:  # not in the reply, which a tenant may read
-            _log.warning("the channel %s sent a mail, but %s", self.name, self._redacted(refusals))
         wait = timedelta(seconds=min(seconds_until_reset(exchange.response), _LONGEST_INTERVAL))
         return Reply("accepted", wait=wait, status=250 if self.is_smtp else 200)
 

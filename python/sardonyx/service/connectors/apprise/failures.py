@@ -80,6 +80,6 @@ def _install() -> None:
         return False
 
     logger.addFilter(divert)
-    logger.setLevel(logging.DEBUG)  # SMTP errors are logged at no higher level
+    logger.setLevel(logging.DEBUG)  # some plugins log an exception at no higher level
     for name in ("urllib3.connection", "urllib3.connectionpool"):
         logging.getLogger(name).addFilter(lambda _: _current.get() is None)

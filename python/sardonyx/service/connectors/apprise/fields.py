@@ -18,7 +18,7 @@ from sardonyx.service.connectors.apprise.channel import is_mail_address
 from sardonyx.service.connectors.apprise.settings import AppriseSettings
 from sardonyx.service.contracts.transports import Outcome
 
-__all__ = ["ChannelFields", "ChatFields", "MailFields", "PushFields", "fields_of"]
+__all__ = ["ChannelFields", "ChatFields", "MailFields", "OAuthFields", "PushFields", "fields_of"]
 
 _PORTS = {"starttls": 587, "tls": 465, "none": 25}
 _MODES = {"starttls": "starttls", "tls": "ssl", "none": "insecure"}
@@ -38,6 +38,11 @@ _MAIL_ADVICE = {
     r"refused$|unreachable|no route|name or service|nodename|name resolution|no address": "Check server and port.",
 }
 """By a pattern of a failure's status and text, what to do; the first that matches counts."""
+_OAUTH_ADVICE = {
+    r"^no access token": "Check token URL, client id, client secret and scope.",
+    r"^(535|534) ": "Check the scope, and that the provider lets this client send mail as this user.",
+    r"XOAUTH2": "Check server and encryption, or log in with a password.",
+}
 
 
 class _Fields(BaseModel):
@@ -75,6 +80,26 @@ class _Fields(BaseModel):
         raise NotImplementedError
 
 
+class OAuthFields(BaseModel):
+    """The OAuth client with which a channel logs in to its mail server."""
+
+    model_config = _Fields.model_config
+
+    token_url: str = Field(
+        max_length=2000, description="The token endpoint. An internal address needs the setting `allowed_networks`."
+    )
+    client_id: str = Field(max_length=1000, description="The id of the application at the provider.")
+    client_secret: str | None = Field(
+        default=None,
+        max_length=1000,
+        description="`null`: the stored one, as for `password`, if the other fields of `oauth` are the same too.",
+        repr=False,
+        exclude=True,
+        json_schema_extra=_WRITE_ONLY,
+    )
+    scope: str = Field(default="", max_length=1000, description="The scopes to ask for, with spaces between them.")
+
+
 class MailFields(_Fields):
     """A mail server. Each endpoint gives a mail address."""
 
@@ -98,15 +123,29 @@ class MailFields(_Fields):
     )
     sender_address: str = Field(max_length=254, description="The address that mail comes from, and bounces go to.")
     sender_name: str = Field(default="", max_length=60, description="The name beside that address. Empty: Sardonyx.")
+    oauth: OAuthFields | None = Field(
+        default=None, description="Log in with XOAUTH2 and without a password, as `user` or else as the sender."
+    )
 
     def secret(self, former: object, former_secret: str) -> str:
-        """Without a user, the former password is dropped."""
-        return super().secret(former, former_secret if self.user else "")
+        """The password, or with OAuth the client secret. A stored secret is dropped if the kind of login changes."""
+        former_oauth = former.oauth if isinstance(former, MailFields) else None
+        if self.oauth is None:
+            return super().secret(former, former_secret if self.user and former_oauth is None else "")
+        if self.oauth.client_secret is not None or former_oauth is None:
+            return self.oauth.client_secret or ""
+        # The token server gets the secret, and the mail server gets the tokens.
+        if self.oauth.model_dump() != former_oauth.model_dump() or not self._goes_as_before(former):
+            raise SettingsError(
+                "type the client secret again: the stored one is only for the former servers, client id and scope"
+            )
+        return former_secret
 
     def explain(self, failure: Outcome) -> str:
         """With the server's address."""
         said = f"{failure.status or ''} {failure.text}".strip()
-        advice = next((text for cause, text in _MAIL_ADVICE.items() if re.search(cause, said, re.IGNORECASE)), "")
+        causes = [*(_OAUTH_ADVICE.items() if self.oauth else ()), *_MAIL_ADVICE.items()]
+        advice = next((text for cause, text in causes if re.search(cause, said, re.IGNORECASE)), "")
         return f"{self.host}, port {self._port}: {str(failure).rstrip('.')}. {advice}".rstrip()
 
     @property
@@ -123,15 +162,20 @@ class MailFields(_Fields):
             raise SettingsError("the server must be a name or IP address alone, such as smtp.example.org")
         if not is_mail_address(self.sender_address) or "'" in self.sender_address:  # Apprise misreads an apostrophe
             raise SettingsError("the sender's address must be one plain mail address, such as alerts@example.org")
-        if bool(self.user) != bool(secret):
+        oauth, password = (None, secret) if self.oauth is None else (dict(self.oauth, client_secret=secret), "")
+        if oauth is None and bool(self.user) != bool(password):
             raise SettingsError("give both user and password, or neither")
-        if not ((self.user + secret).isascii() and (self.user + secret).isprintable()):  # smtplib sends no others
+        if oauth is not None and self.password:
+            raise SettingsError("give a password or an OAuth client, not both")
+        if oauth is not None and any("${" in value for value in oauth.values()):
+            raise SettingsError("only a channel in the settings file can use environment variables")
+        if not ((self.user + password).isascii() and (self.user + password).isprintable()):  # smtplib sends no others
             raise SettingsError("user and password may have only printable ASCII characters")
-        login = f"{quote(self.user, safe='')}:{quote(secret, safe='')}@" if self.user else ""
+        login = f"{quote(self.user, safe='')}:{quote(password, safe='')}@" if self.user else ""
         # With `smtp`, Apprise takes any name, and does not replace user or server with those of a known provider.
         options = {"smtp": self.host, "mode": _MODES[self.encryption], "from": self.sender_address}
         url = f"mailto://{login}host:{self._port}?{urlencode(options)}"
-        return {"url": url, "sender_name": self.sender_name or None}
+        return {"url": url, "sender_name": self.sender_name or None, "oauth": oauth}
 
 
 class PushFields(_Fields):
@@ -205,7 +249,8 @@ def fields_of(values: dict[str, Any]) -> ChannelFields:
         return TypeAdapter[ChannelFields](ChannelFields).validate_python(values)
     except ValidationError as error:
         fault = error.errors()[0]
-        raise SettingsError(f"{fault['loc'][1] if fault['loc'] else 'kind'}: {fault['msg']}") from None
+        place = ".".join(part for part in fault["loc"][1:] if isinstance(part, str)) or "kind"
+        raise SettingsError(f"{place}: {fault['msg']}") from None
 
 
 def _is_ip_address(text: str) -> bool:

@@ -64,12 +64,17 @@ class Item:
 
 
 def page(
-    heading: str, blocks: Sequence[tuple[Item, str]], more: str = "", note: str = "", footers: Sequence[str] = ()
+    heading: str,
+    blocks: Sequence[tuple[Item, str]],
+    more: str = "",
+    note: str = "",
+    footers: Sequence[str] = (),
+    last_line: str = "",
 ) -> str:
     """A whole HTML document. Without a `heading`, the title of the only block takes its place.
 
     A block is an item as it is shown, and the line that names its subscriptions. `more` and `footers` are
-    the service's own lines, of the form `label: URL`.
+    the service's own lines, of the form `label: URL`. So is `last_line`, whose URL is visible as text.
     """
     body = [f"<h1>{escape(heading)}</h1>"] if heading else []
     body += (_block(*each, "h2" if heading else "h1") for each in blocks)
@@ -77,6 +82,9 @@ def page(
         body.append(f'<p class="more">{_labelled(more)}</p>')
     if end := " · ".join(filter(None, (escape(note), *map(_labelled, filter(None, footers))))):
         body.append(f'<p class="end soft">{end}</p>')
+    if last_line:
+        label, _, url = last_line.rpartition(": ")
+        body.append(f'<p class="soft">{escape(label)}: {_link(url, url)}</p>')
     head = (
         '<meta charset="utf-8"><meta name="viewport" content="width=device-width, initial-scale=1">'
         f'<meta name="color-scheme" content="light dark"><title>{escape(heading or blocks[0][0].title)}</title>'

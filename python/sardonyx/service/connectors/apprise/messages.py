@@ -55,6 +55,8 @@ class Layout:
 
     has_html: bool = False
     """Whether a message has an HTML part, which counts in `size`."""
+    lacks_text_part: bool = False
+    """Whether the HTML is sent without the text. It then shows the footer's URL in full."""
 
     def fits(self, title: str, body: str, html: str = "") -> bool:
         """Whether the channel shows all of a message."""
@@ -184,6 +186,11 @@ class _Draft:
             return [f"Open the alert: {link}" for link in names]
         return [f"Open the alert {cut(one_line(name), 60)}: {link}" for link, name in names.items()][:_ALERT_LINKS]
 
+    def _page(self, heading: str, blocks: Sequence[tuple[Item, str]], more: str, note: str, links: list[str]) -> str:
+        if self._layout.lacks_text_part:
+            return page(heading, blocks, more, note, links, self._footer)
+        return page(heading, blocks, more, note, [*links, self._footer])
+
     def whole(self, items: Sequence[Item]) -> Message | None:
         """All items in one message, with the longest texts that fit; None if not even their titles do."""
         if len(_merged(items)) == 1:
@@ -215,7 +222,7 @@ class _Draft:
             for each, source in blocks
         )
         links = self._alert_links(items) if self._layout.has_html or characters else []
-        html = page(heading, blocks, more, note, [*links, self._footer]) if self._layout.has_html else ""
+        html = self._page(heading, blocks, more, note, links) if self._layout.has_html else ""
         return Message(title, _join("\n\n", self._safe(text), more, note, "\n".join(links), self._footer), html)
 
     def single(self, items: Sequence[Item]) -> Message:
@@ -238,7 +245,7 @@ class _Draft:
                 if not self._layout.has_html:
                     return whole
                 block = replace(item, title=whole_heading, text=text), source
-                both = whole._replace(html=page("", [block], "", note, [*links, self._footer]))
+                both = whole._replace(html=self._page("", [block], "", note, links))
                 return both if self.fits(both) else whole
         # By importance: the start of the title, the link, the rest of the title, essential lines, text, fields.
         least = "" if title else cut(heading, _LEAST_TITLE_CHARACTERS)

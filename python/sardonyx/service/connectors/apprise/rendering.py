@@ -39,14 +39,30 @@ class Rendering:
         size: int = message_bytes or (_MAIL_BYTES if is_smtp else traits.size) or plugin.body_maxlen
         self.size = min(size, traits.cut_at or size)
         """The size of title and body together, in the service's unit."""
-        self._has_html = is_smtp and self.size >= _LEAST_HTML_BYTES and plugin.resolve_format("html") == "html"
+        self._is_mail = is_smtp or traits.sends_mail_page
+        self._has_html = self._is_mail and self.size >= _LEAST_HTML_BYTES and plugin.resolve_format("html") == "html"
         self._title_size: int = 4 * plugin.title_maxlen if is_smtp else max(plugin.title_maxlen, 0)
         # Mentions from the URL's `ping=` are appended to the text.
         self._added = traits.added + sum(len(str(each).encode()) + 2 for each in getattr(plugin, "ping", None) or ())
 
     def layout(self) -> Layout:
         """The limits for composing a message."""
-        return Layout(self.size, self._title_size, self._is_smtp, self.fits, self._title_length, self._has_html)
+        return Layout(
+            self.size,
+            self._title_size,
+            self._is_mail,
+            self.fits,
+            self._title_length,
+            self._has_html,
+            lacks_text_part=self._traits.sends_mail_page,
+        )
+
+    def mail_parts(self, title: str, body: str, page: str = "") -> tuple[str, str, str]:
+        """The subject, text and HTML of a mail over SMTP. With `format=html`, a mail without a page has HTML too."""
+        arguments = self.arguments(title, body, page)
+        if arguments["body_format"] == "html":
+            return title, body, arguments["body"]
+        return arguments["title"], arguments["body"], ""
 
     def arguments(self, title: str, body: str, page: str = "") -> dict[str, Any]:
         """The arguments of the plugin's `notify` for plain text that has no active markup.
@@ -69,12 +85,16 @@ class Rendering:
 
     def fits(self, title: str, body: str, page: str = "") -> bool:
         """Whether the service gets all of a message, with its HTML `page`."""
+        if page and not self._is_smtp:
+            return self._title_length(title) + self._length(page) <= self.size
         if len(title) + len(body) + len(page) > self.size:  # preparing a long text takes time, and does not shrink it
             return False
         if page:
             parts = self._body_length(body) + self._body_length(page) + _MIME_BYTES
             return self._title_length(title) + parts <= self.size
         arguments = self.arguments(title, body or ".")  # an empty body is an error to Apprise
+        if self._is_smtp:
+            return self._title_length(title) + _TITLE_MARKUP + self._body_length(arguments["body"]) <= self.size
         usual_maxlen = self._plugin.body_maxlen
         for call in self._plugin._build_send_calls(**arguments):
             # During the preparation, Matrix lowers `body_maxlen` to the characters of this body that fit an event.

@@ -32,6 +32,11 @@ class Traits:
     """Whether to bypass the plugin's conversion of Markdown."""
     html_line_break: str = "<br/>"
     """What ends a line in the service's HTML."""
+    sends_mail_page: bool = False
+    """Whether it is a mail provider's API that gets the HTML page in place of the text.
+
+    Providers whose plugin derives a text part from the page get the text, since the conversion drops every link.
+    """
     refusal: Callable[[Any], str] | None = None
     """Given the JSON of a response of status 200, why the message was refused; empty if it was not.
 
@@ -59,7 +64,10 @@ def _smtp2go_refusal(fields: Any) -> str:
 
 
 _CHARACTERS = Traits(counts_utf16=True)
+_MAIL_API = Traits(sends_mail_page=True)
 _BY_NAME = {
+    "AWS Simple Email Service (SES)": _MAIL_API,
+    "Azure Communication Services": _MAIL_API,
     # Apple's push service takes 4 KiB, with the other fields.
     "Bark": Traits(size=3500),
     "ClickSend": Traits(refusal=_clicksend_refusal),
@@ -69,16 +77,22 @@ _BY_NAME = {
     # The conversion would write the & of a link as an HTML entity.
     "Google Chat": Traits(is_verbatim=True),
     "Line": _CHARACTERS,
+    "Mailgun": _MAIL_API,
     "Mattermost": _CHARACTERS,
     "Notifico": Traits(added=40),
     # By default the server turns more than 4 KiB into an attachment, and Apprise more than 8,000 bytes of JSON.
     "ntfy": Traits(size=4000, json_size=7500),
+    "Office 365": _MAIL_API,
+    "Postmark": _MAIL_API,
     "Pushover": _CHARACTERS,
+    "Resend": _MAIL_API,
     "Rocket.Chat": _CHARACTERS,
     "Ryver": Traits(escapes_html=True),
+    "SendGrid": _MAIL_API,
     # Apprise sends the text as an attachment, which Slack cuts at 8,000.
     "Slack": Traits(cut_at=7900),
-    "SMTP2Go": Traits(refusal=_smtp2go_refusal),
+    "SMTP2Go": Traits(sends_mail_page=True, refusal=_smtp2go_refusal),
+    "SparkPost": _MAIL_API,
     "Streamlabs": Traits(cut_at=254),
     "Telegram": Traits(counts_utf16=True, html_line_break="\n"),
     "Trigv": Traits(cut_at=1000),

@@ -10,6 +10,7 @@ from pydantic import Field
 
 from sardonyx.errors import SettingsError
 from sardonyx.service.connectors.apprise.channel import Channel
+from sardonyx.service.connectors.apprise.smtp.oauth import OAuthSettings
 from sardonyx.service.connectors.apprise.transport import AppriseTransport
 from sardonyx.service.contracts.transports import ChannelSettings, Transport, TransportContext
 
@@ -42,10 +43,15 @@ class AppriseSettings(ChannelSettings, frozen=True):
     )
     concurrency: int = Field(default=8, ge=1, le=256, description="Notification messages in flight, a thread each.")
     timeout_seconds: float = Field(default=60, gt=0, description="How long an attempt waits for the service.")
+    oauth: OAuthSettings | None = Field(
+        default=None,
+        description="For SMTP: log in with XOAUTH2 as the URL's user, or else as the `from` address. In each of its "
+        "settings, `${NAME}` is an environment variable.",
+    )
 
     def transport(self, name: str, context: TransportContext) -> Transport:
         """Raises `SettingsError` for a URL that Apprise cannot use, and `MissingExtraError`."""
-        return AppriseTransport(Channel(name, self), context)
+        return AppriseTransport(Channel(name, self, context.settings.allowed_networks), context)
 
     def expanded_url(self) -> str:
         """The URL with its environment variables. Raises `SettingsError` for one that is not set."""

@@ -1,0 +1,1 @@
+"""Mail over SMTP. Apprise parses the URL of the channel; the standard library builds and sends the mail."""
