@@ -1,6 +1,6 @@
 # `make` alone lists what can be made; every target says it in its "##" comment.
 .DEFAULT_GOAL := help
-.PHONY: help python java browser pgbouncer images install lock demo wheel test test-all test-others test-everyday test-long test-servers test-spark test-alone test-rust costs soak list-soak endurance newest lint rust-lint types release-core bench bench-full figures docs docs-check site clean
+.PHONY: help python java browser pgbouncer images install lock demo wheel test test-all test-others test-costly test-everyday test-long test-servers test-spark test-alone test-rust costs soak list-soak endurance newest lint rust-lint types release-core bench bench-full figures docs docs-check site clean
 SHELL := bash
 
 VENV := .venv
@@ -12,23 +12,27 @@ FOUND = $(shell for each in python3 python3.14 python3.13 python3.12 python3.11;
 # version replaces it, if there is one that can create environments.
 UNOPTIMISED := -c 'import sysconfig as s; "--enable-optimizations" in s.get_config_var("CONFIG_ARGS") or print("python" + s.get_python_version())' 2>/dev/null
 PYTHON ?= $(shell found=$(FOUND); system=/usr/bin/$$($$found $(UNOPTIMISED)); $$system -c 'import ensurepip' 2>/dev/null && echo $$system || echo $$found)
+# The search starts several interpreters, so it runs once, and nested calls of make get its result.
+export PYTHON := $(PYTHON)
 # Every install takes the locked versions, also the one that maturin starts.
 LOCKED := PIP_CONSTRAINT=constraints.txt UV_CONSTRAINT=constraints.txt
 # uv installs faster than pip, but does not read pip's configuration. So it is given pip's indexes and certificates.
 # The sorting puts those from pip's environment variables last, where they prevail.
-FROM_PIP = $(shell $(BIN)/python -m pip config list 2>/dev/null | LC_ALL=C sort -r | sed -nE -e 's/^(global|install|:env:)\.//' \
+FROM_PIP = $(shell PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pip config list 2>/dev/null | LC_ALL=C sort -r | sed -nE -e 's/^(global|install|:env:)\.//' \
 	-e 's/^index-url=/UV_DEFAULT_INDEX=/p' -e 's/^extra-index-url=/UV_INDEX=/p' -e 's/^cert=/SSL_CERT_FILE=/p')
 INSTALLING = $(LOCKED) VIRTUAL_ENV=$(VENV) UV_SYSTEM_CERTS=1 $(FROM_PIP)
 # PySpark has no wheel, and compressing its jars into one would take longer than all the rest.
-INSTALL = $(INSTALLING) $(BIN)/uv pip install --quiet --config-settings-package pyspark:--build-option=--compression=stored
+INSTALL = $(INSTALLING) nice $(BIN)/uv pip install --quiet --config-settings-package pyspark:--build-option=--compression=stored
 # Prerequisites are made in their order, also with --jobs: a missing tool is reported before the long build.
 ifndef OVERLAP
 .NOTPARALLEL:
 endif
-# Makes the given targets at the same time.
+# Makes the given targets at the same time. Steps with `nice` fill the time in which the longest step leaves a core idle.
 TOGETHER = $(MAKE) --jobs --no-print-directory OVERLAP=1
 # Without the job server of make, whose jobs would be all that cargo may use.
 CARGO := MAKEFLAGS= cargo
+# This shortens the builds of the profiles `quick` and `dev`. A wrapper of the user's, such as sccache, prevails.
+export RUSTC_WRAPPER ?= $(CURDIR)/.cargo/fewer-passes
 
 # Tests start hundreds of processes, which should find bytecode even where the environment turns it off.
 # The threads of NumPy's OpenBLAS would spin in each of them.
@@ -57,9 +61,12 @@ $(VENV)/bin/python: | $(if $(OVERLAP),,python)
 	$(PYTHON) -m venv $(VENV) || { rm -rf $(VENV)/bin; exit 1; }
 
 $(VENV)/.tools: constraints.txt | $(VENV)/bin/python
-	$(LOCKED) $(BIN)/python -m pip install --quiet uv
-	@$(INSTALL) --upgrade pip 'maturin>=1.9,<2'
+	$(LOCKED) $(BIN)/python -m pip install --quiet --disable-pip-version-check uv 'maturin>=1.9,<2'
 	@touch $@
+
+target/.fetched: Cargo.lock
+	@$(CARGO) fetch --locked --quiet
+	@mkdir -p target && touch $@
 
 # The Cargo profile of the core. Wheels and benchmarks have PROFILE=release, which takes longer to build.
 PROFILE := quick
@@ -68,7 +75,10 @@ $(VENV)/.profile-$(PROFILE): | $(VENV)/.tools
 	@rm -f $(VENV)/.profile-*
 	@touch $@
 
-DEVELOP = @$(INSTALLING) PATH="$(abspath $(BIN)):$$PATH" MAKEFLAGS= $(BIN)/maturin develop --uv --locked --profile $(PROFILE)
+# Without optimisation, the inlining that zstd forces only multiplies its compile time.
+PLAIN_ZSTD := CFLAGS="$$CFLAGS -DZSTD_NO_INLINE"
+DEVELOP = @$(INSTALLING) $(if $(filter quick,$(PROFILE)),$(PLAIN_ZSTD)) \
+	PATH="$(abspath $(BIN)):$$PATH" MAKEFLAGS= $(BIN)/maturin develop --uv --locked --profile $(PROFILE)
 
 # The build installs nothing, so it need not wait for other installs, which lock the environment.
 $(VENV)/.built: $(VENV)/.tools $(VENV)/.profile-$(PROFILE) pyproject.toml $(RUST_SOURCES)
@@ -88,7 +98,7 @@ $(VENV)/.installed: pyproject.toml Cargo.toml | $(VENV)/.built $(VENV)/.extras
 
 # Only Qpid Proton is compiled, and tests need it no faster.
 $(VENV)/.developing: $(VENV)/.extras
-	@CFLAGS='-O0 -g0' $(INSTALL) --requirements pyproject.toml --extra dev
+	@CFLAGS='-O0 -g0' $(INSTALL) --requirements pyproject.toml --extra dev pip
 	@touch $@
 
 $(VENV)/.measuring: $(VENV)/.developing
@@ -123,9 +133,18 @@ pgbouncer: ## check for PgBouncer, which the connection pool tests need, and ins
 images: browser install ## take the pictures in docs/images/ again
 	SARDONYX_IMAGES=1 $(PYTEST) tests/console
 
-demo: java $(VENV)/.profile-$(PROFILE) ## run the Spark pipeline over real astronomical alerts and show what came of it
-	+@$(TOGETHER) --silent $(VENV)/.built $(VENV)/.installed
-	PYTHONDONTWRITEBYTECODE= $(BIN)/sardonyx demo
+# The short steps that precede the build.
+PREPARE = $(TOGETHER) --silent $(VENV)/.profile-$(PROFILE) target/.fetched
+
+# uv writes no bytecode, and Spark's processes would each compile the same modules.
+$(VENV)/.imported: $(VENV)/.extras
+	@PYTHONDONTWRITEBYTECODE= nice $(BIN)/python -c 'import pandas, pyarrow.parquet, pydantic_settings, pyspark.worker, rich.syntax'
+	@touch $@
+
+demo: java ## run the Spark pipeline over real astronomical alerts and show what came of it
+	+@$(PREPARE)
+	+@$(TOGETHER) --silent $(VENV)/.built $(VENV)/.installed $(VENV)/.imported
+	@PYTHONDONTWRITEBYTECODE= SPARK_SUBMIT_OPTS="$(SHORT_JVM) $$SPARK_SUBMIT_OPTS" $(BIN)/sardonyx demo
 
 # On Linux, Zig links against the symbols of glibc 2.17, whatever this machine has.
 PORTABLE := $(if $(filter Linux,$(shell uname -s)),--zig --compatibility manylinux2014)
@@ -145,17 +164,26 @@ $(SPARK_CLASSES): $(VENV)/.tools | install
 	rm -f $@
 	$(TESTING) JDK_JAVA_OPTIONS='$(SHORT_JVM)' $(BIN)/python -m tests.support.spark_classes $@
 
+# The first collection of the tests writes their bytecode, which every worker would otherwise compile at the same time.
+# The run of the tests reports any error.
+$(VENV)/.collected: | install
+	@$(PYTEST) --collect-only >/dev/null 2>&1; touch $@
+
 # CONTRIBUTING.md describes the tiers. Only the tests need the core, so the other steps run beside its build.
-test: java $(VENV)/.profile-$(PROFILE) ## lints, types, the cheap tests and whole paths on real servers (16 minutes the first time on two slow cores)
-	+@$(TOGETHER) install browser lint types
+test: java ## lints, types, the cheap tests and whole paths on real servers
+	+@$(PREPARE)
+	+@$(TOGETHER) install browser lint types $(VENV)/.collected
 	@$(MAKE) --no-print-directory test-everyday
 
-test-all: test test-others ## every tier: all tests except the soak (over an hour on two slow cores)
+test-all: test test-others ## every tier: all tests except the soak (about an hour on two slow cores)
 
-# Tests on servers often wait, and the Rust compiler uses that time.
+# The Python tests often wait for servers, and the Rust compiler uses that time.
 test-others: install browser pgbouncer ## the tiers that `make test` leaves out; it goes on after a tier has failed
-	@status=0; $(TOGETHER) --keep-going test-servers test-rust || status=1; \
-		$(MAKE) --keep-going --no-print-directory test-long test-spark test-alone && exit $$status
+	+@status=0; $(TOGETHER) --keep-going test-costly test-rust || status=1; \
+		$(MAKE) --no-print-directory test-alone && exit $$status
+
+test-costly: ## test-servers, test-spark and test-long, one after the other
+	@$(MAKE) --keep-going --no-print-directory OVERLAP= test-servers test-spark test-long
 
 BUDGETED = $(TESTING) $(PYTHON) tests/tiers/budget.py $(@:test-%=%)
 # tests/tiers/selection.py selects the tests, and scheduling.py beside it forms the groups and orders them.
@@ -168,7 +196,7 @@ test-everyday: install browser ## the tests of `make test`, without lints and ty
 test-long: install ## the costly tests that need no server, and the random comparisons in full
 	$(TIER) $(call workers,auto)
 
-test-servers: $(if $(OVERLAP),,install browser pgbouncer) ## the tests on PostgreSQL, Kafka, message brokers and Chromium
+test-servers: install browser pgbouncer ## the tests on PostgreSQL, Kafka, message brokers and Chromium
 	$(TIER) $(call workers,auto)
 
 test-spark: CLASS_ARCHIVE = -XX:SharedArchiveFile="$(abspath $(SPARK_CLASSES))"
@@ -183,7 +211,7 @@ WITH_DATA := $(SDX_TEST_STRICT)$(wildcard ../shared/data)
 CARGO_TEST := cargo test --workspace --exclude sardonyx-py --locked --quiet $(if $(WITH_DATA),-- --include-ignored)
 
 test-rust: ## rustfmt, clippy and the tests of the Rust crates (the bindings are tested from Python)
-	$(BUDGETED) nice $(SHELL) -c '$(RUST_LINT) && $(CARGO_TEST)'
+	$(PLAIN_ZSTD) $(BUDGETED) nice $(SHELL) -c '$(RUST_LINT) && $(CARGO_TEST)'
 	$(if $(WITH_DATA),,@echo 'THE IGNORED RUST TESTS DID NOT RUN: ../shared is absent.')
 
 costs: ## record the costs that the last run of each tier has measured; they decide which tests are cheap
@@ -241,10 +269,10 @@ lint: $(VENV)/.developing ## formatting and lints of Python, the import layers, 
 RUST_LINT := cargo fmt --all --check && cargo clippy --workspace --all-targets --locked --quiet -- -D warnings -D missing-docs
 
 rust-lint: ## formatting and lints of Rust
-	$(RUST_LINT)
+	export $(PLAIN_ZSTD); $(RUST_LINT)
 
 types: $(VENV)/.developing ## strict types of the package
-	$(BIN)/mypy
+	nice -n 19 $(BIN)/mypy
 
 bench: release-core $(VENV)/.measuring ## the benchmarks at a size that takes minutes, on a fully optimised core
 	$(BIN)/python -m benchmarks

@@ -20,6 +20,15 @@ pytest_plugins = [
 gc.set_threshold(20_000)  # with Python's default, a sixth of the time goes into garbage collection
 
 
+@pytest.hookimpl(wrapper=True)
+def pytest_collect_file(file_path: Path):
+    """Search only the package for doctests. The files below `tests/` have none, and there are hundreds of them."""
+    collectors = yield
+    if file_path.is_relative_to(Path(__file__).with_name("tests")):
+        return [collector for collector in collectors if type(collector).__name__ != "DoctestModule"]
+    return collectors
+
+
 def pytest_collection_finish() -> None:
     """Exempt the modules and the collected tests, which stay to the end, from garbage collection."""
     gc.collect()

@@ -54,7 +54,7 @@ def load() -> list[Case]:
     """Every case of the corpus but transformations and joins; a name that occurs twice is an error."""
     cases = []
     for path in sorted(set(CORPUS.glob("*.yaml")) - {TRANSFORMATIONS, JOINS}):
-        for entry in yaml.safe_load(path.read_text(encoding="utf-8")):
+        for entry in yaml.load(path.read_text(encoding="utf-8"), yaml.CSafeLoader):
             listed = entry.pop("documents")
             errors = [item.get("error") if isinstance(item, dict) else None for item in listed]
             cases.append(Case(path.stem, documents=[payload(item) for item in listed], errors=errors, **entry))

@@ -84,7 +84,7 @@ def microseconds(seconds: Any) -> int:
 def load() -> list[Case]:
     """Every case; a name that occurs twice is an error."""
     # Every scalar stays the text that was written: ids, times and queries such as "1" or "null".
-    cases = [_case(**entry) for entry in yaml.load(JOINS.read_text(encoding="utf-8"), yaml.BaseLoader)]
+    cases = [_case(**entry) for entry in yaml.load(JOINS.read_text(encoding="utf-8"), yaml.CBaseLoader)]
     assert len({case.name for case in cases}) == len(cases), "names of cases are unique"
     return cases
 

@@ -31,6 +31,6 @@ class Case:
 def load() -> list[Case]:
     """Every case; a name that occurs twice is an error."""
     # Every scalar stays the text that was written: results are texts, "1.0" and "true" too.
-    cases = [Case(**entry) for entry in yaml.load(TRANSFORMATIONS.read_text(encoding="utf-8"), yaml.BaseLoader)]
+    cases = [Case(**entry) for entry in yaml.load(TRANSFORMATIONS.read_text(encoding="utf-8"), yaml.CBaseLoader)]
     assert len({case.name for case in cases}) == len(cases), "names of cases are unique"
     return cases
