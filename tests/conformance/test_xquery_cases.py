@@ -269,7 +269,11 @@ COSTLY = (
 )
 
 
-@pytest.mark.parametrize("query", COSTLY, ids=lambda query: query[:24])
+@pytest.mark.parametrize(
+    "query",
+    [pytest.param(query, marks=[pytest.mark.soak] if number % 3 else []) for number, query in enumerate(COSTLY)],
+    ids=lambda query: query[:24],
+)
 @pytest.mark.timeout(60)
 def test_costly_queries(query: str) -> None:
     """What would take ages or all memory is an error of its own, or answered by a short cut, and disturbs no other."""

@@ -86,8 +86,12 @@ class Browser:
 
     def faults(self, rule: str | None = None) -> list[str]:
         """What people with other eyes, ears or hands could not use, by one rule of axe or all."""
-        options = None if rule is None else {"runOnly": [rule]}
-        found = Axe().run(self.driver, options=options)["violations"]
+        if not self.driver.execute_script("return 'axe' in window"):
+            self.driver.execute_script(Axe().axe_script)
+        # Describing the elements that pass would take longer than checking them.
+        options = {"resultTypes": ["violations"]} | ({} if rule is None else {"runOnly": [rule]})
+        script = "axe.run(arguments[0]).then(results => arguments[1](results.violations))"
+        found = self.driver.execute_async_script(script, options)
         return [f"{fault['id']}: {fault['help']}: {fault['nodes'][0]['html'][:200]}" for fault in found]
 
 

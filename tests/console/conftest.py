@@ -31,13 +31,13 @@ def browser(_window: Browser) -> Browser:
 
 
 @pytest.fixture
-def picture(browser: Browser, repository: Path, tmp_path: Path) -> Callable[[str], None]:
-    """Take a picture for the pages that name it; it is kept with `make images` only, since times differ in each."""
-    folder = repository / "docs" / "images" if os.environ.get("SARDONYX_IMAGES") else tmp_path
+def picture(browser: Browser, repository: Path) -> Callable[[str], None]:
+    """Take a picture for the pages that name it; only `make images` does that, since times differ in each."""
+    folder = repository / "docs" / "images"
     pages = "".join(page.read_text(encoding="utf-8") for page in (repository / "docs").rglob("*.md"))
 
     def take(name: str) -> None:
-        if f"images/{name}.png" not in pages:
+        if not os.environ.get("SARDONYX_IMAGES") or f"images/{name}.png" not in pages:
             return
         folder.mkdir(parents=True, exist_ok=True)
         # Pages have few colours, and 256 take a third of the room.

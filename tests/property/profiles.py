@@ -57,5 +57,5 @@ def rounds(usual: int, soak: int, few: int | None = None) -> pytest.MarkDecorato
 
 
 def shortened(count: int) -> pytest.MarkDecorator:
-    """`rounds` for a long run whose `count` follows the profile: `make test-all` runs a third of the soak's rounds."""
-    return _counts(2 * count // 3, 2 * count) if PROFILE is PROFILES["ci"] else _counts(count, count)
+    """`rounds` for a long run whose `count` follows the profile: `make test-all` runs a sixth of the soak's rounds."""
+    return _counts(count // 3, 2 * count) if PROFILE is PROFILES["ci"] else _counts(count, count)

@@ -55,7 +55,9 @@ def population(queries: list[str], matcher: str, every: int = 1) -> Broker:
     return broker
 
 
-@pytest.mark.parametrize("name", SETS)
+@pytest.mark.parametrize(
+    "name", [pytest.param(name, marks=[pytest.mark.soak] if number % 2 else []) for number, name in enumerate(SETS)]
+)
 def test_matchers_agree_on_whole_workloads(name: str) -> None:
     documents, queries = workload(name)
     found = set(pairs(population(queries, "inverted"), documents))

@@ -57,7 +57,8 @@ def serve(tmp_path: Path) -> Callable[[Database], None]:
 
 
 @pytest.mark.timeout(600)
-def test_each_name_in_postgresql(server: str, database: str, serve: Callable[[Database], None]) -> None:
+@pytest.mark.parametrize("every", [5, pytest.param(1, marks=pytest.mark.soak)])
+def test_each_name_in_postgresql(server: str, database: str, serve: Callable[[Database], None], every: int) -> None:
     """Each alone is refused; with all of them at once, the `schema` option works."""
     model, kinds, theirs = empty_database(server), itertools.cycle(KINDS.items()), []
     sql(model, "CREATE EXTENSION pg_trgm")
@@ -65,7 +66,8 @@ def test_each_name_in_postgresql(server: str, database: str, serve: Callable[[Da
         for own_kind, name in created(model, work):
             if own_kind != "trigger":
                 kind, rest = ("FUNCTION", FUNCTION) if own_kind == "function" else next(kinds)
-                assert_refused(database, work, kind, name, rest)
+                if len(theirs) % every == 0:
+                    assert_refused(database, work, kind, name, rest)
                 theirs.append(
                     f"CREATE FUNCTION {name} {rest}" if kind == "FUNCTION" else f"CREATE TABLE {name} AS SELECT 7"
                 )

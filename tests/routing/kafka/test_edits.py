@@ -179,7 +179,7 @@ def test_a_version_that_kafka_has_dropped_is_a_dead_letter(cluster, tmp_path, ca
     assert "transformations get whole documents" in caplog.text
 
 
-@pytest.mark.parametrize("aggregate", [False, True])
+@pytest.mark.parametrize("aggregate", [pytest.param(False, marks=pytest.mark.soak), True])
 def test_the_setting_turns_projection_off(cluster, tmp_path, aggregate):
     sites = Sites(tmp_path, cluster[0], [("a", "b")], aggregate=aggregate)
     with overtaken(sites):

@@ -133,7 +133,10 @@ def test_workers_continue(restored: Sites) -> None:
     assert [one["document_id"] for one in restored.read("paris", "dead-letters")] == [f"broken-{n}" for n in range(3)]
 
 
-@pytest.mark.parametrize(("release", "version"), [("9a070ee", "0.2.0"), ("65502f1", "0.3.0"), ("be2618e", "0.4.0")])
+@pytest.mark.parametrize(
+    ("release", "version"),
+    [("9a070ee", "0.2.0"), pytest.param("65502f1", "0.3.0", marks=pytest.mark.soak), ("be2618e", "0.4.0")],
+)
 def test_aggregating_sites_and_shards_continue(
     cluster: tuple[str, kafka.Line], tmp_path: Path, release: str, version: str
 ) -> None:

@@ -44,7 +44,7 @@ def test_results_beyond_one_row_are_undecided(spark, tmp_path):
     assert {tuple(row) for row in rows if row.kind} == undecided
 
 
-@pytest.mark.parametrize("derived", [False, True])
+@pytest.mark.parametrize("derived", [pytest.param(False, marks=pytest.mark.soak), True])
 def test_shared_results_of_joins_may_exceed_two_gibibytes(spark, derived):
     query = ("<r>{/result}</r>", "xquery") if derived else (SHIPPED, "xscl")
     subscriptions = [Subscription(str(number), *query) for number in range(20_000)]
