@@ -161,7 +161,7 @@ def _set_up(stack: ExitStack, count: int) -> tuple[_Setup, dict[str, Store]]:
 
 def run(full: bool) -> Iterator[Figure]:
     """Small orders, each with a UUID as its id. A wanted one has one notification."""
-    count, rounds = (100_000, 7) if full else (20_000, 3)
+    count, rounds = (100_000, 7) if full else (8000, 3)
     with ExitStack() as stack:
         setup, stores = _set_up(stack, count)
         for tasks in (1, len(_STREAMS)):

@@ -93,7 +93,7 @@ class Batches:
         summary = sa.select(sa.cast(as_json(_document.number), sa.Text), sa.func.sum(_own_size(tables.document)))
         with self.reading() as connection:
             listed, size = connection.execute(summary.where(chosen)).one()
-            if size is None:
+            if not size:
                 return
             numbers = json.loads(listed)
             parameter = cascade.numbers_parameter(connection, numbers)
