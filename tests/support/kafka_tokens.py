@@ -1,6 +1,7 @@
-"""OAuth tokens for the tests' Kafka, which verifies no signature: a token server on loopback, and a token callback."""
+"""OAuth tokens for the tests' Kafka: a token server on loopback, and a token callback."""
 
 import base64
+import hmac
 import json
 import threading
 import time
@@ -9,6 +10,7 @@ from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 from sardonyx.kafka import clients
+from tests.support.servers import kafka
 
 OAUTH = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "OAUTHBEARER"}
 CALLBACK_NAME = f"{__name__}:callback"
@@ -28,6 +30,8 @@ class Provider:
     def __init__(self, url, servers):
         self.url, self.name = url, uuid.uuid4().hex
         self.user, self.lifetime_s, self.failure = "ANONYMOUS", 3600, None
+        self.signs = False
+        """Kafka's Java client needs a signature, which only the listener `USERS` accepts."""
         self.expiries = []
         """Of all tokens so far."""
         self.requests = []
@@ -42,9 +46,15 @@ class Provider:
             raise self.failure
         now = int(time.time())
         self.expiries.append(expires_at := now + self.lifetime_s)
-        parts = ({"alg": "none"}, {"sub": self.user, "iat": now - 1, "exp": expires_at})
-        encoded = (base64.urlsafe_b64encode(json.dumps(part).encode()).decode().rstrip("=") for part in parts)
-        return ".".join(encoded) + ".", expires_at
+        header = {"alg": "HS256", "kid": "tests"} if self.signs else {"alg": "none"}
+        claims = {"sub": self.user, "iss": "tests", "aud": "kafka", "iat": now - 1, "exp": expires_at}
+        content = ".".join(_encoded(json.dumps(part).encode()) for part in (header, claims))
+        signature = hmac.digest(kafka.TOKEN_KEY, content.encode(), "sha256") if self.signs else b""
+        return f"{content}.{_encoded(signature)}", expires_at
+
+
+def _encoded(data):
+    return base64.urlsafe_b64encode(data).decode().rstrip("=")
 
 
 @contextmanager

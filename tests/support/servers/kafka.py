@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import contextlib
+import json
 import secrets
 import socket
 import subprocess
@@ -19,6 +20,9 @@ VERSION = "4.4.0"
 
 ACCOUNTS = [f"user{number}" for number in range(1000)]
 """Users with the password `s3cret` and no ACLs. A client of the plaintext listener is the administrator."""
+
+TOKEN_KEY = b"the key that signs the tokens of the tests"
+"""The listener `USERS` verifies OAuth tokens with it, by HS256. The listener `FAR` takes only unsigned tokens."""
 
 PROPERTIES = """
 process.roles=broker,controller
@@ -36,7 +40,14 @@ listener.name.far.oauthbearer.sasl.jaas.config=org.apache.kafka.common.security.
     required unsecuredLoginStringClaim_sub="unused";
 listener.name.far.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule \
     required user_far="s3cret" {accounts};
-listener.name.users.sasl.enabled.mechanisms=PLAIN
+listener.name.users.sasl.enabled.mechanisms=PLAIN,OAUTHBEARER
+listener.name.users.oauthbearer.sasl.jaas.config=org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule \
+    required;
+listener.name.users.oauthbearer.sasl.server.callback.handler.class=\
+org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler
+sasl.oauthbearer.jwks.endpoint.url=file:{folder}/keys.json
+sasl.oauthbearer.expected.audience=kafka
+sasl.oauthbearer.expected.issuer=tests
 listener.name.users.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required {accounts};
 authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
 super.users=User:ANONYMOUS
@@ -130,6 +141,8 @@ def running_far(folder: Path) -> Iterator[tuple[str, Line]]:
     properties = folder / "kafka.properties"
     accounts = " ".join(f'user_{name}="s3cret"' for name in ACCOUNTS)
     properties.write_text(PROPERTIES.format(folder=folder, accounts=accounts, **ports))
+    key = {"kty": "oct", "kid": "tests", "k": base64.urlsafe_b64encode(TOKEN_KEY).decode()}
+    (folder / "keys.json").write_text(json.dumps({"keys": [key]}))
     server = Node(properties, ports["port"], heap_mb=512)
     server.format(cluster_id(), "--standalone")
     server.start()
@@ -151,6 +164,7 @@ class Node:
     def __init__(self, properties: Path, port: int, heap_mb: int) -> None:
         self.port, self._properties, self._log = port, str(properties), properties.with_name("kafka.log")
         options = ["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"]
+        options.append(f"-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls=file:{properties.parent}/keys.json")
         self._java = ["java", f"-Xmx{heap_mb}m", *options, "-cp", f"{_jars()}/*"]
         self._process: subprocess.Popen[bytes] | None = None
 
