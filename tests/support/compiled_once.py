@@ -17,6 +17,8 @@ from fastapi import routing
 from sqlalchemy import ClauseElement
 from sqlalchemy.util import LRUCache
 
+from sardonyx.store.db.charsets import charset_of
+
 _analyse_route = routing.get_dependant
 _analysed_routes = {}
 _compile_template = jinja2.Environment.compile
@@ -46,8 +48,11 @@ def _compile_template_once(environment, source, name=None, filename=None, *more,
 
 def _compile_statement_once(statement, dialect, *, compiled_cache, **options):
     """SQLAlchemy's cache belongs to one engine, and its keys include that engine's dialect object."""
-    if compiled_cache is not None:
+    # Text columns escape what the encoding of their dialect's database lacks.
+    if compiled_cache is not None and not charset_of(dialect).is_limited:
         kind = type(dialect), dialect.server_version_info, dialect.default_schema_name
+        if kind in _dialects and charset_of(_dialects[kind]).is_limited:  # detected after its first statement
+            del _dialects[kind]
         dialect, compiled_cache = _dialects.setdefault(kind, dialect), _compiled_statements
     return _compile_statement(statement, dialect, compiled_cache=compiled_cache, **options)
 

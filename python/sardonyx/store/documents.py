@@ -285,8 +285,12 @@ def write_letters(
 
 def _letter_row(letter: DeadLetter) -> dict[str, object]:
     row = {name: getattr(letter, name) for name in ("subscription_id", "kind", "line", "column")}
-    is_long = len(letter.message) > LONGEST_MESSAGE
-    return row | {"message": f"{letter.message[: LONGEST_MESSAGE - 1]}…" if is_long else letter.message}
+    return row | {"message": shortened_message(letter.message)}
+
+
+def shortened_message(message: str) -> str:
+    """The message of a dead letter, within `LONGEST_MESSAGE`."""
+    return f"{message[: LONGEST_MESSAGE - 1]}…" if len(message) > LONGEST_MESSAGE else message
 
 
 class Origin(NamedTuple):

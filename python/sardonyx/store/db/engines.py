@@ -86,15 +86,11 @@ def _postgresql(parsed: sa.URL, defaults: Mapping[str, str], purpose: sessions.P
 
     @sa.event.listens_for(engine, "handle_error")
     def leave_read_only_server(context: Any) -> None:
-        if purpose != "lookup" and _must_reconnect(context.connection, context.original_exception):
-            context.is_disconnect = True
+        # This connection is closed when it is returned, so a caller that handles the error can go on reading.
+        if is_read_only(context.original_exception):
+            context.engine.dispose()
 
     return engine
-
-
-def _must_reconnect(connection: sa.Connection | None, error: BaseException) -> bool:
-    """Whether a write has met a read-only server. A caller that has set a savepoint goes on without the write."""
-    return is_read_only(error) and connection is not None and not connection.in_nested_transaction()
 
 
 def _sqlite(parsed: sa.URL) -> sa.Engine:
@@ -220,9 +216,11 @@ def _copying(connection: sa.Connection, statement: str) -> Iterator[Any]:
 
 def _translated(connection: sa.Connection, driver: Any, statement: str, error: Any) -> Exception:
     dialect = connection.dialect
-    if is_lost := dialect.is_disconnect(error, driver, None) or _must_reconnect(connection, error):
+    if is_lost := dialect.is_disconnect(error, driver, None):
         connection.invalidate(error)
         connection.engine.dispose()  # after a restart of the server, the idle connections are dead too
+    elif is_read_only(error):
+        connection.engine.dispose()
     base = dialect.loaded_dbapi.Error
     made: Exception = sa.exc.DBAPIError.instance(statement, None, error, base, connection_invalidated=is_lost)
     return made

@@ -92,7 +92,7 @@ def failure_of(error: BaseException) -> Literal["disk_full", "io_error", "out_of
     return "unavailable" if is_lost or code.startswith("SQLITE_BUSY") else None
 
 
-def is_read_only(error: BaseException) -> bool:
+def is_read_only(error: BaseException | None) -> bool:
     """Whether an error of psycopg says that the server does not accept writes."""
     return getattr(error, "sqlstate", None) == "25006"
 
@@ -107,5 +107,5 @@ def is_refused_value(error: BaseException) -> bool:
 
 
 def is_disconnect(error: BaseException) -> bool:
-    """Whether the connection was lost, so that a new one may succeed."""
-    return isinstance(error, exc.DBAPIError) and error.connection_invalidated
+    """Whether the connection was lost or has turned read-only, so that a new one may succeed."""
+    return isinstance(error, exc.DBAPIError) and (error.connection_invalidated or is_read_only(error.orig))

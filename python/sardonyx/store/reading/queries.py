@@ -13,7 +13,7 @@ import sqlalchemy as sa
 from sardonyx.model import Subscription
 from sardonyx.settings import BrokerSettings
 from sardonyx.store import Store, tables
-from sardonyx.store.documents import LONGEST_MESSAGE
+from sardonyx.store.documents import LONGEST_MESSAGE, shortened_message
 from sardonyx.store.reading import history, search
 from sardonyx.store.reading.by_subscription import by_subscription
 from sardonyx.store.reading.pages import NOTIFICATIONS, Page, read_page
@@ -544,11 +544,8 @@ def next_stream(connection: sa.Connection, after: str | None) -> str | None:
 
 _LETTER = (
     *(column for column in tables.dead_letter.c if column.name not in ("payload", "document_id", "stream", "message")),
-    # Earlier releases stored messages of any length.
-    sa.case(
-        (sa.func.length(_letter.message) <= LONGEST_MESSAGE, _letter.message),
-        else_=sa.func.substr(_letter.message, 1, LONGEST_MESSAGE - 1, type_=sa.Text) + "…",
-    ).label("message"),
+    # Earlier releases stored messages of any length. SQL_ASCII counts bytes, up to four for a character.
+    sa.func.substr(_letter.message, 1, 4 * LONGEST_MESSAGE, type_=sa.Text).label("message"),
     # A letter about a stored document has only its number.
     *(
         sa.func.coalesce(
@@ -590,7 +587,7 @@ def _as_letter(row: Any) -> StoredLetter:
     return StoredLetter(
         row.number,
         row.kind,
-        row.message,
+        shortened_message(row.message),
         row.document_id,
         row.stream or None,
         row.subscription_id,
