@@ -17,7 +17,7 @@ from fastapi import routing
 from sqlalchemy import ClauseElement
 from sqlalchemy.util import LRUCache
 
-from sardonyx.store.db.charsets import charset_of
+from sardonyx.store.charsets import charset_of
 
 _analyse_route = routing.get_dependant
 _analysed_routes = {}

@@ -15,7 +15,7 @@ import duckdb
 import psycopg
 
 from sardonyx.store import Store
-from sardonyx.store.db.charsets import Charset
+from sardonyx.store.charsets import Charset
 
 Database = str | Path
 """The URL of a PostgreSQL database, or a file of SQLite or (with the suffix .duckdb) DuckDB."""

@@ -12,7 +12,7 @@ from sardonyx.service.publishing.condition_texts import ENDPOINT_GONE, SOURCE_GO
 from sardonyx.service.publishing.conditions import KINDS, Reporter
 from sardonyx.service.publishing.stage import ROOM_BYTES
 from sardonyx.service.wiring import Stages
-from sardonyx.store.db.charsets import MOVE_TO_UTF8, charset_of
+from sardonyx.store.charsets import MOVE_TO_UTF8, charset_of
 from sardonyx.store.scope import tenant_of
 from sardonyx.store.service import watched
 from sardonyx.store.service.conditions import Condition, Key

@@ -22,8 +22,8 @@ from sardonyx.inputs.messages import LONGEST_NAME as LONGEST_NAME
 from sardonyx.inputs.trimmed import forms
 from sardonyx.model import DeadLetter, Document, in_utc
 from sardonyx.store import tables
+from sardonyx.store.charsets import Charset
 from sardonyx.store.db import engines
-from sardonyx.store.db.charsets import Charset
 from sardonyx.store.db.namespace import Lock
 
 LONGEST_MESSAGE = 2000

@@ -14,9 +14,9 @@ import sqlalchemy as sa
 
 from sardonyx.model import DeadLetter, Document
 from sardonyx.store import notifications, once, tables, withholding
+from sardonyx.store.charsets import charset_of, json_parameter
 from sardonyx.store.contents import select_among
 from sardonyx.store.db import engines
-from sardonyx.store.db.charsets import charset_of, json_parameter
 from sardonyx.store.db.database import Database
 from sardonyx.store.db.failures import ConflictError
 from sardonyx.store.db.namespace import Lock

@@ -27,8 +27,8 @@ from pyarrow import csv
 from sardonyx._core import concatenated, json_texts
 from sardonyx.inputs.items import joined_bytes, json_array
 from sardonyx.store import tables
+from sardonyx.store.charsets import json_parameter
 from sardonyx.store.db import engines
-from sardonyx.store.db.charsets import json_parameter
 from sardonyx.store.db.database import Database, has_extras
 from sardonyx.store.fan_outs import FanOutColumns
 

@@ -15,9 +15,9 @@ from sqlalchemy.dialects import postgresql, sqlite
 
 from sardonyx.model import DeadLetter, Document
 from sardonyx.store import tables
+from sardonyx.store.charsets import json_parameter
 from sardonyx.store.contents import Allowance
 from sardonyx.store.db import engines
-from sardonyx.store.db.charsets import json_parameter
 from sardonyx.store.db.database import Database
 from sardonyx.store.documents import write_letters
 from sardonyx.store.notifications import Row

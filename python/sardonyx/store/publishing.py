@@ -15,9 +15,9 @@ from sardonyx import errors
 from sardonyx.inputs.columns import DocumentColumns, among, ids_of, stretches, without
 from sardonyx.model import DeadLetter, Document, Notification
 from sardonyx.store import join_advances, notifications, tables, withholding
+from sardonyx.store.charsets import Charset, charset_of
 from sardonyx.store.columns import PublishedColumns, concatenated
 from sardonyx.store.contents import Allowance, share_results, write_derived
-from sardonyx.store.db.charsets import Charset, charset_of
 from sardonyx.store.db.database import has_details
 from sardonyx.store.details import Details, plain_details
 from sardonyx.store.documents import id_conflict, maybe_refused, quarantine, refusal, write_documents, write_letters

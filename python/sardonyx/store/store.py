@@ -24,9 +24,9 @@ from sardonyx.reports import PublishReport, RegisterReport
 from sardonyx.settings import BrokerSettings
 from sardonyx.store import tables
 from sardonyx.store.changes import Changes, first_with, load, read_changes
+from sardonyx.store.charsets import charset_of
 from sardonyx.store.contents import as_notifications
 from sardonyx.store.db.catalog import Catalog
-from sardonyx.store.db.charsets import charset_of
 from sardonyx.store.db.database import Database, has_details, has_once_per, may_drain, version_of
 from sardonyx.store.documents import arrived, key, refusal, runs, stored
 from sardonyx.store.matching import Matches

@@ -19,8 +19,8 @@ from sqlalchemy import (
     func,
 )
 
-from sardonyx.store.db.column_types import EVENT_TIME, EXACT_TEXT, MESSAGE
-from sardonyx.store.db.column_types import MOMENT as MOMENT
+from sardonyx.store.column_types import EVENT_TIME, EXACT_TEXT, MESSAGE
+from sardonyx.store.column_types import MOMENT as MOMENT
 from sardonyx.store.prefixes import has_prefix, prefix_of
 
 __all__ = [

@@ -7,8 +7,8 @@ from collections.abc import Callable, Sequence
 import sqlalchemy as sa
 
 from sardonyx.model import DeadLetter, Document, Notification
+from sardonyx.store.charsets import Charset, charset_of
 from sardonyx.store.columns import concatenated
-from sardonyx.store.db.charsets import Charset, charset_of
 from sardonyx.store.db.database import Database
 from sardonyx.store.db.failures import UNTRANSLATABLE, is_refused_value
 from sardonyx.store.documents import Origin, quarantine, storable_time

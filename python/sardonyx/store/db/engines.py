@@ -11,7 +11,8 @@ from typing import Any, cast
 import sqlalchemy as sa
 
 from sardonyx.errors import SettingsError
-from sardonyx.store.db import charsets, sessions, timeouts, wal
+from sardonyx.store import charsets
+from sardonyx.store.db import sessions, timeouts, wal
 from sardonyx.store.db.catalog import Execute, executor
 from sardonyx.store.db.failures import is_read_only
 from sardonyx.store.db.fence import fence_of

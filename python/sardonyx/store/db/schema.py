@@ -13,8 +13,8 @@ import sqlalchemy as sa
 
 from sardonyx.errors import MissingExtraError, SettingsError
 from sardonyx.store import tables
+from sardonyx.store.charsets import charset_of
 from sardonyx.store.db.catalog import Catalog, Component, executor
-from sardonyx.store.db.charsets import charset_of
 from sardonyx.store.db.components import STORE, VERSION_TABLE
 from sardonyx.store.db.namespace import Lock, Namespace, check_schema_name, identifier, literal
 from sardonyx.store.db.upgrade_copy import keeping_copy

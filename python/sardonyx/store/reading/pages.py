@@ -14,8 +14,8 @@ import sqlalchemy as sa
 
 from sardonyx.notification_ids import NotificationIds, notification_id
 from sardonyx.store import tables
+from sardonyx.store.column_types import MOMENT, is_substitute
 from sardonyx.store.contents import select_among
-from sardonyx.store.db.column_types import MOMENT, is_substitute
 from sardonyx.store.db.database import has_extras
 from sardonyx.store.details import Details
 from sardonyx.store.records import StoredNotification

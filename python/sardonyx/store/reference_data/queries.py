@@ -21,8 +21,8 @@ from uuid import UUID
 import sqlalchemy as sa
 
 from sardonyx.errors import LookupFailedError
+from sardonyx.store.charsets import Charset
 from sardonyx.store.db import engines, sessions
-from sardonyx.store.db.charsets import Charset
 from sardonyx.store.reference_data.settings import LookupSettings
 
 __all__ = ["LookupQuery", "Values"]

@@ -9,8 +9,8 @@ import sqlalchemy as sa
 
 from sardonyx.errors import SettingsError
 from sardonyx.store import Store, tables
+from sardonyx.store.column_types import EXACT_TEXT
 from sardonyx.store.db import engines
-from sardonyx.store.db.column_types import EXACT_TEXT
 from sardonyx.store.horizon import sequence_sql
 
 __all__ = ["copy_to_postgresql"]

@@ -10,7 +10,7 @@ from typing import Any
 from sqlalchemy import DateTime, Dialect, Text, TypeDecorator
 
 from sardonyx.model import in_utc
-from sardonyx.store.db.charsets import charset_of
+from sardonyx.store.charsets import charset_of
 
 __all__ = ["EVENT_TIME", "EXACT_TEXT", "MESSAGE", "MOMENT", "is_substitute"]
 

@@ -10,8 +10,6 @@ from weakref import WeakKeyDictionary, proxy
 
 import sqlalchemy as sa
 
-from sardonyx.store.db.failures import is_refused_value
-
 __all__ = ["MOVE_TO_UTF8", "Charset", "charset_of", "detect", "json_parameter"]
 
 MOVE_TO_UTF8 = "move the store to a UTF8 database with pg_dump and pg_restore"
@@ -91,7 +89,5 @@ def _is_accepted(engine: sa.Engine, character: str) -> bool:
     try:
         with engine.connect().execution_options(reads=True) as connection:
             return bool(connection.exec_driver_sql("SELECT %s::text", (character,)).scalar() == character)
-    except sa.exc.DBAPIError as error:
-        if not is_refused_value(error):
-            raise
+    except sa.exc.DataError:
         return False
