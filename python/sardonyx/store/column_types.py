@@ -77,6 +77,8 @@ class _Message(TypeDecorator[str]):
 
     def process_bind_param(self, value: str | None, dialect: Dialect) -> str | None:
         """The text to write or compare."""
+        if value and dialect.name == "sqlite":  # it holds NUL, but no lone surrogate
+            return value.encode(errors="backslashreplace").decode()
         return value and charset_of(dialect).escaped(value)
 
 
