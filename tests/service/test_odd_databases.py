@@ -3,6 +3,7 @@
 import asyncio
 import random
 from datetime import UTC, datetime, timedelta
+from functools import partial
 
 import pytest
 
@@ -13,6 +14,7 @@ from sardonyx.publishing.writer import Writer, open_store
 from sardonyx.service.accounts import endpoints
 from sardonyx.store import Delivery, Store, sources
 from sardonyx.store.service.delivery import log
+from sardonyx.store.service.outbox import Outbox, note_received
 from tests.service.conftest import client_of, make, soon
 from tests.service.receiver import receiving
 from tests.support.databases import empty_database, sql, store_in_encoding, unchanged
@@ -45,7 +47,9 @@ async def test_text_that_an_existing_store_cannot_hold(opened, server, tmp_path,
         service.register(Subscription("copy", COPY, "xquery"))
         service.register(Subscription("late", COPY, "xquery"), delay=timedelta(microseconds=1))
         odd = [Message("<a>€</a>".encode(), "result", "result"), Message(b"<a/>", "s", "s", stream="€")]
-        await service.intake.publish([*messages("€1"), *odd, *messages(held)], "shop")
+        as_at_a_site = partial(note_received, service.store)
+        await service.intake.publish([*messages("€1"), *odd, *messages(held)], "shop", before=as_at_a_site)
+        assert sources.payloads(service.store, "shop", ["€1", held]) == [f"<a>{held}</a>".encode()]
         with open_store(url) as store:
             writer = Writer(service.settings.publishing, store, tmp_path / "index")
             unwanted = [Message(b"<b/>", name, name) for name in ("€3", f"{held}3")]
@@ -95,6 +99,26 @@ async def test_a_document_that_the_database_refuses_is_one_dead_letter(opened, s
         assert notified(service, "all") == list("12345")
     kept = sql(store_database, "SELECT payload FROM dead_letter WHERE message LIKE '%house_rule%' ORDER BY number")
     assert kept == [(b"<a>bad1</a>",), (b"<a>bad2</a>",)]
+
+
+@on_event_loop
+async def test_joins_forget_a_refused_document_and_meet_the_others_once(opened, store_database):
+    sql(store_database, "ALTER TABLE notification ADD CONSTRAINT house_rule CHECK (document_id <> 'bad')")
+    async with opened(store=store_database) as service:
+        service.register(Subscription("all", "/order"))
+        service.register(Subscription("pair", "/order->o[sku->a] FOLLOWED BY{a = b, 1 h} /ship->s[sku->b]", "xscl"))
+        events = [("1", "order", 1), ("bad", "order", 2), ("2", "ship", 1), ("3", "ship", 2)]
+        batch = [Message(f"<{tag}><sku>{sku}</sku></{tag}>".encode(), name, name) for name, tag, sku in events]
+        await service.intake.publish(batch, "shop")
+        assert notified(service, "pair") == ["2"]
+        assert [letter.document_id for letter in service.dead_letters()] == ["bad"]
+
+
+def test_a_site_sends_a_payload_that_was_inserted_as_text(store):
+    outbox = Outbox(store)
+    with store.writing() as connection:
+        connection.exec_driver_sql("INSERT INTO document (document_id, payload) VALUES ('text', '<a/>')")
+    assert [outgoing.document.payload for outgoing in outbox.next(10)] == [b"<a/>"]
 
 
 def test_a_source_remembers_any_item(store):

@@ -14,6 +14,7 @@ from sqlalchemy.dialects import postgresql, sqlite
 
 from sardonyx.model import DeadLetter, Document
 from sardonyx.store import seen
+from sardonyx.store.charsets import charset_of
 from sardonyx.store.documents import Origin, quarantine
 from sardonyx.store.store import Store
 from sardonyx.store.tables import dead_letter, document, source, source_item, subscription
@@ -202,7 +203,9 @@ def origin_of(store: Store, number: int) -> Origin:
 
 def payloads(store: Store, stream: str, document_ids: Iterable[str]) -> list[bytes]:
     """The payloads of those of a stream's documents that are still stored."""
-    statement = sa.select(document.c.payload).filter_by(stream=stream).where(document.c.document_id.in_(document_ids))
+    charset = charset_of(store.engine.dialect)
+    storable = [name for name in document_ids if not charset.missing(name)]
+    statement = sa.select(document.c.payload).filter_by(stream=stream).where(document.c.document_id.in_(storable))
     with store.reading() as connection:
         return [bytes(payload) for payload in connection.scalars(statement) if payload]
 

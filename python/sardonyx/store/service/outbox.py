@@ -13,9 +13,10 @@ import sqlalchemy as sa
 
 from sardonyx.model import DeadLetter, Document
 from sardonyx.store import tables
+from sardonyx.store.charsets import charset_of
 from sardonyx.store.db import engines
 from sardonyx.store.db.database import Database
-from sardonyx.store.documents import as_bytes, write_letters
+from sardonyx.store.documents import as_bytes, refusal, write_letters
 from sardonyx.store.horizon import Horizon
 from sardonyx.store.scope import NOTICES, prefix_in
 
@@ -52,9 +53,15 @@ def note_joined(store: Database, site: str) -> None:
 
 def note_received(store: Database, documents: Iterable[Document]) -> None:
     """Keep documents that are about to be stored from being sent back."""
-    marks = [(each.stream or "", each.document_id, _digest(as_bytes(each.payload))) for each in documents]
-    with store.writing() as connection:
-        _put(connection, _RECEIVED, marks)
+    charset = charset_of(store.engine.dialect)
+    marks = [
+        (document.stream or "", document.document_id, _digest(as_bytes(document.payload)))
+        for document in documents
+        if refusal(document, charset) is None  # the others become dead letters, and would fail this statement
+    ]
+    if marks:
+        with store.writing() as connection:
+            _put(connection, _RECEIVED, marks)
 
 
 class Outgoing(NamedTuple):
@@ -126,7 +133,7 @@ def _read(connection: sa.Connection, after: int, last: int) -> list[Outgoing]:
     )
     found = []
     for row in connection.execute(asked.order_by(_document.number)):
-        payload = bytes(row.payload)
+        payload = as_bytes(row.payload)  # SQLite keeps it as text if a program inserts it so
         # A publisher may have taken the id between the note and the received document.
         is_received = row.mark is not None and row.mark == _digest(payload)
         document = Document(row.document_id, payload, row.stream or None, row.timestamp, arrival=row.received_at)
