@@ -14,6 +14,7 @@ from urllib.parse import parse_qsl, unquote_plus
 
 import pytest
 import yaml
+from aiosmtpd.smtp import AuthResult
 
 from sardonyx.errors import SettingsError
 from sardonyx.service.connectors.apprise.channel import Channel
@@ -139,6 +140,18 @@ def test_a_refused_token_is_replaced_once_a_minute(mailbox, issuer, clock):
     clock.now = 60
     assert send(channel).is_accepted
     assert (len(issuer.requests), len(mailbox.mails)) == (2, 2)
+
+
+def test_a_network_error_after_a_refused_token_is_named_without_the_token(mailbox, issuer, clock):
+    async def refuse_then_hang_up(server, arguments):
+        if len(issuer.requests) > 1:
+            server.transport.abort()
+        return AuthResult(success=False, handled=False, message="535 5.7.3 s3cret-token-1 is refused")
+
+    channel = oauth_channel(mailbox.url(), issuer.oauth)
+    assert send(channel).is_accepted
+    clock.now, mailbox.auth_XOAUTH2 = 60, refuse_then_hang_up
+    assert send(channel).text in ("Connection unexpectedly closed", "Connection reset by peer")
 
 
 def test_a_server_that_wants_the_secret_in_the_form_is_remembered(mailbox, issuer, clock):

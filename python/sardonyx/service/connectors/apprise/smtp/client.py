@@ -71,11 +71,13 @@ class Mailer:
     def _session(self, options: Any) -> Iterator[smtplib.SMTP]:
         """A connection that is logged in. A refused token may have been revoked, so a new one is tried once."""
         token = None if self._tokens is None else self._tokens.get()
+        client = None
         try:
             client = self._connect(options, token)
         except smtplib.SMTPAuthenticationError as error:
             if self._tokens is None or error.smtp_code < 500 or (renewed := self._tokens.get(refused=token)) == token:
                 raise
+        if client is None:  # outside the handler, or the refusal would be reported as the cause of a network error
             client = self._connect(options, renewed)
         with closing(client):
             yield client
