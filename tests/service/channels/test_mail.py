@@ -168,3 +168,12 @@ def test_a_mail_through_an_api_shows_its_unsubscribe_link(vendor, monkeypatch, u
     assert (page or text) in vendor.requests[-1]
     assert f"Unsubscribe: {UNSUBSCRIBE}" in (lxml.html.fromstring(page).text_content() if page else text)
     assert (f'<a href="{UNSUBSCRIBE}">' in page) == has_page
+
+
+@pytest.mark.parametrize("scheme", ["sendgrid", "resend"])
+def test_a_document_adds_no_markup_where_markdown_is_sent_as_html(vendor, scheme):
+    api = channel(f"{scheme}://key:alerts@example.org/ana@example.org?format=markdown")
+    (title, text, page), _ = compose([Item("Storm", "Stay <b>inside</b>.")], api.layout(None))
+    assert asyncio.run(api.send(None, title, text, {}, html=page)).is_accepted
+    (body,) = (value for value in vendor.requests[-1] if "inside" in value)
+    assert "<b>" not in body

@@ -39,7 +39,8 @@ class Rendering:
         size: int = message_bytes or (_MAIL_BYTES if is_smtp else traits.size) or plugin.body_maxlen
         self.size = min(size, traits.cut_at or size)
         """The size of title and body together, in the service's unit."""
-        self._is_mail = is_smtp or traits.sends_mail_page
+        # With `format=markdown`, some providers get the unescaped text as HTML, so it must have no active characters.
+        self._is_mail = is_smtp or (traits.sends_mail_page and self._format != "markdown")
         self._has_html = self._is_mail and self.size >= _LEAST_HTML_BYTES and plugin.resolve_format("html") == "html"
         self._title_size: int = 4 * plugin.title_maxlen if is_smtp else max(plugin.title_maxlen, 0)
         # Mentions from the URL's `ping=` are appended to the text.
