@@ -1,6 +1,8 @@
 """Token callbacks, the settings of OAuth, and idle clients, without a Kafka."""
 
+import threading
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from types import SimpleNamespace
 from unittest.mock import Mock
 
@@ -9,6 +11,8 @@ import pytest
 from sardonyx.errors import SettingsError
 from sardonyx.kafka import clients, idle_clients, oauth
 from sardonyx.kafka.cluster import Cluster
+from sardonyx.routing.kafka import SiteSettings
+from sardonyx.routing.kafka.data.links import Link
 from sardonyx.spark.sites.kafka_options import java_options
 from tests.service.conftest import client_of, make
 from tests.support import kafka_tokens
@@ -75,6 +79,7 @@ def test_the_results_of_a_callback(function, result, expected):
         (("s3cret", 3600), "expiry 3600, which is no future time"),
         (("s3cret", float("nan")), "no future time"),
         (("", NOW + 9), "empty token"),
+        (("s3cret", NOW + 9, "me", {"pool": 1}), "not all strings"),
         (ValueError("bad key=s3cret"), r"raised ValueError: bad \*\*\*"),
     ],
 )
@@ -102,6 +107,30 @@ def test_a_client_names_the_fault_of_its_callback_but_no_secret(function, result
 def test_wrong_settings_are_refused_with_their_place(settings, cause):
     with pytest.raises(SettingsError, match=f"kafka.main: .*{cause}"):
         Cluster("kafka.main", OAUTH | settings)
+
+
+def test_only_the_clients_for_a_neighbour_start_without_a_token(provider, caplog):
+    clusters = dict.fromkeys("ab", provider.callback)
+    site = SiteSettings(site="a", links=[("a", "b")], clusters=clusters, topics="{site}.{topic}")
+    provider.failure = LookupError("no credentials")
+    with closing(Link(site, "b")):
+        assert "raised LookupError: no credentials" in caplog.text
+        with pytest.raises(clients.KafkaException, match="no credentials"):
+            clients.admin(site.cluster("a"))
+        provider.failure = None
+        until(lambda: provider.expiries, "a token in the background")
+
+
+def test_a_placeholder_is_used_only_while_the_first_token_is_missing(function, caplog):
+    may_return = threading.Event()
+    function.side_effect = lambda _: may_return.wait(60) and ("a", NOW + 100)
+    shared = oauth.TokenCallback(CALLBACK_NAME, None)
+    callback = shared.with_placeholder(0.01)
+    assert callback(None).value == "unavailable"
+    assert "has not returned" in caplog.text
+    may_return.set()
+    assert callback(None).value == shared.with_placeholder(60)(None).value == "a"
+    function.assert_called_once()
 
 
 def test_checking_the_settings_fetches_no_token(provider):

@@ -166,7 +166,10 @@ def _for(cluster: Mapping[str, Any], others: tuple[str, ...]) -> dict[str, Any]:
     settings = oauth.for_librdkafka(cluster)
     if isinstance(callback := settings.get(oauth.CALLBACK), oauth.TokenCallback):
         try:
-            callback()  # a new client would wait for ten seconds, and then fail without the cause
+            if cluster.get(oauth.MAY_START_WITHOUT_TOKEN):
+                settings[oauth.CALLBACK] = callback.with_placeholder(SOON_S)
+            else:
+                callback()  # a new client would wait for ten seconds, and then fail without the cause
         except oauth.TokenError as error:
             raise KafkaException(KafkaError(KafkaError._AUTHENTICATION, str(error))) from None
     # A `transactional.id` in copied settings belongs to another application.

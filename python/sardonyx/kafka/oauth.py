@@ -13,6 +13,7 @@ import pkgutil
 import threading
 import time
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from typing import Any, NamedTuple
 
 from sardonyx.errors import SettingsError
@@ -22,6 +23,7 @@ __all__ = [
     "CALLBACK",
     "JAVA_HANDLER",
     "JAVA_LOGIN",
+    "MAY_START_WITHOUT_TOKEN",
     "TokenCallback",
     "TokenError",
     "for_librdkafka",
@@ -33,10 +35,13 @@ CALLBACK = "oauth_cb"
 """confluent-kafka's setting for a function. Here it may also be the function's name."""
 JAVA_HANDLER, JAVA_LOGIN = "sasl.login.callback.handler.class", "sasl.jaas.config"
 """The counterpart of the callback for Kafka's Java client, with which a site on Spark reads."""
+MAY_START_WITHOUT_TOKEN = "sardonyx.may.start.without.token"  # noqa: S105  a name
+"""An internal setting for another site's cluster: a failed callback makes it unreachable, and raises no error."""
 
 _LOG = logging.getLogger("sardonyx.kafka")
 _LATEST_EXPIRY_SECONDS = 1e11
 """The year 5138. A larger expiry is in milliseconds, as that of Amazon MSK's signer is."""
+_PLACEHOLDER_SECONDS = 5.0
 
 
 class TokenError(Exception):
@@ -85,6 +90,33 @@ class TokenCallback:
                 self._renew_at = (time.time() + self._token.expires_at) / 2
             return self._token
 
+    def with_placeholder(self, wait_s: float) -> Callable[[str | None], Token]:
+        """A callback for one new client, which starts even if the function fails or takes longer than `wait_s`.
+
+        confluent-kafka creates no client without a token, so the first one may be a placeholder. Kafka refuses that
+        like an expired token, and the client keeps asking for a new one in the background.
+        """
+        fetched: list[Token] = []
+        is_first_call = True
+
+        def fetch() -> None:
+            with suppress(TokenError):  # already logged
+                fetched.append(self())
+
+        def callback(_config: str | None) -> Token:
+            nonlocal is_first_call
+            if not is_first_call:
+                return self()
+            is_first_call = False
+            return fetched[0] if fetched else Token("unavailable", time.time() + _PLACEHOLDER_SECONDS, "", {})
+
+        thread = threading.Thread(target=fetch, name="sardonyx-token", daemon=True)
+        thread.start()
+        thread.join(wait_s)
+        if thread.is_alive():
+            _LOG.warning("the token callback %s has not returned after %g seconds", self._name, wait_s)
+        return callback
+
     def _fetch(self) -> Token:
         try:
             result = self._function(self._argument)
@@ -103,6 +135,9 @@ class TokenCallback:
             token = token._replace(expires_at=token.expires_at / 1000)
         if not token.value:
             raise self._error("returned an empty token")
+        # With other types, confluent-kafka reports no error and never asks for a token again.
+        if not all(isinstance(part, str) for extension in token.extensions.items() for part in extension):
+            raise self._error("returned extensions whose names and values are not all strings")
         if not time.time() < token.expires_at < math.inf:
             raise self._error(f"returned the expiry {expiry}, which is no future time in seconds since 1970")
         return token
@@ -124,6 +159,7 @@ def uses_oauth(cluster: Mapping[str, Any]) -> bool:
 def for_librdkafka(cluster: Mapping[str, Any]) -> dict[str, Any]:
     """The settings with a `TokenCallback` in place of its name, and without those for Java. Raises `SettingsError`."""
     settings, name = dict(cluster), cluster.get(CALLBACK)
+    settings.pop(MAY_START_WITHOUT_TOKEN, None)
     is_oidc = str(cluster.get("sasl.oauthbearer.method")).lower() == "oidc"
     if uses_oauth(cluster) and JAVA_HANDLER in cluster:
         if name is None and not is_oidc:

@@ -10,7 +10,7 @@ from sardonyx import Document
 from sardonyx.kafka import clients
 from sardonyx.kafka.cluster import Cluster
 from sardonyx.kafka.ranges import Range, borrowed_range_reader, read_range
-from tests.routing.kafka_sites import Sites
+from tests.routing.kafka_sites import Sites, knows_all
 from tests.service.conftest import client_of, make
 from tests.support.kafka_admin import Administrator, until
 from tests.support.kafka_tokens import providing
@@ -118,6 +118,21 @@ def test_idle_clients_reconnect_after_their_tokens_have_expired(cluster, topic, 
             assert read_as_task(settings, topic, Range(0, 1, 2)) == [b"<b/>"]
             assert clients.admin(settings) is shared_admin
             assert clients.missing_topics(settings, [topic]) == []
+
+
+@pytest.mark.soak
+def test_a_site_runs_while_the_callback_for_its_neighbour_fails(cluster, provider, tmp_path):
+    sites = Sites(tmp_path, cluster[0], [("a", "b")], ways={("b", "a"): provider.callback})
+    sites.register("b", ("all", "/a"))
+    provider.failure = LookupError("no credentials")
+    with sites.running("a") as workers, sites.running("b"):
+        sites.publish("b", [Document("b", "<a/>")])
+        until(lambda: sites.heard("b") == [("b", "all")], "the site's own document")
+        provider.failure = None
+        until(lambda: knows_all(workers["a"].router), "the site's routing queries")
+        sites.publish("a", [Document("a", "<a/>")])
+        until(lambda: len(sites.heard("b")) > 1, "the neighbour's document")
+    assert sites.heard("b") == [("a", "all"), ("b", "all")]
 
 
 @pytest.mark.timeout(900)

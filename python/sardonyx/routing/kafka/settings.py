@@ -12,6 +12,7 @@ from pydantic import Field, model_validator
 from pydantic_core import PydanticCustomError
 
 from sardonyx.errors import SettingsError
+from sardonyx.kafka import oauth
 from sardonyx.notification_ids import IdRule
 from sardonyx.routing.sites import Sites
 from sardonyx.settings import BrokerSettings, JoinSettings, Limits, Settings
@@ -199,7 +200,11 @@ class SiteSettings(Settings, frozen=True):
 
     def cluster(self, site: str | None = None) -> dict[str, Any]:
         """The settings of librdkafka for the Kafka of a site; raises `SettingsError` for a variable that is not set."""
-        return {name: expand(name, value) for name, value in self.clusters[site or self.site].items()}
+        site = site or self.site
+        cluster = {name: expand(name, value) for name, value in self.clusters[site].items()}
+        if site != self.site and oauth.CALLBACK in cluster:
+            cluster[oauth.MAY_START_WITHOUT_TOKEN] = True
+        return cluster
 
     def at(self, site: str) -> SiteSettings:
         """Another site, with what this one knows of it: enough to register something there. Raises `SettingsError`."""
