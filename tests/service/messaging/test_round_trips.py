@@ -31,7 +31,7 @@ def test_round_trips_that_overlap_or_follow_at_once_are_answered(queue, links, t
 
 def test_a_session_that_the_broker_does_not_answer_ends_the_connection(rabbitmq, links, tmp_path, monkeypatch):
     async def run():
-        async with following(tmp_path, Queue(rabbitmq, "amqp10").create().source()) as service:
+        async with following(tmp_path, Queue(rabbitmq, "amqp10").create().source()) as service, asyncio.timeout(60):
             with monkeypatch.context() as patch:
                 patch.setattr(amqp10, "_MOST_TRIP_TICKS", 1)
                 patch.setattr(links[-1], "_write", lambda _: None)

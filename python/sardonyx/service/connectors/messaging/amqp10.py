@@ -44,8 +44,8 @@ _SYMBOLIC_DESCRIPTORS = {
 }
 _STREAM_FILTER = proton.symbol("rabbitmq:stream-offset-spec")
 _TOO_LARGE = "amqp:link:message-size-exceeded"
-_MOST_TRIP_TICKS = 3 * HEARTBEAT_SECONDS
-"""A link ticks every second. This is longer than the heartbeat timeout, which gives a more precise error."""
+_MOST_TRIP_TICKS = 600
+"""A link ticks every second. An answer may stand behind a whole window of large messages on a slow network."""
 
 
 def read_message(encoded: bytes, tag: int | None, *, states_first_acquirer: bool) -> Delivery:
@@ -106,7 +106,7 @@ class Amqp10Link(Link):
         self._waiting_trips: list[object] = []
         """The reply keys of the round trips that the next session will answer."""
         self._trip_ticks: int | None = None
-        """The ticks without a message since the session of a round trip began; None if there is no such session."""
+        """The ticks of reading since the session of a round trip began; None if there is no such session."""
 
     async def _log_in(self) -> None:
         address, connection, sasl = self.address, self._connection, self._engine.sasl()
@@ -298,8 +298,6 @@ class Amqp10Link(Link):
                 self._on_closed(self._engine.condition)
 
     def _receive(self) -> None:
-        if self._trip_ticks is not None:
-            self._trip_ticks = 0  # the answer may stand behind a backlog
         while (delivery := self._link.current) is not None and (delivery.aborted or not delivery.partial):
             encoded = None if delivery.aborted else bytes(self._link.recv(delivery.pending) or b"")
             self._link.advance()
