@@ -4,8 +4,11 @@ import logging
 import re
 import shutil
 import signal
+import sqlite3
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -27,6 +30,12 @@ def file(tmp_path, repository, request) -> Path:
     release = getattr(request, "param", "65502f1/tenants")
     extract(repository / "tests/releases/fixtures" / release / "service.tar.xz", tmp_path)
     return tmp_path / "data/sardonyx.db"
+
+
+def begin_with_an_application_table(file):
+    """Make the file look like an application's database to which the store was added."""
+    first = "UPDATE sqlite_master SET rowid = 0 WHERE name = 'customer'"
+    sql(file, "CREATE TABLE customer (name)", "PRAGMA writable_schema = ON", first)
 
 
 def copies(file):
@@ -71,6 +80,41 @@ def test_without_room_the_store_is_unchanged_until_the_operator_chooses(file, tm
     assert sql(file, "SELECT * FROM sardonyx_version") == [(schema._known_revisions()[-1],)]
     assert copies(file) == []
     assert (tmp_path / COPY).exists() == (choice == "folder")
+
+
+def test_tables_that_only_the_application_can_check_are_copied(file):
+    with closing(sqlite3.connect(file, isolation_level=None)) as application:
+        application.create_collation("dutch", lambda *_: 0)
+        application.create_function("is_name", 1, bool, deterministic=True)
+        application.execute("CREATE TABLE person (name TEXT COLLATE dutch UNIQUE CHECK (is_name(name)))")
+        application.execute("INSERT INTO person VALUES ('Anna')")
+    Store(file).close()
+    assert sql(file.with_name(COPY), "SELECT name FROM person NOT INDEXED") == [("Anna",)]
+
+
+@pytest.mark.parametrize("journal_mode", ["wal", "delete"])
+def test_concurrent_openers_make_one_copy(file, journal_mode):
+    sql(file, f"PRAGMA journal_mode = {journal_mode}")
+    if journal_mode == "delete":
+        begin_with_an_application_table(file)
+    with ThreadPoolExecutor() as threads:
+        for store in threads.map(Store, [file] * 3):
+            store.close()
+    assert copies(file) == [COPY]
+    assert sql(file.with_name(COPY), "SELECT * FROM sardonyx_version") == [("0015",)]
+
+
+@pytest.mark.parametrize(("case", "expected"), [("own file", [COPY]), ("shared", []), ("requested", [COPY])])
+def test_a_large_database_of_an_application_is_copied_only_on_request(file, monkeypatch, caplog, case, expected):
+    monkeypatch.setattr("sardonyx.store.db.upgrade_copy._LARGE_BYTES", 0)
+    if case != "own file":
+        begin_with_an_application_table(file)
+    if case == "requested":
+        monkeypatch.setenv("SARDONYX_UPGRADE_COPY", str(file.parent))
+    Store(file).close()
+    assert sql(file, "SELECT * FROM sardonyx_version") == [(schema._known_revisions()[-1],)]
+    assert copies(file) == expected
+    assert ("without a copy" in caplog.text) == (not expected)
 
 
 def test_a_missing_folder_is_named(file, tmp_path, monkeypatch):

@@ -1,4 +1,4 @@
-"""Verified copies of a SQLite store, for backups and upgrades."""
+"""Copies of a SQLite store, for backups and upgrades."""
 
 from __future__ import annotations
 
@@ -24,9 +24,9 @@ def reading(source: Path) -> Iterator[sqlite3.Connection]:
 
 
 def write_copy(source: Path, target: Path, adjust: Callable[[sqlite3.Connection], None] | None = None) -> None:
-    """Copy the committed state of a store into one new file, check that file, and force it to the disk.
+    """Copy the committed state of a store into one new file, and force it to the disk.
 
-    `adjust` may change the copy. Raises `SettingsError` and `OSError`; the caller then removes `target`.
+    `adjust` may change or check the copy. Raises `SettingsError` and `OSError`; the caller then removes `target`.
     """
     target.touch(mode=0o600, exist_ok=False)  # it holds the secrets of endpoints and channels
     with reading(source) as given, closing(sqlite3.connect(target)) as copy:
@@ -35,9 +35,6 @@ def write_copy(source: Path, target: Path, adjust: Callable[[sqlite3.Connection]
         _mark_stopped(copy)
         if adjust is not None:
             adjust(copy)
-        (state,) = copy.execute("PRAGMA quick_check").fetchone()
-    if state != "ok":
-        raise SettingsError(f"{source} is damaged: {state}")
     fsync_path(target)
 
 

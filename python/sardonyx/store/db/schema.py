@@ -125,7 +125,7 @@ def migrate(connection: sa.Connection, namespace: Namespace | None = None) -> bo
         revision = _shared_revision(catalog)
     if revision == _known_revisions()[-1] and _revisions(catalog, VERSION_TABLE):
         return True
-    with nullcontext() if is_postgresql or revision is None else keeping_copy(catalog, revision):
+    with nullcontext() if is_postgresql or revision is None else keeping_copy(catalog, revision, is_own_file(catalog)):
         return _bring_up_to_date(connection, catalog, revision)
 
 

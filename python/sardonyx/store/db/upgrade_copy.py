@@ -2,6 +2,7 @@
 
 It is taken in the upgrade's transaction, before the first write, so it has exactly the data that is migrated. It gets
 its name only when the migrations have succeeded, so a process that fails and restarts does not pile up copies.
+Its integrity is not checked, since that would need the collations and functions of an application that shares the file.
 """
 
 from __future__ import annotations
@@ -29,6 +30,8 @@ __all__ = ["keeping_copy", "without_copies"]
 _VARIABLE = "SARDONYX_UPGRADE_COPY"
 _SPARE_BYTES = 256 * 2**20
 """The room that the copy of a large store must leave, for the migrations and for publishing."""
+_LARGE_BYTES = 256 * 2**20
+"""An application's larger database is copied only on request, since its writers are locked out meanwhile."""
 _is_enabled = ContextVar("copies_before_upgrade", default=True)
 _log = logging.getLogger(LIFECYCLE)
 
@@ -44,7 +47,7 @@ def without_copies() -> Iterator[None]:
 
 
 @contextmanager
-def keeping_copy(catalog: Catalog, revision: str) -> Iterator[None]:
+def keeping_copy(catalog: Catalog, revision: str, is_own_file: bool) -> Iterator[None]:
     """Copy a SQLite store before the block upgrades it from `revision`. The caller holds the write lock.
 
     Raises `SettingsError` before the block if no copy can be made.
@@ -59,6 +62,11 @@ def keeping_copy(catalog: Catalog, revision: str) -> Iterator[None]:
     # Several stores of one name may share the folder.
     partial = folder / f"{source.name}.{hashlib.sha256(file).hexdigest()[:8]}.partial"
     ((size,),) = catalog.execute("SELECT page_count * page_size FROM pragma_page_count, pragma_page_size")
+    if not is_own_file and not choice and size > _LARGE_BYTES:
+        message = "%s is an application's database of %s, so its store is upgraded without a copy (%s is not set)"
+        _log.warning(message, source, _mebibytes(size), _VARIABLE)
+        yield
+        return
     try:
         _copy(source, partial, size)
         yield

@@ -33,8 +33,16 @@ def copy_store(source: Path, target: Path, *, skip_numbers: bool = False) -> int
     if target.exists():
         raise SettingsError(f"{target} already exists; nothing is overwritten")
     aside = target.with_name(f".{target.name}-{uuid.uuid4().hex}")
+
+    def adjust_and_check(copy: sqlite3.Connection) -> None:
+        if skip_numbers:
+            _skip_numbers(copy)
+        (state,) = copy.execute("PRAGMA quick_check").fetchone()
+        if state != "ok":
+            raise SettingsError(f"{source} is damaged: {state}")
+
     try:
-        write_copy(source, aside, _skip_numbers if skip_numbers else None)
+        write_copy(source, aside, adjust_and_check)
         # Another file of this name is not replaced.
         os.link(aside, target)
         fsync_path(target.parent)
