@@ -94,7 +94,7 @@ class _Setup:
         return int(sql(self.url, f"SELECT sum(pg_total_relation_size(name)) FROM {tables}")[0][0])
 
 
-def _compare(setup: _Setup, stores: dict[str, Store], tasks: int, is_wanted: bool, rounds: int) -> Iterator[Figure]:
+def _compare(setup: _Setup, store: Store, tasks: int, is_wanted: bool, rounds: int) -> Iterator[Figure]:
     title = f"retention of {'wanted' if is_wanted else 'unwanted'} documents, {tasks} task{'s' * (tasks > 1)}"
     table = "document" if is_wanted else "sardonyx_alert_outline"
     sql(setup.url, f"TRUNCATE {_TABLES} CASCADE")
@@ -102,29 +102,27 @@ def _compare(setup: _Setup, stores: dict[str, Store], tasks: int, is_wanted: boo
     setup.publish(tasks, is_wanted)
     yield Figure(title, "payload", len(_payload(0, is_wanted)), "bytes/document")
     yield Figure(title, "tables and indexes", (setup.table_bytes() - empty_bytes) / setup.count, "bytes/document")
-    samples: dict[str, list[tuple[float, float, float]]] = {role: [] for role in stores}
+    samples: list[tuple[float, float, float]] = []
     for _ in range(rounds):
-        for role, store in stores.items():
-            now = datetime.now(UTC) + timedelta(days=_KEEP_DAYS)
-            storing = setup.publish(tasks, is_wanted)
-            sql(setup.url, "SET default_statistics_target = 10", f"ANALYZE {_TABLES}")
-            delete = partial(retention.delete_old, store, dict.fromkeys(_STREAMS, _KEEP_DAYS), now, {})
-            # A round is too short for retention to open further connections by itself.
-            with patch("sardonyx.store.service.maintenance.rounds._is_too_slow", return_value=True):
-                deleting = setup.cpu_of(partial(delete, connections=tasks))
-            assert sql(setup.url, f"SELECT count(*) FROM {table}") == [(setup.count,)]
-            assert sql(setup.url, "SELECT count(*) FROM notification") == [(setup.count if is_wanted else 0,)]
-            samples[role].append((storing, deleting, setup.cpu_of(partial(sql, setup.url, f"VACUUM {_TABLES}"))))
-    for role, rows in samples.items():
-        seconds = dict(zip(("storing", "deleting", "vacuum"), zip(*rows, strict=True), strict=True))
-        for step, values in seconds.items():
-            yield Figure(title, f"{step}, {role}", statistics.median(values) * 1e6 / setup.count, "µs/document")
-        ratio = median_ratio(seconds["storing"], seconds["deleting"])
-        yield Figure(title, f"storing against deleting, {role}", ratio, "times", 1, at_least=True)
+        now = datetime.now(UTC) + timedelta(days=_KEEP_DAYS)
+        storing = setup.publish(tasks, is_wanted)
+        sql(setup.url, "SET default_statistics_target = 10", f"ANALYZE {_TABLES}")
+        delete = partial(retention.delete_old, store, dict.fromkeys(_STREAMS, _KEEP_DAYS), now, {})
+        # A round is too short for retention to open further connections by itself.
+        with patch("sardonyx.store.service.maintenance.rounds._is_too_slow", return_value=True):
+            deleting = setup.cpu_of(partial(delete, connections=tasks))
+        assert sql(setup.url, f"SELECT count(*) FROM {table}") == [(setup.count,)]
+        assert sql(setup.url, "SELECT count(*) FROM notification") == [(setup.count if is_wanted else 0,)]
+        samples.append((storing, deleting, setup.cpu_of(partial(sql, setup.url, f"VACUUM {_TABLES}"))))
+    seconds = dict(zip(("storing", "deleting", "vacuum"), zip(*samples, strict=True), strict=True))
+    for step, values in seconds.items():
+        yield Figure(title, step, statistics.median(values) * 1e6 / setup.count, "µs/document")
+    ratio = median_ratio(seconds["storing"], seconds["deleting"])
+    yield Figure(title, "storing against deleting", ratio, "times", 1, at_least=True)
 
 
-def _set_up(stack: ExitStack, count: int) -> tuple[_Setup, dict[str, Store]]:
-    """A store with a pipeline for each stream, and that store as each role opens it."""
+def _set_up(stack: ExitStack, count: int) -> tuple[_Setup, Store]:
+    """A store with a pipeline for each stream, and that store as an ordinary role opens it."""
     servers = stack.enter_context(postgresql.servers())
     url = servers.url("server", autovacuum="off")
     postmaster = int((servers.folder / "server/data/postmaster.pid").read_text().split()[0])
@@ -136,13 +134,9 @@ def _set_up(stack: ExitStack, count: int) -> tuple[_Setup, dict[str, Store]]:
     sql(
         url,
         "CREATE ROLE ordinary LOGIN; GRANT ALL ON ALL TABLES IN SCHEMA public TO ordinary",
-        "CREATE ROLE granted LOGIN IN ROLE ordinary; GRANT SET ON PARAMETER session_replication_role TO granted",
         "VACUUM ANALYZE",
     )
-    stores = {
-        f"{role} role": stack.enter_context(Store(url.replace("postgres@", f"{role}@")))
-        for role in ("ordinary", "granted")
-    }
+    ordinary = stack.enter_context(Store(url.replace("postgres@", "ordinary@")))
     with Store(url) as store:
         store.register_many([(f"s{number}", f"/order[@to = {number}]") for number in range(_CUSTOMERS)])
     driver = stack.enter_context(driving(ServiceSettings.read(folder / "service.yaml")))
@@ -156,14 +150,14 @@ def _set_up(stack: ExitStack, count: int) -> tuple[_Setup, dict[str, Store]]:
     context = multiprocessing.get_context("forkserver")
     context.set_forkserver_preload([__name__])
     workers = stack.enter_context(ProcessPoolExecutor(len(tasks), context))
-    return _Setup(url, postmaster, workers, tasks, count), stores
+    return _Setup(url, postmaster, workers, tasks, count), ordinary
 
 
 def run(full: bool) -> Iterator[Figure]:
     """Small orders, each with a UUID as its id. A wanted one has one notification."""
     count, rounds = (100_000, 7) if full else (8000, 3)
     with ExitStack() as stack:
-        setup, stores = _set_up(stack, count)
+        setup, store = _set_up(stack, count)
         for tasks in (1, len(_STREAMS)):
-            yield from _compare(setup, stores, tasks, True, rounds)
-            yield from _compare(setup, {"ordinary role": stores["ordinary role"]}, tasks, False, rounds)
+            for is_wanted in (True, False):
+                yield from _compare(setup, store, tasks, is_wanted, rounds)

@@ -13,17 +13,17 @@ from sardonyx.store import Store, tables
 from sardonyx.store.service.maintenance import batches, cascade, retention, rounds
 from tests.support.databases import sql
 from tests.support.kafka_admin import until
+from tests.support.servers import pgbouncer
 
 NOW = datetime(2030, 1, 1, tzinfo=UTC)
 OLD = NOW - timedelta(days=2)
-GRANTED = pytest.mark.parametrize("store", ["postgresql granted"], indirect=True)
-ON_POSTGRESQL = pytest.mark.parametrize("store", ["postgresql", "postgresql granted"], indirect=True)
+ON_POSTGRESQL = pytest.mark.parametrize("store", ["postgresql"], indirect=True)
 _FILLERS = {sa.Text: "x", sa.LargeBinary: b"x", sa.DateTime: NOW}
 
 
 @pytest.fixture(params=["sqlite", "postgresql"])
 def store(request, tmp_path, monkeypatch):
-    """Steps have two rows. Only the granted role may turn off the triggers of foreign keys."""
+    """Steps have two rows. On PostgreSQL, the role does not own the tables."""
     monkeypatch.setattr(batches, "_DELETED_AT_A_TIME", 2)
     monkeypatch.setattr(batches, "_POSTGRESQL_ROWS", 2)
     monkeypatch.setattr(rounds, "_is_too_slow", lambda *_: True)
@@ -32,14 +32,8 @@ def store(request, tmp_path, monkeypatch):
         url, role = request.getfixturevalue("store_database"), f"test_{uuid.uuid4().hex}"
         own_tables = ", ".join([*tables.metadata.tables, "sardonyx_version"])
         sql(url, f"CREATE ROLE {role} LOGIN CONNECTION LIMIT 21", f"GRANT ALL ON {own_tables} TO {role}")
-        if request.param.endswith("granted"):
-            # The grants on a parameter share one row for the whole server.
-            lock = "LOCK pg_parameter_acl IN SHARE ROW EXCLUSIVE MODE"
-            sql(url, f"{lock}; GRANT SET ON PARAMETER session_replication_role TO {role}")
         url = url.replace("postgres@", f"{role}@")
     with Store(url) as opened:
-        with opened.writing() as connection:
-            assert cascade._may_skip_triggers(connection) == request.param.endswith("granted")
         yield opened
 
 
@@ -99,16 +93,25 @@ def test_needed_documents_stay_and_hold_up_no_others(store):
     assert values(store) == values(store, tables.notification.c.document) == [1, 2, 3, 4, 5, 7, 9, 11]
 
 
-@pytest.mark.parametrize("store", ["sqlite", "postgresql granted"], indirect=True)
+@pytest.mark.parametrize("store", ["sqlite"], indirect=True)
+@pytest.mark.parametrize("batch_bytes", [1, 2**20])
+def test_spared_documents_stay(store, monkeypatch, batch_bytes):
+    monkeypatch.setattr(batches, "_BATCH_BYTES", batch_bytes)
+    add_documents(store, "aaaaa")
+    assert delete(store, spared=lambda: {1, 2, 4}) == []
+    assert values(store) == values(store, tables.notification.c.document) == [1, 2, 4]
+
+
 def test_no_row_outlives_its_document(store):
     add_documents(store, "aca")
-    dependents = [table for table in cascade._DEPENDENTS if table is not tables.notification]
-    for table in dependents:
+    foreign_keys = (key for table in tables.metadata.tables.values() for key in table.foreign_keys)
+    dependents = {key.parent.table for key in foreign_keys if key.references(tables.document)}
+    for table in dependents - {tables.notification}:
         keys = {"document", "number"}.intersection(table.c.keys())
         add(store, table, *(dict.fromkeys(keys, number) | {"document_id": str(number)} for number in (1, 2, 3)))
     with store.writing() as connection:
         assert cascade.delete_documents(connection, [1, 3]) == [("@t:a", "a", 3)]
-    assert [values(store, table.c.document) for table in cascade._DEPENDENTS] == [[2]] * 11
+    assert [values(store, table.c.document) for table in dependents] == [[2]] * 11
 
 
 @pytest.mark.parametrize("store", ["sqlite"], indirect=True)
@@ -142,7 +145,7 @@ def test_connections_overtake_each_other_and_keep_the_highest_gap(store, store_d
     assert sql(store_database, "SELECT * FROM sardonyx_deleted") == [("@t:", 16)]
 
 
-@GRANTED
+@ON_POSTGRESQL
 def test_retention_yields_to_a_registration_that_redirects_notifications(store, store_database):
     add_documents(store, "aa")
     add(store, tables.endpoint, {"endpoint_id": "new", "cursor": 0})
@@ -156,7 +159,24 @@ def test_retention_yields_to_a_registration_that_redirects_notifications(store, 
     assert gaps == {"new": 2}
 
 
-@GRANTED
+@ON_POSTGRESQL
+def test_a_notification_that_is_moved_meanwhile_leaves_a_gap(store, store_database):
+    add_documents(store, "a")
+    add(store, tables.endpoint, {"endpoint_id": "new", "cursor": 1})
+    gaps = {}
+    with ThreadPoolExecutor() as threads, psycopg.connect(store_database) as other:
+        other.execute(  # as `redirect` does
+            "WITH moved AS (DELETE FROM notification RETURNING *) "
+            "INSERT INTO notification (number, endpoint, document, document_id, subscription_id) "
+            "SELECT 2, 'new', document, document_id, subscription_id FROM moved"
+        )
+        running = threads.submit(delete, store, gaps)
+        wait_for_a_lock(store_database)
+    assert running.result() == values(store) == []
+    assert gaps == {"new": 2}
+
+
+@ON_POSTGRESQL
 def test_a_foreign_key_of_the_user_holds_and_stops_only_its_stream(store, store_database):
     add_documents(store, "abbbb")
     sql(store_database, "CREATE TABLE pinned (document bigint REFERENCES document)", "INSERT INTO pinned VALUES (1)")
@@ -165,7 +185,7 @@ def test_a_foreign_key_of_the_user_holds_and_stops_only_its_stream(store, store_
     assert values(store) == values(store, tables.notification.c.document) == [1]
 
 
-@GRANTED
+@ON_POSTGRESQL
 @pytest.mark.parametrize(
     "hook",
     [
@@ -187,10 +207,16 @@ def test_triggers_and_rules_of_the_user_run(store, store_database, hook):
     assert sql(store_database, "SELECT * FROM audited") == [(1,)]
 
 
-@GRANTED
+@ON_POSTGRESQL
 def test_half_of_the_free_connections_stay_free(store):
     assert rounds.usable_connections(store, 2) == 2
     assert 2 < rounds.usable_connections(store, 32) <= 10
+
+
+def test_half_of_a_pool_stays_free(store_database):
+    with pgbouncer.pooled(store_database) as url, Store(url) as store:
+        # The server may still list a session of the fixtures.
+        until(lambda: rounds.usable_connections(store, 16) == pgbouncer.POOL_SIZE // 2, "half of the pool is usable")
 
 
 def test_further_connections_are_only_for_a_run_that_gains_too_slowly():

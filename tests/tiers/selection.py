@@ -21,7 +21,7 @@ WHOLE_PATHS = tomllib.loads(Path(__file__).with_name("whole_paths.toml").read_te
 _WHOLE_PATH_IDS = {test for group in WHOLE_PATHS.values() for tests in group.values() for test in tests}
 
 _SERVER_FIXTURES = {"server", "cluster", "browser", "rabbitmq", "mosquitto"}
-_SERVER_PARAMETERS = {"postgresql", "postgresql alone", "postgresql granted", "moved", "rabbitmq", "mosquitto"}
+_SERVER_PARAMETERS = {"postgresql", "postgresql alone", "moved", "rabbitmq", "mosquitto"}
 """With these parameters, a fixture requests a server only when the test runs."""
 
 FEW_ROUNDS = Cost(4.0, 12.0)

@@ -17,9 +17,9 @@ from sardonyx.service.wiring import Stages
 from sardonyx.store import notifications
 from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.db.fence import DisplacedError
-from sardonyx.store.reading.history import last_document
 from sardonyx.store.service.maintenance import retention
 from sardonyx.store.service.maintenance.counting import count_matches, mark_reported, silent
+from sardonyx.store.service.maintenance.late_joins import LateJoins
 
 __all__ = ["Maintenance"]
 
@@ -193,9 +193,11 @@ class Maintenance:
         stages, stop = self._stages, threading.Event()
         gaps: dict[str, int] = {}
         try:
-            up_to, keep_days = await asyncio.to_thread(self._deletable), self._publishing.population.keep_days
+            late_joins = await asyncio.to_thread(LateJoins, self._store)
+            up_to = await asyncio.to_thread(self._deletable, late_joins)
+            keep_days = self._publishing.population.keep_days
             return await asyncio.to_thread(
-                retention.delete_old, self._store, keep_days, now, gaps, up_to,
+                retention.delete_old, self._store, keep_days, now, gaps, up_to, spared=late_joins.documents,
                 is_start=is_start, is_disk_full=self._publishing.free_bytes() < _SHORT_BYTES, is_resumed=is_resumed,
                 connections=stages.settings.retention_connections, seconds=seconds, stop=stop,
             )  # fmt: skip
@@ -207,15 +209,15 @@ class Maintenance:
                 )
                 await stages.delivery.change(name)
 
-    def _deletable(self) -> int | None:
+    def _deletable(self, late_joins: LateJoins) -> int | None:
         """The number of the last document that retention may delete; None for all.
 
         After a crash, joins are given the documents since their snapshot again, and a deleted one would seem absent.
+        Joins without deadlines need a new snapshot too if a pipeline may have given them expired documents.
         """
-        exported = self._stages.exported_up_to
-        if not self._publishing.deadlines.is_used:
+        exported, last, deadlines = self._stages.exported_up_to, late_joins.last_document, self._publishing.deadlines
+        if not (deadlines.is_used or (deadlines.has_joins and late_joins.has_pipeline_documents)):
             return exported
-        last = last_document(self._store)
         try:
             self._publishing.save_joins()
         except (OSError, *DATABASE_ERRORS) as error:  # on a full disk, only retention makes room

@@ -96,15 +96,16 @@ def last_in(connection: sa.Connection) -> int:
     return int(connection.scalar(sa.select(sa.func.max(_advance.number))) or 0)
 
 
-def after(database: Database, number: int, document: int, tenants: Collection[str]) -> Iterator[Logged]:
-    """The advances of some tenants after a number that did not precede a document, oldest first."""
+def after(database: Database, number: int, document: int, tenants: Collection[str] | None) -> Iterator[Logged]:
+    """The advances of some tenants (None: all) after a number that did not precede a document, oldest first."""
     asked = tables.join_advance.select().where(_advance.document >= document).order_by(_advance.number)
-    if len(tenants) <= _PAGE_ROWS:
+    if tenants is not None and len(tenants) <= _PAGE_ROWS:
         asked = asked.where(_advance.tenant.in_(tenants))
     while True:
         with database.reading() as connection:
             rows = connection.execute(asked.where(_advance.number > number).limit(_PAGE_ROWS)).all()
-        yield from (Logged(row.number, row.document, _advance_of(row)) for row in rows if row.tenant in tenants)
+        wanted = (row for row in rows if tenants is None or row.tenant in tenants)
+        yield from (Logged(row.number, row.document, _advance_of(row)) for row in wanted)
         if len(rows) < _PAGE_ROWS:
             return
         number = rows[-1].number

@@ -21,7 +21,8 @@ from sardonyx.store import Delivery
 from sardonyx.store.pipelines import RevokedError
 from sardonyx.store.scope import Tenant
 from sardonyx.store.service import pipelines as stored
-from tests.service.conftest import client_of, make, soon
+from sardonyx.store.service.maintenance import retention
+from tests.service.conftest import client_of, make, soon, stop_jobs
 from tests.support.databases import sql
 from tests.support.formats import FAR, HERE, NEAR, alert, cancel
 from tests.support.kafka_admin import until
@@ -135,6 +136,37 @@ async def test_a_replay_meets_the_documents_as_the_joins_did(
         account = await account_of(service, tenant)
         assert [each for each in told(account) if "ship" in each] == [f"shipped:ship{n}" for n in (1, 2, 3)]
         assert account.dead_letters() == []
+
+
+@pytest.mark.parametrize("tenant", [None, "acme"])
+@on_event_loop
+async def test_documents_that_expired_before_they_were_joined_survive_retention_and_a_crash(
+    tmp_path: Path, database: str, tenant: str | None, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The first order is joined before a run of retention, and the second during that run."""
+    stop_jobs(monkeypatch, "retention")
+    async with following(tmp_path, database, crashes=True) as service:
+        (await account_of(service, tenant)).register_many([join("shipped", SHIPPED)])
+        with driving(service.settings) as driver:
+            job, delete_old = Job(driver), retention.delete_old
+            job.task(row("order", 1, 10))
+            job.end_batch()
+            await soon(lambda: not unjoined(service))
+            job.task(row("order", 2, 20))
+            sql(database, "UPDATE document SET received_at = '2020-01-01'")
+
+            def join_and_delete(*arguments: Any, **options: Any) -> list[str]:
+                job.end_batch()
+                until(lambda: not unjoined(service), "the second order is joined")
+                return delete_old(*arguments, **options)
+
+            monkeypatch.setattr(retention, "delete_old", join_and_delete)
+            await service._maintenance.make_room()
+    assert sql(database, "SELECT document_id FROM document WHERE stream = 's'") == [("order2",)]
+    async with following(tmp_path, database) as service:
+        for number in (1, 2):
+            await service.publish(Document(f"ship{number}", f"<ship><id>{number}</id></ship>", "s", at(30)))
+        assert told(await account_of(service, tenant)) == ["shipped:ship1", "shipped:ship2"]
 
 
 @on_event_loop

@@ -6,7 +6,7 @@ import json
 import sqlite3
 import threading
 from bisect import bisect_right
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Container, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from functools import cache, partial
 from itertools import accumulate
@@ -57,8 +57,10 @@ class Batches:
     On PostgreSQL, several threads may delete at once.
     """
 
-    def __init__(self, store: Store, gaps: dict[str, int], is_disk_full: bool) -> None:
-        self.store, self._gaps, self._is_disk_full = store, gaps, is_disk_full
+    def __init__(
+        self, store: Store, gaps: dict[str, int], is_disk_full: bool, spared: Callable[[], Container[int]]
+    ) -> None:
+        self.store, self._gaps, self._is_disk_full, self._spared = store, gaps, is_disk_full, spared
         self._is_sqlite = store.engine.dialect.name == "sqlite"
         self.rows, self.bytes = _DELETED_AT_A_TIME if self._is_sqlite else _POSTGRESQL_ROWS, _BATCH_BYTES
         """How many documents to select next, and the bound of a transaction."""
@@ -98,8 +100,12 @@ class Batches:
             numbers = json.loads(listed)
             parameter = cascade.numbers_parameter(connection, numbers)
             size += connection.execute(_size_of_parts(connection.dialect.name), parameter).scalar_one()
-        if size > self.bytes or not self._commit_if_room(numbers, int(size), cascade.delete_documents):
-            rows = self.sizes(_document.number, chosen, len(numbers))
+        spared = self._spared()  # after the selection, so that it covers every commit that the selection has seen
+        deletable = {number for number in numbers if number not in spared}
+        if not deletable:
+            return
+        if size > self.bytes or not self._commit_if_room(sorted(deletable), int(size), cascade.delete_documents):
+            rows = [row for row in self.sizes(_document.number, chosen, len(numbers)) if row[0] in deletable]
             self.delete(rows, cascade.delete_documents, self._delete_notifications_of)
 
     def _delete_notifications_of(self, document: int) -> None:

@@ -1,10 +1,4 @@
-"""Deletes documents and notifications by their numbers, with the rows that refer to them.
-
-PostgreSQL runs a trigger for each foreign key and each deleted document, which is most of the cost of retention. If the
-role may set `session_replication_role`, a transaction turns these triggers off, and deletes from each table in one
-statement. That setting would also turn off a user's triggers, rules and foreign keys on `document`, so it is not used
-if there are any.
-"""
+"""Deletes documents and notifications by their numbers, with the rows that refer to them."""
 
 from __future__ import annotations
 
@@ -13,8 +7,7 @@ from collections.abc import Sequence
 
 import sqlalchemy as sa
 
-from sardonyx.store import tables
-from sardonyx.store.db.catalog import executor
+from sardonyx.store.db.failures import ConflictError
 from sardonyx.store.service.delivery.deleted import LastDeleted
 
 __all__ = ["AMONG", "delete_documents", "delete_notifications", "numbers_parameter"]
@@ -25,32 +18,6 @@ AMONG = {
     "postgresql": "= ANY (CAST((SELECT CAST(:numbers AS bigint[])) AS bigint[]))",
 }
 """By dialect, the SQL that compares a column with a `numbers_parameter`."""
-_DEPENDENTS = [
-    table
-    for table in tables.metadata.tables.values()
-    if any(key.references(tables.document) for key in table.foreign_keys)
-]
-_NAMES = ", ".join(table.name for table in (tables.document, *_DEPENDENTS))
-_OIDS = f"CAST('{{{_NAMES}}}' AS regclass[])"
-_HAS_PRIVILEGES = f"""
-SELECT bool_and(has_table_privilege(name, 'SELECT') AND has_table_privilege(name, 'DELETE'))
-FROM unnest({_OIDS}) AS name
-"""
-_HAS_ONLY_OUR_CASCADES = f"""
-SELECT NOT EXISTS (
-    SELECT FROM pg_class WHERE oid = ANY ({_OIDS}) AND (relhasrules OR relrowsecurity OR relhassubclass)
-) AND count(*) = {len(_DEPENDENTS)} AND bool_and(
-    tgconstrrelid = ANY ({_OIDS}) AND tgfoid = CAST('"RI_FKey_cascade_del"' AS regproc)
-)
-FROM pg_trigger WHERE tgrelid = CAST('document' AS regclass) AND tgtype & 8 <> 0  -- it fires on DELETE
-"""
-_DELETE_DEPENDENTS = "WITH {} SELECT".format(
-    ", ".join(
-        f"deleted_{table.name} AS (DELETE FROM {table.name} WHERE document {AMONG['postgresql']})"
-        for table in _DEPENDENTS
-        if table is not tables.notification
-    )
-)
 _LAST_DELETED = "SELECT subscription_id, endpoint, max(number) FROM {} GROUP BY subscription_id, endpoint"
 
 
@@ -66,34 +33,15 @@ def delete_notifications(connection: sa.Connection, numbers: Sequence[int]) -> S
 
 
 def delete_documents(connection: sa.Connection, numbers: Sequence[int]) -> Sequence[LastDeleted]:
-    """Delete documents, on PostgreSQL in READ COMMITTED. The result is for `deleted.note`."""
-    chosen = numbers_parameter(connection, numbers)
-    documents = sa.text(f"DELETE FROM document WHERE number {AMONG[connection.dialect.name]}")
-    if not _may_skip_triggers(connection):
-        deleted = _delete_notifications(connection, "document", chosen)
-        connection.execute(documents, chosen)
-        return deleted
-    connection.exec_driver_sql("SET LOCAL session_replication_role = replica")
-    # This waits for transactions that are adding a reference, so the following statements see their rows.
-    connection.execute(documents, chosen)
-    connection.exec_driver_sql("SET LOCAL session_replication_role = DEFAULT")
-    connection.execute(sa.text(_DELETE_DEPENDENTS), chosen).close()
-    return _delete_notifications(connection, "document", chosen)
-
-
-def _may_skip_triggers(connection: sa.Connection) -> bool:
-    if connection.dialect.name != "postgresql":
-        return False
-    execute = executor(connection)
-    if (connection.dialect.server_version_info or ()) >= (15,):
-        may_set = "has_parameter_privilege('session_replication_role', 'SET')"
-    else:
-        may_set = "current_setting('is_superuser') = 'on'"
-    if not execute(f"SELECT {may_set} AND ({_HAS_PRIVILEGES})")[0][0]:
-        return False
-    # DELETE takes this lock anyway. It keeps others from adding a trigger or a foreign key after the check.
-    execute("LOCK TABLE document IN ROW EXCLUSIVE MODE")
-    return bool(execute(_HAS_ONLY_OUR_CASCADES)[0][0])
+    """Delete documents with their notifications. The result is for `deleted.note`. Raises `ConflictError`."""
+    chosen, among = numbers_parameter(connection, numbers), AMONG[connection.dialect.name]
+    deleted = _delete_notifications(connection, "document", chosen)
+    # If that statement has waited for a redirection, it has not seen the notifications under their new numbers.
+    # The foreign key would delete these without a gap for their endpoint.
+    if connection.scalar(sa.text(f"SELECT count(*) FROM notification WHERE document {among}"), chosen):
+        raise ConflictError("notifications of expired documents appear while retention deletes them")
+    connection.execute(sa.text(f"DELETE FROM document WHERE number {among}"), chosen)
+    return deleted
 
 
 def _delete_notifications(connection: sa.Connection, column: str, chosen: dict[str, str]) -> Sequence[LastDeleted]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 import threading
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Container, Iterator, Mapping
 from contextlib import suppress
 from datetime import datetime, timedelta
 from functools import partial
@@ -53,6 +53,7 @@ def delete_old(
     gaps: dict[str, int],
     up_to: int | None = None,
     *,
+    spared: Callable[[], Container[int]] = frozenset,
     is_start: bool = False,
     is_disk_full: bool = False,
     is_resumed: bool = False,
@@ -66,13 +67,14 @@ def delete_old(
     Adds to `gaps` the endpoints that had not received some of these, each with the number of the last one; those are
     there also after an error. Documents after the number `up_to` stay. With `is_start`, so does whatever has a
     notification that no endpoint has received, and so do the keys of `once_per`, which all have to be read.
+    `spared` is called in each step, on any thread, for the numbers of further documents that must stay.
     If the disk is full, deleted content is not overwritten with zeros.
 
     The streams take turns, on PostgreSQL on up to so many `connections`. Returns the streams that are unfinished after
     about `seconds`, or when `stop` is set. A run that `is_resumed` deletes only documents and outlines.
     A database error in one stream is raised after the other streams have had their turns.
     """
-    batches, stop = Batches(store, gaps, is_disk_full), stop or threading.Event()
+    batches, stop = Batches(store, gaps, is_disk_full, spared), stop or threading.Event()
     backlogs = [
         Backlog(stream, _document_steps(batches, stream, now, before, up_to, is_start))
         for stream, before in _cutoffs(store, _document.stream, keep_days, now).items()

@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 from sardonyx.store import Store
 from sardonyx.store.db.failures import DATABASE_ERRORS, is_disconnect
+from sardonyx.store.db.sessions import is_pooled
 
 __all__ = ["Backlog", "Rounds", "Step", "usable_connections"]
 
@@ -21,13 +22,17 @@ _PACE = 3
 _SINGLE_CONNECTION_SECONDS = 2.0
 _FREE_CONNECTIONS = """
 SELECT least(
-    current_setting('max_connections')::int - current_setting('superuser_reserved_connections')::int - count(datid),
+    current_setting('max_connections')::int - current_setting('superuser_reserved_connections')::int
+        - coalesce(current_setting('reserved_connections', true)::int, 0) - count(datid),
     (SELECT nullif(rolconnlimit, -1) FROM pg_roles WHERE rolname = session_user)
         - count(*) FILTER (WHERE usename = session_user),
     (SELECT nullif(datconnlimit, -1) FROM pg_database WHERE datname = current_database())
         - count(*) FILTER (WHERE datname = current_database())
 ) FROM pg_stat_activity
 """
+_POOLED_CONNECTIONS = (
+    "SELECT count(*) FROM pg_stat_activity WHERE usename = session_user AND datname = current_database()"
+)
 
 
 class Step(NamedTuple):
@@ -49,12 +54,16 @@ class Backlog:
 
 
 def usable_connections(store: Store, wanted: int) -> int:
-    """How many connections retention may use: one on SQLite, and at most half of those that PostgreSQL has left."""
+    """How many connections retention may use: one on SQLite, and at most half of those that PostgreSQL has left.
+
+    Behind a pooler, retention shares a pool of unknown size with the publishers, so it gets half of the open sessions.
+    """
     if store.engine.dialect.name == "sqlite" or wanted == 1:
         return 1
     with store.reading() as connection:
-        free: int = connection.exec_driver_sql(_FREE_CONNECTIONS).scalar_one()
-    return max(min(wanted, free // 2), 1)
+        query = _POOLED_CONNECTIONS if is_pooled(connection.connection.dbapi_connection) else _FREE_CONNECTIONS
+        available: int = connection.exec_driver_sql(query).scalar_one()
+    return max(min(wanted, available // 2), 1)
 
 
 def _is_too_slow(covered: timedelta, elapsed_seconds: float) -> bool:

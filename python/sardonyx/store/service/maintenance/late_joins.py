@@ -1,0 +1,39 @@
+"""`LateJoins`: the documents of pipelines that a replay of the joins needs, although they may have expired."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Container
+
+import sqlalchemy as sa
+
+from sardonyx.store import Store, join_advances, tables
+from sardonyx.store.reading.history import last_document
+
+__all__ = ["LateJoins"]
+
+
+class LateJoins:
+    """Tracks the documents that are already stored when it is created, and are joined later. Thread-safe.
+
+    A pipeline's document may wait for the joins beyond its `keep_days`, and its number does not show whether a snapshot
+    of the joins covers it. So create this object before the snapshot, and delete none of its `documents`.
+    """
+
+    def __init__(self, store: Store) -> None:
+        self._store, self._reading, self._documents = store, threading.Lock(), set[int]()
+        self._last_advance = join_advances.last(store)
+        self.last_document = last_document(store)
+        """Documents with greater numbers are not tracked."""
+        with store.reading() as connection:
+            first = connection.scalar(sa.select(sa.func.min(tables.pipeline_document.c.document)))
+        self.has_pipeline_documents = first is not None
+
+    def documents(self) -> Container[int]:
+        """The numbers of the tracked documents that have been joined by now."""
+        with self._reading:
+            for logged in join_advances.after(self._store, self._last_advance, 0, None):
+                numbers = logged.advance.documents or ()
+                self._documents.update(number for number in numbers if number <= self.last_document)
+                self._last_advance = logged.number
+        return self._documents
