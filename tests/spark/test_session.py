@@ -127,6 +127,7 @@ def test_every_new_session_gets_small_batches_unless_the_user_chose_a_size(monke
     monkeypatch.setattr(session, "_connect", start)
     session.local_session(settings=settings)
     assert (configuration[PARQUET_ROWS], configuration[ORC_ROWS]) == ("32", "4096")
+    assert configuration["spark.sql.execution.arrow.pythonUDF.columnarInput.enabled"] == "false"
 
 
 PROGRAM = """

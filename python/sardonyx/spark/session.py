@@ -32,6 +32,10 @@ BATCH_SIZES: dict[str, tuple[str, str]] = {
         "4m",
         "the JVM copies each batch several times; large ones cost page faults and cache misses",
     ),
+    "spark.sql.execution.arrow.pythonUDF.columnarInput.enabled": (
+        "false",
+        "Spark 4.2 would call Python for each small vector, and collect 10,000 result rows in one, whatever their size",
+    ),
 }
 """The limits on the documents that a task holds at once, with the reason. They apply to clusters too."""
 if SPARK < (4, 0):
