@@ -54,7 +54,6 @@ def run_service(file: Path, given: Mapping[str, Any], on_batch: Callable[[BatchR
 
 def topics_of(settings: ServiceSettings, stream: str | None = None) -> list[Topic]:
     """The topics with `runs_on: spark`, of one stream or of all. Raises `SettingsError` if there is none."""
-    from sardonyx.publishing.shared_settings import servers_of
     from sardonyx.service.connectors.kafka.cluster import clusters_of
     from sardonyx.service.connectors.kafka.settings import TopicSettings
     from sardonyx.store.pipelines import Key
@@ -74,9 +73,8 @@ def topics_of(settings: ServiceSettings, stream: str | None = None) -> list[Topi
     from sardonyx.spark.publishing.topics import Topic  # needs the extra `kafka`
 
     clusters = clusters_of(settings)
-    servers = {name: servers_of(cluster) for name, cluster in settings.kafka.items()}
     return [
-        Topic(Key(source.name, name), clusters[source.kafka], str(source.topic), source.kafka, servers[source.kafka])
+        Topic(Key(source.name, name), clusters[source.kafka], str(source.topic), source.kafka)
         for name, source in sources
     ]
 

@@ -2,6 +2,9 @@
 
 Files that the settings name are included, so a cluster needs no copy of them. A value that may hold a secret is
 replaced by a fingerprint, and each process must find it in its local settings.
+
+A process may reach a server at another address than the service does, such as a replica or an internal listener.
+Its address is trusted until the service's changes.
 """
 
 from __future__ import annotations
@@ -13,7 +16,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Self
+from typing import Any, NamedTuple, Self
 
 import yaml
 from pydantic_core import to_jsonable_python
@@ -26,7 +29,7 @@ from sardonyx.publishing.settings import PublishingSettings
 from sardonyx.store.db.urls import parse_postgresql
 from sardonyx.system.locations import is_postgresql_url
 
-__all__ = ["SettingsMismatchError", "SharedSettings", "servers_of"]
+__all__ = ["Alias", "SettingsMismatchError", "SharedSettings", "servers_of"]
 
 _LOCAL_TO_BROKER = {"threads", "register_rows"}
 """The settings of `broker` that depend on the machine, and change no result."""
@@ -42,6 +45,13 @@ _ADDRESS = ("host", "hostaddr", "port", "dbname", "service", "options")
 
 class SettingsMismatchError(SettingsError):
     """This process cannot publish by the service's settings, and must wait. The message names the setting."""
+
+
+class Alias(NamedTuple):
+    """The fingerprints of two addresses that stand for the same look-up database. None is the store's database."""
+
+    service: str | None
+    local: str | None
 
 
 @dataclass(frozen=True)
@@ -90,12 +100,17 @@ class SharedSettings:
         """The inverse of `to_json`."""
         return cls(**json.loads(text))
 
-    def resolve(self, local: PublishingSettings, folder: Path) -> PublishingSettings:
+    def resolve(
+        self, local: PublishingSettings, folder: Path, aliases: Mapping[str, Alias] | None = None
+    ) -> PublishingSettings:
         """The service's settings, completed from the `local` ones. Their files are written into an empty `folder`.
 
         Raises `SettingsMismatchError` if `local` lacks a withheld value, or this release does not know a setting.
+        A look-up keeps its local database if that and the service's are the pair in `aliases`.
         """
-        lookups = {name: fields | self._withheld(name, local) for name, fields in self.values["lookups"].items()}
+        lookups = {
+            name: fields | self._withheld(name, local, aliases or {}) for name, fields in self.values["lookups"].items()
+        }
         broker = self.values["broker"] | local.broker.model_dump(include=_LOCAL_TO_BROKER) | {"dtd": self._dtd(local)}
         streams = {name: dict(fields) for name, fields in self.values["streams"].items()}
         for number, (name, profile) in enumerate(self.profiles.items()):
@@ -119,17 +134,44 @@ class SharedSettings:
                 values["lookups"].get(name, {}).pop(field, None)
         return list(_differing_keys(self.values, values, ""))
 
-    def _withheld(self, name: str, local: PublishingSettings) -> dict[str, str]:
+    def aliases(self, local: PublishingSettings) -> dict[str, Alias]:
+        """The service's database and the `local` one, for each look-up that both have."""
+        return {name: self._alias(name, local) for name in self.fingerprints if name in local.lookups}
+
+    def moved_since(self, former: SharedSettings) -> list[str]:
+        """The keys of the Kafka clusters and look-up databases that have another address than in `former`."""
+        clusters = [
+            f"kafka.{name}.bootstrap.servers"
+            for name, servers in self.kafka_servers.items()
+            if set(servers).isdisjoint(former.kafka_servers.get(name, servers))
+        ]
+        return clusters + [
+            f"lookups.{name}.database"
+            for name, fields in self.fingerprints.items()
+            if fields.get("database") != former.fingerprints.get(name, fields).get("database")
+        ]
+
+    def _alias(self, name: str, local: PublishingSettings) -> Alias:
+        database = local.lookups[name].database
+        fingerprint = _fingerprint("database", database, self.salt) if database else None
+        return Alias(self.fingerprints[name].get("database"), fingerprint)
+
+    def _withheld(self, name: str, local: PublishingSettings, aliases: Mapping[str, Alias]) -> dict[str, str | None]:
         """The withheld fields of a look-up. A new look-up may use the database of any local one."""
         lookups = [local.lookups[key] for key in sorted(local.lookups, key=lambda key: key != name)]
-        found = {}
+        found: dict[str, str | None] = {}
+        if name in local.lookups and aliases.get(name) == self._alias(name, local):
+            found["database"] = local.lookups[name].database
         for field, wanted in self.fingerprints[name].items():
+            if field in found:
+                continue
             candidates = filter(None, dict.fromkeys(getattr(lookup, field) for lookup in lookups))
             found[field] = next((value for value in candidates if _fingerprint(field, value, self.salt) == wanted), "")
             if not found[field]:
+                advice = "; if Spark needs another address, set that and restart the run" if field == "database" else ""
                 raise SettingsMismatchError(
                     f"lookups.{name}.{field} differs from the service's, which is not in the store because it may "
-                    "hold a password. Copy it into the settings file that Spark's driver reads"
+                    f"hold a password. Copy it into the settings file that Spark's driver reads{advice}"
                 )
         return found
 
@@ -143,7 +185,7 @@ class SharedSettings:
 
 
 def servers_of(cluster: Mapping[str, object]) -> list[str]:
-    """The bootstrap servers of a Kafka cluster as the settings spell them, without expanding variables.
+    """The bootstrap servers in the configuration of a Kafka client.
 
     >>> servers_of({"bootstrap.servers": "b:9092, a:9092", "sasl.password": "secret"})
     ['a:9092', 'b:9092']

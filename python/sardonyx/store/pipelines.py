@@ -27,6 +27,7 @@ __all__ = [
     "RevokedError",
     "Run",
     "add_reformatted",
+    "add_replays",
     "find",
     "load",
     "load_in",
@@ -115,6 +116,8 @@ class Pipeline:
     counts: Counts
     reformatted: int = 0
     """The records that were published again for their formatting alone, and that the service has yet to report."""
+    replays: int = 0
+    """The batches and tasks that were repeated under other settings, and that the service has yet to report."""
 
     def lag_seconds(self, now: datetime) -> float | None:
         """The time since `completed_until`."""
@@ -156,6 +159,7 @@ def load_in(connection: sa.Connection, key: Key) -> Pipeline | None:
         None if row.end_offsets is None else max(row.end_offsets - sum(offsets.values()), 0),
         Counts(*(getattr(row, name) for name in Counts._fields)),
         row.reformatted,
+        row.replays,
     )
 
 
@@ -164,6 +168,13 @@ def add_reformatted(database: Database, key: Key, count: int) -> None:
     own = sa.update(tables.pipeline).filter_by(**key._asdict())
     with database.writing() as connection:
         connection.execute(own.values(reformatted=_pipeline.reformatted + count))
+
+
+def add_replays(database: Database, key: Key, count: int) -> None:
+    """Change `Pipeline.replays`."""
+    update = sa.update(tables.pipeline).filter_by(**key._asdict())
+    with database.writing() as connection:
+        connection.execute(update.values(replays=_pipeline.replays + count))
 
 
 def replace_offsets(connection: sa.Connection, key: Key, offsets: Mapping[int, int]) -> None:
@@ -199,6 +210,12 @@ class Run(NamedTuple):
             state = load_in(connection, self.key)
         assert state is not None
         return state
+
+    def note_attempt(self, database: Database, batch: str, settings_token: str) -> None:
+        """Before a job publishes a batch: count a replay if the previous attempt at it had other settings."""
+        is_replay = (_pipeline.attempted_batch == batch) & (_pipeline.attempted_settings != settings_token)
+        replays = _pipeline.replays + sa.case((is_replay, 1), else_=0)
+        self.report(database, attempted_batch=batch, attempted_settings=settings_token, replays=replays)
 
     def note_stored(self, connection: sa.Connection, numbers: Iterable[int], times_us: Mapping[int, int]) -> None:
         """In a publish transaction: mark its new documents, and queue those that have a time here for the joins."""

@@ -25,7 +25,7 @@ from sardonyx.store.db.fence import TokenFence
 from sardonyx.store.db.namespace import Lock
 from sardonyx.store.pipelines import Key
 
-__all__ = ["SettingsChangedError", "SettingsFence", "current_token", "leased", "load", "replace"]
+__all__ = ["SettingsChangedError", "SettingsFence", "current_token", "latest", "leased", "load", "replace"]
 
 _DRAIN_SECONDS = 10.0
 """How long the service waits for leases. A task that was killed never returns its lease."""
@@ -63,6 +63,13 @@ def current_token(database: Database) -> str | None:
         if row is None or time.monotonic() >= deadline:
             return None
         time.sleep(_POLL_SECONDS)
+
+
+def latest(database: Database) -> str | None:
+    """The stored settings, even if they are about to be replaced. None if there are none."""
+    with database.reading() as connection:
+        content: str | None = connection.scalar(sa.select(_settings.content))
+    return content
 
 
 def load(database: Database, token: str) -> str:

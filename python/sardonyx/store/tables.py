@@ -749,10 +749,12 @@ pipeline = Table(
         Column(name, NUMBER, nullable=False, server_default="0")
         for name in ("batches", "documents", "stored", "duplicates", "dead_letters", "notifications")
     ),
-    Column("reformatted", BigInteger, nullable=False, server_default="0"),
+    *(Column(name, BigInteger, nullable=False, server_default="0") for name in ("reformatted", "replays")),
+    *(Column(name, Text) for name in ("attempted_batch", "attempted_settings")),
 )
 """The sources that the service leaves to Spark; see `pipelines.Pipeline`. Only the driver with the token `run` may
-publish one. `end_offsets` is the sum of the ends of its topic's partitions."""
+publish one. `end_offsets` is the sum of the ends of its topic's partitions. `attempted_batch` names the batch that a
+job may repeat, and `attempted_settings` is the token of the settings with which it last began that batch."""
 
 pipeline_offset = Table(
     "sardonyx_pipeline_offset",

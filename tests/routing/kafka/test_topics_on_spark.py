@@ -31,8 +31,10 @@ from tests.support.servers import kafka
 
 pytest.importorskip("pyspark")
 
+from sardonyx.cli.run_service import topics_of
 from sardonyx.spark.publishing.driver import PublishingError
-from tests.support.growing import InProcess, on_event_loop, run_topics
+from sardonyx.spark.publishing.topics import publish_topics
+from tests.support.growing import InProcess, driving, on_event_loop, run_topics
 
 
 class Setup:
@@ -179,12 +181,18 @@ async def test_settings_that_change_within_a_batch_lose_and_repeat_nothing(
 
 
 @on_event_loop
-async def test_a_run_with_another_kafka_than_the_service_names_the_key(setup: Setup) -> None:
+async def test_a_run_may_have_another_address_for_kafka_until_the_service_moves(setup: Setup) -> None:
     cluster = {"bootstrap.servers": setup.admin.cluster["bootstrap.servers"].replace("127.0.0.1", "localhost")}
-    async with setup.serving() as service:
-        with pytest.raises(PublishingError, match=r"kafka\.main\.bootstrap\.servers has none of the service's"):
-            await asyncio.to_thread(run_topics, setup.settings().model_copy(update={"kafka": {"main": cluster}}))
-        await soon(lambda: any("on Spark: kafka.main." in str(source.error) for source in service.sources()))
+    other = setup.settings().model_copy(update={"kafka": {"main": cluster}})
+    setup.send("<a/>")
+    async with setup.serving():
+        assert (await asyncio.to_thread(run_topics, other)).documents == 1
+    with driving(setup.settings()) as driver:
+        await (service := Service(other)).start()
+        await service.close()
+        with pytest.raises(PublishingError, match=r"kafka\.main\.bootstrap\.servers of the service has changed"):
+            publish_topics(driver, topics_of(setup.settings()), InProcess(), lambda _: None, trigger_s=None)
+        assert sql(other.store_url, "SELECT error FROM sardonyx_pipeline")[0][0].startswith("kafka.main.")
 
 
 @on_event_loop

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import json
+import sqlite3
 from collections.abc import Iterator
-from contextlib import suppress
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any
 from unittest.mock import Mock
@@ -23,13 +24,13 @@ from sardonyx.store.db.fence import DisplacedError
 from sardonyx.store.pipelines import Counts, Key, Options, RevokedError, Run
 from sardonyx.store.service.pipelines import Start, grant
 from sardonyx.store.shared_settings import SettingsChangedError, leased
-from tests.service.conftest import make
+from tests.service.conftest import make, soon
 from tests.support.databases import sql
 from tests.support.feeds import reported
 
 pytest.importorskip("pyspark")
 
-from sardonyx.spark.publishing import each_batch
+from sardonyx.spark.publishing import each_batch, row_task
 from sardonyx.spark.publishing.driver import Driver
 from sardonyx.spark.publishing.row_task import RowTask
 from tests.support.growing import Job, driving
@@ -212,3 +213,93 @@ def test_a_stream_waits_until_its_file_has_the_database_of_a_lookup(
     state = pipelines.load(driver.store, KEY)
     assert (errors, state.error, state.counts.notifications) == (["lookups.credit.database"] * 2, None, 1)
     assert "hunter2" not in repr(sql(services.url, "SELECT * FROM sardonyx_shared_settings"))
+
+
+def test_a_lookup_may_read_a_replica_until_the_service_moves(services: Services, tmp_path: Path) -> None:
+    def lookups(name: str, credit: int) -> dict[str, Any]:
+        with closing(sqlite3.connect(file := tmp_path / name)) as connection:
+            connection.execute("CREATE TABLE customer AS SELECT 'ann' AS name, ? AS credit", [credit])
+        return {"credit": {"query": "SELECT name, credit FROM customer", "database": str(file)}}
+
+    services.restart(lookups=(primary := lookups("primary", 0)))
+    services.active.register(Subscription("rich", "/b[sx:lookup('credit', @by) > 1]"))
+    of_spark = services.standby(lookups=lookups("replica", 5)).settings
+    with driving(of_spark) as driver, driving(of_spark) as idle:
+        job = Job(driver)
+        services.restart(lookups=primary, quotas={"joins": 1})
+        assert (job.task(("1", "<b by='ann'/>", None)).notifications, reported(services.active)) == (1, [])
+        services.restart(lookups=lookups("moved", 0))
+        assert reported(services.active) == ["source-warning address"]
+        with pytest.raises(SettingsMismatchError, match=r"lookups\.credit\.database.*restart the run"):
+            job.task(("2", "<b by='ann' n='2'/>", None))
+        with pytest.raises(SettingsMismatchError):
+            Job(idle)
+    with driving(of_spark) as restarted:
+        assert Job(restarted).task(("2", "<b by='ann' n='2'/>", None)).notifications == 1
+
+
+def test_a_move_of_kafka_is_noticed_also_in_a_variable(services: Services, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Nothing connects to these servers."""
+
+    def restart(servers: str) -> None:
+        monkeypatch.setenv("SERVERS", servers)
+        topics = {"t": {"sources": [{"kafka": "main", "topic": "t", "runs_on": "spark"}]}}
+        services.restart(kafka={"main": {"bootstrap.servers": "${SERVERS}"}}, streams=streams() | topics)
+
+    pytest.importorskip("confluent_kafka")
+    restart("old.invalid")
+    with driving(services.active.settings) as driver:
+        restart("old.invalid,added.invalid")
+        run = Job(driver).run
+        driver.check_servers("main", ["internal.invalid"])
+        assert reported(services.active) == []
+        restart("new.invalid")
+        driver.prepare(run)
+        driver.check_servers("main", ["new.invalid"])
+        with pytest.raises(SettingsMismatchError, match=r"kafka\.main\.bootstrap\.servers"):
+            driver.check_servers("main", ["internal.invalid"])
+        assert set(reported(services.active)) == {"source-warning address"}
+
+
+@pytest.mark.parametrize("is_stream", [True, False])
+def test_a_batch_that_is_repeated_under_other_settings_is_counted(
+    services: Services, driver: Driver, monkeypatch: pytest.MonkeyPatch, is_stream: bool
+) -> None:
+    def replays_after(batch_id: int, outcome: Counts | type[Exception]) -> int:
+        publish = each_batch.PublishEachBatch(
+            Mock(wraps=driver, store=driver.store, close=Mock()), Job(driver).run, (), 1
+        )
+        monkeypatch.setattr(publish, "_publish", Mock(side_effect=[outcome]))
+        with suppress(MemoryError):
+            publish(Mock(), batch_id)
+        return pipelines.load(driver.store, KEY).replays
+
+    query = Mock(query_id=lambda: "query", source_options=list) if is_stream else None
+    monkeypatch.setattr(each_batch.Execution, "current", lambda _: query)
+    assert replays_after(0, Counts()) == 0
+    services.restart(streams=streams(record="a"))
+    assert [replays_after(1, MemoryError), replays_after(1, MemoryError)] == [0, 0]
+    services.restart(streams=streams(record="b"))
+    assert replays_after(1, Counts()) == 1
+    services.restart(streams=streams(record="c"))  # before the checkpoint has the batch
+    assert replays_after(1, Counts()) == (2 if is_stream else 1)
+
+
+def test_a_task_that_is_repeated_under_other_settings_gives_a_notice(
+    services: Services, driver: Driver, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def follow() -> None:
+        following = asyncio.create_task(services.active.stages.supervisor.run())
+        await soon(lambda: pipelines.load(driver.store, KEY).replays == 0)
+        following.cancel()
+        await asyncio.wait([following])
+
+    job, row = Job(driver), ("1", "<a><b/></a>", None)
+    job.task(row)
+    services.restart(streams=streams(record="b"))
+    for attempt in (0, 1):
+        monkeypatch.setattr(row_task, "TaskContext", Mock(**{"get.return_value.attemptNumber.return_value": attempt}))
+        job.task(row)
+        assert pipelines.load(driver.store, KEY).replays == attempt
+    asyncio.run(follow())
+    assert "source-repeat settings" in reported(services.active)

@@ -10,13 +10,14 @@ from datetime import UTC
 from sardonyx.inputs.messages import Message
 from sardonyx.model import to_microseconds
 from sardonyx.service.contracts.sources import Batch, Source, SourceError
+from sardonyx.service.publishing.conditions import Reporter
 from sardonyx.service.sources.context import Context, Shared
 from sardonyx.service.sources.named_streams import NamedStreams
 from sardonyx.service.sources.record_notices import report_reformatted
-from sardonyx.store.pipelines import Key, Options, Pipeline, add_reformatted, load
+from sardonyx.store.pipelines import Key, Options, Pipeline, add_reformatted, add_replays, load
 from sardonyx.store.service import pipelines
 
-__all__ = ["PipelineSource", "new_loss", "retire_pipelines", "take_back"]
+__all__ = ["PipelineSource", "new_loss", "report_replay", "retire_pipelines", "take_back"]
 
 _POLL_SECONDS = 0.5
 _SILENT_SECONDS = 30.0
@@ -24,6 +25,10 @@ _SILENT_SECONDS = 30.0
 _LOSS = "lost"
 """The mark with the time of the last loss that the joins know of."""
 _UNFOLLOWED = "joins do not wait for this job, because it reports no progress; call `follow` with its query"
+_REPLAYED = (
+    "the settings changed before Spark had finished some messages. These are published again, and notify twice if the "
+    "new settings give them other ids, as a change of `record` or `unwrap` does"
+)
 _logger = logging.getLogger("sardonyx")
 
 _Start = Callable[[], Awaitable[pipelines.Start]]
@@ -57,6 +62,10 @@ class PipelineSource(Source):
                 report_reformatted(self._reporter, state.reformatted)
                 await self._reporter.stored()
                 await asyncio.to_thread(add_reformatted, self._store, self._key, -state.reformatted)
+            if state.replays > 0:
+                report_replay(self._reporter)
+                await self._reporter.stored()
+                await asyncio.to_thread(add_replays, self._store, self._key, -state.replays)
             if new_loss(state, self._marks):
                 yield Batch(follows_loss=True, is_caught_up=False)
             while joined != state.batches:
@@ -118,6 +127,11 @@ class PipelineSource(Source):
             marks=loss, warnings=[_UNFOLLOWED] if is_unaware else (),
             is_caught_up=not is_followed or state.completed_until is not None, produced_until=state.completed_until,
         )  # fmt: skip
+
+
+def report_replay(reporter: Reporter) -> None:
+    """Tell the user that Spark publishes some messages a second time, under other settings."""
+    reporter.event("source-repeat", _REPLAYED, cause="settings")
 
 
 def new_loss(state: Pipeline, marks: Mapping[str, str]) -> dict[str, str]:

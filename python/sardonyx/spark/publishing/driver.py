@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 
 from sardonyx.errors import SardonyxError, SettingsError
 from sardonyx.publishing.settings import PublishingSettings
-from sardonyx.publishing.shared_settings import SharedSettings
+from sardonyx.publishing.shared_settings import Alias, SettingsMismatchError, SharedSettings
 from sardonyx.publishing.writer import open_store
 from sardonyx.spark.publishing.target import Target, current_state
 from sardonyx.store import SavedIndex, shared_settings
@@ -74,6 +74,7 @@ class Driver:
             )
         try:
             self.store = open_store(url, schema)
+            content = shared_settings.latest(self.store)
         except DATABASE_ERRORS as error:
             raise PublishingError(reason(error)) from None
         self._target = Target(uuid.uuid4().hex, url, schema, settings)
@@ -84,8 +85,12 @@ class Driver:
         self._broadcasts: deque[FileBroadcast] = deque()
         self._file, self._file_content = file and file.absolute(), b""
         self._local, self._broker = settings, settings.broker
-        self.kafka_servers: Mapping[str, Sequence[str]] = {}
+        self._servers: Mapping[str, Sequence[str]] = {}
         """By cluster, the service's bootstrap servers as of the last `prepare`."""
+        self._first_servers: dict[str, list[str]] = {}
+        self._aliases: dict[str, Alias] = {}
+        if content is not None:
+            self._trust_addresses(SharedSettings.from_json(content))
 
     def prepare(self, run: Run) -> tuple[str, Pipeline]:
         """Before a batch: take the service's current settings. Returns their token, and the state of the source.
@@ -106,6 +111,20 @@ class Driver:
             return shared_settings.current_token(self.store) != token
         return False
 
+    def check_servers(self, cluster: str, local_servers: Sequence[str]) -> None:
+        """After `prepare`: raise `SettingsMismatchError` if the service has moved to Kafka servers unknown here."""
+        servers = self._servers.get(cluster)
+        if servers and {*local_servers, *self._first_servers[cluster]}.isdisjoint(servers):
+            raise SettingsMismatchError(
+                f"kafka.{cluster}.bootstrap.servers of the service has changed to {', '.join(servers)}. Check that the "
+                "settings file of Spark's driver names the same Kafka, and restart the run"
+            )
+
+    def _trust_addresses(self, shared: SharedSettings) -> None:
+        """Take each local address for an equivalent of the first address that the service is seen to have for it."""
+        self._first_servers = shared.kafka_servers | self._first_servers
+        self._aliases = shared.aliases(self._local) | self._aliases
+
     def _reread_file(self) -> None:
         try:
             if (
@@ -120,16 +139,17 @@ class Driver:
 
     def _take_settings(self, token: str) -> None:
         shared = SharedSettings.from_json(shared_settings.load(self.store, token))
+        self._trust_addresses(shared)
         with tempfile.TemporaryDirectory(prefix="sardonyx-settings-") as folder:
-            broker = shared.resolve(self._local, Path(folder)).broker
+            broker = shared.resolve(self._local, Path(folder), self._aliases).broker
         if keys := shared.overridden(self._local):
             _LOG.warning("the service's settings differ from those of this run, and prevail: %s", ", ".join(keys))
         if broker != self._broker:  # the index lacks the subscriptions that the former limits refused
             for file in Path(self._folder.name).glob("*.sdx"):
                 file.unlink()
             self._target, self._shipped = replace(self._target, index=None), None
-        self._broker, self.kafka_servers = broker, shared.kafka_servers
-        self._target = replace(self._target, local=self._local, token=token)
+        self._broker, self._servers = broker, shared.kafka_servers
+        self._target = replace(self._target, local=self._local, token=token, aliases=self._aliases)
 
     def target(self, context: SparkContext | None, token: str | None = None) -> Target:
         """What the tasks of a batch get. Without a `context`, each process indexes the subscriptions itself.

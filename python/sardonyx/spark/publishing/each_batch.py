@@ -100,14 +100,16 @@ class PublishEachBatch:
         """No later than the start of the query that `follow` gets next."""
         weakref.finalize(self, driver.close)
 
-    def __call__(self, batch: DataFrame, batch_id: int) -> None:  # noqa: ARG002  the ids of documents tell a replay
+    def __call__(self, batch: DataFrame, batch_id: int) -> None:
         """Publish a batch. Raises Spark's errors, and `SettingsError` once the right to publish has ended."""
         with self._publishing:
             try:
                 if (query := Execution.current(batch.sparkSession)) is not None:
                     OutageWaiter().call(lambda: self._adopt(query))
-                counts = OutageWaiter().call(lambda: self._publish_by_current_settings(batch, query))
-                OutageWaiter().call(lambda: self._run.report(self._store, counts, ends_batch=True, error=None))
+                counts = OutageWaiter().call(lambda: self._publish_by_current_settings(batch, batch_id, query))
+                # A stream repeats even a complete batch if it stops before its checkpoint is written.
+                done: dict[str, Any] = {"error": None} | ({"attempted_batch": None} if query is None else {})
+                OutageWaiter().call(lambda: self._run.report(self._store, counts, ends_batch=True, **done))
             except Exception as error:
                 self._may_have_partial = True
                 self._has_failed.set()
@@ -134,10 +136,12 @@ class PublishEachBatch:
             self._run.reposition(self._store, query_id, {}, has_lost=former is not None)
         self._adopted = run_id
 
-    def _publish_by_current_settings(self, batch: DataFrame, query: Execution | None) -> Counts:
+    def _publish_by_current_settings(self, batch: DataFrame, batch_id: int, query: Execution | None) -> Counts:
         """Tasks take new settings themselves. The batch is repeated only if a change has made one of them fail."""
+        name = "table" if query is None else f"{query.query_id()}/{batch_id}"
         while True:
             token, options = self._await_settings(query)
+            self._run.note_attempt(self._store, name, token)
             try:
                 return self._publish(batch, token, options)
             except Exception:

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from functools import partial
 
 import pyarrow as pa
+from pyspark import TaskContext
 
 from sardonyx.inputs.messages import Message
 from sardonyx.model import DeadLetter, from_microseconds
@@ -51,7 +52,8 @@ class RowTask:
             except DATABASE_ERRORS as error:
                 outage.wait(error)
             except SettingsChangedError:
-                target, options = outage.call(partial(target.renewed, self.run))
+                is_retry = (task := TaskContext.get()) is not None and task.attemptNumber() > 0
+                target, options = outage.call(partial(target.renewed, self.run, is_retry=is_retry))
                 if options.ignore_formatting and not self.options.ignore_formatting:
                     raise  # the driver must repeat the batch in a single task
         yield pa.RecordBatch.from_pylist([counts._asdict()])

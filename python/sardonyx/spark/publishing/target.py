@@ -6,7 +6,7 @@ import os
 import tempfile
 import time
 from collections import OrderedDict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -16,11 +16,11 @@ import sqlalchemy as sa
 
 from sardonyx.inputs.messages import Message, MessageReader
 from sardonyx.publishing.settings import PublishingSettings
-from sardonyx.publishing.shared_settings import SettingsMismatchError, SharedSettings
+from sardonyx.publishing.shared_settings import Alias, SettingsMismatchError, SharedSettings
 from sardonyx.publishing.writer import Witness, Writer, open_store
 from sardonyx.spark.task_overhead import reduce_task_overhead
 from sardonyx.store import Store, shared_settings
-from sardonyx.store.pipelines import Counts, Options, Pipeline, Run, add_reformatted
+from sardonyx.store.pipelines import Counts, Options, Pipeline, Run, add_reformatted, add_replays
 from sardonyx.store.shared_settings import SettingsChangedError, SettingsFence
 
 if TYPE_CHECKING:
@@ -99,6 +99,8 @@ class Target:
     """Names the version of the service's settings that tasks publish by, and that `index` was built with."""
     index: tuple[str, Broadcast[Any]] | None = None
     """The name and the content of a saved index, which spares a new worker reading all subscriptions."""
+    aliases: Mapping[str, Alias] = field(default_factory=dict, repr=False)
+    """By look-up, the service's database and the local one when the driver first saw both."""
 
     @contextmanager
     def writing(self, run: Run, options: Options) -> Iterator[SourceWriter]:
@@ -124,10 +126,16 @@ class Target:
             store.engine.dispose()
             store.lookups.disconnect()
 
-    def renewed(self, run: Run) -> tuple[Target, Options]:
-        """The target and a source's options under the service's current settings. Raises as `current_state`."""
+    def renewed(self, run: Run, *, is_retry: bool) -> tuple[Target, Options]:
+        """The target and a source's options under the service's current settings. Raises as `current_state`.
+
+        If the task `is_retry`, an earlier attempt may have published its rows by the former settings, so the service
+        is told.
+        """
         with open_store(self.url, self.schema) as store:
             token, state = current_state(store, run)
+            if is_retry:
+                add_replays(store, run.key, 1)
         return replace(self, token=token, index=None), state.options
 
     def _open(self) -> _CachedWriter:
@@ -135,7 +143,7 @@ class Target:
             store = resources.enter_context(open_store(self.url, self.schema))
             shared = SharedSettings.from_json(shared_settings.load(store, self.token))
             settings_folder = resources.enter_context(tempfile.TemporaryDirectory(prefix="sardonyx-settings-"))
-            settings = shared.resolve(self.local, Path(settings_folder))
+            settings = shared.resolve(self.local, Path(settings_folder), self.aliases)
             SettingsFence(store.engine, store.namespace, self.token).install()
             rule = settings.broker.notification_ids  # the service's, whatever the executor's environment says
             store.notification_ids.rule, store.notification_ids.warns = rule, rule == "without_stream"

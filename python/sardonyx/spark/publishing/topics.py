@@ -20,7 +20,7 @@ from sardonyx.errors import SettingsError
 from sardonyx.kafka.clients import KafkaException
 from sardonyx.kafka.cluster import Cluster
 from sardonyx.kafka.ranges import Extent, Probe, Range
-from sardonyx.publishing.shared_settings import SettingsMismatchError
+from sardonyx.publishing.shared_settings import SettingsMismatchError, servers_of
 from sardonyx.spark.publishing.driver import CONNECTIONS, HEARTBEAT_S, Driver, PublishingError, reason
 from sardonyx.spark.publishing.topic_task import Outcome, TopicTask, prefiltered
 from sardonyx.store.db.failures import DATABASE_ERRORS
@@ -46,8 +46,6 @@ class Topic(NamedTuple):
     cluster: Cluster
     name: str
     cluster_name: str
-    servers: Sequence[str]
-    """The bootstrap servers, as this run's settings spell them."""
 
 
 class TopicBatch(NamedTuple):
@@ -208,7 +206,7 @@ class _Loop:
 
     def _publish(self, run: Run) -> None:
         began, (token, state) = time.monotonic(), self._driver.prepare(run)
-        self._check_servers()
+        self._driver.check_servers(self._topic.cluster_name, servers_of(self._topic.cluster.config))
         probe = self._probe = self._probe or Probe(self._topic.cluster, self._topic.name, str(state.options.group))
         until, extent = datetime.now(UTC), probe.extent()
         if began >= self._search_at:
@@ -234,15 +232,6 @@ class _Loop:
             self._batches += 1
         with suppress(KafkaException):  # only the store's offsets count
             probe.commit(extent.topic_id, starts | {each.partition: each.end for each in ranges})
-
-    def _check_servers(self) -> None:
-        """Refuse to read another Kafka than the service names. Its credentials are not in the store."""
-        name = self._topic.cluster_name
-        if (servers := self._driver.kafka_servers.get(name)) and set(servers).isdisjoint(self._topic.servers):
-            raise SettingsMismatchError(
-                f"kafka.{name}.bootstrap.servers has none of the service's servers ({', '.join(servers)}). Restart the "
-                "run with the service's setting; if Spark needs another address, write it as ${NAME} in both files"
-            )
 
     def _starts(self, run: Run, probe: Probe, state: Pipeline, extent: Extent) -> dict[int, int]:
         is_same = state.topic_id == extent.topic_id

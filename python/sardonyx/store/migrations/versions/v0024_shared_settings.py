@@ -10,7 +10,7 @@ down_revision = "0023"
 
 
 def upgrade() -> None:
-    """Add the tables, and end the runs of the previous release, which would ignore them."""
+    """Add the tables and columns, and end the runs of the previous release, which would ignore them."""
     settings = op.create_table(
         "sardonyx_shared_settings",
         sa.Column("token", sa.Text),
@@ -25,4 +25,7 @@ def upgrade() -> None:
         sa.PrimaryKeyConstraint("lease", name="sardonyx_settings_lease_pkey"),
     )
     copy_privileges((settings.name, "sardonyx_pipeline"), (leases.name, "sardonyx_pipeline_offset"))
+    op.add_column("sardonyx_pipeline", sa.Column("replays", sa.BigInteger, nullable=False, server_default="0"))
+    for name in ("attempted_batch", "attempted_settings"):
+        op.add_column("sardonyx_pipeline", sa.Column(name, sa.Text))
     op.execute("UPDATE sardonyx_pipeline SET run = NULL")
