@@ -87,7 +87,7 @@ async def test_an_existing_store_in_sql_ascii_holds_all_text_and_skips_invalid_b
 
 @on_event_loop
 async def test_a_document_that_the_database_refuses_is_one_dead_letter(opened, store_database, tmp_path):
-    sql(store_database, "ALTER TABLE notification ADD CONSTRAINT house_rule CHECK (document_id NOT LIKE 'bad%')")
+    sql(store_database, "ALTER TABLE document ADD CONSTRAINT house_rule CHECK (document_id NOT LIKE 'bad%')")
     async with opened(store=store_database) as service:
         service.register(Subscription("all", "/a"))
         for _ in range(2):
@@ -103,7 +103,9 @@ async def test_a_document_that_the_database_refuses_is_one_dead_letter(opened, s
 
 @on_event_loop
 async def test_joins_forget_a_refused_document_and_meet_the_others_once(opened, store_database):
+    # The document is refused only after the joins have met it: neither its notification nor that letter is accepted.
     sql(store_database, "ALTER TABLE notification ADD CONSTRAINT house_rule CHECK (document_id <> 'bad')")
+    sql(store_database, "ALTER TABLE dead_letter ADD CHECK (subscription_id IS NULL)")
     async with opened(store=store_database) as service:
         service.register(Subscription("all", "/order"))
         service.register(Subscription("pair", "/order->o[sku->a] FOLLOWED BY{a = b, 1 h} /ship->s[sku->b]", "xscl"))
@@ -129,6 +131,19 @@ def test_a_source_remembers_any_item(store):
     assert sources.load(store, "folder", "shop")[1] == marks
     sources.save(store, "folder", "shop", {}, {}, marks)
     assert sources.load(store, "folder", "shop")[1] == {}
+
+
+@pytest.mark.parametrize("lengths", [(500, 5), (5, 500)])
+def test_a_long_item_has_one_row_after_its_source_has_moved(store, lengths):
+    old, new = ((random.Random(1).randbytes(length).hex(), "shop") for length in lengths)
+    item = random.Random(0).randbytes(1200).hex()
+    sources.load(store, *old)
+    sources.save(store, *old, {}, {item: "first"}, ())
+    with store.writing() as connection:
+        sources.carry_over(connection, old, new)
+    assert sources.load(store, *new)[1] == {item: "first"}
+    sources.save(store, *new, {}, {}, [item])
+    assert sources.load(store, *new)[1] == {}
 
 
 @pytest.mark.parametrize("dialect", ["sqlite", "postgresql"])

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from functools import cache
+from functools import cache, partial
 from typing import Any
 
 from sardonyx.broker import Broker
@@ -22,6 +22,7 @@ from sardonyx.store.db.failures import retried
 from sardonyx.store.lookup import Lookup
 from sardonyx.store.matching import Matcher
 from sardonyx.store.reading.queries import Queries
+from sardonyx.store.refusals import around_refusals
 
 __all__ = ["DelayedMatching"]
 
@@ -34,11 +35,11 @@ class DelayedMatching:
 
     def match_waiting(self) -> None:
         """Make the notifications of the subscriptions whose delay is over."""
-        retried(lambda: self._run(waiting.match_waiting))
+        retried(lambda: around_refusals(partial(self._run, waiting.match_waiting)))
 
     def catch_up(self) -> None:
         """Match all documents that wait now, and hold their notifications until the delay is over."""
-        retried(lambda: self._run(waiting.catch_up))
+        retried(lambda: around_refusals(partial(self._run, waiting.catch_up)))
 
     def _run(self, match: Callable[..., object]) -> None:
         store = self._population.store

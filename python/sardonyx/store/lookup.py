@@ -20,9 +20,10 @@ from sardonyx.store.db import engines
 from sardonyx.store.db.database import Database
 from sardonyx.store.db.failures import ConflictError
 from sardonyx.store.db.namespace import Lock
-from sardonyx.store.documents import EACH_ID, as_written, is_storable, write_letters
+from sardonyx.store.documents import EACH_ID, as_written, is_storable, quarantine, write_letters
 from sardonyx.store.orphans import NO_PUBLISHER
 from sardonyx.store.publishing import UNREADABLE, Transaction
+from sardonyx.store.refusals import write_accepted
 from sardonyx.store.scope import TENANT_NOTICES
 
 __all__ = ["UNTIMED", "Found", "Lookup", "Missed", "OutlineRow", "StatedId"]
@@ -426,12 +427,19 @@ class Lookup:
             for row in outlines
             if self.storable_ids(row.document.stream, [row.document.document_id])
         )
-        if rows:
-            with self._connection(writes=True) as connection:
-                dialect, given = connection.dialect.name, json_parameter(connection, rows)
+        if not rows:
+            return
+        with self._connection(writes=True) as connection:
+
+            def write(part: Sequence[tuple[str, str, str, str]]) -> None:
+                dialect, given = connection.dialect.name, json_parameter(connection, part)
                 added = engines.execute(connection, _ADD_OUTLINES[dialect], as_written(now, dialect), given)
-                if added.rowcount < len(rows):
+                if added.rowcount < len(part):
                     raise ConflictError("another writer has an unwanted document with the same id")
+
+            refused = write_accepted(connection, rows, write, "the outline of this unwanted document")[1]
+            for (stream, document_id, _, _), letter in refused:
+                quarantine(connection, Document(document_id, None, stream or None), letter)
 
     def referring_to(self, stream: str | None, stated: Iterable[StatedId]) -> list[Found]:
         """The documents that refer to one of some ids."""

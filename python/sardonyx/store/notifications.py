@@ -16,7 +16,8 @@ import json
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager
-from functools import cache
+from dataclasses import replace
+from functools import cache, partial
 from typing import Any, NamedTuple, TypeAlias, TypeVar
 
 import pyarrow as pa
@@ -26,11 +27,15 @@ from pyarrow import csv
 
 from sardonyx._core import concatenated, json_texts
 from sardonyx.inputs.items import joined_bytes, json_array
+from sardonyx.model import DeadLetter
 from sardonyx.store import tables
 from sardonyx.store.charsets import json_parameter
 from sardonyx.store.db import engines
 from sardonyx.store.db.database import Database, has_extras
+from sardonyx.store.documents import write_letters
 from sardonyx.store.fan_outs import FanOutColumns
+from sardonyx.store.once_keys import forget_keys
+from sardonyx.store.refusals import around_refusals, is_careful, write_accepted
 
 MANY = 2000
 """Notifications in a batch; a document with more gets them in batches."""
@@ -94,6 +99,7 @@ SELECT NOT (relhasrules OR row_security_active(oid)), ARRAY(
 _COPIED_FROM = 64
 """Fewer rows do not repay the further round trips of a COPY."""
 _Item = TypeVar("_Item")
+_REFUSED = "the notification"
 
 _TEXT_CHARACTERS = 4_000_000
 """So much is written in one statement, which is copied several times; JSON may need twelve bytes for each."""
@@ -165,6 +171,25 @@ def _backlog(drains: frozenset[str], has_held: bool) -> str:
     return _BACKLOG.format(*(f"EXISTS (SELECT 1 FROM {name})" if may else "false" for name, may in queues.items()))
 
 
+def accepted_rows(connection: sa.Connection, rows: list[Row]) -> tuple[list[Row], list[DeadLetter]]:
+    """The notifications that pass a trial insert in careful mode, and a dead letter for each of the others.
+
+    Finding these before `append` keeps them out of the publisher's answer, and from suppressing others by `once_per`.
+    """
+    if not is_careful():
+        return rows, []
+    kept, refused = write_accepted(connection, rows, partial(_insert_all, connection), _REFUSED, is_trial=True)
+    return list(kept), [replace(letter, document_id=row[1], subscription_id=row[2]) for row, letter in refused]
+
+
+def _write_refusals(connection: sa.Connection, refused: Sequence[tuple[Sequence[Any], DeadLetter]]) -> None:
+    """Write dead letters in place of rows with the values of `COLUMNS`."""
+    if refused:
+        letters = [(row[0], replace(letter, document_id=row[1], subscription_id=row[2])) for row, letter in refused]
+        write_letters(connection, letters, with_ids=True)
+        forget_keys(connection, [(row[0], row[2]) for row, _ in refused])
+
+
 def append(connection: sa.Connection, backlog: Backlog, rows: Sequence[Row], fan_outs: Sequence[FanOut]) -> None:
     """Add `rows`, and then `fan_outs`, which may be queued."""
     if backlog.has_batches and rows:
@@ -222,9 +247,15 @@ def release(connection: sa.Connection, subscription_ids: Collection[str], later:
         )
         taken = connection.exec_driver_sql(take, (json_parameter(connection, list(subscription_ids)),))
         rows = [dict(zip((*COLUMNS, "endpoint"), row, strict=True)) for row in sorted(taken)]
-    if rows := [*rows, *later]:
-        connection.execute(sa.insert(tables.notification), rows)
-    return rows
+    return _insert_mappings(connection, [*rows, *later])
+
+
+def _insert_mappings(connection: sa.Connection, rows: Sequence[Any]) -> list[Any]:
+    """Write mappings of `COLUMNS` and `endpoint`; returns those that have not become dead letters."""
+    insert = sa.insert(tables.notification)
+    written, refused = write_accepted(connection, rows, lambda part: connection.execute(insert, part), _REFUSED)
+    _write_refusals(connection, [([row[name] for name in COLUMNS], letter) for row, letter in refused])
+    return list(written)
 
 
 def release_unread(connection: sa.Connection, subscription_ids: Collection[str]) -> None:
@@ -235,7 +266,16 @@ def release_unread(connection: sa.Connection, subscription_ids: Collection[str])
     held = f"FROM {tables.held_notification.name} WHERE subscription_id {_AMONG[dialect]}"
     insert = f"INSERT INTO notification ({columns}) SELECT {columns} {{}} ORDER BY document, subscription_id"
     names = (json_parameter(connection, list(subscription_ids)),)
-    if dialect == "postgresql":
+    if is_careful():
+        keys = connection.exec_driver_sql(f"SELECT document, subscription_id {held} ORDER BY 1, 2", names).all()
+        delete = sa.delete(tables.held_notification).returning(*(_held[name] for name in (*COLUMNS, "endpoint")))
+        for start in range(0, len(keys), _ASKED):
+            page = keys[start : start + _ASKED]
+            in_range = _held.document.between(page[0].document, page[-1].document)  # so that SQLite uses the index
+            in_page = sa.tuple_(_held.document, _held.subscription_id).in_(page)
+            taken = sorted(connection.execute(delete.where(in_range, in_page)))
+            _insert_mappings(connection, [row._asdict() for row in taken])
+    elif dialect == "postgresql":
         take = f"WITH taken AS (DELETE {held} RETURNING {columns}) "
         connection.exec_driver_sql(take + insert.format("FROM taken"), names)
     else:
@@ -245,6 +285,11 @@ def release_unread(connection: sa.Connection, subscription_ids: Collection[str])
 
 def _insert(connection: sa.Connection, rows: Sequence[Row]) -> None:
     """Write rows, each for its subscription's current endpoint."""
+    _, refused = write_accepted(connection, rows, partial(_insert_all, connection), _REFUSED)
+    _write_refusals(connection, refused)
+
+
+def _insert_all(connection: sa.Connection, rows: Sequence[Row]) -> None:
     dialect = connection.dialect.name
     if len(rows) == 1 and len(rows[0]) == len(COLUMNS) and dialect == "sqlite":
         engines.execute(connection, _INSERT_ONE, *rows[0], rows[0][2])
@@ -262,7 +307,7 @@ def _insert_fan_outs(connection: sa.Connection, fan_outs: Sequence[FanOut]) -> N
     """As `_insert`."""
     is_single = len(fan_outs) == 1 and len(fan_outs[0].subscription_ids) == 1
     for part in _parts(fan_outs, _fan_out_size):
-        if connection.dialect.name == "sqlite" and not is_single:
+        if connection.dialect.name == "sqlite" and not is_single and not is_careful():
             engines.execute(connection, _INSERT_FAN_OUTS, json.dumps(part))
         else:
             _insert(connection, [row for each in part for row in each.rows()])
@@ -375,8 +420,12 @@ def flush_next(database: Database) -> bool:
     with database.reading() as connection:
         if engines.execute(connection, "SELECT 1 FROM notification_batch LIMIT 1").fetchone() is None:
             return False
-    with database.writing() as connection:
-        flush(connection, MANY)
+
+    def write() -> None:
+        with database.writing() as connection:
+            flush(connection, MANY)
+
+    around_refusals(write)
     return True
 
 

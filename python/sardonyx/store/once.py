@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
 import json
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
@@ -21,6 +20,7 @@ from sardonyx.store.db import engines
 from sardonyx.store.db.database import Database
 from sardonyx.store.documents import write_letters
 from sardonyx.store.notifications import Row
+from sardonyx.store.once_keys import digest_of, rule_tag
 from sardonyx.subscriptions.key_paths import KeyPath
 
 __all__ = [
@@ -123,7 +123,7 @@ class Rule(NamedTuple):
     def of(cls, number: int, row: Any, changed_at: datetime | None = None) -> Rule:
         """The rule in a row of `subscription` or `former_subscription`."""
         path = KeyPath.of(row.once_per, row.namespaces, row.ignore_namespaces)
-        tag = digest_of(f"{number}\0{row.once_per}\0{row.area or ''}")
+        tag = rule_tag(number, row.once_per, row.area)
         window, delay = row.once_per_seconds or DEFAULT_SECONDS, row.delay_seconds or 0
         return cls(number, path, round(1000 * window), tag, round(1000 * delay), row.stream, changed_at)
 
@@ -148,11 +148,6 @@ class Keys(NamedTuple):
 
 KeysOf = Callable[[Document, Sequence[str]], Keys]
 """Given a document and its recipients, reads the keys of those that have `once_per`."""
-
-
-def digest_of(key: str) -> int:
-    """A hash that fits into a `bigint`."""
-    return int.from_bytes(hashlib.blake2b(key.encode(errors="surrogatepass"), digest_size=8).digest(), signed=True)
 
 
 def read_rules(connection: sa.Connection, since: int | None = None, name: str | None = None) -> dict[str, Rule]:

@@ -23,9 +23,10 @@ from sardonyx.store.details import Details, plain_details
 from sardonyx.store.documents import id_conflict, maybe_refused, quarantine, refusal, write_documents, write_letters
 from sardonyx.store.fan_outs import FanOutColumns
 from sardonyx.store.matching import Matcher, Matches, Select
-from sardonyx.store.notifications import Backlog, FanOut, Row, with_details
+from sardonyx.store.notifications import Backlog, FanOut, Row, accepted_rows, with_details
 from sardonyx.store.once import KeysOf, Ledger, without_repeats
 from sardonyx.store.records import Published
+from sardonyx.store.refusals import is_careful
 from sardonyx.store.unstorable import storable_rows
 from sardonyx.store.waiting import let_wait
 
@@ -209,7 +210,7 @@ class Transaction(NamedTuple):
         policy, fan_outs = self.policy, found.columns
         if fan_outs is None or not isinstance(new, DocumentColumns) or found.notifications or found.derived:
             return None
-        if fan_outs.has_results and charset_of(self.connection.dialect).is_limited:
+        if is_careful() or (fan_outs.has_results and charset_of(self.connection.dialect).is_limited):
             return None
         if found.letters:  # unreadable documents are withdrawn
             fan_outs = fan_outs.filter(pc.is_in(fan_outs.document_ids, new.ids))
@@ -299,7 +300,7 @@ class Transaction(NamedTuple):
                 _add(own, rows, fan_outs)
                 notified[name] = tuple(row[2] for row in own)
                 continue
-            if ids and self.policy.allowance is not None:
+            if ids and (self.policy.allowance is not None or is_careful()):
                 ids = [row[2] for row in self._admitted(document.stream, FanOut(number, name, ids).rows(), letters)]
             notified[name] = tuple(ids)
             if ids:
@@ -374,8 +375,11 @@ class Transaction(NamedTuple):
         rows, unstorable = storable_rows(self.connection, rows)
         letters += unstorable
         if self.policy.allowance is None:
-            return share_results(self.connection, rows, self.policy.result_copies_bytes)
-        rows, refused = self.policy.allowance.admit(self.connection, stream, rows)
+            rows = share_results(self.connection, rows, self.policy.result_copies_bytes)
+        else:
+            rows, over_quota = self.policy.allowance.admit(self.connection, stream, rows)
+            letters += over_quota
+        rows, refused = accepted_rows(self.connection, rows)
         letters += refused
         return rows
 

@@ -49,8 +49,12 @@ def load(store: Store, source_id: str, stream: str) -> tuple[Any, dict[str, str]
         if (row := connection.execute(_SELECT, key).one_or_none()) is None:
             connection.execute(_INSERT[connection.dialect.name], key)  # another thread may be creating it too
             row = connection.execute(_SELECT, key).one()
-        stored = ((found.item, found.mark) for found in connection.execute(_SELECT_ITEMS, key))
-        return row, dict(json.loads(mark) if item.startswith(_HASHED) else (item, mark) for item, mark in stored)
+        return row, _marks(connection, key)
+
+
+def _marks(connection: sa.Connection, key: Mapping[str, str]) -> dict[str, str]:
+    stored = ((found.item, found.mark) for found in connection.execute(_SELECT_ITEMS, key))
+    return dict(json.loads(mark) if item.startswith(_HASHED) else (item, mark) for item, mark in stored)
 
 
 def _item_row(key: Mapping[str, str], item: str, mark: str = "") -> dict[str, str]:
@@ -84,10 +88,13 @@ def replace_marks(store: Store, changes: Iterable[tuple[tuple[str, str], Mapping
     """Replace all items of some sources, given by id and stream, atomically."""
     with store.writing() as connection:
         for (source_id, stream), marks in changes:
-            key = {"name": source_id, "in_stream": stream}
-            connection.execute(sa.delete(source_item).filter_by(**_KEY), key)
-            if marks:
-                connection.execute(_INSERT_ITEM, [_item_row(key, item, marks[item]) for item in marks])
+            _replace_items(connection, {"name": source_id, "in_stream": stream}, marks)
+
+
+def _replace_items(connection: sa.Connection, key: Mapping[str, str], marks: Mapping[str, str]) -> None:
+    connection.execute(sa.delete(source_item).filter_by(**_KEY), key)
+    if marks:
+        connection.execute(_INSERT_ITEM, [_item_row(key, item, marks[item]) for item in marks])
 
 
 def begin_backlog(store: Store, source_id: str, stream: str, since: datetime) -> None:
@@ -121,10 +128,9 @@ def _read_until(row: Any) -> datetime | None:
 
 def copy_items(connection: sa.Connection, old: SourceKey, new: SourceKey) -> None:
     """Replace the items of a source by those of another."""
-    items = sa.select(*map(sa.literal, new), source_item.c.item, source_item.c.mark)
-    items = items.where(source_item.c.source_id == old[0], source_item.c.stream == old[1])
-    connection.execute(sa.delete(source_item).filter_by(source_id=new[0], stream=new[1]))
-    connection.execute(sa.insert(source_item).from_select(list(source_item.c), items))
+    # The rows are made anew, since the length of the source's name decides which items are hashed.
+    former, key = ({"name": name, "in_stream": stream} for name, stream in (old, new))
+    _replace_items(connection, key, _marks(connection, former))
     seen.copy(connection, old, new)
 
 

@@ -35,6 +35,7 @@ from sardonyx.store.orphans import Orphans
 from sardonyx.store.prefixes import prefix_of
 from sardonyx.store.reference_data import admission
 from sardonyx.store.reference_data.lookups import Lookups
+from sardonyx.store.refusals import careful_mode
 from sardonyx.store.scope import EVERYTHING, NOTICES, Scope, prefix_in, tenant_of
 from sardonyx.store.status import IS_PAUSED, STATUS, Status
 from sardonyx.store.tenants import Holdings
@@ -544,7 +545,8 @@ def next_version(connection: sa.Connection) -> int:
     current = tables.store.c.version
     bump = sa.update(tables.store).values(version=current + 1).returning(current)
     version: int = connection.execute(bump).scalar_one()
-    notifications.flush(connection)  # to the endpoints that subscriptions had until now
+    with careful_mode():  # this transaction cannot be repeated, and the queue is usually empty
+        notifications.flush(connection)  # to the endpoints that subscriptions had until now
     return version
 
 

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from dataclasses import replace
+from functools import partial
 
 import sqlalchemy as sa
 
@@ -10,10 +12,11 @@ from sardonyx.model import DeadLetter, Document, Notification
 from sardonyx.store.charsets import Charset, charset_of
 from sardonyx.store.columns import concatenated
 from sardonyx.store.db.database import Database
-from sardonyx.store.db.failures import UNTRANSLATABLE, is_refused_value
+from sardonyx.store.db.failures import is_refused_value
 from sardonyx.store.documents import Origin, quarantine, storable_time
 from sardonyx.store.notifications import Row, with_details
 from sardonyx.store.records import Published
+from sardonyx.store.refusals import around_refusals, is_careful, refusal_letter
 
 __all__ = ["publish_around_refusals", "storable_notifications", "storable_rows"]
 
@@ -50,11 +53,17 @@ def storable_notifications(
 def publish_around_refusals(
     store: Database, documents: Sequence[Document], generation: int, publish: Callable[[slice], Sequence[Published]]
 ) -> Sequence[Published]:
-    """Publish documents; if the database refuses a value, find its document by bisection and quarantine it.
+    """Publish documents; if a refusal persists in careful mode, find its document by bisection and quarantine it.
 
-    This covers what no check has foreseen, such as a constraint that the user has added. `publish` commits a slice
-    of the documents in one transaction. The slices come in order, and without a refusal there is only one.
+    `publish` commits a slice of the documents in one transaction. The slices come in order, and without a refusal
+    there is only one.
     """
+    return around_refusals(partial(_publish_slices, store, documents, generation, publish))
+
+
+def _publish_slices(
+    store: Database, documents: Sequence[Document], generation: int, publish: Callable[[slice], Sequence[Published]]
+) -> Sequence[Published]:
     outcomes: list[Sequence[Published]] = []
     pending = [(0, len(documents))]
     while pending:
@@ -62,7 +71,7 @@ def publish_around_refusals(
         try:
             outcomes.append(publish(slice(start, stop)))
         except sa.exc.DBAPIError as error:
-            if start == stop or not is_refused_value(error):
+            if start == stop or not (is_careful() and is_refused_value(error)):
                 raise
             if (middle := (start + stop) // 2) > start:
                 pending += [(middle, stop), (start, middle)]
@@ -72,9 +81,7 @@ def publish_around_refusals(
 
 
 def _quarantined(store: Database, document: Document, generation: int, error: sa.exc.DBAPIError) -> Published:
-    kind = "encoding" if getattr(error.orig, "sqlstate", None) in UNTRANSLATABLE else "limit"
-    cause = str(error.orig).partition("\n")[0]  # the further lines quote the row, which may be a tenant's
-    letter = DeadLetter(kind, f"the database refuses the document or its notifications: {cause}", document.document_id)
+    letter = replace(refusal_letter("the document", error), document_id=document.document_id)
     with store.writing() as connection:
         number = quarantine(connection, document, letter, Origin(timestamp=storable_time(document.timestamp)))
     return Published(document.document_id, document.stream, generation, refused=letter, dead_letter=number)

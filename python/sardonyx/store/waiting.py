@@ -10,7 +10,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from contextlib import nullcontext
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
-from functools import cached_property
+from functools import cached_property, partial
 from types import SimpleNamespace
 from typing import Any, NamedTuple
 
@@ -27,8 +27,9 @@ from sardonyx.store.contents import Allowance, as_notifications, share_results
 from sardonyx.store.db.database import Database, has_extras, has_former_areas, is_in_force, may_drain, version_of
 from sardonyx.store.documents import write_letters
 from sardonyx.store.matching import Matcher, Matches, Select
-from sardonyx.store.notifications import COLUMNS, Backlog, Row, flush, release, release_unread
+from sardonyx.store.notifications import COLUMNS, Backlog, Row, accepted_rows, flush, release, release_unread
 from sardonyx.store.once import KeysOf, Ledger
+from sardonyx.store.refusals import around_refusals
 from sardonyx.store.unstorable import storable_rows
 from sardonyx.subscriptions.tabular import SCHEMA
 
@@ -277,7 +278,10 @@ class _Round:
     def match_all(self) -> None:
         """Match the documents in their order, some in each transaction."""
         for numbers in self._parts:
-            self._match(numbers)
+            if self._allowance is None and self._before_commit is None:
+                around_refusals(partial(self._match, numbers))
+            else:  # their state would outlast a rollback, so the caller has to repeat the round
+                self._match(numbers)
 
     def release_due(self) -> None:
         """Log what is still held of the delays that are due; all of one endpoint in one transaction."""
@@ -287,8 +291,11 @@ class _Round:
             held = sa.select(*kinds, sa.func.count()).group_by(*kinds)
             rows = connection.execute(held).all() if has_extras(connection) else []
         for names in _together(sorted((end or "", name, count) for name, end, delay, count in rows if delay in due)):
-            with self._store.writing() as connection:
-                self._log(connection, names)
+            around_refusals(partial(self._release, names))
+
+    def _release(self, names: Collection[str]) -> None:
+        with self._store.writing() as connection:
+            self._log(connection, names)
 
     def _match(self, numbers: Sequence[int]) -> None:
         """Match some documents, and write what is found while they cease to wait: both or neither."""
@@ -400,6 +407,8 @@ class _Round:
         else:
             rows, letters = self._allowance.admit(connection, stream, rows)
             refused += ((number, letter) for letter in letters)
+        rows, letters = accepted_rows(connection, rows)
+        refused += ((number, letter) for letter in letters)
         by_id = {each.subscription_id: each for each, _ in recipients}
         for row in rows:
             each = by_id[row[2]]

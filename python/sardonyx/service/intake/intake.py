@@ -22,6 +22,7 @@ from sardonyx.store import sources
 from sardonyx.store.db.failures import retried
 from sardonyx.store.reading.queries import Queries
 from sardonyx.store.records import Published
+from sardonyx.store.refusals import around_refusals
 from sardonyx.store.service.maintenance.retention import delete_dead_letter
 from sardonyx.store.service.pipelines import Unjoined
 
@@ -184,7 +185,7 @@ class Intake(Reader):
             self.references.lookup.add_outlines([each.row() for each in outlines], self._tenants.now())
             return new
 
-        return retried(attempt)
+        return retried(lambda: around_refusals(attempt))
 
     async def _accept_new(self, documents: list[Document], read: Read, policy: Policy) -> list[Published]:
         """As `accept`. A document whose id another writer has taken since `_new` gets a longer one."""

@@ -44,6 +44,7 @@ from sardonyx.store.lookup import Lookup
 from sardonyx.store.matching import Matches
 from sardonyx.store.publishing import Transaction
 from sardonyx.store.records import Published
+from sardonyx.store.refusals import around_refusals
 from sardonyx.store.service import pipelines
 from sardonyx.store.service.join_snapshots import OPERATOR
 from sardonyx.store.service.operator_joins import OperatorJoins
@@ -174,7 +175,8 @@ class Publisher:
         """
         start = notified = 0
         while start < len(page.documents):
-            count, more = retried(partial(self._join_stored_once, page.documents[start:], page.times_us[start:]))
+            join = partial(self._join_stored_once, page.documents[start:], page.times_us[start:])
+            count, more = retried(partial(around_refusals, join))
             start, notified = start + count, notified + more
         return notified
 

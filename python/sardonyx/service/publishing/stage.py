@@ -31,6 +31,7 @@ from sardonyx.store import Store
 from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.details import Outage
 from sardonyx.store.records import Published
+from sardonyx.store.refusals import around_refusals
 from sardonyx.store.scope import NOTICES, prefix_in
 from sardonyx.store.service.maintenance.opening import start_id_rule
 from sardonyx.store.service.operator_joins import OperatorJoins
@@ -137,7 +138,13 @@ class Publishing:
         self.timekeeper.tick(now, progress)
         self._stalled = self.timekeeper.stalled(progress)
         self._publisher.pause(now)
-        has_fired, self._has_due = self._publisher.fire(self.timekeeper.due(now, progress))
+        due = self.timekeeper.due(now, progress)
+
+        def fire() -> tuple[bool, bool]:
+            self._publisher.repair()
+            return self._publisher.fire(due)
+
+        has_fired, self._has_due = around_refusals(fire)
         if has_fired:
             on_fired()
         self.overdue = self.timekeeper.overdue()

@@ -6,6 +6,7 @@ import sqlalchemy as sa
 
 from sardonyx.store import tables
 from sardonyx.store.notifications import flush
+from sardonyx.store.refusals import careful_mode
 from sardonyx.store.service.matches import uncount
 
 __all__ = ["redirect"]
@@ -31,7 +32,8 @@ def redirect(connection: sa.Connection, *, subscription_id: str, endpoint_id: st
     cursor = sa.select(tables.endpoint.c.cursor).filter_by(endpoint_id=endpoint_id).scalar_subquery()
     refused = sa.select(_letter.notification).where(is_own(tables.dead_letter))
     is_missed = is_own(tables.notification) & ((_notification.number > cursor) | _notification.number.in_(refused))
-    flush(connection)
+    with careful_mode():
+        flush(connection)
     for table in (tables.former_subscription, tables.held_notification):
         connection.execute(sa.update(table).where(is_own(table)).values(endpoint=to))
     # A copy beside its original would break the unique index, and results may not fit into memory.
