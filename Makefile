@@ -58,10 +58,13 @@ python: ## check for Python 3.11 or later
 
 # Beside long jobs, make may not go on after a short one until a long one ends. So the short ones are done first.
 $(VENV)/bin/python: | $(if $(OVERLAP),,python)
-	$(PYTHON) -m venv $(VENV) || { rm -rf $(VENV)/bin; exit 1; }
+	$(PYTHON) -m venv --without-pip $(VENV) || { rm -rf $(VENV)/bin; exit 1; }
 
+# If the interpreter has a recent pip, that is several seconds quicker than ensurepip.
+TOOLS := install --quiet --disable-pip-version-check --no-compile pip uv 'maturin>=1.9,<2'
 $(VENV)/.tools: constraints.txt | $(VENV)/bin/python
-	$(LOCKED) $(BIN)/python -m pip install --quiet --disable-pip-version-check uv 'maturin>=1.9,<2'
+	@$(LOCKED) $(PYTHON) -m pip --python $(BIN)/python $(TOOLS) 2>/dev/null || \
+		{ $(BIN)/python -m ensurepip >/dev/null && $(LOCKED) $(BIN)/python -m pip $(TOOLS); }
 	@touch $@
 
 target/.fetched: Cargo.lock
@@ -98,7 +101,7 @@ $(VENV)/.installed: pyproject.toml Cargo.toml | $(VENV)/.built $(VENV)/.extras
 
 # Only Qpid Proton is compiled, and tests need it no faster.
 $(VENV)/.developing: $(VENV)/.extras
-	@CFLAGS='-O0 -g0' $(INSTALL) --requirements pyproject.toml --extra dev pip
+	@CFLAGS='-O0 -g0' $(INSTALL) --requirements pyproject.toml --extra dev
 	@touch $@
 
 $(VENV)/.measuring: $(VENV)/.developing
