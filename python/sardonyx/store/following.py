@@ -17,6 +17,7 @@ from sardonyx.store.changes import first_with
 from sardonyx.store.db.catalog import Catalog
 from sardonyx.store.db.database import has_once_per, has_tenants
 from sardonyx.store.db.schema import check_not_newer, has_store, is_current
+from sardonyx.store.db.urls import parse_postgresql
 from sardonyx.store.store import Store, WritableStore
 from sardonyx.system.locations import is_postgresql_url, redacted
 
@@ -96,7 +97,12 @@ class StoreReader:
         if found := re.search(r"(?<=[?&])schema=([^&]*)&?", given):  # libpq would refuse this parameter
             address = (given[: found.start()] + given[found.end() :]).rstrip("?&")
             schema = unquote_plus(found[1]) or None
-        if not is_postgresql_url(address):
+        if is_postgresql_url(address):
+            try:
+                parse_postgresql(address)
+            except SettingsError as error:
+                raise SettingsError(f"{self.name} cannot be opened: {error}") from None
+        else:
             try:
                 url = sa.make_url(address)
             except (sa.exc.ArgumentError, ValueError):
