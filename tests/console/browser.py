@@ -90,8 +90,9 @@ class Browser:
             self.driver.execute_script(Axe().axe_script)
         # Describing the elements that pass would take longer than checking them.
         options = {"resultTypes": ["violations"]} | ({} if rule is None else {"runOnly": [rule]})
-        script = "axe.run(arguments[0]).then(results => arguments[1](results.violations))"
+        script = "axe.run(arguments[0]).then(results => results.violations, String).then(arguments[1])"
         found = self.driver.execute_async_script(script, options)
+        assert isinstance(found, list), found
         return [f"{fault['id']}: {fault['help']}: {fault['nodes'][0]['html'][:200]}" for fault in found]
 
 
