@@ -46,16 +46,20 @@ def server(request: pytest.FixtureRequest) -> str:
 
     Its many short-lived databases need no vacuum, and no recovery from a crash.
     """
+    from tests.support.databases import drop_unused  # imports DuckDB
+
     name = f"private-{os.getpid()}" if request.node.get_closest_marker("private_server") else "shared"
     connections = 100 * int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", 1))
     servers = request.config.stash[_SERVERS]
-    return servers.url(name, autovacuum="off", full_page_writes="off", max_connections=str(connections))
+    url = servers.url(name, autovacuum="off", full_page_writes="off", max_connections=str(connections))
+    drop_unused(url)
+    return url
 
 
 @pytest.fixture
 def database(server: str) -> Iterator[str]:
     """The URL of a PostgreSQL database that an application uses."""
-    from tests.support.databases import postgresql_in_use  # imports DuckDB
+    from tests.support.databases import postgresql_in_use
 
     with postgresql_in_use(server) as url:
         yield url

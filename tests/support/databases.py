@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import sqlite3
 import uuid
+from collections import defaultdict
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from functools import cache
 from pathlib import Path
 from typing import Any
@@ -66,6 +67,9 @@ _OBJECTS = {
     """,
 }
 
+_created = defaultdict[str, set[str]](set)
+"""By server, the databases that this process has created for single tests."""
+
 
 def _dialect(database: Database) -> str:
     if isinstance(database, str):
@@ -121,7 +125,21 @@ def empty_database(server: str, options: str = "") -> str:
     """The URL of a new PostgreSQL database."""
     name = f"test_{uuid.uuid4().hex}"
     sql(server, f"CREATE DATABASE {name} {options}")
+    _created[server].add(name)
     return server.replace("/postgres?", f"/{name}?")
+
+
+def drop_unused(server: str) -> None:
+    """Drop the databases of this process's earlier tests, which would otherwise fill gigabytes of the disk."""
+    if not _created[server]:
+        return
+    with _connect(server) as connection:
+        connection.execute("SET statement_timeout = '5s'")
+        in_use = {name for (name,) in connection.execute("SELECT datname FROM pg_stat_activity")}
+        for name in _created[server] - in_use:
+            _created[server].remove(name)
+            with suppress(psycopg.OperationalError):  # a leftover client has connected, or the server is busy
+                connection.execute(f"DROP DATABASE IF EXISTS {name}")
 
 
 def store_in_encoding(server: str, encoding: str) -> str:
@@ -137,6 +155,7 @@ def _template(server: str, has_store: bool) -> tuple[str, Snapshot]:
     """The name of a database to copy, and the application's objects in it. A copy keeps their object ids."""
     url = empty_database(server)
     ((name,),) = sql(url, *APPLICATION, *_OTHER_SCHEMA, "SELECT current_database()")
+    _created[server].remove(name)
     objects = snapshot(url)
     if has_store:
         Store(url).close()
@@ -150,7 +169,7 @@ def postgresql_in_use(server: str, has_store: bool = False) -> Iterator[str]:
     With `has_store`, it also has an empty store. Copying that takes a fifth of the time of running the migrations.
     """
     template, objects = _template(server, has_store)
-    url = empty_database(server, f"TEMPLATE {template}")
+    url = empty_database(server, f"TEMPLATE {template} STRATEGY FILE_COPY")
     if has_store:
         sql(url, f"UPDATE store SET identity = '{uuid.uuid4().hex}'")
     yield url

@@ -82,10 +82,14 @@ class Administrator:
         _results(self.client.create_topics([NewTopic(name, partitions, config=dict(config or {})) for name in topics]))
         self.wait_for(topics)
 
+    def delete(self, *topics: str) -> None:
+        if topics:
+            _results(self.client.delete_topics(list(topics)))
+            until(lambda: self.topics().isdisjoint(topics), "the deletion")
+
     def recreate(self, topic: str, partitions: int = 1) -> None:
         policy = self.config(topic)["cleanup.policy"]
-        _results(self.client.delete_topics([topic]))
-        until(lambda: topic not in self.topics(), "the deletion")
+        self.delete(topic)
         self.create(topic, partitions=partitions, config={"cleanup.policy": policy})
 
     def config(self, name: str, kind: str = "topic") -> dict[str, str]:
