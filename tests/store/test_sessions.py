@@ -13,7 +13,7 @@ from sardonyx.relational.databases import connected
 from sardonyx.store import Store, tables
 from sardonyx.store.db import engines, failures, sessions
 from sardonyx.store.db.database import check_writable
-from sardonyx.store.db.failures import failure_of
+from sardonyx.store.db.failures import failure_of, is_read_only
 from sardonyx.store.following import StoreReader, open_served
 from sardonyx.store.reference_data.queries import LookupQuery
 from sardonyx.store.reference_data.settings import LookupSettings
@@ -111,6 +111,9 @@ def test_writers_follow_a_switchover_and_readers_may_use_the_replica(postgresql_
         for url in (replica, f"{pair.url}?schema=public"):
             with StoreReader(url).opened() as reader, reader:
                 assert reader.version == store.version
+        with psycopg.connect(replica) as plain, pytest.raises(psycopg.NotSupportedError) as serializable:
+            plain.execute("SELECT 1")
+        assert is_read_only(serializable.value)
         assert look_up(replica, "pg_is_in_recovery()") == ["true"]
         with pytest.raises(sa.exc.OperationalError, match="name the primary"):
             open_served(replica)

@@ -12,6 +12,8 @@ from urllib.parse import quote
 from tests.support.databases import sql
 from tests.support.servers.postgresql import Servers
 
+_ON_REPLICA = "SET default_transaction_isolation = 'read committed'"
+
 
 class ReplicatedPair:
     """`primary` and `replica` are the names of the servers that have these roles now."""
@@ -24,6 +26,8 @@ class ReplicatedPair:
         """Names both servers; the first is the replica until the first switchover."""
         servers.url(self.primary, shared_buffers="32MB")
         servers.shut_down(self.primary)
+        with open(homes[1] / "data" / "postgresql.conf", "a") as settings:  # a replica refuses this level
+            settings.write("default_transaction_isolation = serializable\n")
         subprocess.run(["cp", "-a", homes[1], homes[0]], check=True)
         servers.start(self.primary, shared_buffers="32MB")
         self._start_replica()
@@ -37,14 +41,14 @@ class ReplicatedPair:
         ((position,),) = sql(self.url_of(self.primary), "SELECT pg_current_wal_flush_lsn()")
         has_replayed = f"pg_last_wal_replay_lsn() >= '{position}'"
         question = f"SELECT 1 FROM pg_stat_wal_receiver WHERE status = 'streaming' AND {has_replayed}"
-        while not sql(self.url_of(self.replica), question):
+        while not sql(self.url_of(self.replica), _ON_REPLICA, question):
             time.sleep(0.05)
 
     def switch_over(self) -> None:
         """Stop the primary in order, promote the replica, and let the former primary follow it."""
         self.catch_up()
         self._servers.shut_down(self.primary)
-        assert sql(self.url_of(self.replica), "SELECT pg_promote(true, 300)") == [(True,)]
+        assert sql(self.url_of(self.replica), _ON_REPLICA, "SELECT pg_promote(true, 300)") == [(True,)]
         self.primary, self.replica = self.replica, self.primary
         self._start_replica()
 

@@ -94,7 +94,9 @@ def failure_of(error: BaseException) -> Literal["disk_full", "io_error", "out_of
 
 def is_read_only(error: BaseException | None) -> bool:
     """Whether an error of psycopg says that the server does not accept writes."""
-    return getattr(error, "sqlstate", None) == "25006"
+    code = getattr(error, "sqlstate", None)
+    # A replica refuses a serializable transaction before its first write. Its hint has these words in every language.
+    return code == "25006" or (code == "0A000" and "repeatable read" in str(error).lower())
 
 
 def is_refused_value(error: BaseException) -> bool:

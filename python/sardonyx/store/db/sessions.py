@@ -28,6 +28,12 @@ Purpose = Literal["writing", "either", "reading", "lookup"]
 
 READ_ONLY = "the database is read-only, or a replica"
 _DATE_STYLE, _TIME_ZONE = "DateStyle = ISO", "TimeZone = 'UTC'"
+_QUESTIONS = """
+SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
+SELECT pg_backend_pid(), current_setting('transaction_read_only') = 'off',
+    pg_is_in_recovery() AND current_setting('default_transaction_isolation') = 'serializable'
+"""
+"""A replica refuses every serializable query, even if that level is its default."""
 _pooled: WeakSet[Any] = WeakSet()
 
 
@@ -67,8 +73,7 @@ def _open(purpose: Purpose, parameters: Mapping[str, Any]) -> tuple[Any, bool]:
     connection: Any = psycopg.connect(**options)
     try:
         connection.adapters.register_loader("timestamptz", _time_loader())
-        question = "SELECT pg_backend_pid(), current_setting('transaction_read_only') = 'off'"
-        process, is_writable = connection.execute(question).fetchone()
+        process, is_writable, refuses_default_level = connection.execute(_QUESTIONS).set_result(-1).fetchone()
         # A pooler announces a process id of its own making, since it has to route cancel requests.
         if process != connection.info.backend_pid:
             _pooled.add(connection)
@@ -76,7 +81,11 @@ def _open(purpose: Purpose, parameters: Mapping[str, Any]) -> tuple[Any, bool]:
         else:
             timeouts.set_on_server(connection)
             connection.execute(_settings("SESSION", purpose))
+            if refuses_default_level:  # for statements in autocommit mode
+                connection.execute("SET default_transaction_isolation = 'repeatable read'")
         connection.commit()
+        if refuses_default_level:
+            connection.isolation_level = psycopg.IsolationLevel.REPEATABLE_READ
     except BaseException:
         connection.close()
         raise
