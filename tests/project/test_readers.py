@@ -18,6 +18,7 @@ OF_PATTERNS = {"match", "fullmatch", "search", "findall", "finditer", "sub", "su
 OF_STRINGS = {"split", "rsplit", "partition", "rpartition", "find", "rfind"}
 ALLOWED = {
     "inputs/envelopes.py": "the released choice of subscriptions that see an envelope goes by characters",
+    "publishing/shared_settings.py": "searches the SQL of a look-up for signs of a secret",
     "service/accounts/plain_words.py": "asks whether a text is only words, and so no query",
     "service/connectors/apprise/channel.py": "the query of a URL",
     "service/tenants/sizes.py": "an upper bound on memory, which must hold however the text is read",
