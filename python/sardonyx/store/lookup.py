@@ -177,7 +177,7 @@ class Lookup:
         self._charset = charset_of(self._source.engine.dialect)
 
     def storable_ids(self, stream: str | None, ids: Iterable[str]) -> list[str]:
-        """Those of some ids that a stored document of a stream could have. Asking for another would fail."""
+        """The given ids that the database can hold for a stream. A query for any other id would fail."""
         names = filter(is_storable, ids)
         if self._charset.is_limited:
             return [name for name in names if not self._charset.missing(name + (stream or ""))]

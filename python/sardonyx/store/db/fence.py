@@ -46,7 +46,7 @@ class TokenFence:
     error: ClassVar[Callable[[], SettingsError]]
     """What a write raises once the token is replaced."""
     writers: ClassVar[str]
-    """What the log calls the holders of the former token."""
+    """The log's name for the holders of the former token."""
 
     def __init__(self, engine: sa.Engine, namespace: Namespace, token: str) -> None:
         self.is_lost = False

@@ -36,7 +36,7 @@ _FAILURE_SECONDS = 10.0
 """How long a failed request answers for all endpoints of the channel."""
 _RESPONSE_BYTES = 2**18
 _CLIENT_ERRORS = ("invalid_client", "invalid_request", "unauthorized_client")
-"""What servers answer if they expect the client's secret in another part of the request."""
+"""The answers of servers that expect the client's secret in another part of the request."""
 
 
 class OAuthSettings(Settings, frozen=True):
