@@ -21,13 +21,12 @@ from pyspark.sql.streaming.query import StreamingQuery
 from sardonyx.errors import SettingsError
 from sardonyx.publishing.settings import PublishingSettings, read_file
 from sardonyx.publishing.shared_settings import SettingsMismatchError
-from sardonyx.spark.interpreters import for_workers
 from sardonyx.spark.jvm.queries import Execution
 from sardonyx.spark.portability import require_classic
 from sardonyx.spark.publishing.driver import CONNECTIONS, HEARTBEAT_S, Driver, reason
-from sardonyx.spark.publishing.row_task import COUNTS, RowTask
+from sardonyx.spark.publishing.row_task import RowTask
 from sardonyx.spark.streams.caught_up import KafkaEnds, is_replay, last_progress, shows_no_backlog
-from sardonyx.store import pipelines
+from sardonyx.store import pipelines, shared_settings
 from sardonyx.store.db.failures import DATABASE_ERRORS, OutageWaiter
 from sardonyx.store.pipelines import Counts, Options, Run
 
@@ -176,9 +175,11 @@ class PublishEachBatch:
         rows = batch.select(payload.alias("payload"), name.cast("string").alias("name"), time_us.alias("time_us"))
         if (kind := rows.schema[0].dataType.simpleString()) not in ("binary", "string"):
             raise SettingsError(f"payload must be binary or a string, but it is {kind}")
-        task = for_workers(RowTask(self._driver.target(context, token), self._run, options))
-        counts = rows.coalesce(options.tasks(self._connections)).mapInArrow(task, COUNTS)
-        return Counts.total(Counts(*row) for row in counts.collect())
+        task = RowTask(self._driver.target(context, token), self._run, options)
+        counts, is_repeated = task.run_on(rows.coalesce(options.tasks(self._connections)))
+        if is_repeated and shared_settings.current_token(self._store) != token:
+            pipelines.add_replays(self._store, self._run.key, 1)
+        return counts
 
     def follow(self, query: StreamingQuery) -> None:
         """Wait for the end of a query, as `awaitTermination` does, and tell the service how far it has read.

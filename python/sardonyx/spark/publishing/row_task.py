@@ -8,19 +8,19 @@ from functools import partial
 
 import pyarrow as pa
 from pyspark import TaskContext
+from pyspark.sql import DataFrame
 
 from sardonyx.inputs.messages import Message
 from sardonyx.model import DeadLetter, from_microseconds
+from sardonyx.spark.interpreters import for_workers
 from sardonyx.spark.publishing.target import Target
 from sardonyx.store.db.failures import DATABASE_ERRORS, OutageWaiter
 from sardonyx.store.pipelines import Counts, Options, Run
 from sardonyx.store.shared_settings import SettingsChangedError, leased
 
-__all__ = ["COUNTS", "RowTask"]
+__all__ = ["RowTask"]
 
-COUNTS = ", ".join(f"{name} long" for name in Counts._fields)
-"""The schema of the task's one row."""
-
+_OUTPUT = ", ".join(f"{name} long" for name in (*Counts._fields, "stage_id"))
 _ROWS = 500
 
 
@@ -31,6 +31,23 @@ class RowTask:
     target: Target
     run: Run
     options: Options
+
+    def run_on(self, rows: DataFrame) -> tuple[Counts, bool]:
+        """On the driver: publish all partitions. Returns their counts, and whether Spark has repeated the stage.
+
+        Spark repeats a stage whose shuffle input is lost. The new tasks cannot tell, since their attempt number is 0.
+        """
+        outputs = rows.mapInArrow(for_workers(self._with_stage_id), _OUTPUT).collect()
+        tracker = rows.sparkSession.sparkContext.statusTracker()
+        stages = map(tracker.getStageInfo, {output.stage_id for output in outputs})
+        is_repeated = any(stage is None or stage.currentAttemptId > 0 for stage in stages)
+        return Counts.total(Counts(*output[:-1]) for output in outputs), is_repeated
+
+    def _with_stage_id(self, batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
+        task = TaskContext.get()
+        assert task is not None
+        for counts in self(batches):
+            yield pa.RecordBatch.from_pydict({**counts.to_pydict(), "stage_id": [task.stageId()]})
 
     def __call__(self, batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
         """Publish the rows in their order, and give the `Counts`.
