@@ -102,6 +102,18 @@ async def test_a_document_that_the_database_refuses_is_one_dead_letter(opened, s
 
 
 @on_event_loop
+async def test_a_duplicate_in_an_index_of_the_user_is_one_dead_letter(opened, store_database):
+    sql(store_database, "CREATE UNIQUE INDEX any_case ON document (lower(document_id))")
+    sql(store_database, "CREATE UNIQUE INDEX one_digit ON notification (left(document_id, 1))")
+    async with opened(store=store_database) as service:
+        service.register(Subscription("all", "/a"))
+        await service.intake.publish(messages("a", "A", "1", "10", "b"), "shop")
+        assert notified(service, "all") == ["a", "1", "b"]
+        letters = {letter.document_id: letter.subscription_id for letter in service.dead_letters()}
+        assert letters == {"A": None, "10": "all"}
+
+
+@on_event_loop
 async def test_joins_forget_a_refused_document_and_meet_the_others_once(opened, store_database):
     # The document is refused only after the joins have met it: neither its notification nor that letter is accepted.
     sql(store_database, "ALTER TABLE notification ADD CONSTRAINT house_rule CHECK (document_id <> 'bad')")

@@ -10,6 +10,8 @@ from typing import Any, Literal, TypeVar
 
 from sqlalchemy import exc
 
+from sardonyx.store.tables import metadata
+
 DATABASE_ERRORS = (exc.DBAPIError, exc.TimeoutError)
 VALUE_ERRORS = (exc.StatementError, OverflowError)
 """What a parameter can raise that its column cannot hold."""
@@ -22,6 +24,9 @@ _REFUSED_VALUES = (*UNTRANSLATABLE, "22001", "22008", "22009")
 _VIOLATIONS = ("23514", "54000")
 """A check, and the size of an index entry. Without a constraint's name they concern all rows, as when a partition is
 missing or transaction ids have run out."""
+_DUPLICATE = "23505"
+_OWN_CONSTRAINTS = {constraint.name for table in metadata.tables.values() for constraint in table.constraints}
+"""A duplicate in one of these is not the fault of a value: a sequence may be behind after a restore."""
 _ATTEMPTS = 30
 _PAUSE_SECONDS = 0.01
 _OUTAGE_SECONDS = 120.0
@@ -103,6 +108,9 @@ def is_refused_value(error: BaseException) -> bool:
     """Whether the database has refused a value, so that repeating is useless, but other rows may succeed."""
     cause: Any = getattr(error, "orig", error)
     code = getattr(cause, "sqlite_errorname", None) or getattr(cause, "sqlstate", None)
+    if code == _DUPLICATE:
+        name = cause.diag.constraint_name
+        return name is not None and name not in _OWN_CONSTRAINTS and not name.endswith("_pkey")
     if code in _VIOLATIONS:
         return cause.diag.constraint_name is not None
     return code in (*_REFUSED_VALUES, "SQLITE_TOOBIG", "SQLITE_CONSTRAINT_CHECK")
