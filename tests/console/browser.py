@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from axe_core_python.selenium import Axe
+from selenium.common.exceptions import TimeoutException
 from selenium.webdriver import Chrome, ChromeOptions
 from selenium.webdriver.chrome.service import Service
 from selenium.webdriver.common.by import By
@@ -76,9 +77,11 @@ class Browser:
     def wait_for(self, text: str, selector: str = "main") -> None:
         """Wait until an element holds a text, whatever replaces it meanwhile."""
         script = "return (document.querySelector(arguments[0]) || {innerText: ''}).innerText"
-        WebDriverWait(self.driver, _WAIT_SECONDS).until(
-            lambda driver: text in driver.execute_script(script, selector), f"{selector} does not say {text!r}"
-        )
+        try:
+            WebDriverWait(self.driver, _WAIT_SECONDS).until(lambda page: text in page.execute_script(script, selector))
+        except TimeoutException as error:
+            error.msg = f"{selector} does not say {text!r}, but {self.driver.execute_script(script, selector)[:1000]!r}"
+            raise
 
     def errors(self) -> list[str]:
         """What the browser complained of since the last time."""

@@ -20,6 +20,8 @@ HOSTILE = (
     "&lt;img src=x onerror=alert(1)>&lt;/title>&lt;script>alert(2)&lt;/script></headline></info></alert>"
 )
 TRIED = "//cap:info[cap:severity = 'Severe' and cap:urgency = 'Past']"
+LIVE_ALERTS = "/live?stream=alerts"
+"""The view of all streams also shows the notices that the service publishes a minute after its first dead letter."""
 
 PAGES = {
     "overview": "/",
@@ -124,7 +126,7 @@ def test_a_feed_is_previewed_added_and_removed_with_the_keyboard(
 
 def test_what_a_payload_says_is_text_and_nothing_else(signed_in: Browser, service: Process) -> None:
     publish(service, "alerts", "<script>alert(3)</script>", HOSTILE)
-    signed_in.open(service.url + "/live")
+    signed_in.open(service.url + LIVE_ALERTS)
     signed_in.wait_for("<img src=x onerror=alert(1)>")
     signed_in.find("#live a").click()
     signed_in.wait_for("<script>alert(2)</script>")
@@ -178,7 +180,7 @@ def test_subscriptions_are_found_while_somebody_types(signed_in: Browser, servic
 
 
 def test_the_live_view_pauses_and_goes_on(signed_in: Browser, service: Process) -> None:
-    signed_in.open(service.url + "/live")
+    signed_in.open(service.url + LIVE_ALERTS)
     alert = "<alert xmlns='urn:oasis:names:tc:emergency:cap:1.2'><note>{}</note></alert>"
     signed_in.find("#pause").click()
     publish(service, "alerts", "paused", alert.format("While it paused"))
@@ -190,7 +192,7 @@ def test_the_live_view_pauses_and_goes_on(signed_in: Browser, service: Process) 
 
 
 def test_the_live_view_can_leave_out_what_nobody_asked_for(signed_in: Browser, service: Process) -> None:
-    signed_in.open(service.url + "/live")
+    signed_in.open(service.url + LIVE_ALERTS)
     signed_in.find("input[name='matched']").click()
     signed_in.find(".filter button").click()
     signed_in.wait_for("1 subscription", "#live")
@@ -204,7 +206,7 @@ def test_the_live_view_can_leave_out_what_nobody_asked_for(signed_in: Browser, s
 
 
 def test_the_live_view_goes_on_after_an_interruption(signed_in: Browser, service: Process) -> None:
-    signed_in.open(service.url + "/live")
+    signed_in.open(service.url + LIVE_ALERTS)
     alert = "<alert xmlns='urn:oasis:names:tc:emergency:cap:1.2'><note>{}</note></alert>"
     publish(service, "alerts", "before", alert.format("Before"))
     signed_in.wait_for("Before", "#live li:first-child")
