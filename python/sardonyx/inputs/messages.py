@@ -147,6 +147,9 @@ class MessageReader:
     """Whether a header with an unreadable time is a fault. Otherwise the time of the transport counts."""
     empty_fault: str | None = "the record has no value"
     """The text of the fault of a message without a body. None leaves that message to the parser."""
+    arrival_streams: Collection[str] = ()
+    """The streams that store no time of a message. Their messages get none, so that a source knows that it cannot rely
+    on the time to recognise a redelivery."""
 
     def read(
         self, body: bytes | str | None, headers: Mapping[str, str], name: str, *, key: bytes | None = None,
@@ -175,6 +178,8 @@ class MessageReader:
         # Sites and the prefilter repeat a time of the transport in `arrival-time`.
         is_of_transport = stated is None if arrival is None else timestamp == arrival
         if is_of_transport and (stream or self.stream) in self.dated_streams:
+            timestamp = None
+        if (stream or self.stream) in self.arrival_streams:
             timestamp = None
 
         document_id, is_by_key = headers.get("document-id"), False

@@ -60,6 +60,8 @@ class Streams(NamedTuple):
     """They get each call of `warn`: the document, the topic, the message and the subscription."""
     filtered: set[str | None]
     """The streams that have got documents from a prefilter or a site, which leave out unwanted ones. It only grows."""
+    by_arrival: set[str]
+    """The streams whose clock is arrival. It only grows."""
 
     @property
     def known(self) -> dict[str, StreamRules]:
@@ -84,6 +86,7 @@ class Streams(NamedTuple):
             {},
             [],
             set(),
+            {name for name, stream in streams if stream.clock == "arrival"},
         )
 
     def warn(

@@ -5,10 +5,10 @@ from __future__ import annotations
 import os
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Any, Self
+from typing import Any, Literal, Self
 
 import yaml
-from pydantic import Field
+from pydantic import Field, model_validator
 
 from sardonyx.errors import SettingsError
 from sardonyx.publishing.quotas import Quotas
@@ -27,6 +27,12 @@ class StreamRules(Settings, frozen=True):
 
     profile: str | None = Field(default=None, description="The format of its documents, such as `cap`.")
     keep_days: float | None = Field(default=30, gt=0, description="Retention of documents, in days. `null`: unlimited.")
+    clock: Literal["document", "arrival"] = Field(
+        default="document",
+        description="The time of its documents in joins. `document`: the timestamp that a document or its message "
+        "brings, if any. `arrival`: always the time at which the service takes it. Choose that for invoices and "
+        "bank statements.",
+    )
     events: bool | None = Field(
         default=None,
         description="Whether equal messages are separate events. A retry then needs an id or an idempotency key. "
@@ -68,6 +74,16 @@ class PublishingSettings(Settings, frozen=True):
         "folder 64 MiB, and 1 MiB for a tenant.",
     )
     broker: BrokerSettings = Field(default_factory=BrokerSettings, description="How documents are matched.")
+
+    @model_validator(mode="after")
+    def _streams_have_one_clock(self) -> Self:
+        for name in self.broker.joins.timestamps or ():
+            if self.stream(name).clock == "arrival":
+                raise SettingsError(
+                    f"streams.{name}.clock is arrival, but broker.joins.timestamps names a time in the documents of "
+                    "that stream; remove one of the two"
+                )
+        return self
 
     @property
     def is_in_data_folder(self) -> bool:

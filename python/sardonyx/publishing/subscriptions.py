@@ -72,7 +72,8 @@ class LiveSubscriptions:
     def load_streams(self) -> None:
         """Take note of the streams to which feeds were added. One that the settings lack has its stored ones."""
         streams = self.streams
-        for name, profile, keep_days in feeds.streams(self.store):
+        for added in feeds.streams(self.store):
+            name, profile, keep_days = added.stream, added.profile, added.keep_days
             if profile is not None and name not in streams.settings.streams:
                 self._profiles[name] = own = Profile.load(profile)
                 streams.followed.update([name] if own.document.references else [])

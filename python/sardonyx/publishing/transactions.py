@@ -19,6 +19,7 @@ from sardonyx.inputs.parsed import parsed
 from sardonyx.model import Document
 from sardonyx.publishing.areas.parts import PartSelector
 from sardonyx.publishing.batch import Batch
+from sardonyx.publishing.clocks import with_clock_advice
 from sardonyx.publishing.conditions import without_bystanders
 from sardonyx.publishing.delayed import DelayedMatching
 from sardonyx.publishing.identity import Incoming, backlog_of
@@ -119,6 +120,7 @@ class Transactions:
             recipients = Recipients(references, population.areas, self.parts, transaction.policy.keys_of)
             policy = transaction.policy._replace(select=recipients.select, backlog_of=backlog_of)
             policy = self._for_notices(policy, prepared.documents, also)
+            match = partial(self._match_with_advice, match)
             published = prepared.publish(transaction._replace(policy=policy), match, references, recipients)
             if references.lookup.has_rivals:
                 self._settle.append(partial(prepared.settle, published, references.lookup, recipients))
@@ -143,6 +145,7 @@ class Transactions:
                 lookup.add_letters(by_id[document.document_id], undecided)
             return ids
 
+        matches = with_clock_advice(self._population.streams, documents, matches)
         return transaction._replace(policy=transaction.policy._replace(select=select)).joined(documents, by_id, matches)
 
     def committed(self) -> None:
@@ -159,6 +162,9 @@ class Transactions:
             self._population.with_lookups.release()
             self._population.refresh()
             self.suspender.release()
+
+    def _match_with_advice(self, match: Matcher, documents: Sequence[Document]) -> Matches:
+        return with_clock_advice(self._population.streams, documents, match(documents))
 
     def _has_rule(self, once_per: Collection[str], subscription_ids: pa.Array) -> bool:
         """Whether one of some subscriptions has `once_per` or an area."""

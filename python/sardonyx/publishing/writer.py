@@ -17,6 +17,7 @@ from sardonyx.joins.extraction import stated_times
 from sardonyx.joins.undated import ArrivalClock, is_undated
 from sardonyx.model import DeadLetter, Document, from_microseconds, to_microseconds
 from sardonyx.publishing.batch import independent_runs
+from sardonyx.publishing.clocks import apply_clocks
 from sardonyx.publishing.delayed import DelayedMatching
 from sardonyx.publishing.demand import Demand
 from sardonyx.publishing.identity import Incoming
@@ -52,7 +53,7 @@ class Witness(NamedTuple):
     number: int
     stream: str | None
     time_us: int | None
-    """Its event time; None if the XPath of its stream finds none."""
+    """Its event time; None if the XPath of its stream finds none, or if the stream's clock is arrival."""
 
 
 OnStored = Callable[[sa.Connection, list[int], list[Witness]], None]
@@ -272,9 +273,14 @@ class Writer:
         return published
 
     def _dated(self, run: Sequence[Document], for_joins: Sequence[int]) -> list[Document]:
-        """Documents for joins get the time of their arrival, if they say none."""
-        dated = list(run)
-        if undated := [at for at in for_joins if is_undated(run[at], self._settings.broker.joins)]:
+        """Documents for joins get the time of their arrival, if they say none.
+
+        Where the stream's clock is arrival they stay undated, since only the service can stamp all inputs in order.
+        """
+        streams = self._population.streams
+        dated = list(apply_clocks(streams, run))
+        stamped_here = (at for at in for_joins if run[at].stream not in streams.by_arrival)
+        if undated := [at for at in stamped_here if is_undated(run[at], self._settings.broker.joins)]:
             first_us = self._arrivals.stamp(to_microseconds(self._tenants.now()), len(undated))
             for time_us, at in enumerate(undated, first_us):
                 dated[at] = replace(run[at], timestamp=from_microseconds(time_us))

@@ -6,6 +6,7 @@ import asyncio
 import time
 from collections import deque
 from collections.abc import Callable, Sequence
+from concurrent.futures import Future
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -30,6 +31,12 @@ class _Waiting(Generic[_Request, _Result]):
     is_retry: bool = False
 
 
+@dataclass(slots=True)
+class _Call:
+    work: Callable[[], object]
+    outcome: Future[None]
+
+
 class GroupCommit(Generic[_Request, _Result]):
     """What comes while a group is being written is the next group.
 
@@ -49,7 +56,7 @@ class GroupCommit(Generic[_Request, _Result]):
         written once more, alone; a request that was alone already only if the error `is_transient`.
         """
         self._thread, self._write, self._on_commit, self._is_transient = thread, write, on_commit, is_transient
-        self._waiting: deque[_Waiting[_Request, _Result]] = deque()
+        self._waiting: deque[_Waiting[_Request, _Result] | _Call] = deque()
         self.waiting_bytes = 0
         """The size of the requests that the thread has not begun with."""
         self._loop: asyncio.AbstractEventLoop | None = None
@@ -61,10 +68,19 @@ class GroupCommit(Generic[_Request, _Result]):
         answer = loop.create_future()
         self._waiting.append(_Waiting(request, items, size, answer))
         self.waiting_bytes += size
+        self._start(loop)
+        return answer
+
+    def call_in_turn(self, work: Callable[[], object]) -> asyncio.Future[None]:
+        """Queue a call on the thread, after all earlier requests and before all later ones. It is not retried."""
+        self._waiting.append(call := _Call(work, Future()))
+        self._start(asyncio.get_running_loop())
+        return asyncio.wrap_future(call.outcome)
+
+    def _start(self, loop: asyncio.AbstractEventLoop) -> None:
         if self._loop is None or self._loop.is_closed():
             self._loop = loop
             loop.call_soon(self._write_next, loop)  # requests that came together share the first group
-        return answer
 
     async def drain(self) -> None:
         """Wait until all requests are answered."""
@@ -76,9 +92,15 @@ class GroupCommit(Generic[_Request, _Result]):
             self._loop = None
             return
         first = self._waiting.popleft()
+        if isinstance(first, _Call):
+            self._post_call(loop, first)
+            return
         group, requests, items, size = [first], [first.request], first.items, first.size
         while self._waiting and not first.is_retry and items < _GROUP_ITEMS and size < _GROUP_BYTES:
-            group.append(further := self._waiting.popleft())
+            if isinstance(further := self._waiting[0], _Call):
+                break
+            self._waiting.popleft()
+            group.append(further)
             requests.append(further.request)
             items, size = items + further.items, size + further.size
         self.waiting_bytes -= size
@@ -86,6 +108,14 @@ class GroupCommit(Generic[_Request, _Result]):
             self._thread.post(partial(self._write_group, loop, group, requests))
         except RuntimeError as error:  # the thread is closed
             loop.call_soon(self._fail, loop, group, error)
+
+    def _post_call(self, loop: asyncio.AbstractEventLoop, call: _Call) -> None:
+        if call.outcome.set_running_or_notify_cancel():
+            try:
+                self._thread.post_with_outcome(call.work, call.outcome)
+            except RuntimeError as error:  # the thread is closed
+                call.outcome.set_exception(error)
+        loop.call_soon(self._write_next, loop)  # the thread keeps the order
 
     def _write_group(
         self, loop: asyncio.AbstractEventLoop, group: list[_Waiting[_Request, _Result]], requests: list[_Request]

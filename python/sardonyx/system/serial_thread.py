@@ -43,6 +43,11 @@ class SerialThread:
     def call(self, work: _Work) -> None:
         """Queue a call and wait for it. Raises what the call raises, and `RuntimeError` after `close`."""
         outcome: Future[None] = Future()
+        self.post_with_outcome(work, outcome)
+        outcome.result()
+
+    def post_with_outcome(self, work: _Work, outcome: Future[None]) -> None:
+        """Queue a call whose end or error completes `outcome`. Raises `RuntimeError` after `close`."""
 
         def run() -> None:
             try:
@@ -53,7 +58,6 @@ class SerialThread:
                 outcome.set_result(None)
 
         self.post(run)
-        outcome.result()
 
     def close(self) -> None:
         """Wait for the queued calls, and end the thread."""

@@ -24,6 +24,7 @@ from sardonyx.joins.extraction import stated_times, with_tree_for_time
 from sardonyx.model import DeadLetter, Document
 from sardonyx.profiles import Profile
 from sardonyx.profiles.naming import Content, Handling, contents_of, handling_of
+from sardonyx.publishing.clocks import apply_clocks
 from sardonyx.publishing.identity import Incoming, causal_order, content_id, fingerprint, shortened, was_wrapped
 from sardonyx.publishing.intake.columns import identified, with_stated_ids
 from sardonyx.publishing.intake.decoding import Decoder
@@ -150,7 +151,10 @@ class Reader:
     def message_reader(self, options: MessageReader, stream: str | None) -> MessageReader:
         """A reader with the `options` of a protocol, for a source of a stream. Does not block."""
         dated = frozenset(self._settings.broker.joins.timestamps or ())
-        return replace(options, stream=stream, dated_streams=dated, event_streams=self.events.streams)
+        by_arrival = self.references.streams.by_arrival
+        return replace(
+            options, stream=stream, dated_streams=dated, event_streams=self.events.streams, arrival_streams=by_arrival
+        )
 
     def decoder(
         self, name: str, stream: str | None, record: str | None, skips_repeated_records: bool | None
@@ -232,11 +236,15 @@ class Reader:
                 # An envelope changes while most of its contents stay, and these are not news.
                 found += [Brought(it, 0 if was_wrapped(it) else message.since, message.partition) for it in documents]
         if reads_times and self._joins.has_joins:
-            for at, time_us in stated_times(self._settings.broker, [each.document for each in found]).items():
+            for at, time_us in self.event_times([each.document for each in found]).items():
                 found[at] = Brought(*found[at][:3], time_us)
         if is_polled:
             found.sort(key=lambda each: math.inf if each.time_us is None else each.time_us)
         return [found[at] for at in causal_order([each.document for each in found])], refused, by_content
+
+    def event_times(self, documents: Sequence[Document]) -> dict[int, int]:
+        """By position, the timestamps in microseconds of the documents that joins will not time by their arrival."""
+        return stated_times(self._settings.broker, apply_clocks(self.references.streams, documents))
 
     def _outlines(self, message: Message, stream: str | None, policy: Policy) -> list[Outline]:
         """What a prefilter has sent in place of unwanted alerts, with the ids that these would have."""

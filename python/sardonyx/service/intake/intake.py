@@ -9,7 +9,6 @@ from datetime import datetime
 from typing import NamedTuple
 
 from sardonyx.inputs.messages import Message
-from sardonyx.joins.extraction import stated_times
 from sardonyx.joins.reception import is_too_far_ahead
 from sardonyx.model import DeadLetter, Document
 from sardonyx.publishing.intake.decoding import Decoder
@@ -77,7 +76,7 @@ class Intake(Reader):
         """Those of some documents that a join reads, and that state no timestamp for it."""
         if not (documents and self._joins.has_joins):
             return []
-        dated = stated_times(self._settings.broker, documents)
+        dated = self.event_times(documents)
         undated = [each for at, each in enumerate(documents) if at not in dated]
         return [undated[at] for at in self._joins.readers(undated)]
 

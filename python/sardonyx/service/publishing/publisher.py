@@ -137,6 +137,10 @@ class Publisher:
         """Do something while nothing is published, and wait for it."""
         self._thread.call(work)
 
+    def in_turn(self, work: Callable[[], object]) -> asyncio.Future[None]:
+        """As `between`, for the event loop: after the documents that wait now, and before any that come later."""
+        return self._groups.call_in_turn(work)
+
     async def settle(self) -> None:
         """Wait until the documents that wait now are written, or on their way through the publishing thread."""
         if self._groups.waiting_bytes:
@@ -175,18 +179,20 @@ class Publisher:
         """
         start = notified = 0
         while start < len(page.documents):
-            join = partial(self._join_stored_once, page.documents[start:], page.times_us[start:])
+            join = partial(self._join_stored_once, page.documents[start:], page.times_us[start:], page.stamps)
             count, more = retried(partial(around_refusals, join))
             start, notified = start + count, notified + more
         return notified
 
-    def _join_stored_once(self, stored: Sequence[tuple[int, Document]], times_us: Sequence[int]) -> tuple[int, int]:
+    def _join_stored_once(
+        self, stored: Sequence[tuple[int, Document]], times_us: Sequence[int], stamps: Mapping[int, datetime]
+    ) -> tuple[int, int]:
         """One transaction; returns how many of the first documents it has joined, and their notifications."""
         self.repair()
         now = datetime.now(UTC)
         documents = next(runs([replace(each, arrival=now) for _, each in stored]))
         numbers = [number for number, _ in stored[: len(documents)]]
-        is_dated = {each.stream or "": True for each in documents}
+        is_dated = {each.stream or "": each.stream not in self._population.streams.by_arrival for each in documents}
         self.timekeeper.pauses.note_documents(is_dated)
         self._catch_up_pauses(is_dated.keys())
         declared_us = [time_us for each, time_us in zip(documents, times_us, strict=False) if each.timestamp is None]
@@ -195,6 +201,7 @@ class Publisher:
             count, matches = self._join(reports, documents, numbers, now)
             with self._transaction() as transaction:
                 uptime.save_dated(transaction.connection, self.timekeeper.pauses.unsaved)
+                pipelines.save_stamps(transaction.connection, numbers[:count], stamps)
                 notified = self._transactions.joined(transaction, documents[:count], numbers[:count], matches)
                 pipelines.mark_joined(transaction.connection, numbers[:count])
         self.timekeeper.pauses.unsaved.clear()

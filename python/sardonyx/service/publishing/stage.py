@@ -16,6 +16,7 @@ from functools import partial
 from sardonyx.joins.output import JoinWarning
 from sardonyx.joins.undated import ArrivalClock, is_undated
 from sardonyx.model import Document, from_microseconds, to_microseconds
+from sardonyx.publishing.clocks import apply_clocks
 from sardonyx.publishing.delayed import DelayedMatching
 from sardonyx.publishing.intake.columns import as_objects
 from sardonyx.publishing.subscriptions import LiveSubscriptions
@@ -96,6 +97,8 @@ class Publishing:
     def start(self, on_timed: Callable[[int], None]) -> None:
         """Begin to count time, once the store is claimed. `on_timed` is that of `Publisher`."""
         self._publisher.on_timed = on_timed
+        undated = dict.fromkeys(self.population.streams.by_arrival, False)  # the last run may have had other clocks
+        self._publisher.between(partial(self.timekeeper.pauses.note_documents, undated))
         self._publisher.between(self.timekeeper.start)
 
     async def pass_time(self, on_fired: Callable[[], object]) -> None:
@@ -202,15 +205,32 @@ class Publishing:
             await asyncio.to_thread(self.check_room)
         if self._has_new_rule:
             self._has_new_rule = start_id_rule(self.store, records=True)
-        return await self._enqueue(documents, read=read)
+        return await self._enqueue(apply_clocks(self.population.streams, documents), read=read)
 
     async def join_stored(self, page: Unjoined) -> None:
-        """Give the joins some documents that a pipeline has stored."""
+        """Give the joins some documents that a pipeline has stored. The undated ones arrive now."""
+        page = self._stamped(page)
 
         def join() -> None:
             self._publisher.on_timed(self._publisher.join_stored(page))
 
-        await asyncio.to_thread(self._publisher.between, join)
+        # Documents must reach the joins in the order of their stamps, or they would make each other late.
+        await self._publisher.in_turn(join)
+
+    def _stamped(self, page: Unjoined) -> Unjoined:
+        """A page whose undated documents have the current time, and are therefore its last ones."""
+        settings = self.settings.broker.joins
+        undated = {number: document for number, document in page.documents if is_undated(document, settings)}
+        if not undated:
+            return page
+        rows = [row for row in zip(page.documents, page.times_us, strict=True) if row[0][0] not in undated]
+        first_us, stamps = self._arrivals.stamp(to_microseconds(self.clock.now()), len(undated)), {}
+        for time_us, (number, document) in enumerate(undated.items(), first_us):
+            stamps[number] = from_microseconds(time_us)
+            rows.append(((number, replace(document, timestamp=stamps[number])), time_us))
+        return page._replace(
+            documents=[numbered for numbered, _ in rows], times_us=[time_us for _, time_us in rows], stamps=stamps
+        )
 
     def _enqueue(
         self, documents: Sequence[Document], also: Mapping[str, Sequence[str]] | None = None, read: Read | None = None

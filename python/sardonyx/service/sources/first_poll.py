@@ -78,7 +78,7 @@ class FirstPoll:
                 marked.append(read)
             else:
                 marked.append(replace(read, backlog_of=self._key))
-        self._report_undated([each for each in marked if backlog_of(each) and each.timestamp is None])
+        self._report_undated([each for each in marked if backlog_of(each)])
         return marked
 
     def _report_undated(self, withheld: Sequence[Document]) -> None:
@@ -88,6 +88,11 @@ class FirstPoll:
                 "joins read documents of the backlog that have no timestamp, and take them for new, so absences may be "
                 "reported for old documents. Name their timestamps in broker.joins.timestamps"
             )
+            if read[0].stream in self._references.streams.by_arrival:
+                text = (
+                    "the stream has `clock: arrival`, so joins take the documents of the backlog for new ones: they "
+                    "count towards totals, and absences may be reported for them"
+                )
             self._reporter.event("source-warning", text, cause="undated backlog", count=len(read))
 
     def _follows_stored(self, document: Document) -> bool:

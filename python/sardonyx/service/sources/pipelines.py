@@ -102,9 +102,11 @@ class PipelineSource(Source):
         if self.other_streams != self._named.names:
             self.other_streams = self._named.names
             self._shared.intake.note_new_inputs()
+        by_arrival = self._shared.intake.references.streams.by_arrival
+        has_dated = any(document.stream not in by_arrival for _, document in page.documents)
         # A topic's batch is all that it had at one moment, so no earlier document is left. The last page waits for the
         # next look at the topic, like the documents of a source that the service reads.
-        if self._start is not None and page.has_more and state.completed_until is not None:
+        if self._start is not None and has_dated and page.has_more and state.completed_until is not None:
             read_us = min(page.times_us[0], to_microseconds(state.completed_until))
             self._input.largest_us = max(read_us, self._input.largest_us or read_us)
         # Of a job, only reports count as progress: if it never catches up, its hold must end.

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping, Sequence
+from datetime import datetime
 from itertools import accumulate
+from types import MappingProxyType
 from typing import NamedTuple
 
 import sqlalchemy as sa
@@ -14,7 +16,18 @@ from sardonyx.store import Store, tables
 from sardonyx.store.pipelines import Key, Options, Pipeline, load_in, replace_offsets
 from sardonyx.store.reading import history
 
-__all__ = ["Start", "Unjoined", "apply_options", "grant", "keys", "mark_joined", "remove", "revoke", "unjoined"]
+__all__ = [
+    "Start",
+    "Unjoined",
+    "apply_options",
+    "grant",
+    "keys",
+    "mark_joined",
+    "remove",
+    "revoke",
+    "save_stamps",
+    "unjoined",
+]
 
 _PAGE_ROWS, _PAGE_BYTES = 500, 16 * 2**20
 _queued = tables.pipeline_document.c
@@ -36,6 +49,8 @@ class Unjoined(NamedTuple):
     """With their numbers."""
     times_us: list[int]
     has_more: bool
+    stamps: Mapping[int, datetime] = MappingProxyType({})
+    """By number, the arrival times that the service has given to undated documents, and that the store still lacks."""
 
 
 def keys(store: Store) -> list[Key]:
@@ -97,6 +112,12 @@ def unjoined(store: Store, key: Key, batches: int | None) -> Unjoined:
         count = max(sum(total <= _PAGE_BYTES for total in accumulate(row[2] for row in rows[:_PAGE_ROWS])), 1)
         documents = history.documents_in(connection, [row.document for row in rows[:count]])
     return Unjoined(documents, [row.time_us for row in rows[:count]], len(rows) > count)
+
+
+def save_stamps(connection: sa.Connection, numbers: Sequence[int], stamps: Mapping[int, datetime]) -> None:
+    """Store the `Unjoined.stamps` of some documents in the transaction that joins them, since a replay needs them."""
+    if rows := [{"stamped": number, "timestamp": stamps[number]} for number in numbers if number in stamps]:
+        connection.execute(sa.update(tables.document).where(tables.document.c.number == sa.bindparam("stamped")), rows)
 
 
 def mark_joined(connection: sa.Connection, numbers: Sequence[int]) -> None:

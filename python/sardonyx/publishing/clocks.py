@@ -1,0 +1,76 @@
+"""The clock of a stream: whether its documents keep the time that they bring, or are timed by their arrival.
+
+Under `clock: arrival`, a document loses its timestamp before it is stored. From then on it is an ordinary undated
+document, which the service stamps just before the joins get it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+import pyarrow as pa
+
+from sardonyx.inputs.columns import DocumentColumns
+from sardonyx.model import DeadLetter, Document
+from sardonyx.publishing.identity import Incoming, incoming
+from sardonyx.publishing.references import Streams
+from sardonyx.store.matching import Matches
+
+__all__ = ["apply_clocks", "arrival_setting", "with_clock_advice"]
+
+_LATENESS_ADVICE = ". If it repeats an earlier document"
+"""Begins the last sentence of the core's message about a late document."""
+
+
+def apply_clocks(streams: Streams, documents: Sequence[Document]) -> Sequence[Document]:
+    """The documents, without a timestamp where their stream's clock is arrival. Thread-safe; does not block."""
+    if not (by_arrival := streams.by_arrival):
+        return documents
+    if isinstance(documents, DocumentColumns):
+        if documents.stream not in by_arrival:
+            return documents
+        return replace(documents, times_us=pa.nulls(len(documents), pa.int64()))
+    return [
+        replace(document, timestamp=None) if document.timestamp and document.stream in by_arrival else document
+        for document in documents
+    ]
+
+
+def arrival_setting(streams: Streams, stream: str) -> str:
+    """A phrase that tells the operator how to make arrival the clock of a stream."""
+    added = None if stream in streams.settings.streams else streams.added.get(stream)
+    # An entry in the settings file replaces all stored settings of the stream.
+    profile = f"`profile: {added.profile}` and " if added and added.profile else ""
+    return f"set {profile}`clock: arrival` under `streams.{stream}` in the service's settings"
+
+
+def with_clock_advice(streams: Streams, documents: Sequence[Document], matches: Matches) -> Matches:
+    """Name the setting `clock` in the dead letters of the documents that a profile's date has made late."""
+    late_ids = {letter.document_id for letter in matches.letters if letter.kind == "late_document"}
+    if not late_ids:
+        return matches
+    stream_by_id = {
+        document.document_id: document.stream
+        for document in documents
+        if document.document_id in late_ids and _has_profile_date(streams, document)
+    }
+
+    def advised(letter: DeadLetter) -> DeadLetter:
+        if letter.kind != "late_document" or not (stream := stream_by_id.get(letter.document_id or "")):
+            return letter
+        advice = (
+            "That timestamp is the date that the profile finds in the document. If documents do not arrive in the "
+            f"order of their dates, {arrival_setting(streams, stream)}; for a slight disorder, raise "
+            "`broker.joins.lateness`"
+        )
+        return replace(letter, message=f"{letter.message.partition(_LATENESS_ADVICE)[0]}. {advice}")
+
+    matches.letters = [advised(letter) for letter in matches.letters]
+    return matches
+
+
+def _has_profile_date(streams: Streams, document: Document) -> bool:
+    read = incoming(document, streams.profile(document.stream), streams.settings.broker.limits)
+    facts = read.facts if isinstance(read, Incoming) else None
+    return facts is not None and facts.timestamp is not None and facts.timestamp == document.timestamp
