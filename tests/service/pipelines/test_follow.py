@@ -47,6 +47,7 @@ def query_of(*triggers: list[Any], replays: bool = False, trigger: str = "Proces
     running.trigger().toString.return_value, running.trigger().intervalMs.return_value = trigger, 0
     running.sparkSession().sessionState().conf().streamingNoDataProgressEventInterval.return_value = 10_000
     running.analyzedPlan().collectLeaves().iterator().hasNext.return_value = False
+    running.sources().distinct().iterator().hasNext.return_value = False
     return query
 
 

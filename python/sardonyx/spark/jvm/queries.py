@@ -9,6 +9,7 @@ from pyspark.sql import SparkSession
 from pyspark.sql.streaming.query import StreamingQuery
 
 from sardonyx.spark.jvm.access import items, java_class, private
+from sardonyx.spark.jvm.kafka_source import KafkaSource
 from sardonyx.spark.jvm.plans import FileReading, options_of, readings_in
 from sardonyx.spark.jvm.sources import LimitedSource
 from sardonyx.spark.portability import Py4JError
@@ -109,6 +110,15 @@ class Execution:
             if is_limited and (end := self._java.availableOffsets().get(source)).isDefined():
                 found.append(LimitedSource(spark, source, end.get()))
         return found
+
+    @private("inspecting the sources of a streaming query")
+    def kafka_sources(self) -> dict[int, KafkaSource]:
+        """Its Kafka sources, by their index among the sources of its progress."""
+        return {
+            index: KafkaSource(SparkSession.active(), self._java, source)
+            for index, source in enumerate(items(self._java.sources().distinct()))
+            if source.getClass().getSimpleName() == "KafkaMicroBatchStream"
+        }
 
 
 def import_state_protocol() -> None:

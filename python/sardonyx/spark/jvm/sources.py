@@ -10,7 +10,7 @@ from pyspark.sql import SparkSession
 from sardonyx.spark.jvm.access import compiled, private
 from sardonyx.spark.portability import Py4JError
 
-__all__ = ["LimitedSource", "Partition"]
+__all__ = ["LimitedSource", "Partition", "kafka_offsets"]
 
 Partition = tuple[str, int]
 
@@ -29,10 +29,10 @@ class LimitedSource:
     def partitions_behind(self) -> list[Partition]:
         """Of a `KafkaMicroBatchStream`: the partitions that have records after this batch."""
         try:
-            latest = _offsets(self._source.reportLatestOffset())
+            latest = kafka_offsets(self._source.reportLatestOffset())
         except Py4JError:  # a batch that is replayed after a restart has not asked Kafka, and Spark fails on a null
             latest = {}
-        return [each for each, offset in _offsets(self._end).items() if offset < latest.get(each, offset + 1)]
+        return [each for each, offset in kafka_offsets(self._end).items() if offset < latest.get(each, offset + 1)]
 
     @private("finding unread files")
     def last_file(self) -> object | None:
@@ -51,7 +51,7 @@ class LimitedSource:
         return bool(compiled(self._context, "UnreadFiles").wasRead(self._source, file))
 
 
-def _offsets(offset: Any) -> dict[Partition, int]:
+def kafka_offsets(offset: Any) -> dict[Partition, int]:
     """From one of Spark's `KafkaSourceOffset`, which may be null."""
     topics = {} if offset is None else json.loads(offset.json())
     return {(topic, int(number)): end for topic, ends in topics.items() for number, end in ends.items()}

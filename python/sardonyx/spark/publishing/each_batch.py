@@ -7,7 +7,6 @@ import os
 import threading
 import time
 import weakref
-from collections import defaultdict
 from collections.abc import Mapping
 from contextlib import suppress
 from datetime import UTC, datetime
@@ -188,7 +187,7 @@ class PublishEachBatch:
         progress is exact for Kafka. Files and Delta tables count as read only when a trigger finds nothing new.
         Raises the query's error, and `SettingsError` as a batch does.
         """
-        progress = _Progress(self._before_query if Execution.of(query).is_available_now() else None)
+        progress = _Progress(query, self._before_query if Execution.of(query).is_available_now() else None)
         reported_at, known_at, has_ended = -HEARTBEAT_S, time.monotonic(), False
         unsent: dict[str, Any] = {"interval_seconds": Execution.of(query).progress_interval_s()}
         try:
@@ -238,11 +237,11 @@ class PublishEachBatch:
 class _Progress:
     """Finds the latest moment at which all sources of a query had nothing that is not published by now."""
 
-    def __init__(self, listed_at: datetime | None) -> None:
+    def __init__(self, query: StreamingQuery, listed_at: datetime | None) -> None:
         """`listed_at` is for a query that reads only what its sources had at its start."""
         self._listed_at = listed_at
         self._seen: str | None = None
-        self._ends: dict[int, KafkaEnds] = defaultdict(KafkaEnds)
+        self._ends = KafkaEnds(query)
         self._read: dict[int, datetime] = {}
         self._until: datetime | None = None
 
@@ -254,7 +253,7 @@ class _Progress:
         moment = min(moment, self._listed_at or moment)
         for at, source in enumerate(progress["sources"]):
             if source["description"].startswith("Kafka"):
-                read = self._ends[at].reached(moment, source)
+                read = self._ends.reached(moment, source, at)
             else:
                 read = moment if source["startOffset"] == source["endOffset"] or shows_no_backlog(source) else None
             if read is not None:

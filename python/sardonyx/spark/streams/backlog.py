@@ -3,6 +3,7 @@
 With `maxOffsetsPerTrigger`, a batch takes an equal share of each partition's offsets, not of its time. A partition that
 is behind after a batch holds the watermark at a timestamp from an earlier batch: joins on the executors need the report
 before they have seen their batch. That timestamp is only in memory, so a restart holds the watermark one batch longer.
+A partition is also behind while an open transaction hides records; see `sardonyx.spark.streams.transactions`.
 
 With `maxFilesPerTrigger`, a batch takes files by their modification times, which say nothing about event time. So the
 watermark stays where it is until all files of one listing are read. Files that come meanwhile belong to the next one.
@@ -29,6 +30,7 @@ from sardonyx.spark.joins.timing import JoinTimes
 from sardonyx.spark.jvm.queries import Execution
 from sardonyx.spark.jvm.sources import LimitedSource, Partition
 from sardonyx.spark.portability import Py4JError, is_connect
+from sardonyx.spark.streams.transactions import TransactionHolds
 
 __all__ = ["PARTITION_COLUMNS", "Backlog"]
 
@@ -47,6 +49,7 @@ class Backlog:
         self._joins, self._settings = settings, worker_settings(settings, limits)
         self._behind: list[Partition] = []
         self._read_up_to: dict[Partition, int] = {}
+        self._transactions = TransactionHolds(settings)
         self._last_files: dict[int, object] = {}
         """By the key of a source, the last file of the listing that it is reading."""
         self._clock_us: int | None = None
@@ -57,6 +60,7 @@ class Backlog:
     def progress(self, batch: DataFrame) -> list[InputProgress]:
         """What joins are to be told before a batch. A partition or a folder may carry any stream."""
         self._behind, held = [], list[int | None]()
+        hidden: list[tuple[Partition, int | None]] = []
         if is_connect(batch.sparkSession):
             self._warn(f"Spark Connect does not show how far a source has been read, {_CONSEQUENCE}. {_REMEDY}")
             return []
@@ -69,6 +73,8 @@ class Backlog:
                     held += self._held_by_files(source)
                 else:
                     self._warn(f"{kind} limits its batches and does not show what it leaves, {_CONSEQUENCE}. {_REMEDY}")
+            if execution is not None:
+                hidden = self._transactions.before_batch(execution)
         except (Py4JError, KeyError) as error:
             self._warn(f"cannot see how far Spark has read its sources ({str(error).splitlines()[0]}), {_CONSEQUENCE}")
         if self._behind and not {*PARTITION_COLUMNS} <= {*batch.columns}:
@@ -78,6 +84,10 @@ class Backlog:
                 "these columns, or remove the option maxOffsetsPerTrigger"
             )
         held += map(self._read_up_to.get, self._behind)
+        for partition, reached_us in hidden:
+            held.append(max(filter(None, (reached_us, self._read_up_to.get(partition))), default=None))
+            if {*PARTITION_COLUMNS} <= {*batch.columns}:
+                self._behind.append(partition)
         known = [each for each in held if each is not None]
         return [InputProgress(None, min(known) if len(known) == len(held) else None)] if held else []
 
@@ -99,6 +109,7 @@ class Backlog:
         For a partition that is behind, that is the time of its last document; with several streams, the earliest of
         their last documents. For files it follows from the `times` of the joins, if these are known.
         """
+        self._transactions.after_batch(times)
         if times is not None:
             self._clock_us = max((clock_us for clock_us, _ in times.values() if clock_us is not None), default=None)
         if not self._behind:

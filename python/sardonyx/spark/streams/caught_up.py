@@ -3,38 +3,69 @@
 from __future__ import annotations
 
 import json
-from collections import deque
+import logging
 from collections.abc import Mapping
 from datetime import datetime
 from typing import Any
 
 from pyspark.sql.streaming.query import StreamingQuery
 
+from sardonyx.kafka.high_watermarks import HighWatermarks
+from sardonyx.model import from_microseconds, to_microseconds
+from sardonyx.spark.jvm.access import MissingMemberError
+from sardonyx.spark.jvm.queries import Execution
+from sardonyx.spark.jvm.sources import Partition
+from sardonyx.spark.streams.transactions import CommittedSource, committed_sources
+
 __all__ = ["KafkaEnds", "has_reached", "is_replay", "last_progress", "shows_no_backlog"]
 
-_MOST_PROBES = 1000
+_LOG = logging.getLogger("sardonyx")
 
 _Offsets = Mapping[str, Mapping[str, int]]
 """By topic and partition."""
 
 
 class KafkaEnds:
-    """The ends that Kafka had at some moments, and that no batch has reached yet.
+    """Follows the `HighWatermarks` of the Kafka sources of one run of a query. Not thread-safe.
 
-    By these, a stream that always lags behind Kafka makes progress all the same.
+    By these, a stream that always lags behind Kafka, or behind some open transaction, makes progress all the same.
     """
 
-    def __init__(self) -> None:
-        self._probes: deque[tuple[datetime, _Offsets]] = deque()
+    def __init__(self, query: StreamingQuery | None = None) -> None:
+        """Without a `query`, the latest offsets in the progress count as the high watermarks."""
+        self._query = query
+        self._committed: dict[int, CommittedSource] | None = None
+        self._ends: dict[int, HighWatermarks[Partition]] = {}
 
-    def reached(self, moment: datetime, source: Mapping[str, Any]) -> datetime | None:
-        """Given a source's progress in the batch of a moment: the latest moment whose ends that batch has reached."""
-        if source["latestOffset"] is not None and len(self._probes) < _MOST_PROBES:
-            self._probes.append((moment, source["latestOffset"]))
-        found = None
-        while self._probes and has_reached(source["endOffset"], self._probes[0][1]):
-            found = self._probes.popleft()[0]
-        return found
+    def reached(self, moment: datetime, source: Mapping[str, Any], index: int = 0) -> datetime | None:
+        """The latest moment whose ends a batch has newly reached. Raises `OSError` if the checkpoint is not writable.
+
+        `moment` is the start of the batch, and `source` is the progress of the query's source with this `index`.
+        """
+        latest, offsets = _by_partition(source["latestOffset"]), _by_partition(source["endOffset"])
+        try:
+            committed = self._committed_source(index)
+            hidden = committed.hidden_ends(latest) if committed is not None and latest else {}
+        except MissingMemberError as error:
+            _LOG.warning("the service's joins may take an open Kafka transaction for silence: %s", error)
+            self._committed, committed, hidden = {}, None, {}
+        ends = self._ends.setdefault(index, HighWatermarks()) if committed is None else committed.ends
+        if source["latestOffset"] is not None:
+            ends.add(to_microseconds(moment), latest | hidden)
+        reached_us = None if source["endOffset"] is None else ends.reached(offsets)
+        if committed is not None:
+            committed.save()
+        return None if reached_us is None else from_microseconds(reached_us)
+
+    def _committed_source(self, index: int) -> CommittedSource | None:
+        """Spark creates the sources after the query has started, so they are looked up with its first progress."""
+        if self._committed is None and self._query is not None:
+            self._committed = committed_sources(Execution.of(self._query), "progress")
+        return (self._committed or {}).get(index)
+
+
+def _by_partition(offsets: _Offsets | None) -> dict[Partition, int]:
+    return {(topic, int(number)): end for topic, ends in (offsets or {}).items() for number, end in ends.items()}
 
 
 def has_reached(end: _Offsets | None, latest: _Offsets) -> bool:

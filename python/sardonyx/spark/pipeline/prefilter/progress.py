@@ -46,10 +46,13 @@ class CaughtUp:
         self._limits = {
             name: it for name, it in options.items() if name in ("maxfilespertrigger", "maxbytespertrigger")
         }
-        self._ends = KafkaEnds()
+        self._ends: KafkaEnds | None = None
 
-    def at(self, progress: Mapping[str, Any]) -> datetime | None:
-        """The latest such moment that the JSON of a `StreamingQueryProgress` shows, if any."""
+    def at(self, progress: Mapping[str, Any], query: StreamingQuery | None = None) -> datetime | None:
+        """The latest such moment that the JSON of a `StreamingQueryProgress` shows, if any.
+
+        Only the `query` shows the records behind open Kafka transactions.
+        """
         if not progress["sources"]:
             return None
         source, moment = progress["sources"][0], datetime.fromisoformat(progress["timestamp"])
@@ -57,6 +60,7 @@ class CaughtUp:
         if progress["batchId"] <= self._replayed and not is_idle:
             return None  # its offsets are from before the restart
         if self._format == "kafka":
+            self._ends = self._ends or KafkaEnds(query)
             return self._ends.reached(moment, source)
         return moment if is_idle or self._took_all(source) else None
 
@@ -125,7 +129,7 @@ class ProgressReporter:
         """Report what a running stream has completed. Call it about once a second."""
         if (progress := last_progress(query)) and progress["timestamp"] != self._seen:
             self._seen = progress["timestamp"]
-            until = None if self._interval is None else self._caught_up.at(progress)
+            until = None if self._interval is None else self._caught_up.at(progress, query)
             if until is not None or not self._is_announced:  # the batch may have created the topic
                 self._report(until)
             if self._interval is not None and not self._is_kafka:
@@ -144,14 +148,18 @@ class ProgressReporter:
         """After a stream has ended without an error. With `available_now`, it has all that was there at its start."""
         if self._interval is not None:
             return
-        if self._has_read_all(last_progress(query)):
-            self._report(self._started_at)
-        else:
+        if (progress := last_progress(query)) is None or not self._has_read_all(progress):
             self._warn("the run may have left data unread and reports no progress, so the service's joins wait")
+        elif not self._is_kafka:
+            self._report(self._started_at)
+        elif (until := KafkaEnds(query).reached(self._started_at, progress["sources"][0])) is not None:
+            self._report(until)
+        else:
+            self._warn("an open Kafka transaction may hide records, so the service's joins wait for the next run")
 
-    def _has_read_all(self, progress: Mapping[str, Any] | None) -> bool:
+    def _has_read_all(self, progress: Mapping[str, Any]) -> bool:
         """A stream also ends without an error if another thread stops it."""
-        if progress is None or self._logs.last_planned() > self._logs.last_committed():
+        if self._logs.last_planned() > self._logs.last_committed():
             return False
         if self._is_kafka:
             ends = ((each["endOffset"], each["latestOffset"]) for each in progress["sources"])
