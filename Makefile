@@ -144,7 +144,7 @@ $(VENV)/.imported: $(VENV)/.extras
 	@PYTHONDONTWRITEBYTECODE= nice $(BIN)/python -c 'import pandas, pyarrow.parquet, pydantic_settings, pyspark.worker, rich.syntax'
 	@touch $@
 
-demo: java ## run the Spark pipeline over real astronomical alerts and show what came of it
+demo: java ## match a week of generated orders against 100,000 subscriptions on Spark
 	+@$(PREPARE)
 	+@$(TOGETHER) --silent $(VENV)/.built $(VENV)/.installed $(VENV)/.imported
 	@PYTHONDONTWRITEBYTECODE= SPARK_SUBMIT_OPTS="$(SHORT_JVM) $$SPARK_SUBMIT_OPTS" $(BIN)/sardonyx demo

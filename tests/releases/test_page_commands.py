@@ -101,4 +101,5 @@ def test_command_on_spark(line: str) -> None:
             if endless and printed.startswith("batch 0"):
                 process.send_signal(signal.SIGINT)
     assert process.returncode == (codes.INTERRUPTED if endless else codes.FOUND), output
-    assert ("100 alerts" if "demo" in line else "1 document, 1 matched") in output
+    of_demo = "100 alerts" if "--keep" in line else "100,000 subscriptions"
+    assert (of_demo if "demo" in line else "1 document, 1 matched") in output

@@ -12,16 +12,41 @@ import yaml
 
 pytest.importorskip("pyspark")
 from click.testing import CliRunner
+from lxml import etree
 
-from sardonyx import BrokerSettings, Document, _core
+from sardonyx import Broker, BrokerSettings, Document, _core
 from sardonyx.broker import open_broker
 from sardonyx.cli import main
 from sardonyx.settings import JoinSettings
 from sardonyx.spark import dead_letter_rows, notification_rows
 from sardonyx.spark.demo import has_results
+from sardonyx.workloads import marketplace
 
 REPORTS = {"raised-flags", "signals", "sky-report"}
 MADE = REPORTS | {"located"}
+
+
+def test_the_marketplace_fits_two_screens_and_is_true(spark):
+    done = CliRunner().invoke(main, ["demo"])
+    assert done.exit_code == 0, done.output
+    lines = done.output.splitlines()
+    assert len(lines) <= 48
+    assert max(map(len, lines)) <= 100
+
+    broker = Broker()
+    broker.register_many(entry.subscription for entry in marketplace.subscriptions(100_000))
+    assert len(broker) == 100_000
+    days = [list(marketplace.documents(day, 800)) for day in range(5)]
+    monday = [row for row in broker.publish_many(days[0], together=True) if row.due is None]
+    assert f"{len(days[0]):,} documents -> {len(monday):,} notifications" in done.output
+    names = {document.document_id for documents in days for document in documents}
+    unshipped = {name for name in names if name.replace("order", "shipment") not in names}
+    assert f" {len(unshipped)} orders were not shipped" in done.output
+
+    order = etree.fromstring(re.search(r"<order .*</order>", done.output, re.DOTALL)[0])
+    assert f"order-{order.get('id')}" in unshipped
+    assert order.xpath(re.search(r"A match: .*\n(.*)", done.output)[1])
+    assert f'<label to="{order.get("city")}" pieces="{order.xpath("sum(item/@count)"):.0f}"/>' in done.output
 
 
 def test_the_demonstration_shows_matches_results_and_dead_letters(spark, tmp_path):

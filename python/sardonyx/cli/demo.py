@@ -1,128 +1,128 @@
-"""`sardonyx demo`: the whole way, over real alerts that come with the package."""
+"""`sardonyx demo`: a week of a generated marketplace, matched against many subscriptions on Spark."""
 
 from __future__ import annotations
 
-import inspect
-import tempfile
+import textwrap
+import time
 from collections import Counter
-from importlib.resources import as_file, files
+from collections.abc import Mapping, Sequence
+from datetime import UTC
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
-import yaml
-from rich.console import Console
-from rich.syntax import Syntax
-from rich.table import Table
-from rich.text import Text
 
-from sardonyx.broker import open_broker
 from sardonyx.cli import common
+from sardonyx.cli.demo_tour import show_tour
 from sardonyx.cli.run import load_spark
 from sardonyx.model import Document
-from sardonyx.system.locations import local_path
 
-_EXPLAINED = ("bright-bursts", "Fermi-GBM_Flt_Pos_2014-04-25T00_19_51.97_420077994_75-013.xml")
-"""The subscription and the alert that the demonstration explains."""
+if TYPE_CHECKING:
+    from sardonyx.workloads.marketplace import DescribedSubscription
 
-_RESULT_CHARACTERS = 300
-"""Length of the longest result that is shown as an example."""
+_SUBSCRIPTIONS = 100_000
+_ORDERS_PER_DAY = 800
+_NEXT_STEPS = {
+    "sardonyx serve": "make an alert for a news feed in your browser",
+    "sardonyx match --help": "match your own files",
+    "sardonyx demo --tour": "see real alerts from satellites, dead letters and an explanation",
+    "docs/tutorial.md": "learn the rest in ten minutes",
+}
 
 
 @click.command()
+@click.option("--tour", is_flag=True, help="Show the long tour instead.")
 @click.option("--keep", type=click.Path(file_okay=False, path_type=Path), metavar="FOLDER",
-              help="Keep the results, as Parquet, in this folder.  [default: a temporary one]")  # fmt: skip
-def demo(keep: Path | None) -> None:
-    """Match 100 astronomical alerts against 38 subscriptions on Spark.
+              help="Show the tour, and keep its results as Parquet in this folder.")  # fmt: skip
+def demo(tour: bool, keep: Path | None) -> None:
+    """Match a week of orders against 100,000 subscriptions on Spark.
 
-    The alerts are messages that satellites sent in 2014 and 2018; one was truncated on purpose and one subscription has
-    a mistake, to show dead letters. Three subscriptions are transformations, which make small reports of alerts, and
-    one is a join, of alerts about the same burst. Needs the extra: pip install '.[spark]'.
+    The orders and subscriptions are generated. The demo shows a match, a transformed result, a missing reply and the
+    measured rate. Needs the extra: pip install '.[spark]'.
+
+    The tour matches 100 astronomical alerts against 38 subscriptions. These alerts are real messages of satellites;
+    one was truncated on purpose and one subscription has a mistake, to show dead letters.
 
     \b
     Examples:
       sardonyx demo
-      sardonyx demo --keep results/
+      sardonyx demo --tour --keep results/
     """
-    out = common.console()
-    with common.failures(), as_file(files("sardonyx") / "demo") as data, tempfile.TemporaryDirectory() as scratch:
+    with common.failures():
         load_spark()
-        from sardonyx.spark import demo as pipeline
-        from sardonyx.spark.session import local_session
-
-        results = local_path(keep, "--keep") if keep is not None else Path(scratch) / "results"
-        if pipeline.has_results(data, results):
-            out.print(Text(f"Replacing the results of an earlier demo in {results}"))
-        _head(out, "1. The pipeline: alerts -> one column more -> notifications")
-        out.print(Syntax(inspect.getsource(pipeline.match_alerts), "python", background_color="default"))
-        done = pipeline.run(local_session(), data, results)
-        counts = done.counts
-        out.print(
-            f"{counts['documents']} alerts, {counts['matched_documents']} of them matched: {counts['notifications']} "
-            f"notifications, and {len(done.notifications) - counts['notifications']} of joins"
-        )
-        _head(out, "2. Who gets what")
-        _show_notifications(out, data, done.notifications)
-        _head(out, "3. What transformations made of alerts, and a join of two: one result of each")
-        _show_results(out, done.notifications)
-        _head(out, "4. What could not be processed, and why")
-        out.print(common.refusals("Dead letters", done.dead_letters))
-        _head(out, "5. Why: one subscription and one alert, explained")
-        _explain(out, data)
-        _head(out, "6. Where to go from here")
-        _next_steps(out, data, pipeline.SENT, results if keep is not None else None)
+        if tour or keep is not None:
+            show_tour(keep)
+        else:
+            _show_marketplace()
 
 
-def _head(out: Console, title: str) -> None:
-    out.print(Text(f"\n{title}", "bold"))
+def _show_marketplace() -> None:
+    from sardonyx.spark.demo_marketplace import MarketplaceJobs
+    from sardonyx.spark.session import local_session
+    from sardonyx.workloads import marketplace
+
+    click.echo("Starting Spark ...")
+    spark = local_session()
+    _heading(f"A marketplace with {_SUBSCRIPTIONS:,} subscriptions")
+    click.echo("  Orders and shipments arrive as XML, and each subscription asks for a few of them.")
+    click.echo("  All this data is generated. The results and times come from this run.\n")
+    described = {entry.subscription.subscription_id: entry for entry in marketplace.subscriptions(_SUBSCRIPTIONS)}
+    subscriptions = [entry.subscription for entry in described.values()]
+    counts = Counter(subscription.language for subscription in subscriptions)
+    click.echo(
+        f"  Indexing {counts['xpath']:,} filters, {counts['xquery']} transformations and {counts['xscl']} joins ..."
+    )
+    jobs = MarketplaceJobs(spark, subscriptions)
+
+    days = [list(marketplace.documents(day, _ORDERS_PER_DAY)) for day in range(len(marketplace.DAYS))]
+    notifications, seconds = [], []
+    for name, documents in zip(marketplace.DAYS, days, strict=True):
+        click.echo(f"  {name:<10} {len(documents):,} documents -> ", nl=False)
+        started = time.perf_counter()
+        found = jobs.match(documents)
+        seconds.append(time.perf_counter() - started)
+        click.echo(f"{len(found):,} notifications in {seconds[-1]:.1f} s")
+        notifications += found
+    week = [document for documents in days for document in documents]
+    click.echo("  Joining the week's orders with their shipments -> ", nl=False)
+    absences = jobs.join(week, marketplace.end_of_week())
+    click.echo(f"{len(absences)} orders were not shipped")
+
+    unshipped = {absence["document_id"] for absence in absences}
+    order = min(
+        (document for document in week if document.document_id in unshipped), key=lambda order: len(order.payload)
+    )
+    _show_order(order, [*notifications, *absences], described)
+
+    _heading("Speed")
+    rate = sum(map(len, days[1:])) / sum(seconds[1:])
+    click.echo(f"  {rate:,.0f} documents a second, each against all filters and transformations.")
+    click.echo("  That includes the cost of a Spark job for each day, but not Monday, when the workers started.")
+    _heading("Try next (in a checkout, after: source .venv/bin/activate)")
+    for step, purpose in _NEXT_STEPS.items():
+        click.echo(f"  {step:<24}{purpose}")
 
 
-def _show_notifications(out: Console, data: Path, rows: list[dict[str, Any]]) -> None:
-    counts = Counter(row["subscription_id"] for row in rows)
-    examples = {
-        row["subscription_id"]: row["document_id"] for row in sorted(rows, key=lambda r: r["document_id"], reverse=True)
-    }
-    table = Table(border_style="dim", header_style="bold")
-    table.add_column("subscription", style="green", no_wrap=True)
-    table.add_column("alerts", justify="right")
-    table.add_column("wants", overflow="fold", ratio=1)
-    table.add_column("for example", overflow="ellipsis", no_wrap=True, style="dim", max_width=34)
-    for entry in yaml.safe_load((data / "subscriptions.yaml").read_text(encoding="utf-8"))["subscriptions"]:
-        name = entry["subscription_id"]
-        table.add_row(name, str(counts[name]), Text(entry["description"]), Text(examples.get(name, "")))
-    out.print(table)
+def _show_order(
+    order: Document, notifications: Sequence[Mapping[str, Any]], described: Mapping[str, DescribedSubscription]
+) -> None:
+    """Show an order with one of its notifications in each language."""
+    received = {row["subscription_id"]: row for row in notifications if row["document_id"] == order.document_id}
+    _heading(f"This order of {order.timestamp:%A at %H:%M} concerned {len(received)} of the subscriptions")
+    assert isinstance(order.payload, bytes)
+    click.secho(textwrap.indent(order.payload.decode(), "  "), fg="cyan")
+    examples = {described[name].subscription.language: received[name] for name in sorted(received)}
+    due = examples["xscl"]["due"].astimezone(UTC)
+    for language, title, outcome in (
+        ("xpath", "A match", f"{order.document_id} matches."),
+        ("xquery", "A transformed result", examples["xquery"]["result"]),
+        ("xscl", "A missing reply", f"{order.document_id} had no shipment by {due:%A at %H:%M}."),
+    ):
+        subscription, sentence = described[examples[language]["subscription_id"]]
+        _heading(f'{title}: "{sentence}"')
+        click.secho(textwrap.indent(subscription.query, "  "), dim=True)
+        click.secho(f"  -> {outcome}", fg="green")
 
 
-def _show_results(out: Console, rows: list[dict[str, Any]]) -> None:
-    table = Table(border_style="dim", header_style="bold", show_lines=True)
-    table.add_column("subscription", style="green", no_wrap=True)
-    table.add_column("result", overflow="fold", ratio=1)
-    table.add_column("of the alert", overflow="ellipsis", no_wrap=True, style="dim", max_width=34)
-    made = [row for row in rows if row["result"] is not None and len(row["result"]) <= _RESULT_CHARACTERS]
-    # The longest says most; of equally long ones the last by name.
-    best = {row["subscription_id"]: row for row in sorted(made, key=lambda r: (len(r["result"]), r["document_id"]))}
-    for name, row in sorted(best.items()):
-        # In results ">" is followed by "<" only between tags.
-        table.add_row(name, Text(row["result"].replace("><", ">\n<")), Text(row["document_id"]))
-    out.print(table)
-
-
-def _explain(out: Console, data: Path) -> None:
-    broker, _report = open_broker(data / "subscriptions.yaml")
-    subscription, alert = _EXPLAINED
-    out.print(broker.explain(subscription, Document(alert, (data / "alerts" / alert).read_bytes())))
-
-
-def _next_steps(out: Console, data: Path, sent: str, results: Path | None) -> None:
-    same = f"-s {data / 'subscriptions.yaml'} --timestamp {sent} {data / 'alerts'}"
-    other = f"-s {data / 'subscriptions.yaml'} --subscription-id taurus {data / 'alerts' / _EXPLAINED[1]}"
-    steps = [
-        ("the same without Spark", f"sardonyx match {same}"),
-        ("as JSON lines", f"sardonyx match --json {same}"),
-        ("any other pair", f"sardonyx explain {other}"),
-        ("your own pipeline", "sardonyx run --help"),
-    ]
-    if results is not None:
-        steps.append(("the results", str(results)))
-    for what, command in steps:
-        out.print(Text.assemble((f"{what}:\n", "dim"), f"  {command}"), soft_wrap=True)
+def _heading(title: str) -> None:
+    click.secho(f"\n{title}", bold=True)

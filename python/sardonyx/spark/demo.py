@@ -1,4 +1,4 @@
-"""What `sardonyx demo` runs on Spark, written as a user would write it."""
+"""What `sardonyx demo --tour` runs on Spark, written as a user would write it."""
 
 from __future__ import annotations
 
