@@ -62,6 +62,7 @@ class AddedStream(NamedTuple):
     stream: str
     profile: str | None = None
     keep_days: float | None = None
+    clock: str | None = None
 
 
 def listed(database: Database, tenant: str | None = None) -> list[tuple[AddedFeed, SourceState]]:

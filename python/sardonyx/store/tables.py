@@ -571,6 +571,7 @@ stream = Table(
     Column("stream", Text, primary_key=True),
     Column("profile", Text),
     Column("keep_days", Double),
+    Column("clock", Text),
 )
 """The streams of such feeds. Only one that was made for a feed has settings here, which the settings file outranks."""
 
@@ -802,4 +803,26 @@ Index(
     *(pipeline_document.c[name] for name in ("source_id", "stream", "time_us", "document")),
     sqlite_where=_is_unjoined,
     postgresql_where=_is_unjoined,
+)
+
+join_queue = Table(
+    "sardonyx_join_queue",
+    metadata,
+    Column(
+        "document", NUMBER, ForeignKey("document.number", ondelete="CASCADE"), primary_key=True, autoincrement=False
+    ),
+    Column("tenant", Text, primary_key=True),
+    Column("stream", Text),
+    *(Column(name, NUMBER) for name in ("time_us", "payload_bytes")),
+)
+"""The documents that were too far ahead for a tenant's joins. These joins meet them where an advance names them.
+
+The columns after the key are null once the document is joined. The operator is the empty tenant."""
+
+_is_waiting = join_queue.c.stream.is_not(None)
+Index(
+    "sardonyx_join_queue_waiting",
+    *(join_queue.c[name] for name in ("tenant", "stream", "time_us", "document")),
+    sqlite_where=_is_waiting,
+    postgresql_where=_is_waiting,
 )
