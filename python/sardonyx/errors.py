@@ -286,7 +286,7 @@ class UnknownSubscriptionError(SubscriptionError, KeyError):
 class EvaluationError(SardonyxError):
     """A query that was accepted cannot be evaluated on a document that was accepted."""
 
-    kinds: ClassVar[tuple[str, ...]] = ("evaluation", "once_per")
+    kinds: ClassVar[tuple[str, ...]] = ("evaluation", "once_per", "area")
 
 
 class CostLimitError(EvaluationError):

@@ -38,7 +38,8 @@ def answers(
     """Each portion of a task's documents, in order, followed by its `Tables`.
 
     `names` are those of the columns: `payload`, perhaps `document_id` with `stream`, and any others. `undated` has the
-    text of each `timestamp` that is still to be read. Raises `SettingsError` for a payload of another type.
+    text of each time in the preceding column that is still to be read. Raises `SettingsError` for a payload of another
+    type.
 
     The core answers for a whole portion before it returns, so the next one has as many documents as gave about
     `wanted_bytes` before. It at most doubles: a few documents without results do not admit many with large ones.
@@ -100,19 +101,20 @@ def _ask_without(documents: pa.RecordBatch, refused: _Reasons, ask: Ask) -> Tabl
 
 
 def _with_times(documents: pa.RecordBatch) -> pa.RecordBatch:
-    """Read the texts in `undated` into `timestamp`. Afterwards `undated` says why a text is unreadable."""
+    """Read the texts in `undated` into the preceding column. Afterwards `undated` says why a text is unreadable."""
     names = documents.schema.names
     if "undated" not in names or documents.column("undated").null_count == documents.num_rows:
         return documents
-    times = documents.column("timestamp").to_pylist()
+    name = names[names.index("undated") - 1]
+    times = documents.column(name).to_pylist()
     faults: list[str | None] = [None] * len(times)
     for row, text in enumerate(documents.column("undated").cast(pa.large_binary()).to_pylist()):
         if text is not None:
             try:
                 times[row] = to_microseconds(parse_time(text.decode(errors="replace")))
             except ValueError as error:
-                faults[row] = str(error)
-    dated = documents.set_column(names.index("timestamp"), "timestamp", pa.array(times, pa.int64()))
+                faults[row] = f"in the {name} column, {error}"
+    dated = documents.set_column(names.index(name), name, pa.array(times, pa.int64()))
     return dated.set_column(names.index("undated"), "undated", pa.array(faults, pa.string()))
 
 
@@ -124,7 +126,7 @@ def _unreadable(documents: pa.RecordBatch) -> _Reasons:
     if "undated" in documents.schema.names:
         faults = documents.column("undated")
         for row in np.flatnonzero(faults.is_valid()).tolist():
-            reasons[row] = ("timestamp", f"in the timestamp column, {faults[row]}")
+            reasons[row] = ("timestamp", faults[row].as_py())
     reasons |= _not_utf8(documents, "stream") | _not_utf8(documents, "document_id")
     if (ids := documents.column("document_id")).null_count:
         for row in np.flatnonzero(ids.is_null()).tolist():

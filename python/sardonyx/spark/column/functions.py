@@ -29,6 +29,7 @@ from sardonyx.spark.column.shipping import ShippedIndex
 from sardonyx.spark.column.streams import input_streams, warn_without_stream
 from sardonyx.spark.column.task import ColumnTask, MatchTask, WrappedTask
 from sardonyx.spark.column.udf import column_function, sql_function
+from sardonyx.spark.portability import try_timestamp
 from sardonyx.spark.schemas import MATCHES, REASON
 
 __all__ = ["Matcher", "as_column", "as_text", "dead_letter_rows", "match_counts", "matcher", "notification_rows"]
@@ -126,11 +127,14 @@ class Matcher:
         profile: Mapping[str, Any] | None = None,
         fields: Fields | None = None,
         tallies_fields: bool = True,
+        default_arrival: Column | None = None,
     ) -> Column:
         if stream is None:
             warn_without_stream(self.generation)
-        task = self._task(SparkSession.active(), profile, fields, tallies_fields, tallies_fields and stream is not None)
-        arguments = (as_column(payload), as_text(document_id), as_text(stream), as_microseconds(arrival))
+        times = _arrival_columns(arrival, sf.current_timestamp() if default_arrival is None else default_arrival)
+        tallies = tallies_fields, tallies_fields and stream is not None
+        task = self._task(SparkSession.active(), profile, fields, *tallies, has_arrival_texts=len(times) > 1)
+        arguments = (as_column(payload), as_text(document_id), as_text(stream), *times)
         column: Column = column_function(task)(*arguments)
         return column
 
@@ -141,6 +145,7 @@ class Matcher:
         fields: Fields | None,
         tallies_fields: bool,
         tallies_streams: bool,
+        has_arrival_texts: bool = False,
     ) -> ColumnTask:
         """The driver logs the documents that a `profile` does not recognise, and unseen fields and streams."""
         streams = input_streams(self.generation) if tallies_streams else {}
@@ -151,6 +156,8 @@ class Matcher:
             fields=fields,
             tallies_fields=tallies_fields,
             streams=streams,
+            has_arrival_texts=has_arrival_texts,
+            areas=self._population.areas,
         )
         warns = profile is not None or (fields is not None and tallies_fields) or streams
         return WrappedTask(logging_on_driver(task, spark), task.kind) if warns else task
@@ -186,17 +193,25 @@ def as_text(given: str | Column | None) -> Column:
     return as_column(given).cast("string")
 
 
-def as_microseconds(given: str | Column | datetime | None) -> Column:
-    """A column of timestamps, or one moment, as microseconds since 1970; `current_timestamp()` stands for null."""
-    now = sf.current_timestamp()
-    return sf.unix_micros(now if given is None else sf.coalesce(as_timestamp(given), now))
+def time_columns(given: str | Column | None) -> tuple[Column, Column]:
+    """A user's column of times as microseconds since 1970, and the text of each value that the task must parse.
+
+    Neither expression fails on an invalid value, with ANSI mode on or off.
+    """
+    time = as_column(given)
+    # Spark would take every whole number for seconds, also 20260504 and milliseconds. The task reads those.
+    time_us = sf.when(~sf.typeof(time).isin("int", "bigint"), sf.unix_micros(try_timestamp(time)))
+    return time_us, sf.when(time_us.isNull(), time.cast("string"))
 
 
-def as_timestamp(given: str | Column | datetime) -> Column:
-    """A column as a timestamp; a moment without a zone is in UTC."""
+def _arrival_columns(given: str | Column | datetime | None, default: Column) -> tuple[Column, ...]:
+    """The arrival in microseconds, and for a column also the texts to parse. A moment without a zone is in UTC."""
+    if given is None:
+        return (sf.unix_micros(default),)
     if isinstance(given, datetime):
-        return sf.timestamp_micros(sf.lit(to_microseconds(given)))
-    return as_column(given).cast("timestamp")
+        return (sf.lit(to_microseconds(given)).cast("long"),)
+    time_us, text = time_columns(given)
+    return sf.coalesce(time_us, sf.unix_micros(default)), text
 
 
 def notification_rows(documents: DataFrame, matches: str = "matches") -> DataFrame:

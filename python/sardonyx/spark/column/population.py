@@ -20,6 +20,7 @@ from sardonyx.generations import Generation, current, is_published, publish_gene
 from sardonyx.model import DeadLetter
 from sardonyx.settings import BrokerSettings, JoinSettings, Limits
 from sardonyx.spark.subscriptions import FileSource, Source, is_external, open_source
+from sardonyx.spark.subscriptions.areas import SubscriptionAreas
 from sardonyx.spark.subscriptions.tables import registered
 from sardonyx.subscriptions import is_index
 from sardonyx.subscriptions.tabular import Defaults
@@ -40,6 +41,8 @@ class Population(OldPopulation):
     """The subscriptions that could not be registered; all others are in the index."""
     warnings: tuple[str, ...] = ()
     """What may be a mistake, as in `sardonyx.reports.RegisterReport`."""
+    areas: SubscriptionAreas | None = None
+    """The areas of subscriptions that come from a store, in an internal form."""
 
     def problems(self, with_joins: bool = False) -> Iterator[str]:
         """Warnings about refused subscriptions and, if you ask for them, about joins, which a column leaves out."""
@@ -105,10 +108,10 @@ def prepare(
         raise SettingsError("dtd: the subscriptions are an index already; give the DTD when the index is made")
     if built is not None:
         return built
-    index, refused, left_out = build_index(subscriptions, limits, dtd, defaults)
+    index, refused, left_out, areas = build_index(subscriptions, limits, dtd, defaults)
     for warning in left_out:
         warnings.warn(warning, stacklevel=compat.caller_level())
-    return Population(publish_generation(index, temporary_directory()), refused, left_out)
+    return Population(publish_generation(index, temporary_directory()), refused, left_out, areas)
 
 
 def _is_index(subscriptions: Any) -> bool:
@@ -137,20 +140,20 @@ def build_index(
     limits: Limits | None = None,
     dtd: str | os.PathLike[str] | None = None,
     defaults: Defaults | None = None,
-) -> tuple[Broker | _core.Index, tuple[DeadLetter, ...], tuple[str, ...]]:
-    """An index in memory of anything that is not saved yet, the subscriptions that were refused, and warnings."""
+) -> tuple[Broker | _core.Index, tuple[DeadLetter, ...], tuple[str, ...], SubscriptionAreas | None]:
+    """An index in memory of anything that is not saved yet, the refused subscriptions, warnings and areas."""
     if isinstance(subscriptions, _core.Index | Broker):
-        return subscriptions, (), ()
+        return subscriptions, (), (), None
     settings = BrokerSettings(limits=given_limits(limits), dtd=dtd)
     if isinstance(subscriptions, str | Path):
         broker, report = open_broker(subscriptions, settings, defaults=defaults)
-        return broker, report.refused, report.warnings
+        return broker, report.refused, report.warnings, None
     if isinstance(subscriptions, Source):
         subscriptions.poll()
         built = subscriptions.build(settings, defaults)
     else:
         built = registered(None, subscriptions, settings, defaults)
-    return built.broker, built.refused, built.warnings
+    return built.broker, built.refused, built.warnings, built.areas
 
 
 def _open_saved(path: Path) -> Generation:

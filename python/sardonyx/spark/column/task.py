@@ -6,8 +6,7 @@ import logging
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
-from functools import partial
-from typing import Any, Protocol
+from typing import TYPE_CHECKING, Any, Protocol
 
 import numpy as np
 import pyarrow as pa
@@ -25,6 +24,9 @@ from sardonyx.spark.column.large_rows import warn_of_large_rows
 from sardonyx.spark.schemas import MATCHES, WITNESSES, arrow_type, matches_type, read_type
 from sardonyx.spark.worker import OUTPUT_BYTES, ROW_BYTES, IndexReference, as_type, row_bytes, spans, structs
 from sardonyx.subscriptions.streams import StreamTally
+
+if TYPE_CHECKING:
+    from sardonyx.spark.subscriptions.areas import SubscriptionAreas
 
 __all__ = ["ColumnTask", "FieldTask", "MatchTask", "WitnessTask", "WrappedTask", "notification_columns"]
 
@@ -77,6 +79,9 @@ class MatchTask:
     """Whether the fields that are in no document of a task are logged."""
     streams: Mapping[str, int] = field(default_factory=dict)
     """The streams that subscriptions read. They are logged if no document of a task has any."""
+    has_arrival_texts: bool = False
+    """Whether a fifth column has the text of each arrival that Spark could not read."""
+    areas: SubscriptionAreas | None = None
 
     @property
     def kind(self) -> StructType:
@@ -90,6 +95,11 @@ class MatchTask:
             from sardonyx.spark.column.formats import FormatTally  # most workers start without profiles
 
             check = FormatTally(self.profile)
+        in_area = None
+        if self.areas is not None:
+            from sardonyx.spark.column.areas import AreaFilter
+
+            in_area = AreaFilter(self.areas, self.index, self.profile)
 
         reader, members = None if self.fields is None else self.fields._reader, list(arrow_type(self.kind))
         tally = FieldTally(self.fields) if self.fields is not None and self.tallies_fields else None
@@ -113,11 +123,17 @@ class MatchTask:
             return matches, errors, _records(values, members[-2].type), field_errors
 
         budget = min(max(ROW_RESULT_BYTES, int(self.index.limits["output_bytes"])), MAX_ROW_RESULT_BYTES)
-        given = map(partial(_arguments, now_us=time.time_ns() // 1000), columns)
-        portions = answers(given, (*_ARGUMENTS, "arrival"), self.index, ask, self.output_bytes)
+        now_us, names = time.time_ns() // 1000, [*_ARGUMENTS, "arrival"]
+        if self.has_arrival_texts:
+            names.append("undated")
+            given = ((*_arguments(arrays[:-1], now_us), arrays[-1]) for arrays in columns)
+        else:
+            given = (_arguments(arrays, now_us) for arrays in columns)
+        portions = answers(given, names, self.index, ask, self.output_bytes)
         for part, matches, errors, *of_fields in portions:
             added, start = nested.field_members(part.num_rows, errors, *of_fields) if of_fields else (), 0
-            for values in self._values(part, *_within_budget(matches, errors, budget)):
+            selected = (matches, errors) if in_area is None else in_area(part, matches, errors)
+            for values in self._values(part, *_within_budget(*selected, budget)):
                 own = [member.slice(start, len(values)) for member in added]
                 yield pa.StructArray.from_arrays([*values.flatten(), *own], fields=members) if own else values
                 start += len(values)

@@ -25,6 +25,7 @@ from sardonyx.joins.undated import are_undated
 from sardonyx.model import to_microseconds
 from sardonyx.notification_ids import IdRule, NotificationIds
 from sardonyx.settings import JoinSettings, Limits
+from sardonyx.spark.column.areas import with_area_letters
 from sardonyx.spark.column.population import given_joins, given_limits, prepare
 from sardonyx.spark.column.shipping import ShippedIndex
 from sardonyx.spark.column.streams import warn_without_stream
@@ -131,6 +132,7 @@ def join(
         rows, still_open, _, uncertain = run(clock_us - until_us)
     if not with_uncertainty:
         WarningLog().add(uncertain)
+    rows = with_area_letters(rows, population.areas)
     rows = chosen_columns(rows, with_kind=is_timed, with_uncertainty=with_uncertainty)
     if not is_timed:
         return rows

@@ -12,13 +12,14 @@ from pyspark.sql.types import BinaryType, IntegralType, StringType
 
 from sardonyx.errors import SettingsError
 from sardonyx.inputs.documents import FileReader
-from sardonyx.inputs.messages import CONTENT_HEADERS, HEADERS, MessageReader
+from sardonyx.inputs.messages import CONTENT_HEADERS
 from sardonyx.profiles import Profile
 from sardonyx.spark.column.population import local_dtd
 from sardonyx.spark.inputs.chunks import chunk_rows
 from sardonyx.spark.inputs.envelopes import unwrapped
+from sardonyx.spark.inputs.kafka_frames import STATED, headers_of, known_headers, read_task, transport_time
 from sardonyx.spark.inputs.listing import SourceFiles, without_authority
-from sardonyx.spark.inputs.messages import NO_HEADERS, ReadTask, headers_named
+from sardonyx.spark.inputs.messages import headers_named
 from sardonyx.spark.inputs.records import document_rows
 from sardonyx.spark.jvm.plans import in_session
 from sardonyx.spark.pipeline.location import source_files
@@ -42,7 +43,7 @@ _SQL_SETTINGS = {
 }
 """How the source and its SQL expressions are interpreted, unless `PipelineSettings.spark` says otherwise."""
 
-_READ, _STATED_TIME = "sardonyx_read", "sardonyx_stated_time"
+_STATED_TIME = "sardonyx_stated_time"
 
 
 def source_documents(spark: SparkSession, settings: PipelineSettings, opened: OpenedFiles | None = None) -> DataFrame:
@@ -113,10 +114,8 @@ def _documents(
         settings.prefilter or not isinstance(documents.schema["timestamp"].dataType, IntegralType)
     ):
         documents = _in_session_zone(documents)  # whole numbers stay: joins tell dates, seconds and milliseconds apart
-    if (declared := settings.joins.timestamps) and source.is_of_transport("timestamp") and not settings.prefilter:
-        # Joins evaluate a stream's XPath only for documents without a timestamp.
-        own_time = sf.when(sf.col("stream").isin(*declared), None).otherwise(sf.col("timestamp"))
-        documents = documents.withColumn("timestamp", own_time)
+    if settings.joins.timestamps and source.is_of_transport("timestamp") and not settings.prefilter:
+        documents = documents.withColumn("timestamp", transport_time(settings.joins))
     if _STATED_TIME in columns:
         documents = documents.withColumn("timestamp", sf.coalesce(_STATED_TIME, "timestamp")).drop(_STATED_TIME)
     return documents
@@ -128,15 +127,12 @@ def _with_headers(
     """Kafka's records, and their columns as keys and headers say. An expression in the settings outranks a header."""
     source, nothing = settings.source, sf.lit(None).cast("binary")
     has_own_id, has_own_time = source.is_of_transport("document_id"), source.is_of_transport("timestamp")
-    names = [name for name in HEADERS if has_own_time or name not in ("timestamp", "arrival-time")]
-    own = headers_named(sf.col("headers") if "headers" in records.columns else sf.expr(NO_HEADERS), names)
+    own = headers_of(records, known_headers(with_times=has_own_time))
     key, headers = sf.col("key") if source.key_is_id else nothing, own
     if settings.prefilter:  # only these headers decide whether a document is wanted; the service reads the others
         key, headers = nothing, headers_named(own, ("stream", *CONTENT_HEADERS))
-    dated = frozenset(settings.joins.timestamps or ())
-    reader = MessageReader(source.stream, dated, refuses_unreadable_time=False, empty_fault=None)
-    task, read = ReadTask(reader, settings.limits), sf.col(_READ)
-    records = records.withColumn(_READ, task.column(headers, key, columns["payload"] if is_binary else nothing))
+    task, read = read_task(source.stream, settings.joins, settings.limits), sf.col(STATED)
+    records = records.withColumn(STATED, task.column(headers, key, columns["payload"] if is_binary else nothing))
     named = sf.expr(source.stream_column or "null").cast("string")
     stated = {"stream": sf.coalesce(named, read["stream"], sf.lit(source.stream))}
     if is_binary:

@@ -20,6 +20,7 @@ from sardonyx.notification_ids import IdRule
 from sardonyx.profiles import Profile
 from sardonyx.settings import Dtd, JoinSettings, Limits, Settings
 from sardonyx.spark.column.population import given_joins, given_limits
+from sardonyx.spark.inputs.kafka_frames import POSITION_ID
 from sardonyx.spark.joins import JoinsOn
 from sardonyx.spark.schemas import JOINED_WITH_KIND, REASON, UNCERTAINTY
 from sardonyx.spark.subscriptions import is_store
@@ -30,7 +31,7 @@ _COLUMNS: dict[str, dict[str, str]] = {
     "binaryFile": {"payload": "content", "timestamp": "modificationTime"},
     "kafka": {
         "payload": "value",
-        "document_id": "concat_ws('-', topic, partition, offset)",
+        "document_id": POSITION_ID,
         "timestamp": "timestamp",
     },
 }

@@ -14,16 +14,17 @@ from pathlib import Path
 from typing import Any
 
 from pyspark.sql import Column, DataFrame
-from pyspark.sql import functions as sf
 from pyspark.sql.streaming.query import StreamingQuery
 
 from sardonyx.errors import SettingsError
 from sardonyx.publishing.settings import PublishingSettings, read_file
 from sardonyx.publishing.shared_settings import SettingsMismatchError
+from sardonyx.spark.inputs.kafka_frames import has_record_times, takes_records, warn_of_options
 from sardonyx.spark.jvm.queries import Execution
 from sardonyx.spark.portability import require_classic
 from sardonyx.spark.publishing.driver import CONNECTIONS, HEARTBEAT_S, Driver, reason
 from sardonyx.spark.publishing.row_task import RowTask
+from sardonyx.spark.publishing.rows import select_records, select_rows
 from sardonyx.spark.streams.caught_up import KafkaEnds, is_replay, last_progress, shows_no_backlog
 from sardonyx.store import pipelines, shared_settings
 from sardonyx.store.db.failures import DATABASE_ERRORS, OutageWaiter
@@ -34,6 +35,15 @@ __all__ = ["PublishEachBatch", "publish_each_batch"]
 _PATIENCE_S = 60.0
 """So long the progress may be unknown before the user is told."""
 _RETRY_S = 2.0
+_RECORD_TIMES = (
+    "%s names no timestamp, so the times of Kafka's records count for joins, unless the stream's settings say "
+    'otherwise. Pass timestamp="timestamp" to confirm that, or timestamp=lit(None) for the time of arrival'
+)
+_ARRIVAL_TIMES = (
+    "%s names no timestamp, so its rows are dated on arrival, unless joins.timestamps has an XPath for the stream. In "
+    "a backlog, a reply can then precede its request, which gives an uncertain absence. Name the column of event "
+    "times in timestamp, or pass timestamp=lit(None) to confirm"
+)
 _LOG = logging.getLogger("sardonyx")
 
 
@@ -41,8 +51,8 @@ def publish_each_batch(
     service: str | os.PathLike[str],
     pipeline: str,
     *,
-    payload: str | Column,
-    document_id: str | Column,
+    payload: str | Column | None = None,
+    document_id: str | Column | None = None,
     timestamp: str | Column | None = None,
     connections: int = CONNECTIONS,
 ) -> PublishEachBatch:
@@ -52,19 +62,25 @@ def publish_each_batch(
     that name. Executors decode, match and write the rows of each partition in order, in at most `connections` tasks
     with one connection each. The service joins and delivers.
 
-    `document_id` must be the same when Spark repeats a row, which then adds nothing. `timestamp` is the event time
-    for joins. The function also takes a table, as `each(df, 0)`. It needs classic Spark and the extra `service`.
+    Without `payload` and `document_id`, it takes the DataFrame of Spark's Kafka source, and reads keys, headers and
+    times as `sardonyx run --service` does. For any other DataFrame, name both columns. `document_id` must be the same
+    when Spark repeats a row, which then adds nothing.
+
+    `timestamp` is the event time for joins, and a row with an unreadable one becomes a dead letter. By default it is
+    the record's time in a stream that has Kafka's columns, and otherwise the row's arrival. The function also takes a
+    table, as `each(df, 0)`. It needs classic Spark and the extra `service`.
 
     Rows are published by the service's current settings, which are in the store. If these need a secret that the file
     lacks, a stream waits until the file has it, and a table raises `SettingsError`.
 
     Raises `SettingsError` unless the store is in PostgreSQL, and the service has run with this source. A batch
-    raises it if a source of the stream has `failOnDataLoss` off.
+    raises it if a source of the stream has `failOnDataLoss` off, or if it needs Kafka's columns and lacks one.
 
-        each = publish_each_batch("service.yaml", "orders", payload="xml", document_id="id")
-        each.follow(df.writeStream.foreachBatch(each).option("checkpointLocation", "state").start())
+        each = publish_each_batch("service.yaml", "orders")
+        each.follow(records.writeStream.foreachBatch(each).option("checkpointLocation", "state").start())
     """
     require_classic("publish_each_batch")
+    takes_records(payload, document_id)
     if connections < 1:
         raise SettingsError(f"connections is {connections}; it must be at least 1")
     said = read_file(service)
@@ -88,6 +104,7 @@ class PublishEachBatch:
     def __init__(self, driver: Driver, run: Run, columns: tuple[str | Column | None, ...], connections: int) -> None:
         self._driver, self._store, self._run = driver, driver.store, run
         self._columns, self._connections = columns, connections
+        self._has_advised = False
         self._has_failed = threading.Event()
         self._publishing = threading.Lock()
         self._may_have_partial = True
@@ -166,19 +183,27 @@ class PublishEachBatch:
                 return token, state.options
 
     def _publish(self, batch: DataFrame, token: str, options: Options) -> Counts:
-        context = batch.sparkSession.sparkContext
-        payload, name, moment = (sf.col(each) if isinstance(each, str) else each for each in self._columns)
-        assert name is not None
-        assert payload is not None
-        time_us = sf.lit(None).cast("long") if moment is None else sf.unix_micros(moment.cast("timestamp"))
-        rows = batch.select(payload.alias("payload"), name.cast("string").alias("name"), time_us.alias("time_us"))
-        if (kind := rows.schema[0].dataType.simpleString()) not in ("binary", "string"):
-            raise SettingsError(f"payload must be binary or a string, but it is {kind}")
+        context, rows = batch.sparkSession.sparkContext, self._rows(batch)
         task = RowTask(self._driver.target(context, token), self._run, options)
         counts, is_repeated = task.run_on(rows.coalesce(options.tasks(self._connections)))
         if is_repeated and shared_settings.current_token(self._store) != token:
             pipelines.add_replays(self._store, self._run.key, 1)
         return counts
+
+    def _rows(self, batch: DataFrame) -> DataFrame:
+        """The columns for `RowTask`. The first batch logs how its reading differs from that of the service."""
+        payload, document_id, timestamp = self._columns
+        advises, self._has_advised = not self._has_advised, True
+        if payload is None:
+            rows = select_records(batch, timestamp)
+            if advises:
+                warn_of_options(batch)
+            return rows
+        is_undated_stream = timestamp is None and Execution.current(batch.sparkSession) is not None
+        uses_record_times = is_undated_stream and has_record_times(batch)
+        if advises and is_undated_stream:
+            _LOG.warning(_RECORD_TIMES if uses_record_times else _ARRIVAL_TIMES, self._run.key)
+        return select_rows(batch, payload, document_id, timestamp, uses_record_times=uses_record_times)
 
     def follow(self, query: StreamingQuery) -> None:
         """Wait for the end of a query, as `awaitTermination` does, and tell the service how far it has read.

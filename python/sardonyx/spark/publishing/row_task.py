@@ -10,9 +10,8 @@ import pyarrow as pa
 from pyspark import TaskContext
 from pyspark.sql import DataFrame
 
-from sardonyx.inputs.messages import Message
-from sardonyx.model import DeadLetter, from_microseconds
 from sardonyx.spark.interpreters import for_workers
+from sardonyx.spark.publishing.rows import messages_of
 from sardonyx.spark.publishing.target import Target
 from sardonyx.store.db.failures import DATABASE_ERRORS, OutageWaiter
 from sardonyx.store.pipelines import Counts, Options, Run
@@ -26,7 +25,7 @@ _ROWS = 500
 
 @dataclass(frozen=True, slots=True)
 class RowTask:
-    """For `mapInArrow`, over a payload, a name, and a time in microseconds."""
+    """For `mapInArrow`, over the columns of `select_records` or `select_rows`."""
 
     target: Target
     run: Run
@@ -63,7 +62,7 @@ class RowTask:
                 with target.writing(self.run, options) as source:
                     while rows is not None:
                         with leased(source.store, self.run.key):
-                            published = source.publish(_messages(rows))
+                            published = source.publish(messages_of(rows, source.reader))
                         counts, rows = Counts.total((counts, published)), next(portions, None)
                         outage = OutageWaiter()
             except DATABASE_ERRORS as error:
@@ -74,27 +73,3 @@ class RowTask:
                 if options.ignore_formatting and not self.options.ignore_formatting:
                     raise  # the driver must repeat the batch in a single task
         yield pa.RecordBatch.from_pylist([counts._asdict()])
-
-
-def _messages(rows: pa.RecordBatch) -> list[Message]:
-    is_text = rows.column(0).type in (pa.string(), pa.large_string())
-    # Spark does not check its strings.
-    bodies, names = (each.cast(pa.large_binary()).to_pylist() for each in rows.columns[:2])
-    return [_message(*row, is_text) for row in zip(bodies, names, rows.column(2).to_pylist(), strict=True)]
-
-
-def _message(body: bytes | None, name: bytes | None, time_us: int | None, is_text: bool) -> Message:
-    document_id = (name or b"").decode(errors="backslashreplace")
-    message = Message(body, document_id, document_id or None)
-    if not body:
-        return message._replace(fault=DeadLetter("missing_payload", "the row has no payload"))
-    if not document_id:
-        return message._replace(fault=DeadLetter("invalid_field", "the row has no document_id"))
-    try:
-        timestamp = None if time_us is None else from_microseconds(time_us)
-        # A string is decoded already, whatever its XML declaration says.
-        return Message(body.decode() if is_text else body, document_id, document_id, timestamp)
-    except OverflowError:
-        return message._replace(fault=DeadLetter("timestamp", "the row's timestamp is not in the years 1 to 9999"))
-    except UnicodeDecodeError:
-        return message._replace(fault=DeadLetter("encoding", "the row's payload is a string that is not UTF-8"))

@@ -18,12 +18,14 @@ from pyspark.sql import functions as sf
 from pyspark.sql.streaming.readwriter import DataStreamWriter
 
 from sardonyx.fields import Fields, GivenFields, given_fields
-from sardonyx.generations import Generation, clean, pin, pinned, pinned_arrival, unpin
+from sardonyx.generations import Generation, pin, pinned, pinned_arrival, unpin
 from sardonyx.joins.output import WarningLog
 from sardonyx.notification_ids import IdRule, NotificationIds, chosen_rule
 from sardonyx.settings import JoinSettings, Limits
-from sardonyx.spark.column.functions import Matcher, as_timestamp
+from sardonyx.spark.column.areas import with_area_letters
+from sardonyx.spark.column.functions import Matcher
 from sardonyx.spark.column.population import Population, given_joins, given_limits
+from sardonyx.spark.inputs.kafka_frames import STATED, check_records, read_documents, takes_records, warn_of_options
 from sardonyx.spark.joins import JoinsOn
 from sardonyx.spark.joins.batch import BatchJoins, only_of_joins
 from sardonyx.spark.joins.buckets.batches import RETAINED_BATCHES
@@ -56,8 +58,8 @@ def match_each_batch(
     checkpoint: str | os.PathLike[str],
     write: Write,
     *,
-    payload: str | Column,
-    document_id: str | Column,
+    payload: str | Column | None = None,
+    document_id: str | Column | None = None,
     stream: str | Column | None = None,
     timestamp: str | Column | None = None,
     write_joined: Write | None = None,
@@ -79,6 +81,10 @@ def match_each_batch(
     generations, `table:NAME`, a `Store` or its URL, or a function that returns `(version, DataFrame)`. Paths, also
     `checkpoint` and `dtd`, may be URIs of any file system of the active session.
 
+    Without `payload` and `document_id`, it takes the DataFrame of Spark's Kafka source, reads ids, streams, times and
+    charsets as `sardonyx run` does, and adds the columns `document_id` and `stream`. The arguments `stream` and
+    `timestamp` outrank a record's headers. For any other DataFrame, name both columns.
+
     `write(matched, batch_id)` gets the batch with the new column `matches`. Before that, the generation is pinned in
     the folder `checkpoint`, so a batch that Spark replays after a crash has the same results. Let `write` replace or
     skip what it wrote for the same `batch_id`; the output is then exactly-once. The time of the pin is the default
@@ -89,8 +95,9 @@ def match_each_batch(
     began with `joins_on="executors"`; start that one with `EachBatch.attach`. The other parameters, such as
     `fields`, are those of `matcher` and `Matcher`.
 
-    While a Kafka source with `maxOffsetsPerTrigger` catches up, joins wait for its slowest partition, provided that the
-    stream keeps the columns `topic` and `partition`. With `maxFilesPerTrigger`, they wait for all files of a listing.
+    While a Kafka source with `maxOffsetsPerTrigger` catches up, joins wait for its slowest partition. If the stream
+    has dropped the columns `topic` and `partition`, they wait for the whole backlog. With `maxFilesPerTrigger`, they
+    wait for all files of a listing.
 
     Deadlines fire without documents only in a stream that was started with `EachBatch.attach` from its first batch on.
     `write` and `write_joined` are called for such a batch only if it has joined rows. `with_kind` says whether joined
@@ -106,8 +113,8 @@ def match_each_batch(
     join state of earlier batches; `allow_state_loss` continues without those. Use the function for one query at a time.
 
         write = lambda matched, batch_id: matched.write.mode("overwrite").parquet(f"results/batch={batch_id}")
-        each = match_each_batch("subscriptions.yaml", "state", write, payload="payload", document_id="id")
-        df.writeStream.foreachBatch(each).option("checkpointLocation", "state").start()
+        each = match_each_batch("subscriptions.yaml", "state", write)
+        each.attach(spark.readStream.format("kafka").options(**options).load()).start()
     """
 
     def handle(matched: DataFrame, joined: DataFrame | None, batch_id: int) -> None:
@@ -184,6 +191,8 @@ class EachBatch:
         self._readers = OwnReaders(self.checkpoint) if has_own_reader else None
         self._handle = handle
         self._columns = columns
+        self._record_columns = columns[2:] if has_own_reader and takes_records(*columns[:2]) else None
+        """If it takes Kafka's DataFrame: the user's columns of streams and times."""
         self._arrival = arrival
         self._fields = fields
         self._limits = limits
@@ -230,10 +239,13 @@ class EachBatch:
 
         That is the stateful operator if joins run on the executors, and in a new checkpoint a second source, by which
         deadlines fire when no document arrives. A stream that began with `attach` needs it at every start. Its
-        `checkpointLocation` is `checkpoint`. Raises `SettingsError` if this Spark cannot run that operator.
+        `checkpointLocation` is `checkpoint`. Raises `SettingsError` if this Spark cannot run that operator, or if the
+        stream needs Kafka's columns and lacks one.
         """
         spark, logs, ticks = documents.sparkSession, self.checkpoint.logs, None
         is_new = self.checkpoint.last_batch < 0
+        if self._record_columns is not None:
+            check_records(documents)
         if isinstance(self._joins, BucketJoins):
             check_spark(spark, is_new)
         # A checkpoint keeps its sources, also when the joins are turned off.
@@ -242,6 +254,7 @@ class EachBatch:
             if self._join_settings is not None:
                 self._idle = IdleTime(ticks, self._home, self._join_settings)
         if isinstance(self._joins, BucketJoins):
+            documents = self._read_records(documents)
             documents = self._joins.attach(documents, self._columns, None if ticks is None else ticks.rows())
         elif ticks is not None:
             documents = ticks.beside(documents)
@@ -251,12 +264,23 @@ class EachBatch:
         """Match and join a batch, and write what came of it."""
         if isinstance(self._joins, BucketJoins):
             self._joins.check_attached(batch)
+        else:
+            batch = self._read_records(batch)
+        if self._record_columns is not None and self.matcher is None:
+            warn_of_options(batch)
         self.checkpoint.enter(batch.sparkSession, batch_id)
         if self._readers is not None:
             self._readers.check(batch.sparkSession, has_ticks=self._has_ticks)
         self._process(batch, batch_id)
         if self._is_remote:
             self._home.write_json(_STATUS, {"problem": self._problem, "join_stats": dict(self._join_stats())})
+
+    def _read_records(self, frame: DataFrame) -> DataFrame:
+        """If this function takes Kafka's DataFrame, add the columns that it reads from the records."""
+        if self._record_columns is not None:
+            (stream, timestamp), joins = self._record_columns, self._join_settings or JoinSettings()
+            frame, self._columns = read_documents(frame, stream, timestamp, joins, self._limits)
+        return frame
 
     def _skips(self, documents: DataFrame, batch_id: int) -> bool:  # noqa: ARG002
         """Whether to keep what an earlier attempt wrote for a batch."""
@@ -294,10 +318,8 @@ class EachBatch:
         key = matcher, SparkSession.active()
         if self._column is None or self._column[0] != key:
             payload, document_id, stream, _ = self._columns
-            pinned = sf.col(_PINNED)
-            arrival = pinned if self._arrival is None else sf.coalesce(as_timestamp(self._arrival), pinned)
-            given = (payload, document_id, stream, arrival)
-            column = matcher._column(*given, self._profile, self._fields, self._tallies_fields)  # type: ignore[arg-type]
+            given = (payload, document_id, stream, self._arrival, self._profile, self._fields, self._tallies_fields)
+            column = matcher._column(*given, sf.col(_PINNED))  # type: ignore[arg-type]
             self._column = key, column.alias("matches")
         return self._column[1]
 
@@ -355,15 +377,14 @@ class EachBatch:
                 self._warnings.add(joins.uncertain)
             if joined is not None:
                 chosen = {"with_kind": self._has_kind(generation), "with_uncertainty": self._with_uncertainty}
-                joined = only_of_joins(chosen_columns(joined, **chosen))
+                joined = only_of_joins(chosen_columns(with_area_letters(joined, population.areas), **chosen))
             if not is_tick or (joined is not None and not joined.isEmpty()):
                 arrival_us = pinned_arrival(self._home, batch_id) or time.time_ns() // 1000
                 arrived = documents.selectExpr("*", f"timestamp_micros({arrival_us}) AS {_PINNED}")
-                self._handle(arrived.select("*", self._matches(self.matcher)).drop(_PINNED), joined, batch_id)
+                self._handle(arrived.select("*", self._matches(self.matcher)).drop(_PINNED, STATED), joined, batch_id)
         finally:
             if caches:
                 batch.unpersist()
         needed = oldest_batch(self._home)
         unpin(self._home, min(batch_id - RETAINED_BATCHES + 1, batch_id if needed is None else needed))
-        if self._followed.owned:
-            clean(self._followed.directory)
+        self._followed.clean(self._home)

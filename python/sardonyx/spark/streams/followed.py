@@ -21,11 +21,12 @@ import pyarrow.compute as pc
 from sardonyx import _core
 from sardonyx.broker import Broker
 from sardonyx.errors import IndexFormatError, SardonyxError, SettingsError, SubscriptionFileError
-from sardonyx.generations import Generation, current, is_published, publish_generation
+from sardonyx.generations import Generation, clean, current, is_published, pinned, pinned_batches, publish_generation
 from sardonyx.model import DeadLetter
 from sardonyx.settings import BrokerSettings, Limits
 from sardonyx.spark.column.population import Population, local_dtd
 from sardonyx.spark.subscriptions import Built, Source, open_source
+from sardonyx.spark.subscriptions.areas import SubscriptionAreas
 from sardonyx.subscriptions.tabular import Defaults
 from sardonyx.system.storage import Folder, Location, open_folder
 
@@ -104,7 +105,21 @@ class FollowedSubscriptions:
         """A generation of `directory`, with what it had to refuse, published by this run or an earlier one."""
         found = (self.directory.read_json(_report(generation)) if self.owned else None) or {}
         refused = tuple(DeadLetter(**letter) for letter in found.get("refused", ()))
-        return Population(generation, refused, tuple(found.get("warnings", ())))
+        areas = SubscriptionAreas.load(self.directory, generation)
+        return Population(generation, refused, tuple(found.get("warnings", ())), areas)
+
+    def clean(self, checkpoint: Folder) -> None:
+        """In the stream's own directory, delete the old indexes and areas that no pin in `checkpoint` needs."""
+
+        def used_digests() -> set[str | None]:
+            # With the checkpoint as the directory, no index is fetched from remote storage.
+            used = [pinned(checkpoint, checkpoint, batch_id) for batch_id in pinned_batches(checkpoint)]
+            return {generation.source_digest for generation in (*used, current(self.directory)) if generation}
+
+        if self.owned:
+            clean(self.directory)
+        if isinstance(self._source, Source) and self._source.is_store:
+            SubscriptionAreas.clean(self.directory, used_digests)
 
     def _current(self) -> Population:
         return self.population(current(self.directory))
@@ -126,10 +141,12 @@ class FollowedSubscriptions:
         built = self._build(source)
         if not source.is_store and (finished := self._finished(source, built)) is not built:
             built, digest = finished, None  # the digest is that of an earlier version
+        if built.areas is not None:
+            self.directory.write(digest := built.areas.name, built.areas.content)
         generation = publish_generation(built.broker, self.directory, source_digest=digest)
         report = {"refused": [asdict(letter) for letter in built.refused], "warnings": built.warnings}
         self.directory.write_json(_report(generation), report)
-        return built.version, Population(generation, built.refused, built.warnings)
+        return built.version, Population(generation, built.refused, built.warnings, built.areas)
 
     def _build(self, source: Source) -> Built:
         """As in a `Broker`, a subscription whose replacement is refused stays in force, and a join keeps its state."""

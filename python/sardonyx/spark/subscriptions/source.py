@@ -11,6 +11,7 @@ from typing import NamedTuple
 from sardonyx.broker import Broker
 from sardonyx.model import DeadLetter
 from sardonyx.settings import BrokerSettings
+from sardonyx.spark.subscriptions.areas import SubscriptionAreas
 from sardonyx.subscriptions.tabular import Defaults
 
 __all__ = ["Built", "Source", "writer_in"]
@@ -31,6 +32,7 @@ class Built(NamedTuple):
     """A sign that another program is writing the source, with the remedy in case that is wrong."""
     empty_file: str | None = None
     """A file without a byte in a folder of subscriptions, as a shell's redirection leaves it at first."""
+    areas: SubscriptionAreas | None = None
 
 
 def writer_in(folder: str, names: Iterable[str]) -> str | None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from sardonyx.settings import BrokerSettings
+from sardonyx.spark.subscriptions.areas import SubscriptionAreas
 from sardonyx.spark.subscriptions.source import Built, Source
 from sardonyx.store import SavedIndex, Store
 from sardonyx.store.following import StoreReader
@@ -24,7 +25,8 @@ class StoreSource(Source):
         self.name = self._reader.name
         self._identity: str | None = None
         self._index: SavedIndex | None = None
-        self._has_areas = False
+        self._areas: dict[str, str] = {}
+        self._packed_areas: SubscriptionAreas | None = None
 
     def poll(self) -> object:
         with self._reader.opened() as store:
@@ -37,6 +39,7 @@ class StoreSource(Source):
     def build(self, settings: BrokerSettings, defaults: Defaults | None) -> Built:  # noqa: ARG002  applied when stored
         with self._reader.opened() as store:
             if self._index is None:
+                self._areas, self._packed_areas = {}, None
                 self._index = SavedIndex(store, TemporaryPath.named("unsaved"), settings, on_areas=self._note_areas)
             else:
                 self._index.refresh()
@@ -44,8 +47,8 @@ class StoreSource(Source):
         latest = {letter.subscription_id: letter for letter in index.refused}
         index.refused = [letter for name, letter in latest.items() if name not in index.broker]
         warnings = []
-        if self._has_areas:
-            warnings.append("has subscriptions with an area, which Spark ignores: they match by their query alone")
+        if self._areas:
+            warnings.append("has subscriptions with an area, which get no update that has moved out of that area")
         if self._reader.has_once_per():
             warnings.append("has subscriptions with once_per, which Spark ignores: repeats notify them too")
         if left_out := self._reader.count_matched_apart():
@@ -54,7 +57,11 @@ class StoreSource(Source):
             f"{self.name} {warning}; the service matches them with runs_on: spark, or behind a prefilter"
             for warning in warnings
         )
-        return Built((self._identity, index.version), index.broker, tuple(index.refused), told)
+        return Built(
+            (self._identity, index.version), index.broker, tuple(index.refused), told, areas=self._packed_areas
+        )
 
     def _note_areas(self, areas: Mapping[str, str | None]) -> None:
-        self._has_areas |= any(areas.values())
+        if any(self._areas.get(name) != area for name, area in areas.items()):
+            self._areas = {name: area for name, area in {**self._areas, **areas}.items() if area is not None}
+            self._packed_areas = SubscriptionAreas.of(self._areas)
