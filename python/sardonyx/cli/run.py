@@ -191,17 +191,16 @@ def run(
         totals: dict[str, int] = {}
         refused = 0
 
-        def report(batch: BatchReport) -> None:
+        def report(batch: BatchReport, origin: Mapping[str, str] | None = None) -> None:
             nonlocal refused
             refused = max(refused, batch.refused_subscriptions)
             for name, count in batch.counts.items():
                 totals[name] = totals.get(name, 0) + count
             if as_json:
-                click.echo(
-                    json.dumps(dataclasses.asdict(batch) | ({} if service_file else old_totals.json_keys(batch)))
-                )
+                click.echo(json.dumps({**dataclasses.asdict(batch), **(origin or old_totals.json_keys(batch))}))
             else:
-                click.echo(described(batch), err=True)
+                prefix = "" if origin is None else f"topic {origin['topic']} (stream {origin['stream']}), "
+                click.echo(prefix + described(batch), err=True)
 
         try:
             with spark_failures(), common.plain_warnings():

@@ -23,9 +23,12 @@ __all__ = ["run_service", "topics_of"]
 _OPTIONS = ("stream", "trigger", "cores", "connections")
 
 
-def run_service(file: Path, given: Mapping[str, Any], on_batch: Callable[[BatchReport], None]) -> None:
+def run_service(
+    file: Path, given: Mapping[str, Any], on_batch: Callable[[BatchReport, Mapping[str, str]], None]
+) -> None:
     """Publish until Ctrl-C or SIGTERM, or one batch. `given` are the options of `run`.
 
+    `on_batch` gets each report with its `topic` and `stream`.
     Raises what `publish_topics` raises.
     """
     from sardonyx.service import ServiceSettings  # an extra
@@ -40,8 +43,11 @@ def run_service(file: Path, given: Mapping[str, Any], on_batch: Callable[[BatchR
     from sardonyx.spark.publishing.driver import CONNECTIONS, Driver
     from sardonyx.spark.publishing.topics import SparkExecutors, publish_topics
 
+    names = {topic.key: topic.name for topic in topics}
+
     def report(batch: TopicBatch) -> None:
-        on_batch(BatchReport(batch.number, batch.version, batch.counts._asdict(), 0, batch.duration_s, {}))
+        origin = {"topic": names[batch.key], "stream": batch.key.stream}
+        on_batch(BatchReport(batch.number, batch.version, batch.counts._asdict(), 0, batch.duration_s, {}), origin)
 
     with (
         common.interruptible(),

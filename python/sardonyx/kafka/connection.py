@@ -6,7 +6,7 @@ import asyncio
 import queue
 import threading
 from collections.abc import Callable
-from concurrent.futures import Future
+from concurrent.futures import Future, wait
 from contextlib import suppress
 from functools import partial
 from typing import Any, NamedTuple, TypeVar
@@ -88,6 +88,14 @@ class Connection:
         self._admin.poll(0)
         self._last_error = None
         return Topic(str(found.topic_id), len(found.partitions))
+
+    def high_watermarks(self, topic: str, partitions: int, seconds: float) -> dict[int, int]:
+        """For `call`, after `describe`: the ends, with open transactions, of the partitions whose leaders answer."""
+        places = [clients.TopicPartition(topic, number) for number in range(partitions)]
+        futures = clients.request_high_watermarks(self._admin, places, seconds)
+        answered = {future for future in wait(futures.values(), 2 * seconds).done if future.exception() is None}
+        ends = {place.partition: future.result().offset for place, future in futures.items() if future in answered}
+        return {number: end for number, end in ends.items() if end >= 0}
 
     def cleanup_policy(self, topic: str) -> str | None:
         """For `call`, after `describe`. None without the ACL `DescribeConfigs`. Raises `KafkaException`."""

@@ -30,29 +30,48 @@ class Peek:
 
     def __init__(self, cluster: Mapping[str, Any], group: str) -> None:
         self._cluster, self._group = cluster, group
-        self._reader: Consumer | None = None
+        self._readers: dict[str, Consumer] = {}
+        """By isolation level."""
 
-    def records(self, topic: str, offsets: Mapping[int, int]) -> list[Received]:
-        """The first committed records of each partition that has any from its offset on. Raises `KafkaException`."""
-        reader = self._reader = self._reader or clients.consumer(self._cluster, self._group, **_SMALL_FETCHES)
+    def records(self, topic: str, offsets: Mapping[int, int]) -> tuple[list[Received], list[Received]]:
+        """The first committed records of each partition from its offset on, and the first hidden records.
+
+        The hidden ones are from the partitions that have no committed record before an open transaction. They lie
+        between the last stable offset and the high watermark, and may yet be aborted. Raises `KafkaException`.
+        """
+        committed, blocked = self._read("read_committed", topic, offsets)
+        return committed, self._read("read_uncommitted", topic, blocked)[0] if blocked else []
+
+    def _read(self, level: str, topic: str, offsets: Mapping[int, int]) -> tuple[list[Received], dict[int, int]]:
+        """The first records, and the offsets where the partitions without any end before their high watermarks."""
+        if level not in self._readers:
+            self._readers[level] = clients.consumer(self._cluster, self._group, isolation_level=level, **_SMALL_FETCHES)
+        reader, blocked = self._readers[level], {}
         waiting, deadline = dict(offsets), time.monotonic() + TIMEOUT_S
         found: dict[int, list[Received]] = {number: [] for number in offsets}
         try:
             while waiting:
                 reader.assign([TopicPartition(topic, number, offset) for number, offset in waiting.items()])
                 for message in _next_messages(reader, topic, deadline):
-                    number = clients.place_of(message)[1]
+                    _, number, offset = clients.place_of(message)
                     waiting.pop(number, None)
                     if message.error() is None and len(found[number]) < RECORDS:
                         found[number].append(clients.received(message))
+                    elif not found[number] and offset < _high_watermark(reader, topic, number):
+                        blocked[number] = offset
         finally:
             reader.unassign()
-        return [record for records in found.values() for record in records]
+        return [record for records in found.values() for record in records], blocked
 
     def close(self) -> None:
-        """Release the consumer."""
-        if self._reader is not None:
-            self._reader.close()
+        """Release the consumers."""
+        for reader in self._readers.values():
+            reader.close()
+
+
+def _high_watermark(reader: Consumer, topic: str, partition: int) -> int:
+    """As of the last fetch. Unlike the queried end, the cached one includes open transactions."""
+    return reader.get_watermark_offsets(TopicPartition(topic, partition), cached=True)[1]
 
 
 def _next_messages(reader: Consumer, topic: str, deadline: float) -> list[clients.Message]:

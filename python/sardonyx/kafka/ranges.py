@@ -38,6 +38,8 @@ class Extent(NamedTuple):
 
     topic_id: str
     ranges: list[Range]
+    high_watermarks: dict[int, int]
+    """By partition. They are read first, so a range ends before its high watermark only at an open transaction."""
 
 
 class Probe:
@@ -52,16 +54,19 @@ class Probe:
     def extent(self) -> Extent:
         """What the topic has now. Every partition's leader must answer."""
         topic = self._connection.describe(self._topic)
+        high_watermarks = self._connection.high_watermarks(self._topic, topic.partitions, CHECK_SECONDS)
         starts, ends = (self._offsets(topic.partitions, each) for each in (_EARLIEST, _LATEST))
-        return Extent(topic.topic_id, [Range(number, starts[number], ends[number]) for number in sorted(ends)])
+        if silent := ends.keys() - high_watermarks.keys():
+            raise KafkaException(_no_leader(min(silent)))
+        ranges = [Range(number, starts[number], ends[number]) for number in sorted(ends)]
+        return Extent(topic.topic_id, ranges, high_watermarks)
 
     def _offsets(self, partitions: int, timestamp: int) -> dict[int, int]:
         asked = [TopicPartition(self._topic, number, timestamp) for number in range(partitions)]
         found = self._consumer.offsets_for_times(asked, CHECK_SECONDS)
         for each in found:
             if each.error or each.offset < 0:
-                text = f"the leader of partition {each.partition} does not say its offsets"
-                raise KafkaException(each.error or KafkaError(KafkaError.LEADER_NOT_AVAILABLE, text))
+                raise KafkaException(each.error or _no_leader(each.partition))
         return {each.partition: each.offset for each in found}
 
     def has_prefilter(self) -> bool:
@@ -93,6 +98,10 @@ class Probe:
         """Disconnect."""
         self._connection.end()
         self._consumer.close()
+
+
+def _no_leader(partition: int) -> KafkaError:
+    return KafkaError(KafkaError.LEADER_NOT_AVAILABLE, f"the leader of partition {partition} does not say its offsets")
 
 
 def borrowed_range_reader(cluster: Cluster, group: str, topic: str) -> AbstractContextManager[clients.Consumer]:

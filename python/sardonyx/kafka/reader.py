@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from datetime import UTC, datetime
 
 from sardonyx.errors import SettingsError
 from sardonyx.kafka import clients
 from sardonyx.kafka.clients import LOG, KafkaError, KafkaException, TopicPartition
 from sardonyx.kafka.connection import CHECK_SECONDS, Connection, Topic
+from sardonyx.kafka.high_watermarks import HighWatermarks
 from sardonyx.kafka.records import Received
+from sardonyx.model import from_microseconds, to_microseconds
 
 __all__ = ["Reader"]
 
@@ -17,8 +20,6 @@ _RECORDS = 500
 _BYTES = 16 * 1024 * 1024
 _POLL_SECONDS = 0.2
 _LEADER_SECONDS = 2.0
-_LATEST = -1
-"""The timestamp that asks Kafka for the end of a partition."""
 _RENEW_SECONDS = 3600.0
 """Kafka expires the offsets of a group without members, unless they are committed again."""
 _NO_TOPIC_ID = "A" * 22
@@ -31,8 +32,10 @@ class Reader:
     It does not join its group: one process serves a store, and a successor need not wait for a session timeout.
     """
 
-    def __init__(self, connection: Connection, topic: str, group: str) -> None:
-        self._connection, self._name, self._group = connection, topic, group
+    def __init__(
+        self, connection: Connection, topic: str, group: str, now: Callable[[], datetime] = lambda: datetime.now(UTC)
+    ) -> None:
+        self._connection, self._name, self._group, self._now = connection, topic, group, now
         self._consumer: clients.Consumer | None = None
         self._topic = Topic("", 0)
         self._offsets: dict[int, int] = {}
@@ -41,10 +44,13 @@ class Reader:
         self._checked_at = self._committed_at = 0.0
         self._at_end: set[int] = set()
         """The partitions whose last event was their end."""
-        self.is_caught_up = False
-        """Whether the last `take` has shown that each partition's leader is there, and that none has a backlog."""
+        self._ends = HighWatermarks[int]()
+        self.completed_until: datetime | None = None
+        """All records that Kafka had acknowledged at this time are read. None unless the last `take` has moved it."""
         self.caught_up_partitions: list[int] = []
-        """The partitions of which the last `take` has shown that."""
+        """The partitions that the last `take` has read up to the high watermarks that they had during that call."""
+        self.has_long_transaction = False
+        """Whether an open transaction hides records that are older than `LONG_TRANSACTION_SECONDS`."""
         self.has_lost = False
         """Whether records were deleted before they were read, or with their topic. The caller resets it."""
 
@@ -86,7 +92,7 @@ class Reader:
         starts = clients.resume(consumer, name, positions, cluster=config)
         self.has_lost |= any(positions[each.partition] not in (None, each.offset) for each in starts)
         self._topic, self._checked_at = topic, time.monotonic()
-        self._at_end = set()
+        self._at_end, self._ends = set(), HighWatermarks()
         self._offsets, self._committed = {each.partition: each.offset for each in starts}, {}
         self.commit()  # fails before anything is read if the group is another application's
         consumer.assign(starts)
@@ -112,10 +118,11 @@ class Reader:
 
     def take(self) -> list[Received]:
         """The next committed records; none if none arrives soon."""
-        self.is_caught_up, self.caught_up_partitions = False, []
-        if is_checked := time.monotonic() - self._checked_at > CHECK_SECONDS:
+        self.completed_until, self.caught_up_partitions, ends = None, [], {}
+        if time.monotonic() - self._checked_at > CHECK_SECONDS:
             if self._connection.describe(self._name) != self._topic:
                 self.open(stored=dict([self.position]))
+            ends = self._sample_ends()
             self._checked_at = time.monotonic()
         assert self._consumer is not None
         records: list[Received] = []
@@ -133,29 +140,27 @@ class Reader:
             offsets[partition] = offset + 1 if error is None else offset
             (self._at_end.discard if error is None else self._at_end.add)(partition)
         self._offsets |= offsets
-        if is_checked:
-            is_read = len(records) < _RECORDS and size < _BYTES
-            is_read = is_read and all(each in self._at_end or self._is_near_end(each) for each in self._offsets)
-            ends = self._ends() if is_read or self._at_end else {}
-            self.is_caught_up = is_read and len(ends) == len(self._offsets)
-            self.caught_up_partitions = [each for each, end in ends.items() if 0 <= end <= self._offsets[each]]
+        if self._ends.samples or ends:
+            self._note_progress(ends)
+        self.has_long_transaction = bool(self._at_end & self._ends.overdue(self._offsets, to_microseconds(self._now())))
         return records
 
-    def _ends(self) -> dict[int, int]:
-        """Where the leader answers. A partition whose leader is away brings no records, just as one at its end."""
-        assert self._consumer is not None
-        latest = [TopicPartition(self._name, each, _LATEST) for each in self._offsets]
-        try:
-            found = self._consumer.offsets_for_times(latest, _LEADER_SECONDS)
-        except KafkaException:
-            return {}
-        return {each.partition: each.offset for each in found if not each.error}
+    def _sample_ends(self) -> dict[int, int]:
+        """The high watermarks. A partition whose leader is away brings no records, so a sample needs all leaders."""
+        now_us = to_microseconds(self._now())
+        ends = self._connection.high_watermarks(self._name, self._topic.partitions, _LEADER_SECONDS)
+        if len(ends) == self._topic.partitions:
+            self._ends.add(now_us, ends)
+        return ends
 
-    def _is_near_end(self, partition: int) -> bool:
-        """Under a steady flow no end is reported. The last offset may be a commit marker, which is not handed out."""
+    def _note_progress(self, current_ends: Mapping[int, int]) -> None:
         assert self._consumer is not None
-        _, end = self._consumer.get_watermark_offsets(TopicPartition(self._name, partition), cached=True)
-        return bool(0 <= end <= self._offsets[partition] + 1)
+        # A steady flow of aborted transactions brings neither a record nor an EOF, but its markers move the position.
+        for place in self._consumer.position([TopicPartition(self._name, number) for number in self._offsets]):
+            self._offsets[place.partition] = max(self._offsets[place.partition], place.offset)
+        if (reached_us := self._ends.reached(self._offsets)) is not None:
+            self.completed_until = from_microseconds(reached_us)
+        self.caught_up_partitions = [number for number, end in current_ends.items() if end <= self._offsets[number]]
 
     def commit(self) -> None:
         """Commit all that `take` has returned. Raises `SettingsError` if the group has members."""

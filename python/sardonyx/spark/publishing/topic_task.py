@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from typing import NamedTuple
@@ -11,14 +11,17 @@ from sardonyx.kafka.clients import Consumer, KafkaException
 from sardonyx.kafka.cluster import Cluster
 from sardonyx.kafka.completion import HEADER, group_of
 from sardonyx.kafka.ranges import Range, borrowed_range_reader, read_range
-from sardonyx.kafka.records import read_record
+from sardonyx.kafka.records import Received, read_record
 from sardonyx.spark.publishing.driver import PublishingError, reason
 from sardonyx.spark.publishing.target import SourceWriter, Target
 from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.pipelines import Counts, Options, RevokedError, Run
 from sardonyx.store.shared_settings import SettingsChangedError, leased
 
-__all__ = ["Outcome", "TopicTask", "prefiltered"]
+__all__ = ["TURN_RECORDS", "Outcome", "TopicTask", "prefiltered"]
+
+TURN_RECORDS, TURN_BYTES = 5_000, 64 * 1024 * 1024
+"""A task that takes turns ends with the portion that reaches either bound."""
 
 
 def prefiltered(topic: str) -> PublishingError:
@@ -35,6 +38,22 @@ class Outcome(NamedTuple):
 
     counts: Counts
     error: str | None = None
+    unread: Sequence[Range] = ()
+    """The ranges that are left for the topic's next turn."""
+
+
+@dataclass(slots=True)
+class _Tally:
+    """What a task has published so far."""
+
+    counts: Counts = field(default_factory=Counts)
+    records: int = 0
+    size: int = 0
+
+    def add(self, records: Sequence[Received], counts: Counts) -> None:
+        self.counts = Counts.total((self.counts, counts))
+        self.records += len(records)
+        self.size += sum(len(record.value or b"") for record in records)
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,25 +70,32 @@ class TopicTask:
     cluster: Cluster = field(repr=False)
     topic: str
     topic_id: str
+    takes_turns: bool = False
+    """Whether other topics need its slot, so that it publishes a bounded part of its ranges."""
 
     def __call__(self, ranges: Sequence[Range]) -> Outcome:
         """Publish some ranges, each in order. A failure of Kafka or of the store is left to the driver to retry."""
-        counts = Counts()
+        tally, unread = _Tally(), []
         try:
             with (
                 self.target.writing(self.run, self.options) as source,
                 borrowed_range_reader(self.cluster, str(self.options.group), self.topic) as consumer,
             ):
                 for wanted in ranges:
-                    for more in self._publish(source, consumer, wanted):
-                        counts = Counts.total((counts, more))
+                    position = wanted.start if self._is_over(tally) else self._publish(source, consumer, wanted, tally)
+                    if position < wanted.end:
+                        unread.append(wanted._replace(start=position))
         except KafkaException as error:
-            return Outcome(counts, self.cluster.explain(error))
+            return Outcome(tally.counts, self.cluster.explain(error))
         except (RevokedError, SettingsChangedError, PublishingError, *DATABASE_ERRORS) as error:
-            return Outcome(counts, reason(error))
-        return Outcome(counts)
+            return Outcome(tally.counts, reason(error))
+        return Outcome(tally.counts, unread=unread)
 
-    def _publish(self, source: SourceWriter, consumer: Consumer, wanted: Range) -> Iterator[Counts]:
+    def _is_over(self, tally: _Tally) -> bool:
+        return self.takes_turns and (tally.records >= TURN_RECORDS or tally.size >= TURN_BYTES)
+
+    def _publish(self, source: SourceWriter, consumer: Consumer, wanted: Range, tally: _Tally) -> int:
+        """Publish a range up to its end or the end of the turn; returns the offset that is reached."""
         advance = partial(self.run.advance, source.store, self.topic_id, wanted.partition)
         reader, position = source.reader, advance(wanted.start)
         while position < wanted.end:
@@ -77,7 +103,11 @@ class TopicTask:
                 if any(name == HEADER for each in records for name, _ in each.headers or ()):
                     raise prefiltered(self.topic)
                 with leased(source.store, self.run.key):
-                    yield source.publish([read_record(reader, each, self.topic).message for each in records])
+                    counts = source.publish([read_record(reader, each, self.topic).message for each in records])
+                    tally.add(records, counts)
                     position = advance(offset)
+                if self._is_over(tally):
+                    return position
                 if position > offset:
                     break
+        return position

@@ -2,6 +2,10 @@
 
 A batch is all that a topic had at one moment, so that the service can join its documents in the order of their times.
 The offsets are in the store, where the service finds them when it takes the topic back; there is no checkpoint.
+The records behind an open transaction belong to the batch, which is not complete until a later trigger has read them.
+
+With several topics, a batch is published in turns. Each turn is one job of bounded tasks, and Spark runs jobs in the
+order in which they were submitted, so a topic waits for at most one turn of each other topic.
 """
 
 from __future__ import annotations
@@ -13,16 +17,20 @@ import uuid
 from collections.abc import Callable, Sequence
 from concurrent.futures import FIRST_EXCEPTION, ThreadPoolExecutor, wait
 from contextlib import closing, suppress
+from dataclasses import replace
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from sardonyx.errors import SettingsError
 from sardonyx.kafka.clients import KafkaException
 from sardonyx.kafka.cluster import Cluster
+from sardonyx.kafka.high_watermarks import HighWatermarks, long_transaction_warning
 from sardonyx.kafka.ranges import Extent, Probe, Range
+from sardonyx.model import from_microseconds, to_microseconds
 from sardonyx.publishing.shared_settings import SettingsMismatchError, servers_of
 from sardonyx.spark.publishing.driver import CONNECTIONS, HEARTBEAT_S, Driver, PublishingError, reason
 from sardonyx.spark.publishing.topic_task import Outcome, TopicTask, prefiltered
+from sardonyx.store import kafka_samples
 from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.pipelines import Counts, Key, Pipeline, RevokedError, Run
 from sardonyx.store.shared_settings import SettingsChangedError
@@ -49,7 +57,7 @@ class Topic(NamedTuple):
 
 
 class TopicBatch(NamedTuple):
-    """A batch that had records, and is complete."""
+    """The records that one trigger has published."""
 
     key: Key
     number: int
@@ -110,7 +118,7 @@ def publish_topics(
     granted the source; otherwise these are waited out.
     """
     stop, share = stop or threading.Event(), max(connections // len(topics), 1)
-    loops = [_Loop(driver, each, executors, on_batch, trigger_s, share, stop) for each in topics]
+    loops = [_Loop(driver, each, executors, on_batch, trigger_s, share, stop, len(topics) > 1) for each in topics]
     with ThreadPoolExecutor(len(loops), "sardonyx-topic") as threads:
         running = [threads.submit(each.run) for each in loops]
         try:
@@ -146,7 +154,7 @@ class _Loop:
 
     def __init__(
         self, driver: Driver, topic: Topic, executors: Executors, on_batch: Callable[[TopicBatch], None],
-        trigger_s: float | None, connections: int, stop: threading.Event,
+        trigger_s: float | None, connections: int, stop: threading.Event, takes_turns: bool,
     ) -> None:  # fmt: skip
         self._driver, self._store, self._topic, self._executors = driver, driver.store, topic, executors
         self._on_batch, self._trigger_s, self._connections, self._stop = on_batch, trigger_s, connections, stop
@@ -157,6 +165,9 @@ class _Loop:
         """Of the attempts at the current batch."""
         self._batches = 0
         self._search_at = 0.0
+        self._takes_turns = takes_turns
+        self._ends = HighWatermarks[int]()
+        self._has_long_transaction = False
 
     def run(self) -> None:
         with self._jobs, closing(self):
@@ -213,25 +224,42 @@ class _Loop:
             if probe.has_prefilter():
                 raise prefiltered(self._topic.name)
             self._search_at = began + _SEARCH_S
+        saved_as = (self._store, str(state.options.group), self._topic.name, extent.topic_id)
+        if self._trigger_s is None:  # only a later run can reach a sample behind an open transaction
+            self._ends = HighWatermarks(kafka_samples.load(*saved_as))
         starts = self._starts(run, probe, state, extent)
         ranges = [Range(number, starts[number], end) for number, _, end in extent.ranges if starts[number] < end]
         if ranges:
             run.report(self._store, end_offsets=_total(extent), interval_seconds=self._trigger_s or 0)
             target = self._driver.target(self._executors.context, token)
             task = TopicTask(target, run, state.options, self._topic.cluster, self._topic.name, extent.topic_id)
-            outcomes = self._job(run, probe, task, ranges)
-            self._counts = Counts.total([self._counts, *(each.counts for each in outcomes)])
-            if error := next((each.error for each in outcomes if each.error), None):
-                raise SettingsChangedError if self._driver.is_replaced(token) else PublishingError(error)
-        done = {"completed_until": until, "end_offsets": _total(extent), "interval_seconds": self._trigger_s or 0}
-        run.report(self._store, self._counts, ends_batch=True, error=None, **done)
+            self._job(run, probe, replace(task, takes_turns=self._takes_turns), ranges)
+        offsets = starts | {number: end for number, _, end in ranges}
+        done: dict[str, Any] = {"end_offsets": _total(extent), "interval_seconds": self._trigger_s or 0}
+        if (completed_until := self._completed_until(until, extent, offsets)) is not None:
+            done["completed_until"] = completed_until
+        if self._trigger_s is None:
+            kafka_samples.save(*saved_as, self._ends.samples)
+        run.report(self._store, self._counts, ends_batch=completed_until is not None, error=None, **done)
         counts, self._counts = self._counts, Counts()
         if ranges or any(counts):
             version, duration_s = self._store.version, time.monotonic() - began
             self._on_batch(TopicBatch(run.key, self._batches, version, counts, duration_s))
             self._batches += 1
         with suppress(KafkaException):  # only the store's offsets count
-            probe.commit(extent.topic_id, starts | {each.partition: each.end for each in ranges})
+            probe.commit(extent.topic_id, offsets)
+
+    def _completed_until(self, moment: datetime, extent: Extent, offsets: dict[int, int]) -> datetime | None:
+        """The latest moment whose high watermarks are newly reached, after publishing the extent of a moment."""
+        self._ends.add(to_microseconds(moment), extent.high_watermarks)
+        reached_us = self._ends.reached(offsets)
+        is_long = bool(self._ends.overdue(offsets, to_microseconds(moment)))
+        if is_long and not self._has_long_transaction:
+            _LOG.warning("%s", long_transaction_warning(self._topic.name))
+        elif reached_us is None and self._trigger_s is None:
+            _LOG.warning("%s has an open transaction, so joins wait for the next run", self._topic.key)
+        self._has_long_transaction = is_long
+        return None if reached_us is None else from_microseconds(reached_us)
 
     def _starts(self, run: Run, probe: Probe, state: Pipeline, extent: Extent) -> dict[int, int]:
         is_same = state.topic_id == extent.topic_id
@@ -242,19 +270,36 @@ class _Loop:
         starts = probe.resume(extent, state.offsets if is_same else {})
         if not is_same or starts != state.offsets:
             has_lost = not is_same or any(starts.get(number) != at for number, at in state.offsets.items())
+            if has_lost:
+                self._ends = HighWatermarks()
             run.reposition(self._store, extent.topic_id, starts, has_lost=has_lost)
         return starts
 
-    def _job(self, run: Run, probe: Probe, task: TopicTask, ranges: Sequence[Range]) -> list[Outcome]:
+    def _job(self, run: Run, probe: Probe, task: TopicTask, ranges: Sequence[Range]) -> None:
         """Run the tasks, and meanwhile show that the run is alive, and how far the topic has grown."""
-        job = self._jobs.submit(self._executors.run, task, shares_of(ranges, task.options.tasks(self._connections)))
+        job = self._jobs.submit(self._run_turns, task, ranges)
         while not wait([job], HEARTBEAT_S).done:
             ends = {}
             with suppress(KafkaException, TimeoutError):
                 ends = {"end_offsets": _total(probe.extent())}
             with suppress(RevokedError, *DATABASE_ERRORS):  # the tasks notice these too
                 run.report(self._store, None, ends_batch=False, error=None, **ends)
-        return job.result()
+        job.result()
+
+    def _run_turns(self, task: TopicTask, ranges: Sequence[Range]) -> None:
+        """Run jobs until the ranges are published. Raises `PublishingError` and `SettingsChangedError`."""
+        token = task.target.token
+        while True:
+            outcomes = self._executors.run(task, shares_of(ranges, task.options.tasks(self._connections)))
+            self._counts = Counts.total([self._counts, *(outcome.counts for outcome in outcomes)])
+            if error := next((outcome.error for outcome in outcomes if outcome.error), None):
+                raise SettingsChangedError if self._driver.is_replaced(token) else PublishingError(error)
+            if not (ranges := [part for outcome in outcomes for part in outcome.unread]):
+                return
+            if self._stop.is_set():
+                raise PublishingError("the run was stopped")
+            # Another topic may have replaced the broadcast of the index.
+            task = replace(task, target=self._driver.target(self._executors.context, token))
 
     def _pause(self, seconds: float) -> None:
         end = time.monotonic() + seconds
@@ -270,4 +315,4 @@ class _Loop:
 
 
 def _total(extent: Extent) -> int:
-    return sum(each.end for each in extent.ranges)
+    return sum(max(end, extent.high_watermarks[number]) for number, _, end in extent.ranges)

@@ -10,7 +10,7 @@ old documents which are being published, so these hold their streams until all s
 from __future__ import annotations
 
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 
 from sardonyx.joins.progress import Backlog, Holds, InputProgress
 from sardonyx.kafka import clients
@@ -49,13 +49,16 @@ class SiteProgress:
         self._replays: dict[str, tuple[int, int]] = {}
         """By stream, when its first and its last old document arrived."""
 
-    def report(self, starts: Offsets, ends: Offsets, most: int) -> list[InputProgress]:
-        """For a batch between these offsets, which takes at most so many of each input. Raises `KafkaException`."""
+    def report(self, starts: Offsets, ends: Offsets, most: int, hidden: Collection[Input] = ()) -> list[InputProgress]:
+        """For a batch between these offsets, which takes at most so many of each input. Raises `KafkaException`.
+
+        `hidden` are the inputs where an open transaction may have kept records from the batch.
+        """
 
         def backlogs(one: Input) -> dict[str, Backlog]:
             taken = sum(end - starts[one].get(number, 0) for number, end in ends[one].items())
             # Spark rounds the share of each partition down.
-            return self._backlogs(one, ends[one], is_cut=taken + len(ends[one]) > most)
+            return self._backlogs(one, ends[one], is_cut=one in hidden or taken + len(ends[one]) > most)
 
         behind = {name: each for found in clients.concurrently(backlogs, ends) for name, each in found.items()}
         of_sites = (behind[site].read_up_to_us for site in behind.keys() & self._sites)

@@ -60,7 +60,7 @@ from sardonyx.spark.sites.indexes import LatestHistory, LatestIndex
 from sardonyx.spark.sites.offsets import GroupOffsets
 from sardonyx.spark.sites.progress import Offsets, SiteProgress
 from sardonyx.spark.sites.second_stage import SecondStage
-from sardonyx.spark.sites.sources import Input, find_inputs, read_stream
+from sardonyx.spark.sites.sources import Input, find_inputs, may_hide_documents, read_stream
 from sardonyx.spark.sites.task import DOCUMENT_COLUMNS, ROUTED, RouteTask
 from sardonyx.spark.streams.idle import IdleTime
 from sardonyx.spark.streams.logs import SparkLogs
@@ -325,7 +325,9 @@ class SparkRunner:
                 timing = self._idle.timing(is_tick=self._idle.ticks.is_alone(number), has_clock=True)
                 starts, ends = self._ends(number - 1), self._ends(number)
                 if has_joins := self._has_joins():
-                    timing = timing._replace(progress=self._input_progress.report(starts, ends, AT_ONCE))
+                    # The reports of neighbours cover the transactions on their links.
+                    hidden = self._inputs[:1] if may_hide_documents(self._spark) else ()
+                    timing = timing._replace(progress=self._input_progress.report(starts, ends, AT_ONCE, hidden))
                 moved = ends if number == 0 or ends != starts else None
                 self._handle(batch, first_batch + number, timing if has_joins else None, moved)
             except (SettingsError, KafkaException) as error:

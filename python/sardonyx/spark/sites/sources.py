@@ -15,9 +15,11 @@ from sardonyx.kafka import clients
 from sardonyx.kafka.clients import KafkaError, KafkaException
 from sardonyx.routing.kafka import SiteSettings
 from sardonyx.routing.kafka.catalog import Catalog
+from sardonyx.spark.jvm.queries import Execution
+from sardonyx.spark.portability import Py4JError
 from sardonyx.spark.sites.kafka_options import java_options
 
-__all__ = ["Input", "find_inputs", "read_stream"]
+__all__ = ["Input", "find_inputs", "may_hide_documents", "read_stream"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,6 +88,17 @@ def read_stream(
         frame = spark.readStream.format("kafka").options(**options).load()
         frames.append(frame.withColumn("site", sf.lit(one.neighbour).cast("string")))
     return _union(frames)
+
+
+def may_hide_documents(spark: SparkSession) -> bool:
+    """During a batch of `read_stream`: whether an open transaction may have kept records of `documents` from it."""
+    try:
+        if (execution := Execution.current(spark)) is None:
+            return True
+        documents = execution.kafka_sources()[0]
+        return bool(documents.hidden_ends(documents.batch_offsets()[1]))
+    except (Py4JError, KeyError):
+        return True  # the site then looks at the next records with its own client
 
 
 def _union(frames: Sequence[DataFrame]) -> DataFrame:

@@ -43,13 +43,17 @@ class Upstream:
     def next_time_us(self, neighbour: str | None, offsets: Mapping[int, int]) -> int | None:
         """The earliest event time among the next records of a link, or of `documents`; None if there are none.
 
-        It is `NEVER_US` if none of them has a readable time. Raises `KafkaException`.
+        Records behind an open transaction count. It is `NEVER_US` if no committed record has a readable time.
+        Raises `KafkaException`.
         """
         settings = self._settings
         topic = settings.topic("documents" if neighbour is None else f"link.{settings.site}", neighbour)
-        records = [each._replace(neighbour=neighbour) for each in self._peeks[neighbour].records(topic, offsets)]
+        committed, hidden = self._peeks[neighbour].records(topic, offsets)
+        records = [record._replace(neighbour=neighbour) for record in (*committed, *hidden)]
         times = earliest_times(records, dict(self._sources), self._broker).values()
-        return min(times, default=NEVER_US if records else None)
+        # A producer of unreadable records may always have a transaction open, so their own timestamps must do.
+        sent_us = min((record.sent_us or NEVER_US for record in hidden), default=None)
+        return min(times, default=NEVER_US if committed else sent_us)
 
     def completed(self, neighbour: str, read: LinkEnd, patience_s: float) -> Completed:
         """How far the roots behind a link are complete for its reader, who keeps up if it lags at most `patience_s`.

@@ -80,8 +80,11 @@ class Producer(ABC):
         is_progress = is_awaiting or is_news or self._has_advanced
         self._has_advanced = not records and (is_news or self._has_advanced)
         # Others may write to the partitions that a report does not name.
-        is_read = batch.is_caught_up or (is_news and reached is not None and offsets.keys() <= reached.offsets.keys())
+        names_all = reached is not None and offsets.keys() <= reached.offsets.keys()
+        is_read = batch.is_caught_up or (is_news and names_all)
         until = self._accepted(reached.until) if is_read and reached is not None and reached.until else None
+        if until is not None and not names_all:
+            until = min(until, batch.produced_until or until)
         return replace(
             batch, marks=batch.marks if self._has_reported else {**batch.marks, _MARK: ""}, is_in_order=False,
             is_caught_up=until is not None, caught_up_partitions=(), produced_until=until, is_progress=is_progress,

@@ -10,6 +10,7 @@ from sardonyx.inputs.messages import NAME, Message, MessageReader
 from sardonyx.kafka import completion
 from sardonyx.kafka.cluster import Cluster
 from sardonyx.kafka.connection import Connection
+from sardonyx.kafka.high_watermarks import long_transaction_warning
 from sardonyx.kafka.reader import Reader
 from sardonyx.kafka.records import Received, read_record
 from sardonyx.service.connectors.kafka.producer import Prefilter, Producer
@@ -67,7 +68,7 @@ class TopicSource(KafkaLink):
         self._events, self._filtered = context.shared.intake.events, context.shared.intake.references.streams.filtered
         self._fetched: dict[str, dict[int, int]] = {}
         """By topic id and partition, the offset before which a record may have been published already."""
-        self._reader = Reader(self._connection, topic, group)
+        self._reader = Reader(self._connection, topic, group, context.shared.clock.now)
         self._producer: Producer = Prefilter(
             self._connection, topic, context.marks, context.shared.intake.has_deadlines
         )
@@ -82,7 +83,12 @@ class TopicSource(KafkaLink):
             reader, (topic_id, offsets) = self._reader, self._reader.position
             self.partitions = tuple(offsets) if len(offsets) > 1 else ()
             batch = await asyncio.to_thread(self._batch, records) if records else Batch()
-            batch = replace(batch, is_caught_up=reader.is_caught_up, caught_up_partitions=reader.caught_up_partitions)
+            batch = replace(
+                batch, is_caught_up=reader.completed_until is not None, produced_until=reader.completed_until,
+                caught_up_partitions=reader.caught_up_partitions,
+            )  # fmt: skip
+            if reader.has_long_transaction and self._shared.intake.has_deadlines():
+                batch = replace(batch, warnings=[*batch.warnings, long_transaction_warning(self._topic)])
             batch = replace(batch, follows_loss=True) if reader.has_lost else batch
             batch = await self._producer.applied_to(batch, records, topic_id, offsets)
             reader.has_lost, self.producer_seconds = False, self._producer.interval_seconds
