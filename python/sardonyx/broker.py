@@ -478,7 +478,9 @@ class Broker(OldBroker):
             raise TypeError("publish_many needs several documents; use publish for a single one")
         return self._batches.publish_many(documents, self.notification_ids, threads, together, routes, shares)
 
-    def publish_batch(self, documents: Any, *, threads: int | None = None, together: bool = False) -> PublishTables:
+    def publish_batch(
+        self, documents: Any, *, threads: int | None = None, together: bool = False, with_uncertainty: bool = False
+    ) -> PublishTables:
         """Publish the rows of an Arrow table, and return the notifications as an Arrow table.
 
         The answers and the join state are those of `publish_many`, with no Python object for a document or a
@@ -488,6 +490,8 @@ class Broker(OldBroker):
         random one. A bad document is a row of the report's `dead_letters`. Raises `TypeError` for a missing or wrong
         column, before anything is published.
 
+        `with_uncertainty` adds the column `uncertainty`; without it, notifications that may be false are only logged.
+
         >>> broker = Broker()
         >>> broker.register("shipped", "/order[id->a] FOLLOWED BY{a = b, 1 h} /ship[id->b]", language="xscl")
         >>> payloads = ["<order><id>7</id></order>", "<ship><id>7</id></ship>"]
@@ -495,7 +499,7 @@ class Broker(OldBroker):
         >>> report.notifications.select(["subscription_id", "documents"]).to_pylist()
         [{'subscription_id': 'shipped', 'documents': ['o1', 's1']}]
         """
-        return self._batches.publish_table(documents, self.notification_ids, threads, together)
+        return self._batches.publish_table(documents, self.notification_ids, threads, together, with_uncertainty)
 
     def advance(self, time: datetime) -> PublishReport:
         """Declare that no more documents are expected before `time`, and report all that is due before it.
@@ -514,9 +518,9 @@ class Broker(OldBroker):
         """
         return self._batches.advance(_time_us(time), self.notification_ids)
 
-    def advance_batch(self, time: datetime) -> PublishTables:
+    def advance_batch(self, time: datetime, *, with_uncertainty: bool = False) -> PublishTables:
         """As `advance`, with the answer in Arrow tables as `publish_batch` gives it."""
-        return self._batches.advance_tables(_time_us(time), self.notification_ids)
+        return self._batches.advance_tables(_time_us(time), self.notification_ids, with_uncertainty)
 
     @compat.keywords(subscription_id="subscription")
     def explain(

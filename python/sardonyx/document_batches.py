@@ -204,9 +204,11 @@ class Batches:
             found.add_joined(output.objects(arrived), self._match_derived(output, arrived.now_us, threads, shares))
         return found.report(count)
 
-    def publish_table(self, documents: Any, ids: NotificationIds, threads: int | None, together: bool) -> PublishTables:
+    def publish_table(
+        self, documents: Any, ids: NotificationIds, threads: int | None, together: bool, with_uncertainty: bool
+    ) -> PublishTables:
         """As `Broker.publish_batch`."""
-        table, found = document_columns(documents), BatchTables(ids)
+        table, found = document_columns(documents), BatchTables(ids, with_uncertainty)
         step = max(table.num_rows, 1) if together else _PUBLISH_DOCUMENTS
         for start in range(0, table.num_rows, step):
             view, arrived = self._index.view(), self._reception.receive_table(table.slice(start, step))
@@ -227,9 +229,9 @@ class Batches:
         found.add_joined(output.objects(now_us), self._match_derived(output, now_us, None))
         return found.report(0)
 
-    def advance_tables(self, time_us: int, ids: NotificationIds) -> PublishTables:
+    def advance_tables(self, time_us: int, ids: NotificationIds, with_uncertainty: bool) -> PublishTables:
         """As `Broker.advance_batch`."""
-        found, now_us = BatchTables(ids), to_microseconds(datetime.now(UTC))
+        found, now_us = BatchTables(ids, with_uncertainty), to_microseconds(datetime.now(UTC))
         output = self._engine.advance(time_us, now_us)
         found.add_joined(output, None, self._match_derived(output, now_us, None))
         return found.report(0)

@@ -222,10 +222,13 @@ class Notification:
     key: tuple[str | None, ...] = field(default=(), compare=False, repr=False)
     """For an absence, the value that each equality compares; None in place of a value of more than 64 bytes. For a
     total, the value of each operand of `GROUP`. For a match, the keys of its `QUIET`, if it has one."""
-    uncertainty: Literal["unread_input", "tie"] | None = field(default=None, compare=False, repr=False)
+    uncertainty: Literal["unread_input", "tie", "unreadable_value"] | None = field(
+        default=None, compare=False, repr=False
+    )
     """Why an absence, a total or a pair of `NEXT` may be wrong. `unread_input`: it fired before all inputs were read
     that far. `tie`: a reply came with its request or at most `JoinSettings.grace` before it, which a window such as
-    `-10 s TO 1 h` admits; or several documents have the timestamp of the partner of `NEXT`."""
+    `-10 s TO 1 h` admits; or several documents have the timestamp of the partner of `NEXT`. `unreadable_value`: a
+    possible partner has a value that cannot be cast, and a dead letter names it."""
 
     @classmethod
     def of(cls, document_id: str, subscription_id: str, result: str | None = None, position: int = 0) -> Notification:
@@ -235,6 +238,28 @@ class Notification:
         '26755900aa8442d395e377d8cdde78de'
         """
         return cls(document_id, subscription_id, notification_id(document_id, subscription_id, position), result)
+
+
+JOIN_FIELDS = ("kind", "due", "uncertainty")
+"""The fields of a `Notification` that say what a join has found, and how surely. All outputs take them from here."""
+
+
+def join_fields(source: object) -> dict[str, Any]:
+    """The values of `JOIN_FIELDS` in a notification or in its stored details."""
+    return {name: getattr(source, name) for name in JOIN_FIELDS}
+
+
+def join_fields_as_text(source: object) -> dict[str, str]:
+    """`join_fields` for JSON and headers, without the values that a plain match has.
+
+    >>> join_fields_as_text(Notification("m1", "s1", "n1", uncertainty="tie"))
+    {'uncertainty': 'tie'}
+    """
+    return {
+        name: value.isoformat() if isinstance(value, datetime) else value
+        for name in JOIN_FIELDS
+        if (value := getattr(source, name)) not in (None, "match")
+    }
 
 
 @dataclass(frozen=True, slots=True)

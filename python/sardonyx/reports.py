@@ -245,7 +245,8 @@ class PublishTables:
     """What `publish_batch` and `advance_batch` found: a `PublishReport` in Arrow tables."""
 
     notifications: pa.Table
-    """A row for each notification, with the fields of `Notification` as columns.
+    """A row for each notification, with the fields of `Notification` as columns: no `key`, and `uncertainty` only
+    if it was asked for.
 
     `result` is dictionary-encoded, because equal queries of many subscribers share it. The rows of filters are in the
     order of the documents, and so are those of joins.

@@ -78,6 +78,21 @@ def test_people_read_what_happened(nodes):
     assert "5 notifications" in shown
 
 
+def test_every_output_shows_the_uncertainty():
+    Path("a.xml").write_text("<ship at='0'><id>1</id></ship>")
+    lines = json_lines(match("--json").stdout)
+    assert {line["document_id"]: line["uncertainty"] for line in lines if "uncertainty" in line} == {"b.xml": "tie"}
+    for options in ([], ["--nodes"]):
+        assert "b.xml: nothing followed until 1970-01-01T00:00:10+00:00 (uncertainty: tie)" in match(*options).stdout
+
+
+def test_a_look_back_says_that_nothing_preceded():
+    query = "/order[id->a] NOT PRECEDED BY{a = b, 1 min} /order[id->b]"
+    Path("s.yaml").write_text(f'- {{id: first, language: xscl, query: "{query}"}}')
+    assert found(match("--json")) == [("first", "b"), ("first", "c")]
+    assert "c.xml: nothing preceded at 1970-01-01T00:00:05+00:00" in match().stdout
+
+
 def test_until_without_deadlines_is_warned_of():
     Path("s.yaml").write_text("- {id: all, query: /order}")
     assert "--until has no effect" in match("--until", "25").stderr

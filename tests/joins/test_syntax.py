@@ -77,7 +77,7 @@ def test_the_new_words_are_still_names(word: str) -> None:
         (f"{LEFT} GROUP{{a, 1 h}} HAVING max(s) - min(s) > 20", UnsupportedError, "- min", r"WHERE abs\(p - q\) > 20"),
         (f"{LEFT} GROUP{{a, 1 h}} HAVING AVG(s) > 80", QuerySyntaxError, "AVG", "write avg, not AVG"),
         ("a_mon NOT FOLLOWED BY{10 min} a_mon", QuerySyntaxError, "NOT", r"write a_mon/\*"),
-        (f"{LEFT} NOT{{a = b, 1}} {RIGHT}", QuerySyntaxError, "{", "where FOLLOWED BY is expected"),
+        (f"{LEFT} NOT{{a = b, 1}} {RIGHT}", QuerySyntaxError, "{", "where PRECEDED BY or FOLLOWED BY is expected"),
         (f"{LEFT} NOT FOLLOWED BY{{a = b, INF}} {RIGHT}", UnsupportedError, "INF", "give a finite window"),
         (
             f"{LEFT} NOT FOLLOWED BY{{a = b, 1}} {RIGHT} NEXT{{a = c, 1}} /c[k->c]",
@@ -93,7 +93,8 @@ def test_the_new_words_are_still_names(word: str) -> None:
         ),
         (f"{LEFT} GROUP{{a}} HAVING count() > 1", QuerySyntaxError, "a} HAVING", "its keys and then a window"),
         (f"{LEFT} NEXT{{1 h}} {RIGHT}", QuerySyntaxError, "1 h", "only NOT FOLLOWED BY and GROUP work without a key"),
-        (f"{LEFT} NOT PRECEDED BY{{a = b, 1 h}} {RIGHT}", UnsupportedError, "PRECEDED", "-1 h TO 0 s"),
+        (f"{LEFT} NOT PRECEDED BY{{a = b, INF}} {RIGHT}", UnsupportedError, "INF", "needs a finite window"),
+        (f"{LEFT} PRECEDED BY{{a = b, 5 s TO 1 h}} {RIGHT}", UnsupportedError, "5 s", "have a lower bound"),
         (f"{LEFT} QUIET{{a, a, 1 h}}", QueryTypeError, "a, 1 h", "QUIET has the key a twice"),
         (f"{LEFT} QUIET{{a, 1 h}} JOIN{{a = b, 1}} {RIGHT}", QuerySyntaxError, "JOIN", "PUBLISH or the end"),
         (f"{LEFT} NOT FOLLOWED BY{{a = b, 1}} {RIGHT} QUIET{{b, 9}}", QueryTypeError, "b, 9", "did not come"),

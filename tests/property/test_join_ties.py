@@ -11,6 +11,7 @@ from tests.support.generators.join_text import to_text
 from tests.support.generators.joins_over_time import for_each_witness, reports_pauses, scenario_over_time
 from tests.support.oracles.join_queries import Subscription
 from tests.support.oracles.join_reader import read
+from tests.support.oracles.join_witnesses import Plan
 
 
 def notifications(made, subscription, query, grace_us=0):
@@ -34,6 +35,12 @@ def test_an_absence_is_uncertain_if_minus_grace_would_have_prevented_it(count):
         grace_us = times[min(seed % 3, len(times) - 1)] - times[0] if times else 0
         for subscription in (each.subscription for each in made.actions if each.subscription):
             if not (query := subscription.query).is_absence or ((last := query.operators[-1]).lower_us or 0) > 1:
+                continue
+            if last.window_us == 0 and not last.is_look_back:
+                # The wider window would be a look-back, which has other partners.
+                query = replace(query, operators=(*query.operators[:-1], last := replace(last, window_us=1)))
+            if last.is_look_back and Plan(query).is_reflexive(len(query.operators), subscription):
+                assert not any(found.uncertainty for found in notifications(made, subscription, query, grace_us))
                 continue
             wider = replace(last, lower_us=min(-grace_us, last.lower_us or 0))
             certain = notifications(made, subscription, replace(query, operators=(*query.operators[:-1], wider)))

@@ -62,7 +62,8 @@ With --json each line has at least the keys of one of these
   {"document_id": "b.xml", "documents": ["a.xml", "b.xml"],
    "subscription_id": "7", "result": "<result>...</result>"}
       a notification of a join; an absence or a total also has "kind"
-      ("absence" or "total") and "due", its event time
+      ("absence" or "total") and "due", its event time; one that may be
+      false has "uncertainty"
   {"document_id": "a.xml",
    "error": {"kind": ..., "message": ..., "line": ..., "column": ...}}
       a dead letter; it has a "subscription_id" if only that query
@@ -175,8 +176,9 @@ def match(
             write = files.enter_context(table_file(table_path, fields, explode, overwrite))
         stats = population.broker.stats()
         has_results = stats["transformations"] + stats["joins"] > 0
-        table = ResultTable(has_results, fields.names if fields else (), only_results=write is not None)
-        output = JsonLines(nodes) if as_json else NodeList() if nodes else table
+        index = population.broker.index
+        table = ResultTable(index, has_results, fields.names if fields else (), only_results=write is not None)
+        output = JsonLines(nodes) if as_json else NodeList(index) if nodes else table
         clock = None if timestamp is None else Clock(timestamp, settings, prefixes, ignore_namespaces)
         joiner = Joiner(population.broker, settings, clock) if stats["joins"] else None
         if clock is not None and joiner is None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Iterator, Sequence
 from dataclasses import asdict
+from functools import cache, partial
 
 import click
 import pyarrow as pa
@@ -13,14 +14,15 @@ from rich.padding import Padding
 from rich.table import Table
 from rich.text import Text
 
-from sardonyx._core import concatenated, json_texts
+from sardonyx._core import Index, concatenated, json_texts
 from sardonyx.cli import common
 from sardonyx.cli.fields import json_objects
 from sardonyx.cli.matched import Matched
 from sardonyx.compat.cli import json_line
 from sardonyx.explanation import printable
 from sardonyx.inputs.items import joined_bytes
-from sardonyx.model import DeadLetter, Notification
+from sardonyx.joins.outline import outline_of
+from sardonyx.model import DeadLetter, Notification, join_fields_as_text
 from sardonyx.reports import MatchResult
 
 _TABLE_ROWS = 1000
@@ -70,7 +72,7 @@ class JsonLines:
         lines = [_letter_line(letter.document_id or "", letter) for letter in letters]
         for joined in notifications:
             said = {"document_id": joined.document_id, "documents": joined.documents}
-            when = {} if joined.due is None else {"kind": joined.kind, "due": joined.due.isoformat()}
+            when = join_fields_as_text(joined)
             lines.append(json_line(**said, subscription_id=joined.subscription_id, result=joined.result, **when))
         if lines:
             click.echo("\n".join(lines))
@@ -129,7 +131,8 @@ def _node_lines(matched: Matched, endings: pa.Array) -> tuple[pa.Array, pa.Array
 class _Text(ABC):
     """What both outputs for people share: notifications on standard output, refusals on standard error."""
 
-    def __init__(self) -> None:
+    def __init__(self, index: Index) -> None:
+        self._outline = cache(partial(outline_of, index))
         self._out = common.console()
         self._found = 0
         self._letters: list[DeadLetter] = []
@@ -151,6 +154,15 @@ class _Text(ABC):
         self._found += len(notifications)
         for each in notifications:
             self._show_joined(each)
+
+    def _happened(self, joined: Notification) -> str:
+        """The documents of a join's notification, what time has shown of them, and why that may be false."""
+        text, fields = " + ".join(map(printable, joined.documents)), join_fields_as_text(joined)
+        if kind := fields.pop("kind", None):
+            outline = self._outline(joined.subscription_id)
+            absent = "nothing preceded at" if outline and outline.look_back_us else "nothing followed until"
+            text += f": {absent if kind == 'absence' else 'total reached at'} {fields.pop('due')}"
+        return text + "".join(f" ({name}: {value})" for name, value in fields.items())
 
     @abstractmethod
     def _show(self, matched: Matched) -> None:
@@ -175,9 +187,9 @@ class _Text(ABC):
 class ResultTable(_Text):
     """A table: all filters of a document share a row, every transformation and join has its own."""
 
-    def __init__(self, has_results: bool, fields: Sequence[str], only_results: bool) -> None:
+    def __init__(self, index: Index, has_results: bool, fields: Sequence[str], only_results: bool) -> None:
         """With `only_results`, filters and fields are left out, because they go to a file."""
-        super().__init__()
+        super().__init__(index)
         self._has_results = has_results
         self._fields = () if only_results else fields
         self._only_results = only_results
@@ -194,7 +206,7 @@ class ResultTable(_Text):
 
     def _show_joined(self, joined: Notification) -> None:
         who = Text(printable(joined.subscription_id))
-        self._table.add_row(Text(_happened(joined)), who, _shown(joined.result or ""))
+        self._table.add_row(Text(self._happened(joined)), who, _shown(joined.result or ""))
         self._print_if_long()
 
     def _show(self, matched: Matched) -> None:
@@ -228,7 +240,7 @@ class NodeList(_Text):
     """A list: below each document its subscriptions, and below these the nodes with line, path and value."""
 
     def _show_joined(self, joined: Notification) -> None:
-        self._line(0, Text(_happened(joined), "bold"))
+        self._line(0, Text(self._happened(joined), "bold"))
         self._line(1, Text(printable(joined.subscription_id), "green"))
         self._line(2, _shown(joined.result or ""))
 
@@ -257,15 +269,6 @@ class NodeList(_Text):
     def _line(self, level: int, text: Text) -> None:
         text.overflow = text.overflow or "fold"
         self._out.print(Padding.indent(text, 2 * level))
-
-
-def _happened(joined: Notification) -> str:
-    """The documents of a join's notification, and what time has shown of them."""
-    names = " + ".join(map(printable, joined.documents))
-    if joined.due is None:
-        return names
-    what = "nothing followed until" if joined.kind == "absence" else "total reached at"
-    return f"{names}: {what} {joined.due.isoformat()}"
 
 
 def _value(value: str | None) -> Text:

@@ -15,7 +15,7 @@ import click
 from sardonyx.cli import codes, common
 from sardonyx.cli.documents import RECORD, read_all
 from sardonyx.inputs.documents import FileReader
-from sardonyx.model import DeadLetter, Document
+from sardonyx.model import DeadLetter, Document, join_fields_as_text
 from sardonyx.notification_ids import IdRule
 from sardonyx.subscriptions.tabular import Defaults
 from sardonyx.system.locations import redacted
@@ -317,5 +317,6 @@ def listen(store: str, schema: str | None, after: str, timeout: float | None, no
                 "notification_id": news.notification_id,
                 "document_id": news.document_id,
                 "subscription_id": news.subscription_id,
+                **join_fields_as_text(news),
             }
             click.echo(json.dumps(fields | ({} if news.result is None else {"result": news.result})))

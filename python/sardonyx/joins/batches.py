@@ -7,7 +7,7 @@ from collections.abc import Iterable, Sequence
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from sardonyx.joins.output import JOIN_ERRORS, JoinOutput
+from sardonyx.joins.output import JOIN_ERRORS, JoinOutput, WarningLog
 from sardonyx.joins.reception import Arrived
 from sardonyx.notification_ids import NotificationIds
 from sardonyx.reports import DEAD_LETTERS_SCHEMA, DERIVED_SCHEMA, NOTIFICATIONS_SCHEMA, PublishTables
@@ -17,11 +17,14 @@ __all__ = ["BatchTables", "DerivedMatches"]
 DerivedMatches = Iterable[tuple[slice, Sequence[pa.RecordBatch]]]
 """Rows of the derived documents, each time with the core's tables of their matches and errors."""
 
+_WITH_UNCERTAINTY = NOTIFICATIONS_SCHEMA.append(pa.field("uncertainty", pa.string()))
+
 
 class BatchTables:
     """Collects the notifications, dead letters and derived documents of one call."""
 
-    def __init__(self, notification_ids: NotificationIds) -> None:
+    def __init__(self, notification_ids: NotificationIds, with_uncertainty: bool) -> None:
+        self._schema = _WITH_UNCERTAINTY if with_uncertainty else NOTIFICATIONS_SCHEMA
         self._notification_ids = notification_ids
         self._notifications: list[pa.RecordBatch] = []
         self._letters: list[pa.RecordBatch] = []
@@ -49,25 +52,15 @@ class BatchTables:
         }
         if "result" in matches.schema.names:
             columns["result"] = matches["result"]
-        self._notifications.append(_batch(NOTIFICATIONS_SCHEMA, **columns))
+        self._notifications.append(_batch(self._schema, **columns))
 
     def add_joined(self, output: JoinOutput, arrived: Arrived | None, matches: DerivedMatches) -> None:
         """Add the output of documents or of an advance, and the `matches` of what it published."""
         self._repetitions += output.repetitions
-        if (found := output.notifications).num_rows:
-            documents = found["document_ids"]
-            self._notifications.append(
-                _batch(
-                    NOTIFICATIONS_SCHEMA,
-                    document_id=documents.values.take(pc.subtract(documents.offsets[1:], 1)),
-                    subscription_id=found["subscription_id"],
-                    notification_id=found["notification_id"],
-                    result=found["result"],
-                    documents=documents,
-                    kind=found["kind"],
-                    due=found["time_us"],
-                )
-            )
+        if output.notifications.num_rows:
+            self._notifications.append(_batch(self._schema, **output.columns()))
+            if self._schema is NOTIFICATIONS_SCHEMA:
+                WarningLog().add(output.uncertain())
         if (errors := output.errors).num_rows:
             is_own = pc.or_(pc.is_in(errors["kind"], pa.array(JOIN_ERRORS)), pc.is_valid(errors["subscription_id"]))
             own = output.named_errors(None if arrived is None else arrived.ids).filter(is_own)
@@ -86,7 +79,7 @@ class BatchTables:
     def report(self, documents: int) -> PublishTables:
         """The report of a call that was given so many documents."""
         return PublishTables(
-            pa.Table.from_batches(self._notifications, NOTIFICATIONS_SCHEMA),
+            pa.Table.from_batches(self._notifications, self._schema),
             pa.Table.from_batches(self._letters, DEAD_LETTERS_SCHEMA),
             documents,
             self._repetitions,

@@ -65,6 +65,8 @@ class JoinOutline(NamedTuple):
     """Whether `SELECT` has an element constructor."""
     reads_derived: bool
     """Whether it reads a stream that a join publishes."""
+    look_back_us: int | None = None
+    """For `PRECEDED BY`, or another window that begins before 0 and ends there, its length; `window_us` is then 0."""
 
     @property
     def streams(self) -> list[str | None]:
@@ -108,6 +110,7 @@ def outline_of(index: _core.Index, subscription_id: str) -> JoinOutline | None:
         found["is_quiet"],
         found["has_constructor"],
         found["reads_derived"],
+        found["look_back_us"],
     )
 
 

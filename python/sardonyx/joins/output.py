@@ -71,11 +71,21 @@ _WARNINGS = {
         "notifications of joins that equal or nearly equal timestamps have decided: %s, such as %r. For a reply that "
         "may come with its request or just before, write a window such as -10 s TO 1 h"
     ),
+    "uncertain_value": (
+        "absences that may be false, because a possible partner has a value that cannot be cast: %s, such as %r. Dead "
+        "letters name the documents and values"
+    ),
     "uncertain": (
         "notifications of joins that may be false, because the state was too full to wait for a backlog: %s, such as "
         "%r. Raise JoinSettings.state_bytes"
     ),
 }
+_WARNING_KINDS: dict[str, Literal["uncertain", "uncertain_tie", "uncertain_value"]] = {
+    "unread_input": "uncertain",
+    "tie": "uncertain_tie",
+    "unreadable_value": "uncertain_value",
+}
+"""For each `Notification.uncertainty`, the warning of an output that has no column for it."""
 _log = logging.getLogger("sardonyx")
 
 
@@ -91,6 +101,7 @@ class JoinWarning(NamedTuple):
         "tie",
         "uncertain",
         "uncertain_tie",
+        "uncertain_value",
         "unreadable_value",
     ]
     subject: str
@@ -177,12 +188,20 @@ class JoinOutput(NamedTuple):
         """Whether it has no notification, derived document or error."""
         return not (self.notifications.num_rows or self.derived.num_rows or self.errors.num_rows)
 
+    def columns(self) -> dict[str, pa.Array]:
+        """The notifications, with a column for each field of `Notification`."""
+        table, documents = self.notifications, self.notifications["document_ids"]
+        # Every notification has at least one document; the offsets of a slice do not start at 0.
+        last = documents.values.take(pc.subtract(documents.offsets[1:], 1))
+        renamed = {"document_id": last, "documents": documents, "due": table["time_us"]}
+        return {name: renamed[name] if name in renamed else table[name] for name in Notification.__slots__}
+
     def uncertain(self) -> Counter[JoinWarning]:
         """The warnings about its uncertain notifications, for a runner whose results cannot mark them."""
         causes, warnings = self.notifications["uncertainty"], Counter[JoinWarning]()
         for cause in causes.drop_null().unique().to_pylist():
             ids = self.notifications["notification_id"].filter(pc.equal(causes, cause))
-            warnings[JoinWarning("uncertain_tie" if cause == "tie" else "uncertain", ids[0].as_py())] = len(ids)
+            warnings[JoinWarning(_WARNING_KINDS[cause], ids[0].as_py())] = len(ids)
         return warnings
 
     def named_errors(self, ids: pa.Array | None) -> pa.RecordBatch:

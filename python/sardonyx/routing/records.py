@@ -14,7 +14,7 @@ from sardonyx.inputs.documents import FileReader
 from sardonyx.inputs.messages import SERVICE, Message, MessageReader, header_texts
 from sardonyx.joins.extraction import stated_times
 from sardonyx.kafka.records import Received, Record, read_record
-from sardonyx.model import DeadLetter, Document, Notification, to_microseconds
+from sardonyx.model import DeadLetter, Document, Notification, join_fields_as_text, to_microseconds
 from sardonyx.settings import BrokerSettings, Limits
 
 __all__ = ["SERVICE", "Arrival", "arrivals", "dead_letter", "earliest_times", "notification", "portions", "refusal"]
@@ -173,8 +173,8 @@ def notification(news: Notification) -> Record:
     """A notification as JSON; there may be many, and most differ in their ids only."""
     documents = ", ".join(map(_quoted, news.documents))
     result = "null" if news.result is None else _quoted(news.result)
-    timed = "" if news.due is None else f', "kind": "{news.kind}", "due": "{news.due.isoformat()}"'
-    timed += "" if news.uncertainty is None else f', "uncertainty": "{news.uncertainty}"'
+    fields = join_fields_as_text(news)
+    timed = f", {json.dumps(fields)[1:-1]}" if fields else ""
     value = (
         f'{{"notification_id": "{news.notification_id}", "document_id": {_quoted(news.document_id)}, '
         f'"subscription_id": {_quoted(news.subscription_id)}, "result": {result}, "documents": [{documents}]{timed}}}'

@@ -12,7 +12,7 @@ from typing import Any, Protocol
 import sqlalchemy as sa
 from sqlalchemy.dialects import postgresql, sqlite
 
-from sardonyx.model import DeadLetter, Document, Notification
+from sardonyx.model import DeadLetter, Document, Notification, join_fields
 from sardonyx.notification_ids import NotificationIds
 from sardonyx.store import tables
 from sardonyx.store.db.database import has_extras
@@ -115,9 +115,7 @@ def as_notifications(connection: sa.Connection, ids: NotificationIds, rows: Sequ
             ids.observe([(row.document_id, stream)])
         notification = Notification(row.document_id, row.subscription_id, own, result)
         if text := getattr(row, "details", None):
-            details = Details.of(text)
-            said: dict[str, Any] = {"kind": details.kind, "due": details.due, "uncertainty": details.uncertainty}
-            notification = replace(notification, **said)
+            notification = replace(notification, **join_fields(Details.of(text)))
         found.append(notification)
     return found
 

@@ -9,7 +9,7 @@ from typing import Literal
 
 from pydantic import TypeAdapter
 
-from sardonyx.model import DeadLetter, Notification
+from sardonyx.model import DeadLetter, Notification, join_fields
 
 __all__ = ["Details", "Outage", "OutageCause", "plain_details"]
 
@@ -115,4 +115,4 @@ def plain_details(
 ) -> Mapping[str, Details | None]:
     """By notification id, the details that absences, totals and uncertain notifications state themselves."""
     timed = (each for each in found if each.kind != "match" or each.uncertainty)
-    return {each.notification_id: Details(each.kind, each.due, uncertainty=each.uncertainty) for each in timed}
+    return {each.notification_id: Details(**join_fields(each)) for each in timed}

@@ -18,6 +18,7 @@ pub mod plan;
 pub mod state;
 pub mod time;
 
+pub use plan::doubts::relaxed;
 pub use plan::joins::{Change, Joins};
 pub use plan::population::{Population, RegisterError, Registration};
 pub use plan::reduce::{filter_of, path_of};

@@ -61,6 +61,9 @@ impl From<&Reason> for Fields {
     fn from(reason: &Reason) -> Fields {
         match reason {
             Reason::Result(error) | Reason::Summand(error) => error.clone().into(),
+            Reason::UnreadableInBlock(_) | Reason::UnreadableInWhere { .. } => {
+                Fields::new("dynamic_error", reason.to_string())
+            }
             Reason::Excess(Excess::State(_))
             | Reason::Undecided(Excess::State(_))
             | Reason::Incomplete(Excess::State(_)) => Fields::new("state_limit", reason.to_string()),

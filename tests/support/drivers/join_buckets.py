@@ -196,4 +196,5 @@ class Cluster:
             ]
             for kind in (stages.UNIQUE, stages.REPEATED)
         )
-        return counted(unique + first_copies(repeated))
+        self.rows = unique + first_copies(repeated)
+        return counted(self.rows)

@@ -154,6 +154,9 @@ class _Writer:
         return f".{text}" if self.chance(0.2) else text[1:]
 
     def operator(self, operator: Operator) -> str:
+        if operator.is_look_back and self.chance(0.5):
+            kind, length_us = operator.kind.replace("FOLLOWED", "PRECEDED"), -(operator.lower_us or 0)
+            operator = Operator(kind, operator.equalities, length_us, operator.where)
         first, *further = operator.kind.split()
         kind = first + "".join(self.gap() + word for word in further)
         joint = self.of(" ", "\n   ")

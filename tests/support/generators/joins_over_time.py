@@ -151,6 +151,8 @@ class _OverTime(Maker):
             if "FOLLOWED" not in operator.kind or self.chance(0.3):
                 return operator
             lower_us = self.random.choice((-5, -2, -1, 0, 0, 0, 1, 2)) * self.unit_us + self.random.choice((0, 0, 0, 1))
+            if lower_us < 0 and self.chance(0.6):
+                return replace(operator, lower_us=lower_us, window_us=0)
             return replace(
                 operator, lower_us=min(lower_us, 10**18 if operator.window_us is None else operator.window_us)
             )

@@ -100,6 +100,11 @@ class Operator:
     """The lower bound of its window."""
 
     @property
+    def is_look_back(self) -> bool:
+        """Whether its window begins before 0 and ends there, as that of PRECEDED BY does."""
+        return self.window_us == 0 and (self.lower_us or 0) < 0
+
+    @property
     def tested(self) -> list[str]:
         """The variables of WHERE."""
         return sorted(set(re.findall(r"\$(\w+)", self.where or "")))

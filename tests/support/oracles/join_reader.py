@@ -28,7 +28,7 @@ from tests.support.oracles.join_queries import (
 NAME = r"[^\W\d](?:[\w.]|-(?!>))*"
 TEST = rf"(?:[a-z-]+::)?(?:@?(?:{NAME}:)?(?:{NAME}(?![\w(])|\*)|(?:text|node|comment)\(\))"
 BINDS = re.compile(r"->|\b(?:AS|as)\s")
-KINDS = ("JOIN", "FOLLOWED BY", "NEXT", "NOT FOLLOWED BY")
+KINDS = ("JOIN", "FOLLOWED BY", "NEXT", "NOT FOLLOWED BY", "PRECEDED BY", "NOT PRECEDED BY")
 WORDS = ("and", "or", "div", "mod")
 
 
@@ -68,7 +68,11 @@ class _Reader:
         return found[1]
 
     def word(self, word: str) -> bool:
-        return self.find(rf"(?:{word.upper()}|{word.lower()})(?![\w.\-/])") is not None
+        """Take a keyword, or all of several."""
+        start = self.at
+        is_found = all(self.find(rf"(?:{part.upper()}|{part.lower()})(?![\w.\-/])") for part in word.split())
+        self.at = self.at if is_found else start
+        return is_found
 
     def need(self, pattern: str) -> str:
         found = self.find(pattern)
@@ -105,7 +109,7 @@ class _Reader:
             self.at = constructor.end()
         self.word("from")
         blocks, operators = [self.block()], []
-        while kind := next((kind for kind in KINDS if all(map(self.word, kind.split()))), None):
+        while kind := next((kind for kind in KINDS if self.word(kind)), None):
             operators.append(self.operator(kind))
             blocks.append(self.block())
         group = self.group() if self.word("group") else None
@@ -165,6 +169,8 @@ class _Reader:
         conditions, _, window = self.up_to("}").rpartition(",")
         equalities, *where = re.split(r"\s(?:WHERE|where)\s", conditions, maxsplit=1)
         made = tuple(self.equality(part) for part in _conjuncts(equalities) if part)
+        if "PRECEDED" in kind:
+            kind, window = kind.replace("PRECEDED", "FOLLOWED"), f"-{window.strip()} TO 0"
         *lower, window = (part.strip() for part in re.split(r"\s(?:TO|to)\s", window))
         lower_us = (-1 if lower[0][0] == "-" else 1) * window_us(lower[0].lstrip("- ")) if lower else None
         return Operator(kind, made, window_us(window), _with_dollars(where[0]) if where else None, lower_us)

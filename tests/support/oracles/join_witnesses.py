@@ -1,7 +1,7 @@
 """The witnesses of blocks by libxml2, and whether some of them satisfy an operator."""
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cache
 from typing import Any
 
@@ -242,17 +242,41 @@ class Plan:
             return False
         if not self.query.operators[number - 1].equalities:
             return _marked(blocks[0].steps, Operand("")) == _marked(blocks[1].steps, Operand(""))  # type: ignore[no-any-return]
-        marked = [
-            [_marked(blocks[self.block_of(each.variable) - number + 1].steps, each) for each in (one.left, one.right)]
-            for one in self.query.operators[number - 1].equalities
-            if min(self.block_of(one.left.variable), self.block_of(one.right.variable)) == number - 1
-        ]
-        return len(marked) == len(self.query.operators[number - 1].equalities) and all(a == b for a, b in marked)
+        sides = (
+            sorted((equality.left, equality.right), key=lambda operand: self.block_of(operand.variable))
+            for equality in self.query.operators[number - 1].equalities
+        )
+        return all(
+            any(
+                _marked(blocks[0].steps, operand) == _marked(blocks[1].steps, right)
+                for operand in _equal_operands(left, self.query.operators[: number - 1])
+                if self.block_of(operand.variable) == number - 1
+            )
+            for left, right in sides
+        )
 
     def holds(self, operator: Operator, left: Sequence[Row], right: Row) -> bool:
         """Whether the equalities of an operator hold between what stands left of it and a witness right of it."""
         nodes = bindings((*left, right))
         return all(value_of(each.left, nodes) == value_of(each.right, nodes) for each in operator.equalities)
+
+
+def _equal_operands(start: Operand, operators: Sequence[Operator]) -> set[Operand]:
+    """The operands that equal one by the equalities of some operators, also with the same normals around both sides."""
+
+    def wrapped(operand: Operand, normals: tuple[str, ...]) -> Operand:
+        return replace(operand, normals=tuple(sorted({*operand.normals, *normals})))
+
+    pairs = [
+        {wrapped(equality.left, normals), wrapped(equality.right, normals)}
+        for operator in operators
+        for equality in operator.equalities
+        for normals in ((), ("lower-case",), ("normalize-space",), ("lower-case", "normalize-space"))
+    ]
+    equal = {wrapped(start, ())}
+    while (more := equal.union(*(pair for pair in pairs if pair & equal))) != equal:
+        equal = more
+    return equal
 
 
 def _marked(steps: Sequence[Step], operand: Operand) -> Any:

@@ -298,9 +298,14 @@ class Reading:
         ]
 
     def is_left_too(self, number: int, left: Choice, right: Row) -> bool:
-        """Whether the document of a right witness is in the left side, or matches the left block with the same key."""
+        """Whether the document of a right witness is in the left side, or matches the left block with the same key.
+
+        In a look-back, the latter counts only at the timestamp of the left side.
+        """
         if any(row.message.key == right.message.key for row in left.rows):
             return True
+        if self.query.operators[number - 1].is_look_back and right.message.timestamp_us < left.timestamp_us:
+            return False
         if number > 1:
             return self.plan.is_reflexive(number, self.registered.subscription)
         return self.plan.hears(self.query.blocks[0], self.registered.subscription, right.message) and any(

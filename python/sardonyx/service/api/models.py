@@ -284,7 +284,8 @@ class NotificationState(StoryNotificationState):
     uncertainty: str | None = Field(
         default=None,
         description="Why it may be false, besides `outages`: `unread_input` if it fired before its sources were read "
-        "that far, or `tie` if equal or nearly equal timestamps have decided it.",
+        "that far, `tie` if equal or nearly equal timestamps have decided it, or `unreadable_value` if a possible "
+        "partner has a value that cannot be cast.",
     )
     outages: list[OutageState] = Field(
         default=[], description="Up to three reasons why it may be false, such as outages in its window."

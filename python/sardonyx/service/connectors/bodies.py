@@ -11,6 +11,7 @@ from urllib.parse import quote
 from pydantic import Field
 
 from sardonyx._core import is_json
+from sardonyx.model import join_fields_as_text
 from sardonyx.service.contracts.transports import LogEntry, Outcome, OutgoingMessage
 
 __all__ = ["DELETED", "Body", "Record", "records_of"]
@@ -76,9 +77,8 @@ def _document(entry: LogEntry) -> Record:
         headers |= {"type": "result", "document-id": notification.notification_id}
         headers["source-document-id"] = notification.document_id
     if (details := notification.details) is not None:
-        due = details.due.isoformat() if details.due else None
-        headers |= {"kind": details.kind, "due": due, "uncertain": "true" if details.is_uncertain else None}
-        headers["uncertainty"] = details.uncertainty
+        headers |= {"kind": details.kind, **join_fields_as_text(details)}
+        headers["uncertain"] = "true" if details.is_uncertain else None
     printable = {name: _printable(value) for name, value in headers.items() if value}
     return Record(body, notification.notification_id, content_type, printable)
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from sardonyx.model import join_fields
 from sardonyx.store.details import Details, Outage
 
 __all__ = ["doubts", "fields_of", "heading", "lines", "outage_fields"]
@@ -11,6 +12,7 @@ __all__ = ["doubts", "fields_of", "heading", "lines", "outage_fields"]
 _UNCERTAINTIES = {
     "unread_input": "It was reported before all sources of its streams had been read that far.",
     "tie": "Several documents have the timestamp of the partner, and any of them may have been the next.",
+    "unreadable_value": "A possible partner came, but a value could not be read. A dead letter names that value.",
 }
 _TIED_ABSENCE = (
     "A reply came with the request or just before it. To count such a reply, give the window a lower bound, as in "
@@ -48,8 +50,8 @@ def lines(details: Details | None) -> list[str]:
 
 def fields_of(details: Details) -> dict[str, Any]:
     """What a notification's JSON has in addition."""
-    said = {name: getattr(details, name) for name in ("kind", "due", "summary", "window_seconds", "key", "total")}
-    said["uncertainty"] = details.uncertainty
+    said = join_fields(details)
+    said |= {name: getattr(details, name) for name in ("summary", "window_seconds", "key", "total")}
     said["outages"] = list(map(outage_fields, details.outages)) or None
     return {name: value for name, value in said.items() if value is not None}
 

@@ -61,6 +61,10 @@ class _Join(NamedTuple):
     wording: Wording
     paused: Window
 
+    def looked_back(self, moment: datetime) -> datetime:
+        """Where a look-back from a moment after 1970 begins; for other windows, that moment."""
+        return moment - min(timedelta(microseconds=self.outline.look_back_us or 0), moment - _LONG_AGO)
+
 
 class Describer:
     """The `PublishPolicy.describe` of one transaction. It leaves out what is about another area, or a backlog."""
@@ -206,7 +210,7 @@ class Describer:
         for each in absences:
             if (join := self._join(each.subscription_id)) is not None and each.due is not None:
                 arrival = arrivals.get(said[each.notification_id].document or 0)
-                since = max(arrival or join.paused.opened(each.due), _LONG_AGO) - _ROUNDING
+                since = join.looked_back(max(arrival or join.paused.opened(each.due), _LONG_AGO)) - _ROUNDING
                 if each.kind == "total":  # its document may be the last of the window
                     since = min(since, self._start_of_total(join, each.due, arrival) - _ROUNDING)
                 opened.append((each, join, arrival, since))
@@ -222,7 +226,7 @@ class Describer:
             known = chain(orphans.get(each.subscription_id, ()), (it for it in missed if it.refused_at >= since))
             lost = (_doubt(it, each.subscription_id, join) for it in known)
             resumed_at = resumed.get(each.subscription_id)
-            if resumed_at and each.due and join.paused.opened(each.due) < resumed_at:
+            if resumed_at and each.due and join.looked_back(max(join.paused.opened(each.due), _LONG_AGO)) < resumed_at:
                 # A late request, whose reply may have come while the subscription was paused.
                 lost = chain(lost, [Outage("rebuilt", resumed_at, resumed_at)])
             during = islice(chain(self._during(each, join, arrival), self._unawaited(join, each.due)), _OUTAGES)
@@ -362,7 +366,8 @@ class Describer:
 
 
 def _summarised(details: Details, join: _Join, notification: Notification, key: Key) -> Details:
-    within = "" if details.window_seconds is None else f" within {duration(details.window_seconds)}"
+    seconds = join.outline.look_back_us / 1e6 if join.outline.look_back_us else details.window_seconds
+    within = "" if seconds is None else f" within {duration(seconds)}"
     if details.kind == "absence":
         return replace(details, summary=join.wording.absence(key, notification.document_id) + within)
     return replace(details, summary=join.wording.total(key, _key_and_totals(notification.result)[1], within))
@@ -378,6 +383,8 @@ def _during(join: _Join, due: datetime | None, arrival: datetime | None) -> Iter
         if due is not None and outage.stream and join.awaited is not None and outage.stream not in join.awaited:
             return join.paused.may_have_let_overtake(outage, due)
         until = math.inf if outage.until is None else outage.until.timestamp()
+        if outage.cause in ("bypassed", "lost"):  # after other outages, a predecessor has still been joined
+            until += (join.outline.look_back_us or 0) / 1e6
         is_in_window = due is not None and outage.since <= due and until >= join.paused.opened(due).timestamp()
         return is_in_window or until > opened
 

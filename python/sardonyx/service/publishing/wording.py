@@ -46,6 +46,7 @@ class Wording:
         self._subscription, self._outline, self._limits = subscription, outline, limits.for_core()
         self._keys = [*dict.fromkeys(outline.keys)][:_OPERANDS]
         self._present = outline.blocks[:-1] if outline.is_absence else outline.blocks
+        self._verb = "preceded" if outline.look_back_us else "followed"
         has_elements = all(each.is_element for each in self._present)
         self._has_roots = not outline.has_constructor and outline.having is None and has_elements
 
@@ -64,11 +65,11 @@ class Wording:
         return [self._values(parsed, root + each.path[1:]) if each.block == last else [] for each in self._keys]
 
     def absence(self, key: Key, document_id: str) -> str:
-        """What did not follow what. Without any value of the key, it names the document."""
+        """What did not follow or precede what. Without any value of the key, it names the document."""
         if (subject := self._subject(key)) is None:
             left, name = self._present[-1].name, short(document_id, _CONDITION_CHARACTERS)
             subject = name if name.lower().startswith(left.lower()) else f"{short(left)} {name}"
-        return f"No {short(self._outline.blocks[-1].name)} followed {subject}"
+        return f"No {short(self._outline.blocks[-1].name)} {self._verb} {subject}"
 
     def total(self, key: Key, totals: Sequence[str], within: str) -> str:
         """What has crossed which threshold. `totals` are the aggregates in the result, if it shows them."""
@@ -106,6 +107,7 @@ class Wording:
         if len(roots) != len(outline.blocks):  # the subscription has been replaced
             return None
         labels = ["Before", "After"] if outline.operators in (("next",), ("followed_by",)) else []
+        labels = labels[::-1] if outline.look_back_us else labels
         labels = labels or [f"Document {number}" for number, _ in enumerate(roots, 1)]
         sides = [(label, result[start:end]) for label, (start, end) in zip(labels, roots, strict=True)]
         subject = self._subject([self._in_result(parsed, each) for each in self._keys])
@@ -133,7 +135,7 @@ class Wording:
 
     def _held(self, subject: str, values: Mapping[Node, str]) -> str:
         outline = self._outline
-        verb = "matches" if outline.operators[-1] == "join" else "followed"
+        verb = "matches" if outline.operators[-1] == "join" else self._verb
         text = "".join(
             each if isinstance(each, str) else f"{_label(each)} {values.get(each, '')}".strip()
             for each in outline.condition

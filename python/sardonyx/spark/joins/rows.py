@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 import pyarrow as pa
-import pyarrow.compute as pc
 
 from sardonyx import _core
 from sardonyx.joins.output import JoinOutput, sharing
@@ -32,11 +31,7 @@ def joined_rows(
 
     The first batch has the notifications and the second the errors. The others come from matching derived documents.
     """
-    notifications = output.notifications
-    ids = notifications.column("document_ids")
-    # Every notification is of one document at least; offsets of a slice do not start at 0.
-    last = ids.values.take(pc.subtract(ids.offsets[1:], 1))
-    yield _rows(notifications, document_id=last, due=notifications["time_us"])
+    yield _rows(output.notifications, **output.columns())
     yield _errors(output.named_errors(document_ids))
     derived, count = output.derived, 16
     for shares, first, end in sharing(derived.column("budget").to_pylist()):

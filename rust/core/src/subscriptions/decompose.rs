@@ -88,6 +88,8 @@ fn join(given: &SubscriptionSpec<'_>, limits: QueryLimits) -> Result<Decomposed,
                 found.add(&builder.query(root), &builder.constants);
             }
             Ok(root) => {
+                // An absence also needs the possible partners whose values it cannot read.
+                let root = if query.is_absence() { sardonyx_join::relaxed(parser.builder(), root) } else { root };
                 let compiled = Compiled::new(parser.builder(), root, &found.symbols);
                 found.add(&compiled.query(), compiled.constants());
             }

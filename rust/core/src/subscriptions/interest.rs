@@ -160,6 +160,10 @@ fn join(given: &SubscriptionSpec<'_>, limits: QueryLimits) -> Result<Interest, R
     let Ok(compiled) = compiler.compile(&text, Dialect::Block, &context, &mut symbols) else {
         return Ok(Interest::default());
     };
+    // An absence also needs the possible partners whose values it cannot read.
+    let mut builder = compiled.builder.clone();
+    let root = if query.is_absence() { sardonyx_join::relaxed(&mut builder, compiled.source) } else { compiled.source };
+    let compiled = Compiled::new(&mut builder, root, &symbols);
     let weakened =
         |target| written(&[weaken(compiled.query(), compiled.constants(), &symbols, target)?], &symbols, limits);
     Ok(Interest::of(weakened(Target::Core), weakened(Target::Extended)))

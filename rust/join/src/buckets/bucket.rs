@@ -447,7 +447,8 @@ impl Bucket {
             return Ok(outcome);
         }
         let (stream, version, digest) = (stream.map(Arc::from), plan.version, entry.digest);
-        let mut arrived = Arrived { stream, id, time, version, digest, slot, lateness, tuples: Vec::new() };
+        let mut arrived =
+            Arrived { stream, id, time, version, digest, slot, lateness, tuples: Vec::new(), doubts: Vec::new() };
         if entry.flags & REFUSED != 0 {
             arrived.tuples = decode_witnesses(population, entry.witnesses)?.0.tuples;
             self.engine.state.note_refused(population, &arrived);
@@ -476,7 +477,7 @@ impl Bucket {
             self.shard().is_home = self.is_serial || reports;
             let (witnesses, _) = decode_witnesses(population, entry.witnesses)?;
             self.summary.tuples += witnesses.tuples.len() as u64;
-            arrived.tuples = witnesses.tuples;
+            (arrived.tuples, arrived.doubts) = (witnesses.tuples, witnesses.doubts);
             let (now, unsearched) = (self.arrival, witnesses.unsearched);
             outcome = hear_all(population, &mut self.engine, number, &arrived, now, unsearched, self.wanted);
             let members = &plan.group(self.is_serial).members;

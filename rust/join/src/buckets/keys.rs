@@ -2,6 +2,7 @@
 //!
 //! A key is the sum of the hashes of its values, so it depends neither on the order of the equalities nor on the query.
 
+use crate::extract::doubts::Doubt;
 use crate::extract::witnesses::{Binding, UnitWitness};
 use crate::plan::bounds::Bound;
 use crate::plan::parts::{DefinitionId, OperandId, Parts};
@@ -25,6 +26,11 @@ type Rows = SmallVec<[(u32, u64); 2]>;
 /// The key that has these values.
 pub(super) fn key_hash(key: impl Iterator<Item = ValueId>, values: &Values) -> u64 {
     key.map(|value| xxh3_64(values.key(value))).fold(0, u64::wrapping_add)
+}
+
+/// The key that a doubt has; `None` if it may have any.
+pub(super) fn doubt_key(doubt: &Doubt) -> Option<u64> {
+    doubt.key.iter().map(|(_, value)| xxh3_64(&key_of(value))).reduce(u64::wrapping_add)
 }
 
 /// The key of a total, whose values are given as one whole value.

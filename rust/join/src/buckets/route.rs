@@ -1,6 +1,7 @@
 //! From documents to *parcels*: what each bucket gets of them. Parcels for one bucket can be concatenated.
 
 use super::bucket_of;
+use super::keys::doubt_key;
 use super::plan::Plan;
 use super::record::{Identity, read_identity, write_identity};
 use crate::engine::outcome::Refusal;
@@ -152,7 +153,7 @@ pub fn route<'m>(
         for run in targets.chunk_by(|a, b| a.0 == b.0) {
             let (bucket, start) = (run[0].0, scratch.bytes.len());
             let tuples = run.iter().filter_map(|(_, tuple)| witnesses.tuples.get(*tuple));
-            write_witnesses(&mut scratch, tuples, &witnesses.unsearched);
+            write_witnesses(&mut scratch, tuples, &witnesses.unsearched, &witnesses.doubts);
             spans.push((bucket, start..scratch.bytes.len()));
             route = xxh3_64_with_seed(&bucket.to_le_bytes(), route);
         }
@@ -192,7 +193,7 @@ fn roots(witnesses: &Witnesses<'_>) -> Vec<u8> {
         }
     }
     let mut writer = Writer::default();
-    write_witnesses(&mut writer, tuples.iter(), &[]);
+    write_witnesses(&mut writer, tuples.iter(), &[], &[]);
     writer.bytes
 }
 
@@ -215,6 +216,14 @@ fn find_targets(plan: &Plan, buckets: u32, home: u32, witnesses: &Witnesses<'_>,
         }
         targets.extend(spread.singles.contains(&tuple.source).then_some((home, index)));
         targets.extend(serial.sources.contains_key(&tuple.source).then_some((buckets, index)));
+    }
+    for doubt in &witnesses.doubts {
+        match doubt_key(doubt).filter(|_| !spread.has_partial_keys) {
+            // The home bucket reports the doubt too, so it must count as a copy.
+            Some(key) => targets.extend([(bucket_of(key, buckets), usize::MAX), (home, usize::MAX)]),
+            None => targets.extend((0..buckets).map(|bucket| (bucket, usize::MAX))),
+        }
+        targets.extend(serial.sources.contains_key(&doubt.source).then_some((buckets, usize::MAX)));
     }
     if !witnesses.unsearched.is_empty() {
         // Both kinds of bucket report their undecided subscriptions.

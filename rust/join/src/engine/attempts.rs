@@ -9,7 +9,7 @@ use super::passing::Passing;
 use super::publish::Wanted;
 use super::quiet::{Burst, Owner, Unstored, quiet_key};
 use super::results::{Kind, Notification, READ_BYTES, Results, hexadecimal, key_of, own_limits};
-use crate::extract::witnesses::{Published, derived_witnesses};
+use crate::extract::witnesses::{Published, Witnesses, derived_witnesses};
 use crate::operators::deadlines::HeardLate;
 use crate::operators::fired::Fired;
 use crate::operators::pairs::{Joined, Link};
@@ -276,7 +276,8 @@ impl Hearing<'_> {
         let mut worker = population.worker();
         let published = Published { document: &document, stream: Some(&derived.stream), is_derived: true };
         let texts = self.engine.state.settings.results || population.publishes();
-        let tuples = derived_witnesses(population, &mut worker, published, texts, self.budget);
+        let Witnesses { tuples, doubts, .. } =
+            derived_witnesses(population, &mut worker, published, texts, self.budget);
         population.give_back(worker);
         let slot = self.engine.state.watermarks.enter(Some(&derived.stream));
         let mut arrived = Arrived {
@@ -293,6 +294,7 @@ impl Hearing<'_> {
                 tuples.iter().map(|tuple| tuple.source),
             ),
             tuples,
+            doubts,
         };
         if let Some(watermark) = arrived.lateness.as_ref().map(|late| late.watermark)
             && self.engine.deadlines.frontiers.is_used
@@ -342,6 +344,9 @@ impl Hearing<'_> {
                 }
             }
         };
+        if !arrived.doubts.is_empty() {
+            self.outcome.failures.extend(self.engine.state.note_doubts(population, arrived, self.number));
+        }
         if let Some(lateness) = arrived.lateness.as_ref().filter(|_| is_missed) {
             // Only a runner with a clock ends holds by their timeout, and a bucket ends none.
             if self.engine.state.settings.has_clock && self.engine.state.partition.is_none() {

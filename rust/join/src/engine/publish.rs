@@ -84,9 +84,9 @@ pub fn publish(
         if lateness.is_none() && engine.state.lags(population, time, sources_of(population, &message.witnesses)) {
             outcome.warnings.push(Warning::Lagging(id.into()));
         }
-        let Witnesses { tuples, unsearched } = std::mem::take(&mut message.witnesses);
+        let Witnesses { tuples, unsearched, doubts } = std::mem::take(&mut message.witnesses);
         let (stream, id) = (stream.map(|name| engine.state.watermarks.shared_name(slot, name)), id.into());
-        let arrived = Arrived { stream, id, time, version, digest, slot, lateness, tuples };
+        let arrived = Arrived { stream, id, time, version, digest, slot, lateness, tuples, doubts };
         let next = batch.peek().map(|next| next.time);
         // Timers publish documents that are older than the clock.
         if !population.has_deadlines() {

@@ -151,7 +151,8 @@ pub(crate) type Unstored = (Burst, SmallVec<[Arc<str>; 2]>);
 
 /// Their places are stored.
 const KINDS: [Kind; 3] = [Kind::Match, Kind::Absence, Kind::Total];
-const UNCERTAINTIES: [Option<Uncertainty>; 3] = [None, Some(Uncertainty::UnreadInput), Some(Uncertainty::Tie)];
+const UNCERTAINTIES: [Option<Uncertainty>; 4] =
+    [None, Some(Uncertainty::UnreadInput), Some(Uncertainty::Tie), Some(Uncertainty::UnreadableValue)];
 
 /// The bursts of all subscriptions. Those of one key are more than a period apart.
 #[derive(Debug, Default)]

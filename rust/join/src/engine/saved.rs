@@ -6,6 +6,7 @@
 use super::Engine;
 use super::publish::Message;
 use super::upgrade::{Merger, Upgrade};
+use crate::extract::doubts::Doubt;
 use crate::extract::witnesses::{Binding, UnitWitness, Witness, Witnesses};
 use crate::operators::deadlines::{Frontiers, Numbered, Pauses, ReportedSilences};
 use crate::operators::totals::EarlierSeries;
@@ -61,11 +62,13 @@ const QUIET_PERIODS: u32 = 12;
 const MISSED: u32 = 13;
 /// What follows the witnesses of a document, except in those of release 0.3.0 and earlier.
 const DIGEST_BYTES: usize = 8;
+/// In place of the last unsearched definition: doubts follow the tuples.
+const HAS_DOUBTS: u32 = u32::MAX;
 
 /// The witnesses of a document, and its digest; definitions are named by their numbers in the population.
 pub fn encode_witnesses(Message { witnesses, digest, .. }: &Message<'_>) -> Vec<u8> {
     let mut writer = Writer::default();
-    write_witnesses(&mut writer, witnesses.tuples.iter(), &witnesses.unsearched);
+    write_witnesses(&mut writer, witnesses.tuples.iter(), &witnesses.unsearched, &witnesses.doubts);
     writer.write_u64(*digest);
     writer.bytes
 }
@@ -75,7 +78,9 @@ pub(crate) fn write_witnesses<'w>(
     writer: &mut Writer,
     tuples: impl Iterator<Item = &'w UnitWitness<'w>> + Clone,
     unsearched: &[u32],
+    doubts: &[Doubt],
 ) {
+    let unsearched: Vec<u32> = unsearched.iter().copied().chain((!doubts.is_empty()).then_some(HAS_DOUBTS)).collect();
     let count = tuples.clone().count();
     if count == 0 && unsearched.is_empty() {
         return;
@@ -96,6 +101,10 @@ pub(crate) fn write_witnesses<'w>(
             writer.block(value.value.as_bytes());
         }
         writer.option(tuple.text.as_ref(), write_text);
+    }
+    if !doubts.is_empty() {
+        writer.length(doubts.len());
+        doubts.iter().for_each(|doubt| doubt.write(writer));
     }
 }
 
@@ -122,7 +131,7 @@ pub fn decode_witnesses<'b>(population: &Population, bytes: &'b [u8]) -> Read<(W
 
 fn read_witnesses<'b>(population: &Population, reader: &mut Reader<'b>) -> Read<Witnesses<'b>> {
     let parts = population.parts();
-    let unsearched = reader.list(Reader::read_u32)?;
+    let mut unsearched = reader.list(Reader::read_u32)?;
     let tuples = reader.list(|reader| {
         let source = reader.read_u32()?;
         let bindings = reader.list(|reader| {
@@ -146,7 +155,9 @@ fn read_witnesses<'b>(population: &Population, reader: &mut Reader<'b>) -> Read<
         }
         Ok(UnitWitness { source, bindings: bindings.into(), values, text })
     })?;
-    Ok(Witnesses { tuples, unsearched })
+    let has_doubts = unsearched.pop_if(|last| *last == HAS_DOUBTS).is_some();
+    let doubts = if has_doubts { reader.list(Doubt::read)? } else { Vec::new() };
+    Ok(Witnesses { tuples, unsearched, doubts })
 }
 
 /// A message with witnesses as bytes.

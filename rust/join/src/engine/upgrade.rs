@@ -88,7 +88,7 @@ impl Upgrade {
         let is_bound = |id: &DefinitionId| tuples.iter().flat_map(|own| &own.bindings).any(|own| own.definition == *id);
         let unsearched = written.unsearched.iter().filter_map(|id| self.definitions.get(id)).flatten().copied();
         let unsearched = unsearched.filter(|id| !is_bound(id)).collect();
-        Witnesses { tuples, unsearched }
+        Witnesses { tuples, unsearched, doubts: Vec::new() }
     }
 
     /// An edge of a current query as written.

@@ -188,7 +188,7 @@ impl Work<'_, '_> {
                 let found = (0..self.documents.len()).filter(|at| self.roots(*at, key.right) > 0).count();
                 lines.push(Line { held: None, ..self.block_anywhere(place + 1, key.right, found) });
                 let condition = operator.condition.map(|own| format!(" WHERE {}", own.text)).unwrap_or_default();
-                let text = format!("{} within {}{condition}", key.kind.name(), self.window(place));
+                let text = self.operator_text(place) + &condition;
                 lines.extend(operator.explain_absence(text, &rows));
                 break;
             }
@@ -245,9 +245,19 @@ impl Work<'_, '_> {
         if lower == LATER { upper } else { format!("{} TO {upper}", duration(lower)) }
     }
 
+    /// The operator at a place, with its window.
+    fn operator_text(&self, place: usize) -> String {
+        let key = &self.query(place).key;
+        if key.is_look_back() {
+            format!("{} within {}", key.kind.name().replace("FOLLOWED", "PRECEDED"), duration(-key.lower))
+        } else {
+            format!("{} within {}", key.kind.name(), self.window(place))
+        }
+    }
+
     fn time(&self, place: usize) -> Line {
         let key = &self.query(place).key;
-        let text = format!("{} within {}", key.kind.name(), self.window(place));
+        let text = self.operator_text(place);
         if self.documents.is_empty() {
             return Line { depth: 0, text, held: None, reason: String::new() };
         }
@@ -255,6 +265,7 @@ impl Work<'_, '_> {
         let apart = self.documents[place + 1].time.saturating_sub(before);
         let wanted = match (key.kind, key.lower) {
             (OperatorKind::Join, _) => "|t1 - t2| <= T".to_owned(),
+            _ if key.is_look_back() => "-T <= t2 - t1 <= 0".to_owned(),
             (_, LATER) => "0 < t2 - t1 <= T".to_owned(),
             (_, lower) => format!("{} <= t2 - t1 <= T", duration(lower)),
         };

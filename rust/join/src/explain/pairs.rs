@@ -20,6 +20,7 @@ const SHOWN: usize = 10;
 const PAIR: u64 = 5;
 
 const TWIN: &str = "it is not later, and matches the left block with the same key";
+const TIED_TWIN: &str = "it is not earlier, and matches the left block with the same key";
 
 /// A choice for the blocks left of an operator, and a choice for the block right of it.
 #[derive(Clone, Copy)]
@@ -57,7 +58,7 @@ impl<'o> Operator<'o, '_, '_> {
             });
         }
         if !pairs.is_empty() && pairs.iter().all(|(left, right)| self.has_twin(Pair { left, right })) {
-            lines.push(Line::new(1, "a partner".to_owned(), false, TWIN.to_owned()));
+            lines.push(Line::new(1, "a partner".to_owned(), false, self.twin_reason()));
         }
         pairs.retain(|(left, right)| self.is_in_time(Pair { left, right }));
         pairs.into_iter().map(|(left, right)| left.iter().chain([right]).cloned().collect()).collect()
@@ -160,12 +161,16 @@ impl<'o> Operator<'o, '_, '_> {
         match self.gap(pair) {
             gap if gap <= 0 && lower == LATER => format!("it is not later: t2 - t1 = {}", duration(gap)),
             gap if gap < lower => format!("it is before the lower bound: t2 - t1 = {}", duration(gap)),
-            _ if self.has_twin(pair) => TWIN.to_owned(),
+            _ if self.has_twin(pair) => self.twin_reason(),
             gap if gap > self.work.query(self.place).key.window => {
                 format!("it comes after the deadline: t2 - t1 = {}", duration(gap))
             }
             _ => format!("it fails WHERE: {}", self.values(pair)),
         }
+    }
+
+    fn twin_reason(&self) -> String {
+        if self.work.query(self.place).key.is_look_back() { TIED_TWIN } else { TWIN }.to_owned()
     }
 
     fn gap(&self, pair: Pair<'_>) -> i64 {
@@ -176,14 +181,15 @@ impl<'o> Operator<'o, '_, '_> {
         is_in_time(&self.work.query(self.place).key, self.gap(pair)) && !self.has_twin(pair)
     }
 
-    /// Whether the right document is not later, and is left of the operator too, with the same key.
+    /// Whether the right document is no partner because it is left of the operator too, with the same key.
     fn has_twin(&self, pair: Pair<'_>) -> bool {
         let (work, document) = (self.work, pair.right.document);
         let is_twin = |own: &Rc<Choice<'_>>| self.has_keys(Pair { left: &[own.clone()].into_iter().collect(), ..pair });
-        work.query(self.place).key.lower <= 0
-            && self.gap(pair) <= 0
-            && (pair.left.iter().any(|own| own.document == document)
-                || (self.place == 0 && work.choices(0, document).iter().any(is_twin)))
+        let (key, gap) = (&work.query(self.place).key, self.gap(pair));
+        let matches_left = || key.is_reflexive || (self.place == 0 && work.choices(0, document).iter().any(is_twin));
+        key.lower <= 0
+            && gap <= 0
+            && (pair.left.iter().any(|own| own.document == document) || (key.excludes_twins_at(gap) && matches_left()))
     }
 
     fn has_keys(&self, pair: Pair<'_>) -> bool {
@@ -229,7 +235,7 @@ impl<'o> Operator<'o, '_, '_> {
             let name = need.text.strip_prefix("string(").and_then(|rest| rest.strip_suffix(')')).unwrap_or(&need.text);
             let is_converted = numeric.iter().any(|reference| &*reference.text == name);
             let text = |text: &str| match text.parse() {
-                _ if need.is_typed && text == UNKNOWN => "an error, since a value cannot be read".to_owned(),
+                _ if need.is_typed && text.starts_with(UNKNOWN) => "an error, since a value cannot be read".to_owned(),
                 _ if need.is_typed => quoted(&text[1..]),
                 Ok(number) if need.is_number => xpath1_number::to_string(number),
                 _ if is_converted && xpath1_number::to_number(text).is_nan() => {

@@ -13,7 +13,8 @@ const MOST_DEFINITIONS: usize = 256;
 
 fn fingerprint(population: &Population) -> Option<Name> {
     let definitions = &population.parts().definitions;
-    if definitions.count() > MOST_DEFINITIONS {
+    // Doubts also depend on the queries.
+    if definitions.count() > MOST_DEFINITIONS || definitions.iter().any(|(_, definition)| definition.finds_doubts) {
         return None;
     }
     let (mut names, mut digest) = (Names::new(population), Blake2b::<U32>::new());

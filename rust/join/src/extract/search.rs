@@ -1,7 +1,9 @@
 //! Looks for the nodes of patterns in a document, definition by definition, each with what it may cost.
 
+use super::doubts::doubts;
 use super::witnesses::{Binding, Published, RootTexts, UnitWitness, Witness, Witnesses, normalized};
 use crate::plan::bounds::measure_text;
+use crate::plan::doubts::DOUBT_FILTER;
 use crate::plan::parts::{Definition, DefinitionId, Reading, Source, SourceId, SourceKind};
 use crate::plan::paths::{CompiledPath, PathId};
 use crate::plan::population::{Population, Worker};
@@ -17,6 +19,7 @@ use sardonyx_query::ir::symbols::DocumentSymbols;
 use sardonyx_query::library::Item;
 use smallvec::SmallVec;
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::hint::black_box;
 use std::ops::Range;
 
@@ -41,9 +44,9 @@ pub(crate) fn search<'d>(
     filters: &mut u64,
     look: impl FnOnce(&mut Search<'_>),
 ) -> Witnesses<'d> {
-    list_wanted(population, worker, published, filters);
+    let suspects = list_wanted(population, worker, published, filters);
     let Scratch { symbols, cache, lists } = &mut *worker.scratch;
-    if lists.wanted.is_empty() {
+    if lists.wanted.is_empty() && suspects.is_empty() {
         return Witnesses::default();
     }
     let document = published.document;
@@ -51,13 +54,22 @@ pub(crate) fn search<'d>(
     let remembered = HashMap::default();
     let mut search = Search { population, document, symbols, evaluator: None, remembered, lists, texts, left: 0 };
     look(&mut search);
-    let witnesses = search.witnesses(document);
+    let mut witnesses = search.witnesses(document);
     search.lists.clear();
+    if !suspects.is_empty() {
+        witnesses.doubts = doubts(population, document, search.symbols, &suspects, filters);
+    }
     witnesses
 }
 
-/// Lists the definitions that a document has nodes for or may have, with those that they hang from.
-fn list_wanted(population: &Population, worker: &mut Worker, published: Published<'_>, filters: &mut u64) {
+/// Lists the definitions that a document has nodes for or may have, with those that they hang from. Returns the
+/// definitions whose filters for doubts it satisfies.
+fn list_wanted(
+    population: &Population,
+    worker: &mut Worker,
+    published: Published<'_>,
+    filters: &mut u64,
+) -> BTreeSet<DefinitionId> {
     let parts = population.parts();
     let matches = population.satisfied(worker, published.document, published.stream, filters);
     let (snapshot, wanted) = (&worker.snapshot, &mut worker.scratch.lists.wanted);
@@ -70,9 +82,15 @@ fn list_wanted(population: &Population, worker: &mut Worker, published: Publishe
     let undecided = matches.failures.iter().map(|failure| (id_of(failure.segment, failure.subscription), false));
     let ids: SmallVec<[(DefinitionId, bool); 8]> = certain.chain(undecided).collect();
     prefetch(population, ids.iter().take(FEW_DEFINITIONS).map(|(id, _)| *id));
-    for (id, is_certain) in ids {
+    let mut suspects = BTreeSet::new();
+    for (filter, is_certain) in ids {
+        let id = filter & !DOUBT_FILTER;
         let Some(source) = parts.definitions.get(id).map(|definition| definition.key.source) else { continue };
         if published.is_derived && !matches!(parts.sources[source].kind, SourceKind::Pattern { stream: Some(_), .. }) {
+            continue;
+        }
+        if filter != id {
+            suspects.extend(is_certain.then_some(id));
             continue;
         }
         let first = wanted.len();
@@ -90,6 +108,7 @@ fn list_wanted(population: &Population, worker: &mut Worker, published: Publishe
             wanted[at].parent = wanted.binary_search_by_key(&(source, depth - 1, parent), Wanted::order).ok();
         }
     }
+    suspects
 }
 
 /// Reads what the search for some definitions will read of the population. Among thousands of patterns each of these
@@ -241,12 +260,14 @@ impl<'s> Search<'s> {
         evaluator.allow(self.left);
         if expression.is_typed() {
             let (query, constants) = (expression.query(), expression.constants(&[]));
+            evaluator.quote_values();
             let items = evaluator.items_at(query, query.root, &constants, &Item::Node(node));
             let cost = evaluator.cost();
             let text =
                 |item: &Item<'_>| if let Item::Atomic(value) = item { typed_text(value) } else { UNKNOWN.into() };
             let texts: Vec<String> = match items {
-                Ok(items) => items.map_or_else(|| vec![UNKNOWN.into()], |items| items.iter().map(text).collect()),
+                Ok(Some(items)) => items.iter().map(text).collect(),
+                Ok(None) => vec![[UNKNOWN, evaluator.ignored_error().map_or("", |error| &error.message)].concat()],
                 Err(_) => return self.charge(u64::MAX).and(None),
             };
             return self.paid_whole(cost, &texts);
@@ -322,7 +343,7 @@ impl<'s> Search<'s> {
             }
             first += source.len();
         }
-        Witnesses { tuples, unsearched }
+        Witnesses { tuples, unsearched, doubts: Vec::new() }
     }
 
     /// The tuple of a root; `first` is the place of the root's definition.

@@ -5,6 +5,7 @@
 //! a root's node, the nodes bound below it with their parents (RbinW of SIGMOD 2007, section 3) and the values that
 //! are compared (RdocW).
 
+use super::doubts::Doubt;
 use super::search::search;
 use crate::plan::budget::{self as joins, Payer};
 use crate::plan::parts::{DefinitionId, OperandId, SourceId};
@@ -128,6 +129,8 @@ pub struct Witnesses<'d> {
     pub tuples: Vec<UnitWitness<'d>>,
     /// Pattern nodes that it may have as well: to look for them costs too much.
     pub unsearched: Vec<DefinitionId>,
+    /// The witnesses of awaited blocks that dynamic errors may have hidden, by block.
+    pub doubts: Vec<Doubt>,
 }
 
 impl Witnesses<'_> {
@@ -136,6 +139,7 @@ impl Witnesses<'_> {
         Witnesses {
             tuples: self.tuples.into_iter().map(UnitWitness::into_owned).collect(),
             unsearched: self.unsearched,
+            doubts: self.doubts,
         }
     }
 }
@@ -195,7 +199,7 @@ pub fn derived_witnesses<'d>(
     published: Published<'d>,
     texts: bool,
     budget: &mut joins::Budget,
-) -> Vec<UnitWitness<'d>> {
+) -> Witnesses<'d> {
     // There may be thousands of them, and none may take all.
     let mut own = budget.filters / FILTERS_SHARE;
     budget.filters -= own;
@@ -212,7 +216,7 @@ pub fn derived_witnesses<'d>(
         }
     });
     budget.filters += own;
-    found.tuples
+    found
 }
 
 /// A value under a function.

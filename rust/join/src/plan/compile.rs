@@ -6,7 +6,8 @@ use super::having::{Having, values_of};
 use super::parts::{DefinitionId, DefinitionKey, OperandId, Parts, Reading, SourceId, SourceKind};
 use super::paths::{Bounds, PathId, Paths, join};
 use super::query::{Held, LATER, Output, QueryKey, QuietOperand, Side, Test, Total};
-use super::reduce::{Reduced, is_reflexive, reduce};
+use super::reduce::{Reduced, reduce};
+use super::reflexive::is_reflexive;
 use super::shared::Numbers;
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
@@ -64,6 +65,8 @@ pub(crate) struct Prepared<'q> {
     condition: Option<(Expression, Vec<(NodeAt, Reading)>)>,
     /// Whether each partner would also match the block left of the operator, with the same key.
     is_reflexive: bool,
+    /// Whether that follows from the operator's own equalities alone.
+    is_reflexive_as_written: bool,
 }
 
 impl<'q> Prepared<'q> {
@@ -76,15 +79,16 @@ impl<'q> Prepared<'q> {
     ) -> Result<Prepared<'q>, XPathError> {
         let operator = &blocks.query.operators[number];
         let may_look_back = operator.kind == OperatorKind::Absence || operator.lower_us.is_some();
-        let is_reflexive = may_look_back
-            && blocks.stream(number) == blocks.stream(number + 1)
-            && is_reflexive(blocks.query, number, context);
+        let may_be_reflexive = may_look_back && blocks.stream(number) == blocks.stream(number + 1);
+        let given = |earlier| may_be_reflexive && is_reflexive(blocks.query, number, earlier, context);
+        let is_reflexive_as_written = given(&[]);
+        let is_reflexive = is_reflexive_as_written || (number > 0 && given(&blocks.query.operators[..number]));
         let Some((expression, needs)) = operator.condition.as_ref().map(Expression::new) else {
-            return Ok(Prepared { operator, condition: None, is_reflexive });
+            return Ok(Prepared { operator, condition: None, is_reflexive, is_reflexive_as_written });
         };
         let read = |need: &Need| Ok((need.at, Reading::Whole(paths.intern_as_written(&need.path, context)?)));
         let readings = needs.iter().map(read).collect::<Result<_, XPathError>>()?;
-        Ok(Prepared { operator, condition: Some((expression, readings)), is_reflexive })
+        Ok(Prepared { operator, condition: Some((expression, readings)), is_reflexive, is_reflexive_as_written })
     }
 }
 
@@ -309,7 +313,7 @@ pub(crate) fn operand(
 
 /// A query of one operator.
 pub(crate) fn pair(
-    Prepared { operator, condition, is_reflexive }: Prepared<'_>,
+    Prepared { operator, condition, is_reflexive, is_reflexive_as_written }: Prepared<'_>,
     left: &Tuple,
     right: &Tuple,
     given: &[NodeAt],
@@ -362,11 +366,16 @@ pub(crate) fn pair(
     let [left_side, right_side] = sides;
     let mut bounds: Box<[Bound]> = left.bounds(true).chain(right.bounds(false)).collect();
     bounds.sort_unstable();
+    let is_look_back = operator.window_us == Some(0) && operator.lower_us.is_some_and(|lower| lower < 0);
+    let lower = |is_reflexive: bool| {
+        operator.lower_us.filter(|lower| *lower > 0 || is_look_back || !is_reflexive).unwrap_or(LATER)
+    };
     let key = QueryKey {
         kind: operator.kind,
         window: operator.window_us.unwrap_or(i64::MAX),
-        lower: operator.lower_us.filter(|lower| *lower > 0 || !is_reflexive).unwrap_or(LATER),
-        is_reflexive: is_reflexive && operator.kind == OperatorKind::Absence,
+        lower: lower(is_reflexive),
+        named_lower: lower(is_reflexive_as_written),
+        is_reflexive: is_reflexive && (is_look_back || operator.kind == OperatorKind::Absence),
         edges: edges.into(),
         left: Some(left.source),
         right: right.source,
@@ -422,6 +431,7 @@ pub(crate) fn single(tuple: &Tuple, given: &[NodeAt], parts: &Parts, held: Held)
         kind: OperatorKind::Join,
         window: 0,
         lower: LATER,
+        named_lower: LATER,
         is_reflexive: false,
         edges: [].into(),
         left: None,

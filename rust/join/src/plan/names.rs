@@ -141,7 +141,7 @@ impl<'p> Names<'p> {
                 digest([&[u8::from(output.is_left)][..], &name])
             })
             .collect();
-        let lower = if key.lower == LATER { String::new() } else { format!(" from {}", key.lower) };
+        let lower = if key.named_lower == LATER { String::new() } else { format!(" from {}", key.named_lower) };
         let form = format!("{:?} {}{lower}", key.kind, key.window);
         let mut bounds: Vec<Name> = key
             .bounds

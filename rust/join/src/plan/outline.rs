@@ -16,6 +16,8 @@ pub struct Outline {
     pub operators: Vec<OperatorKind>,
     /// The window of the last operator or of the total, in microseconds; None: unlimited.
     pub window_us: Option<i64>,
+    /// If the last operator is a look-back, how far it looks back, in microseconds.
+    pub look_back_us: Option<i64>,
     /// What follows `HAVING`.
     pub having: Option<Box<str>>,
     /// Whether it reads a stream that a join publishes.
@@ -44,7 +46,7 @@ pub fn outline(population: &Population, subscription: &Subscription) -> Outline 
     let block = |block: &Block| {
         (block.nodes[0].path.clone(), block.stream.as_deref().or(subscription.stream.as_deref()).map(Box::from))
     };
-    let window = population.queries()[subscription.last_step()].key.window;
+    let key = &population.queries()[subscription.last_step()].key;
     let (last, total) = (parsed.operators.last(), parsed.total.as_ref());
     let node = |at: NodeAt| words::node(&parsed, at);
     let compared = last.into_iter().flat_map(|operator| &operator.equalities).map(|equality| equality.left);
@@ -65,7 +67,8 @@ pub fn outline(population: &Population, subscription: &Subscription) -> Outline 
         has_constructor: matches!(parsed.select, Select::Construct { .. }),
         blocks: parsed.blocks.iter().map(block).collect(),
         operators: parsed.operators.iter().map(|operator| operator.kind).collect(),
-        window_us: (window != i64::MAX).then_some(window),
+        window_us: (key.window != i64::MAX).then_some(key.window),
+        look_back_us: key.look_back().filter(|_| key.is_look_back()),
         having: total.map(|total| total.having.text.clone()),
         reads_derived: subscription.reads.iter().any(|stream| population.is_published(stream)),
     }

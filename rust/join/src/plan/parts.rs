@@ -140,6 +140,8 @@ pub struct Definition {
     pub from_root: Option<PathId>,
     /// Whether it is one of the filters by which a document finds the definitions that it has nodes for.
     pub is_listed: bool,
+    /// Whether it is listed with a second filter, for [doubts](super::doubts).
+    pub(crate) finds_doubts: bool,
     /// How often queries want documents to be searched for it. Without any it is not listed, even if it is the parent
     /// of a listed definition: a document that has only the parent has no witness.
     pub(crate) wanted_by: u32,
@@ -260,6 +262,7 @@ impl Parts {
             operands: Numbers::new(),
             from_root,
             is_listed: false,
+            finds_doubts: false,
             wanted_by: 0,
             loosest: Way::new(),
             place,

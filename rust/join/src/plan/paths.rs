@@ -71,6 +71,11 @@ impl CompiledPath {
         matches!(self.query().expr(self.root), Expr::Apply(Function::Data, _))
     }
 
+    /// Whether an operand in `xpath3` can make one of its predicates unknown.
+    pub(crate) fn may_be_unknown(&self) -> bool {
+        !self.languages.is_empty() && self.query().facts(self.root).can_fail()
+    }
+
     /// Whether it is the root path of totals with different thresholds.
     pub(crate) fn is_shared_by_totals(&self) -> bool {
         self.suffix == ANY_THRESHOLD_OF_TOTAL

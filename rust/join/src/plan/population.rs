@@ -6,6 +6,7 @@
 use super::changes::{Changed, Changes, Stamp};
 use super::compile::{Compiled, NO_PATH};
 use super::conditions::Forms;
+use super::doubts::{DOUBT_FILTER, doubt_filter};
 use super::late_readers::LateReaders;
 use super::meaning::is_spelling_of;
 use super::names::Name;
@@ -24,7 +25,7 @@ use sardonyx_index::matcher;
 use sardonyx_index::matcher::{Inverted, Matches, Settings};
 use sardonyx_index::population::Member;
 use sardonyx_index::{SegmentBuilder, Snapshot};
-use sardonyx_query::ir::cells::Cell;
+use sardonyx_query::ir::cells::{Cell, QueryBuilder};
 use sardonyx_query::ir::symbols::SymbolTable;
 use sardonyx_query::syntax::xpath::error::XPathError;
 use sardonyx_query::syntax::xpath::parser::QueryLimits;
@@ -443,6 +444,17 @@ impl Population {
         Ok(())
     }
 
+    /// The warning for a subscription with an operator whose window admits no partner.
+    pub fn empty_window_warning(&self, id: &str) -> Option<String> {
+        let mut keys = self.find(id)?.steps.iter().map(|step| &self.queries[*step].key);
+        let key = keys.find(|key| key.kind != OperatorKind::Join && key.lower > key.window)?;
+        let result = if key.kind == OperatorKind::Absence { "reports every left document" } else { "never notifies" };
+        Some(format!(
+            "the join can never have a partner, and so {result}: a window has the length 0, but its partner cannot have \
+             the same timestamp. Give a longer window; for earlier documents, write PRECEDED BY{{a = b, 1 h}}"
+        ))
+    }
+
     /// Notes how a subscription that was just added may mislead its author.
     pub fn set_warning(&mut self, id: &str, warning: Option<Arc<str>>) {
         if let Some(&number) = self.ids.get(id) {
@@ -627,7 +639,7 @@ impl Population {
             wanted: step.wanted,
             users: 1,
         };
-        let outdated = self.parts.loosen(&query);
+        let outdated = [self.parts.loosen(&query), self.request_doubt_filters(&query)].concat();
         self.list_again(&outdated);
         let id = self.queries.insert(query);
         if key.left.is_some() && !key.needs_time() {
@@ -687,8 +699,15 @@ impl Population {
             let inserted =
                 builder.insert(&id.to_string(), stream.as_deref(), &cells, cells.len() as u32 - 1, &constants);
             inserted.expect("as many pattern nodes as one index can number");
+            if self.parts.definitions[id].finds_doubts {
+                let (path, mut filter) = (cells.len() as u32 - 1, QueryBuilder { cells, constants });
+                let (name, root) = ((id + DOUBT_FILTER).to_string(), doubt_filter(&mut filter, path));
+                let inserted = builder.insert(&name, stream.as_deref(), &filter.cells, root, &filter.constants);
+                inserted.expect("as many pattern nodes as one index can number");
+            }
         }
-        let gone: Vec<String> = self.unlisted.drain(..).map(|id| id.to_string()).collect();
+        let gone: Vec<String> =
+            self.unlisted.drain(..).flat_map(|id| [id, id + DOUBT_FILTER]).map(|id| id.to_string()).collect();
         if builder.is_empty() && gone.is_empty() {
             return;
         }

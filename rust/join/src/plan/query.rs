@@ -30,7 +30,10 @@ pub struct QueryKey {
     pub window: i64,
     /// The smallest gap from the left side to a partner; [`LATER`] in a plain window. `JOIN` has none.
     pub lower: i64,
-    /// Whether it is an absence whose blocks select the same nodes and key, like two heartbeats.
+    /// The lower bound in its stored [name](super::names). Release 0.4.0 kept the bound of a step that is reflexive only
+    /// by the equalities of earlier steps.
+    pub(crate) named_lower: i64,
+    /// Whether it is an absence or a look-back whose blocks select the same nodes and key, like two heartbeats.
     pub is_reflexive: bool,
     /// What must be equal, sorted.
     pub edges: Box<[EdgeId]>,
@@ -136,6 +139,16 @@ impl QueryKey {
             OperatorKind::Join => self.left.map(|_| self.window),
             _ => (self.lower <= 0).then_some(-self.lower),
         }
+    }
+
+    /// Whether it is a *look-back*: its window begins before the left side, and ends with it.
+    pub fn is_look_back(&self) -> bool {
+        self.window == 0 && self.lower < 0
+    }
+
+    /// Whether a [twin](crate::state::twins) keeps a document with this gap from being a partner.
+    pub(crate) fn excludes_twins_at(&self, gap: i64) -> bool {
+        gap == 0 || (gap < 0 && !self.is_look_back())
     }
 
     /// The largest distance in time between the left side and a partner.

@@ -5,11 +5,7 @@
 //! that it hangs from; a node between is a part of its child's path.
 
 use super::paths::join;
-use sardonyx_query::ir::cells::Constant;
-use sardonyx_query::ir::display::query_text;
-use sardonyx_query::ir::symbols::Symbols;
-use sardonyx_query::syntax::xpath::parser::{Parser, StaticContext};
-use sardonyx_query::syntax::xscl::ast::{Block, Equality, JoinQuery, Reference};
+use sardonyx_query::syntax::xscl::ast::{Block, Reference};
 
 /// A block with the nodes that matter.
 #[derive(Debug)]
@@ -40,31 +36,6 @@ pub fn path_of(block: &Block, node: u16) -> String {
     let used: Vec<bool> = (0..block.nodes.len()).map(|other| other == usize::from(node)).collect();
     let paths = reduce(block, &used).nodes.into_iter().map(|node| node.path);
     paths.reduce(|above, path| join(&above, &path)).unwrap_or_default()
-}
-
-/// Whether the blocks on both sides of an operator select the same nodes and key, if they read the same stream.
-pub fn is_reflexive(query: &JoinQuery, operator: usize, context: &StaticContext<'_>) -> bool {
-    let (left, right) = (&query.blocks[operator], &query.blocks[operator + 1]);
-    // Most blocks differ in this already, and need not be parsed.
-    fn name(block: &Block) -> Option<&str> {
-        block.nodes[0].path.split('[').next()?.rsplit(['/', ':']).next().map(str::trim)
-    }
-    if name(left) != name(right) {
-        return false;
-    }
-    let (mut parser, mut symbols) = (Parser::for_joins(), Symbols::default());
-    let mut canonical = |path: &str| {
-        let parsed = parser.parse(path, context, &mut symbols).ok()?;
-        let constants: Vec<_> = parsed.constants().iter().map(Constant::as_ref).collect();
-        let text = query_text(parsed.query(), &constants, &symbols, None);
-        Some(text + &parser.languages())
-    };
-    let mut is_same = |a: String, b: String| a == b || canonical(&a).is_some_and(|a| Some(a) == canonical(&b));
-    query.operators[operator].equalities.iter().all(|Equality { left: own, right: other }| {
-        usize::from(own.at.block) == operator
-            && own.normal == other.normal
-            && is_same(path_of(left, own.at.node), path_of(right, other.at.node))
-    })
 }
 
 /// The reduced block; `used` says for each pattern node whether it is compared or given out.

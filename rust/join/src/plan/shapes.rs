@@ -37,6 +37,8 @@ pub(crate) struct Shape {
     pub(crate) stream_set: StreamSetId,
     /// See [`QueryKey::is_reflexive`].
     pub(crate) is_reflexive: bool,
+    /// See [`QueryKey::is_look_back`].
+    pub(crate) is_look_back: bool,
     /// After window, version and lower bound, a point has the bounds of the left block, of the right block, and of the condition.
     pub(crate) members: Tree<Member>,
     /// The names of the right side's pattern nodes and key operands, once a possible loss has asked for them.
@@ -65,7 +67,8 @@ impl Shape {
         let members = Tree::new(&items, &points, points.len() / items.len(), Some(VERSION));
         let (left, right, stream_set, is_reflexive) =
             (layout(true), layout(false), query.stream_set, query.key.is_reflexive);
-        Shape { left, right, form, stream_set, is_reflexive, members, names: OnceLock::new() }
+        let is_look_back = query.key.is_look_back();
+        Shape { left, right, form, stream_set, is_reflexive, is_look_back, members, names: OnceLock::new() }
     }
 
     /// The longest window.
@@ -115,7 +118,7 @@ fn point_of(population: &Population, member: Member, since: u64) -> Point {
 fn shape_key(key: &QueryKey) -> impl Eq + Hash + use<'_> {
     let dimensions: SmallVec<[Dimension; 4]> = key.bounds.iter().map(|bound| bound.dimension).collect();
     let form = key.condition.as_ref().map(|condition| &condition.form);
-    (Awaited::by(key), &key.edges, &key.outputs, dimensions, form, key.is_reflexive)
+    (Awaited::by(key), &key.edges, &key.outputs, dimensions, form, key.is_reflexive, key.is_look_back())
 }
 
 /// What a left tuple is watched for: tuples of a source, as partners of one operator.
@@ -180,7 +183,7 @@ impl TimedReaders {
     pub(super) fn count_query(&mut self, population: &Population, source: SourceId, key: &QueryKey, is_added: bool) {
         let (change, is_absence) = (if is_added { 1 } else { -1 }, key.kind == OperatorKind::Absence);
         self.windows.count(key.window, is_added);
-        if is_absence && !key.is_reflexive && key.lower <= LATER {
+        if is_absence && (!key.is_reflexive || key.is_look_back()) && key.lower <= LATER {
             self.look_backs.count(key.look_back().unwrap_or(0), is_added);
         }
         (self.longest, self.look_back) = (self.windows.longest().unwrap_or(0), self.look_backs.longest());

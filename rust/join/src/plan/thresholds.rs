@@ -48,6 +48,8 @@ enum Move {
 pub struct Threshold {
     way: Vec<Move>,
     rules: Rules,
+    /// The whole comparison.
+    comparison: ExprId,
     value: ExprId,
     /// The cell of the number.
     literal: ExprId,
@@ -114,7 +116,8 @@ fn collect(query: Query<'_>, condition: ExprId, is_denied: bool, way: &[Move], f
                 Expr::Value(..) => Rules::Value,
                 _ => Rules::XPath1,
             };
-            let threshold = compared(query, rules, op, a, b).or_else(|| compared(query, rules, op.mirrored(), b, a));
+            let threshold = compared(query, condition, rules, op, a, b)
+                .or_else(|| compared(query, condition, rules, op.mirrored(), b, a));
             found.extend(threshold.map(|threshold| Threshold { way: way.to_vec(), is_denied, ..threshold }));
         }
         // One node has to pass all conditions of the path, which the largest measures of two thresholds would not tell.
@@ -127,7 +130,14 @@ fn collect(query: Query<'_>, condition: ExprId, is_denied: bool, way: &[Move], f
 }
 
 /// `value op number` as a threshold at the context node.
-fn compared(query: Query<'_>, rules: Rules, op: CompareOp, value: ExprId, literal: ExprId) -> Option<Threshold> {
+fn compared(
+    query: Query<'_>,
+    comparison: ExprId,
+    rules: Rules,
+    op: CompareOp,
+    value: ExprId,
+    literal: ExprId,
+) -> Option<Threshold> {
     let (Expr::NumberConstant(slot) | Expr::Literal(NumberType::Integer | NumberType::Decimal, slot)) =
         query.expr(literal)
     else {
@@ -143,6 +153,7 @@ fn compared(query: Query<'_>, rules: Rules, op: CompareOp, value: ExprId, litera
     (is_order && is_measurable).then(|| Threshold {
         way: Vec::new(),
         rules,
+        comparison,
         value,
         literal,
         slot,
@@ -255,6 +266,25 @@ impl Threshold {
             }
         }
         Some(best)
+    }
+
+    /// As [`Self::measure`], for a node that an error may have kept from being selected. The inner None if the error is
+    /// in this comparison or on the way to it.
+    pub(crate) fn known_measure<'d>(
+        &self,
+        evaluator: &mut Evaluator<'d>,
+        query: Query<'d>,
+        constants: &[ConstantRef<'d>],
+        node: NodeId,
+        left: &mut u64,
+    ) -> Option<Option<i64>> {
+        let parents = self.way.iter().take_while(|part| matches!(part, Move::Parent)).count();
+        let context = (0..parents).fold(node, |child, _| evaluator.document().node(child).parent);
+        let condition = if let Some(Move::Along(path)) = self.way.get(parents) { *path } else { self.comparison };
+        evaluator.allow(*left);
+        let error = evaluator.error_at(query, condition, constants, NodeRef::tree(context));
+        *left = left.saturating_sub(evaluator.cost());
+        if error.ok()?.is_some() { Some(None) } else { self.measure(evaluator, query, constants, node, left).map(Some) }
     }
 
     fn measure_of(&self, number: f64) -> i64 {

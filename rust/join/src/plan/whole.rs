@@ -21,7 +21,7 @@ pub(crate) fn whole_texts(value: &str) -> impl Iterator<Item = &str> {
     value.split(WHOLE).skip(1)
 }
 
-/// The only text of a typed value whose evaluation has ended in a dynamic error.
+/// Begins the only text of a typed value whose evaluation has ended in a dynamic error. The message may follow.
 pub(crate) const UNKNOWN: &str = "?";
 
 /// The text of an atomic value in a *typed* whole value: a letter for its type, then its canonical form.
@@ -39,12 +39,18 @@ pub(crate) fn typed_parts(text: &str) -> Option<(AtomicType, &str)> {
     Some((AtomicType::from_u8(number), &text[1..]))
 }
 
+fn unknown_message(text: &str) -> &str {
+    text.strip_prefix(UNKNOWN)
+        .filter(|message| !message.is_empty())
+        .unwrap_or("a value of a document could not be read")
+}
+
 /// The items of a whole value. If it is not typed, they are the untyped values of nodes.
 pub(crate) fn whole_items(value: &str, is_typed: bool) -> Outcome<Sequence<'_>> {
     let item = |text| match is_typed.then(|| typed_parts(text)) {
         None => Ok(Atomic::Untyped(text.into())),
         Some(Some((kind, text))) => cast(&Atomic::Untyped(text.into()), kind),
-        Some(None) => Err(Failure::dynamic("FORG0001", "a value of a document could not be read")),
+        Some(None) => Err(Failure::dynamic("FORG0001", unknown_message(text))),
     };
     whole_texts(value).map(|text| item(text).map(Item::Atomic)).collect()
 }

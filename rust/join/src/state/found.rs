@@ -103,6 +103,8 @@ pub enum Uncertainty {
     UnreadInput,
     /// Equal or nearly equal timestamps have decided it.
     Tie,
+    /// A possible partner has a value that cannot be cast.
+    UnreadableValue,
 }
 
 impl Uncertainty {
@@ -111,6 +113,7 @@ impl Uncertainty {
         match self {
             Uncertainty::UnreadInput => "unread_input",
             Uncertainty::Tie => "tie",
+            Uncertainty::UnreadableValue => "unreadable_value",
         }
     }
 }
@@ -167,6 +170,23 @@ pub enum Reason {
     /// A value cannot be added to a sum.
     #[error(transparent)]
     Summand(TransformError),
+    /// A dynamic error has made the awaited block of an absence unknown.
+    #[error(
+        "the join cannot read a value of this possible partner: {0}. The absences that the document could have \
+         prevented are marked as uncertain; if such values are expected, test them with `castable as`"
+    )]
+    UnreadableInBlock(Arc<str>),
+    /// A dynamic error has made the `WHERE` of an absence unknown for a possible partner.
+    #[error(
+        "WHERE cannot compare this possible partner with {left:?}: {error}. The absence is marked as uncertain; if \
+         such values are expected, test them with `castable as`"
+    )]
+    UnreadableInWhere {
+        /// The id of the document that waited.
+        left: Arc<str>,
+        /// The message of the error.
+        error: Arc<str>,
+    },
 }
 
 /// A subscription that failed on a document.

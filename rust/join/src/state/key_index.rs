@@ -62,12 +62,14 @@ impl Summary {
     }
 
     /// False only if a form holds for none of its tuples with a tuple of another summary; see [`Form::may_hold`].
-    pub(crate) fn may_satisfy(&self, right: &Summary, form: &Form, bounds: &[i64]) -> bool {
+    pub(crate) fn may_satisfy(&self, right: &Summary, form: &Form, bounds: &[i64], admits_unknown: bool) -> bool {
         let inputs = form.inputs.iter().map(|input| {
             let all = if input.is_left { &self.intervals } else { &right.intervals };
             all.binary_search_by_key(&input.operand, |(own, _)| *own).map_or(Interval::EMPTY, |at| all[at].1)
         });
-        self.has_wide || right.has_wide || form.may_hold(&inputs.collect::<SmallVec<[Interval; 4]>>(), bounds)
+        self.has_wide
+            || right.has_wide
+            || form.may_hold(&inputs.collect::<SmallVec<[Interval; 4]>>(), bounds, admits_unknown)
     }
 }
 

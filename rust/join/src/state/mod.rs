@@ -4,6 +4,7 @@ pub mod admission;
 pub mod classes;
 pub mod crossing;
 pub mod deferred;
+pub(crate) mod doubts;
 pub mod expiry;
 pub mod found;
 pub mod frequent;
@@ -20,6 +21,7 @@ pub mod twins;
 pub mod unreadable;
 pub mod values;
 
+use crate::extract::doubts::Doubt;
 use crate::extract::witnesses::{Binding, UnitWitness, Witness};
 use crate::plan::budget::{Payer, RemainingBudget};
 use crate::plan::flows::{Flows, last_stream};
@@ -92,6 +94,8 @@ pub struct Arrived<'a> {
     pub lateness: Option<Lateness>,
     /// Its tuples.
     pub tuples: Vec<UnitWitness<'a>>,
+    /// Its doubts, by block.
+    pub doubts: Vec<Doubt>,
 }
 
 impl Arrived<'_> {

@@ -1,5 +1,6 @@
 //! What the state may have missed because a document met a limit. An absence that such a document could have prevented is
-//! undecided. The same structure remembers late documents, which make a pair of `NEXT` uncertain.
+//! undecided. The same structure remembers late documents, which make a pair of `NEXT` uncertain, and
+//! [doubts](super::doubts).
 
 use super::found::{Failure, Reason};
 use super::values::key_of;
@@ -254,7 +255,11 @@ impl State {
                     (excess, time.max(self.newest).saturating_add(last.window))
                 }
                 Reason::Excess(excess) => (excess, time.max(self.newest)),
-                Reason::Result(_) | Reason::Incomplete(_) | Reason::Summand(_) => continue,
+                Reason::Result(_)
+                | Reason::Incomplete(_)
+                | Reason::Summand(_)
+                | Reason::UnreadableInBlock(_)
+                | Reason::UnreadableInWhere { .. } => continue,
             };
             if let Some(stream) = &subscription.publish {
                 let known = streams.entry(stream).or_insert((to, matches!(excess, Excess::State(_))));

@@ -1,5 +1,7 @@
 //! A partner that is not later than the left side must not match the left block with the same key, or two heartbeats
 //! would answer each other. A *twin* is the tuple which shows that: it is of the left source, and of the partner's document.
+//!
+//! In a look-back, two documents can answer each other only if they have the same timestamp, so only then do twins count.
 
 use super::State;
 use super::tuple::Tuple;

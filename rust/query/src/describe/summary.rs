@@ -84,7 +84,9 @@ fn is_constant(token: &Token<'_>) -> bool {
 fn is_join_operator(trees: &[Tree<'_>]) -> bool {
     match trees {
         [word, braces, ..] if braces.kind == Kind::Braces => matches!(word.text, "JOIN" | "NEXT" | "GROUP" | "QUIET"),
-        [first, second, braces, ..] => (first.text, second.text, braces.kind) == ("FOLLOWED", "BY", Kind::Braces),
+        [first, second, braces, ..] => {
+            matches!((first.text, second.text, braces.kind), ("FOLLOWED" | "PRECEDED", "BY", Kind::Braces))
+        }
         _ => false,
     }
 }

@@ -112,6 +112,7 @@ pub struct Evaluator<'d> {
     searched: SearchedNodes,
     /// The first dynamic error that made a condition unknown.
     ignored: Option<Rc<DynamicError>>,
+    quotes_values: bool,
 }
 
 impl<'d> Evaluator<'d> {
@@ -131,6 +132,7 @@ impl<'d> Evaluator<'d> {
             memo: SharedMemo::default(),
             searched: SearchedNodes::default(),
             ignored: None,
+            quotes_values: false,
         }
     }
 
@@ -193,6 +195,12 @@ impl<'d> Evaluator<'d> {
     /// The first dynamic error that made a condition unknown in the last evaluation of a filter.
     pub fn ignored_error(&self) -> Option<&DynamicError> {
         self.ignored.as_deref()
+    }
+
+    /// From now on, an error about several items quotes the first of them. For callers that show ignored errors.
+    #[inline]
+    pub fn quote_values(&mut self) {
+        self.quotes_values = true;
     }
 
     /// Runs a lenient evaluation; gives none if it ends in a dynamic error.
@@ -354,6 +362,21 @@ impl<'d> Evaluator<'d> {
             run.focused(&focus.item, (focus.position, focus.size), |run, context| run.fails(expr, context))
         })?;
         Ok(fails != Some(false))
+    }
+
+    /// The dynamic error that a subexpression raises at a node if it is evaluated strictly.
+    pub fn error_at(
+        &mut self,
+        query: Query<'d>,
+        expr: ExprId,
+        constants: &[ConstantRef<'d>],
+        node: NodeRef,
+    ) -> Result<Option<Rc<DynamicError>>, EvaluateError> {
+        let value = self.lenient(query, constants, |run| {
+            (run.nesting, run.is_strict) = (1, true);
+            if query.facts(expr).can_fail() { run.items(expr, Context::of(node)).map(drop) } else { Ok(()) }
+        })?;
+        Ok(self.ignored.clone().filter(|_| value.is_none()))
     }
 
     /// The nodes that one step selects from nodes in document order, its first `predicates` predicates applied.

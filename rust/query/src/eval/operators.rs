@@ -29,12 +29,24 @@ impl<'d> Evaluation<'_, 'd> {
         }
     }
 
+    /// As [`several`], with the beginnings of the first two items.
+    #[cold]
+    fn several_quoted(&mut self, what: &str, items: &[Item<'d>]) -> Outcome<Failure> {
+        let mut values = Vec::new();
+        for item in &items[..2] {
+            values.push(format!("{:?}", self.atom(item)?.to_text().chars().take(40).collect::<String>()));
+        }
+        values.extend((items.len() > 2).then(|| "…".to_owned()));
+        Ok(Failure::dynamic("XPTY0004", format!("{what} is one item, not {}: {}", items.len(), values.join(", "))))
+    }
+
     /// The atomised value of an expression that gives one item or none.
     #[inline]
     pub(super) fn one_atom(&mut self, expr: ExprId, context: Context, what: &str) -> Outcome<Option<Atomic<'d>>> {
         let value = match &self.items(expr, context)?[..] {
             [] => return Ok(None),
             [item] => self.atom(item)?,
+            more if self.evaluator.quotes_values => return Err(self.several_quoted(what, more)?),
             more => return Err(several(what, more.len())),
         };
         self.charge(value.as_text().map_or(0, str::len) as u64 / 16)?;

@@ -114,6 +114,7 @@ impl ReportedAbsences {
         let is_answered = |absence: &ReportedAbsence| {
             population.queries().get(absence.query).is_some_and(|query| {
                 absence.start.saturating_add(query.key.lower) <= reply.time
+                    && !(query.key.is_reflexive && absence.start == reply.time)
                     && key_hashes(population, query, absence).all(|own| hashes.binary_search(&own).is_ok())
                     && Measures::of(reply, None, population.parts(), &state.values).reach(query.key.bounds_of(false))
             })

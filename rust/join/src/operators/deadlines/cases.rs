@@ -32,9 +32,18 @@ pub(super) struct Match<'c> {
     pub(super) satisfied: Option<Point>,
     /// Each reaches the queries for which its document is a left witness with the same key, and so no partner.
     twins: Vec<Point>,
-    /// Whether it is a *near miss*, which comes at most `grace` too early. That settles no query, but makes an absence
-    /// uncertain.
+    /// Whether it is a *near miss*, which comes at most `grace` too early or has an `error`. That settles no query, but
+    /// makes an absence uncertain.
     pub(super) is_near_miss: bool,
+    /// The error that has made its condition unknown. It is then `satisfied` wherever the condition is not false.
+    pub(super) error: Option<Arc<str>>,
+}
+
+impl Match<'_> {
+    /// A match makes those of the same or a lower rank needless: a partner outranks an error, and that outranks a tie.
+    pub(super) fn rank(&self) -> u8 {
+        if self.is_near_miss { u8::from(self.error.is_some()) } else { 2 }
+    }
 }
 
 /// A left witness and the right witnesses with its key.
@@ -81,6 +90,23 @@ impl Case<'_> {
             longest
         };
         self.allowance.charge(self.shape.members.search(&wanted, &settled, visit))
+    }
+
+    /// Visits the queries with a `window` that a match satisfies, each with its version.
+    pub(super) fn reached_by(
+        &mut self,
+        found: &Match<'_>,
+        window: i64,
+        mut visit: impl FnMut(Member, u64),
+    ) -> Option<()> {
+        let Some(mut wanted) = found.satisfied.clone() else { return Some(()) };
+        wanted[WINDOW] = wanted[WINDOW].min(!window);
+        self.allowance.charge(self.shape.members.search(&wanted, &[], |member, point: &[i64]| {
+            if point[WINDOW] == !window && !found.twins.iter().any(|twin| reaches(twin, point)) {
+                visit(member, point[VERSION].cast_unsigned());
+            }
+            window
+        }))
     }
 
     /// Whether [`Case::open`] would visit any query.
@@ -130,7 +156,16 @@ impl Watching<'_> {
                     let gap = right.time - left.time - credit;
                     let blocks = everything(shape, gap, right.version);
                     let satisfied = Some(blocks.clone());
-                    Match { partner, gap, row: None, satisfied, blocks, twins: Vec::new(), is_near_miss: false }
+                    Match {
+                        partner,
+                        gap,
+                        row: None,
+                        satisfied,
+                        blocks,
+                        twins: Vec::new(),
+                        is_near_miss: false,
+                        error: None,
+                    }
                 };
                 let matches: Vec<Match<'_>> = partners.iter().enumerate().map(unknown).collect();
                 each(&mut Case {
@@ -180,28 +215,54 @@ impl Watching<'_> {
                 allowance.charge(MATCH)?;
                 let tuple = &self.state.tuples[partners[*partner].tuple];
                 let gap = tuple.time - left.time - partners[*partner].credit;
-                let twins =
-                    if gap > 0 { Vec::new() } else { self.twins(shape, left, tuple, partners, key, allowance)? };
+                if gap == 0 && shape.is_look_back && shape.is_reflexive {
+                    continue;
+                }
+                let twins = if gap > 0 || (gap < 0 && shape.is_look_back) {
+                    Vec::new()
+                } else {
+                    self.twins(shape, left, tuple, partners, key, allowance)?
+                };
                 if twins.iter().any(|twin| reaches(twin, shape.members.corners().1)) {
                     continue;
                 }
                 let mut blocks = everything(shape, gap.min(tuple.time - left.time), tuple.version);
                 blocks[LOWER] = gap.max(tuple.time.saturating_sub(self.earliest(left, waited, tuple)));
                 put(&mut blocks[first_right..], shape.right.measures(right, &self.state.values));
-                let mut satisfied = Some(blocks.clone());
+                let (mut satisfied, mut unknown) = (Some(blocks.clone()), None);
                 if let Some(form) = &shape.form {
                     let texts = form.inputs.iter().map(|input| {
                         let (layout, row) = if input.is_left { (&shape.left, row) } else { (&shape.right, right) };
                         layout.value(row, input.operand).map_or("", |value| self.state.values.whole(value))
                     });
                     let texts: SmallVec<[&str; 4]> = texts.collect();
-                    satisfied = satisfied.zip(form.measures(&texts, &mut allowance.0)?).map(|(mut point, measures)| {
+                    let point = |measures| {
+                        let mut point = blocks.clone();
                         put(&mut point[first_constant..], measures);
                         point
+                    };
+                    let evaluated = form.evaluate(&texts, &mut allowance.0)?;
+                    satisfied = evaluated.measures.map(point);
+                    unknown = evaluated.unknown.filter(|_| !is_next).map(|(measures, error)| (point(measures), error));
+                }
+                let found = Match {
+                    partner: *partner,
+                    gap,
+                    row: Some(right),
+                    blocks,
+                    satisfied,
+                    twins,
+                    is_near_miss: false,
+                    error: None,
+                };
+                if let Some((point, error)) = unknown {
+                    matches.push(Match {
+                        satisfied: Some(point),
+                        is_near_miss: true,
+                        error: Some(error),
+                        ..found.clone()
                     });
                 }
-                let found =
-                    Match { partner: *partner, gap, row: Some(right), blocks, satisfied, twins, is_near_miss: false };
                 if (-self.state.settings.grace_us..=0).contains(&gap) && !shape.is_reflexive {
                     let mut near = Match { is_near_miss: true, ..found.clone() };
                     near.satisfied.iter_mut().for_each(|point| point[LOWER] = LATER);

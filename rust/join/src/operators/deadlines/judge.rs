@@ -15,7 +15,7 @@ use crate::state::found::{Failure, Found, Given, Reason, Uncertainty};
 use crate::state::possible_losses::{of_definition, of_late, of_stream, of_value};
 use crate::state::values::{TupleId, ValueId, text_of};
 use smallvec::SmallVec;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// What a result costs.
@@ -36,7 +36,14 @@ pub(super) struct Hit {
     is_tied: bool,
     /// Whether a late document may have been a nearer partner of `NEXT`.
     has_late_rival: bool,
+    /// A possible partner of the absence for which `WHERE` is unknown.
+    unknown: Option<UnknownPartner>,
+    /// Whether the absence has a [doubt](crate::plan::doubts).
+    has_doubt: bool,
 }
+
+/// The id of a document, and the error that has kept it from being a partner.
+type UnknownPartner = (Arc<str>, Arc<str>);
 
 /// Members of a shape, each with the version since which it is there.
 type Members = SmallVec<[(Member, u64); 4]>;
@@ -76,6 +83,7 @@ impl Watching<'_> {
         let last = self.state.tuples[left].parts.last().map(|part| self.state.documents[part.document].id.clone());
         let mut fired = Fired { document_id: last, ..Fired::default() };
         self.report_undecided(population, left, &undecided, &mut fired);
+        self.report_unknown_partners(population, left, &hits, &mut fired);
         let is_dated = start > time && self.pauses.has_only_dated(&self.state.watermarks, stream_set);
         let stated = if is_dated { time.saturating_add(elapsed) } else { due };
         hits.into_iter().for_each(|hit| self.report(population, left, awaited, stated, hit, &mut fired));
@@ -193,11 +201,64 @@ impl Watching<'_> {
         let key = if right.is_none() { case.shape.left.key(row) } else { &[] };
         let (key, certain) = (SmallVec::from_slice(key), self.certain_members(case, watch, found, elapsed)?);
         let has_late_rival = right.is_some_and(|right| self.has_late_rival(population, case, watch.left, right));
+        let (mut unknown_partners, time) =
+            (self.unknown_partners(case, watch, elapsed)?, self.state.tuples[watch.left].time);
         verdict.hits.extend(members.iter().map(|&(member, since)| {
             let is_tied = certain.as_ref().is_some_and(|certain| certain.binary_search(&(member, since)).is_err());
-            Hit { member, right, nodes: nodes.clone(), since, key: key.clone(), is_tied, has_late_rival }
+            let (query, unknown) = (&population.queries()[member.query].key, unknown_partners.remove(&(member, since)));
+            let times = time.saturating_add(query.lower)..=watch.due;
+            let has_doubt = right.is_none() && self.state.has_doubt(population, case.shape, query, &key, times);
+            Hit {
+                member,
+                right,
+                nodes: nodes.clone(),
+                since,
+                key: key.clone(),
+                is_tied,
+                has_late_rival,
+                unknown,
+                has_doubt,
+            }
         }));
         Some(())
+    }
+
+    /// For the members whose windows have `elapsed`, the first possible partner whose `WHERE` is unknown.
+    fn unknown_partners(
+        &self,
+        case: &mut Case<'_>,
+        watch: &Watch,
+        elapsed: i64,
+    ) -> Option<BTreeMap<(Member, u64), UnknownPartner>> {
+        let mut partners = BTreeMap::new();
+        for found in case.matches {
+            let Some(error) = &found.error else { continue };
+            let document = self.state.tuples[watch.partners[found.partner].tuple].parts[0].document;
+            let id = &self.state.documents[document].id;
+            case.reached_by(found, elapsed, |member, since| {
+                partners.entry((member, since)).or_insert_with(|| (id.clone(), error.clone()));
+            })?;
+        }
+        Some(partners)
+    }
+
+    /// Adds one failure for each subscription and unknown partner among the hits of a left tuple.
+    fn report_unknown_partners(&self, population: &Population, left: TupleId, hits: &[Hit], fired: &mut Fired) {
+        let (left, mut errors) = (&self.state.tuples[left], BTreeSet::new());
+        for hit in hits {
+            let Some((partner, error)) = &hit.unknown else { continue };
+            for number in &population.queries()[hit.member.query].subscriptions {
+                let subscription = &population.subscriptions()[*number];
+                if (left.since.max(hit.since)..=left.version).contains(&subscription.since) {
+                    errors.insert((&subscription.id, partner, error));
+                }
+            }
+        }
+        for (id, partner, error) in errors {
+            let left = fired.document_id.clone().unwrap_or_default();
+            let reason = Reason::UnreadableInWhere { left, error: error.clone() };
+            fired.failures.push(Failure { document_id: Some(partner.clone()), ..Failure::new(0, id.clone(), reason) });
+        }
     }
 
     /// Whether a late document with the key of a case has a timestamp between those of two tuples.
@@ -268,7 +329,7 @@ impl Watching<'_> {
         hit: Hit,
         fired: &mut Fired,
     ) {
-        let Hit { member, right, nodes, since, key, is_tied, has_late_rival } = hit;
+        let Hit { member, right, nodes, since, key, is_tied, has_late_rival, unknown, has_doubt } = hit;
         let since = since.max(self.state.tuples[left].since);
         let query = &population.queries()[member.query];
         let sides = [Some(&self.state.tuples[left]), right.map(|right| &self.state.tuples[right])];
@@ -316,6 +377,7 @@ impl Watching<'_> {
                     found
                         .uncertainty
                         .or(has_late_rival.then_some(Uncertainty::UnreadInput))
+                        .or((has_doubt || unknown.is_some()).then_some(Uncertainty::UnreadableValue))
                         .or(is_tied.then_some(Uncertainty::Tie)),
                 );
                 fired.found.push(Found { version, since, due, key: texts, uncertainty, ..found });

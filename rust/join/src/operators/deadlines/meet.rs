@@ -228,7 +228,8 @@ impl Watching<'_> {
             let twins = twins.filter(|twin| watch.partners.iter().all(|own| own.tuple != *twin));
             partners.extend(twins.map(|tuple| Partner { tuple, is_waiting: false, credit: 0 }));
         }
-        let new = partners.len();
+        // A twin may be a partner itself, so it is judged together with the new tuple.
+        let (known, new) = (watch.partners.len(), partners.len());
         partners.push(Partner { tuple: right, is_waiting: false, credit: time - left.time - gap });
         let mut meeting = Meeting::default();
         self.cases(
@@ -237,7 +238,7 @@ impl Watching<'_> {
             (left, self.watches.waited_since(id)),
             &partners,
             |case| {
-                for found in case.matches.iter().filter(|found| found.partner == new) {
+                for found in case.matches.iter().filter(|found| found.partner >= known) {
                     let satisfied = found.satisfied.as_ref();
                     if is_next {
                         meeting.is_useful =
@@ -245,7 +246,7 @@ impl Watching<'_> {
                         meeting.is_waiting = meeting.is_waiting
                             || (satisfied.is_some() && case.has_open(0, satisfied, |own| own.gap < gap)?);
                     } else if satisfied.is_some() && !meeting.is_useful {
-                        let counts = |own: &Match<'_>| own.partner != new && (found.is_near_miss || !own.is_near_miss);
+                        let counts = |own: &Match<'_>| own.partner < known && own.rank() >= found.rank();
                         meeting.is_useful = case.has_open(from, satisfied, counts)?;
                     }
                 }

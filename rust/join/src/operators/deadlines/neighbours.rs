@@ -33,11 +33,14 @@ impl<'p> Queries<'p> {
 
     /// False only if no tuples of two summaries with one of some gaps mean anything to these queries.
     fn may_meet(&self, left: &Summary, right: &Summary, (shortest, longest): (i64, i64)) -> bool {
-        let may_satisfy = |shape: &Arc<Shape>| {
-            let bounds = &shape.members.corners().0[shape.first_constant()..];
-            shape.form.as_ref().is_none_or(|form| left.may_satisfy(right, form, bounds))
-        };
         let (least, most) = left.gaps_to(right);
+        let may_satisfy = |shape: &Arc<Shape>| {
+            if shape.is_look_back && shape.is_reflexive && least >= 0 {
+                return false;
+            }
+            let bounds = &shape.members.corners().0[shape.first_constant()..];
+            shape.form.as_ref().is_none_or(|form| left.may_satisfy(right, form, bounds, true))
+        };
         // Any right witness settles a `NEXT`, whatever its condition says.
         shortest <= most && least <= longest && (self.has_next || self.absences.iter().any(may_satisfy))
     }
@@ -202,6 +205,9 @@ impl Watching<'_> {
 
     /// Whether twins keep a right tuple from answering any request of a left tuple's source that is not earlier.
     fn has_twins_for_all(&self, population: &Population, left: TupleId, right: TupleId, queries: &Queries<'_>) -> bool {
+        if queries.absences.iter().any(|shape| shape.is_look_back) {
+            return false;
+        }
         let (request, reply) = (&self.state.tuples[left], &self.state.tuples[right]);
         let twins = self.twins_of(population, request.source, right).into_iter().chain([right]);
         let twins: Vec<Partner> = twins.map(|tuple| Partner { tuple, is_waiting: false, credit: 0 }).collect();

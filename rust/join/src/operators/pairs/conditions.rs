@@ -155,7 +155,7 @@ impl ConditionIndex {
     pub(super) fn may_hold(&self, population: &Population, left: &Summary, right: &Summary, gap: i64) -> bool {
         self.groups.iter().filter(|group| group.members.longest >= gap).any(|group| {
             let condition = population.queries()[group.query].key.condition.as_ref();
-            condition.is_none_or(|condition| left.may_satisfy(right, &condition.form, &group.least))
+            condition.is_none_or(|condition| left.may_satisfy(right, &condition.form, &group.least, false))
         })
     }
 

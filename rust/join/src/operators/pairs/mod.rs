@@ -406,10 +406,10 @@ impl Pairing<'_> {
         }
         if query.key.lower != LATER {
             let gap = right.time.saturating_sub(left.time);
-            if !(query.key.lower..=query.key.window).contains(&gap) {
+            if !(query.key.lower..=query.key.window).contains(&gap) || (gap == 0 && query.key.is_reflexive) {
                 return;
             }
-            if gap <= 0
+            if query.key.excludes_twins_at(gap)
                 && let Some(results) = self.without_twins(run, candidate.query, left, right)
             {
                 let reports = self.state.partition.as_ref().is_none_or(|partition| partition.reports(candidate.query));

@@ -24,6 +24,7 @@ use sardonyx_query::syntax::xscl::ast;
 use sardonyx_query::syntax::xscl::ast::{NodeAt, Reference};
 use sardonyx_query::syntax::xscl::typed::reference_at;
 use smallvec::SmallVec;
+use std::sync::Arc;
 
 /// So many bytes of a variable's values are read for what a unit of the budget costs.
 const BOUND_BYTES: usize = 2;
@@ -203,7 +204,9 @@ impl Expression {
     /// `left`, and give None if that is not enough.
     pub(super) fn run<'r>(&'r self, values: &[&'r str], left: &'r mut u64) -> Option<Run<'r>> {
         let constants = self.constants.iter().map(Constant::as_ref).collect();
-        let mut run = Run { query: self.query(), constants, evaluator: Evaluator::without_document(0), left };
+        let mut run =
+            Run { query: self.query(), constants, evaluator: Evaluator::without_document(0), left, error: None };
+        run.evaluator.quote_values();
         for Filled { slot, input } in &self.scalars {
             let text = whole_texts(values[*input]).next().unwrap_or_default();
             let constant = &mut run.constants[*slot as usize];
@@ -231,6 +234,8 @@ pub(super) struct Run<'r> {
     constants: SmallVec<[ConstantRef<'r>; 8]>,
     evaluator: Evaluator<'r>,
     left: &'r mut u64,
+    /// The message of the first dynamic error since this was last taken.
+    pub(super) error: Option<Arc<str>>,
 }
 
 impl<'r> Run<'r> {
@@ -242,6 +247,9 @@ impl<'r> Run<'r> {
 
     /// The value of the last evaluation, once its cost is paid.
     fn paid<T>(&mut self, value: Option<T>) -> Option<T> {
+        if let Some(error) = self.evaluator.ignored_error() {
+            self.error.get_or_insert_with(|| error.message.as_str().into());
+        }
         let rest = self.left.checked_sub(self.evaluator.cost()).filter(|_| value.is_some());
         *self.left = rest.unwrap_or(0);
         rest.and(value)

@@ -16,15 +16,28 @@ pub(crate) struct Interval {
     least: f64,
     greatest: f64,
     has_nan: bool,
+    /// Whether any of the texts has more than digits and a sign, so that a cast to an integer may fail.
+    has_non_integer: bool,
     /// The number of the one whole value that all of them are, if they are one.
     only: Option<u32>,
 }
 
 impl Interval {
     /// No value at all.
-    pub(crate) const EMPTY: Interval =
-        Interval { least: f64::INFINITY, greatest: f64::NEG_INFINITY, has_nan: false, only: None };
-    const ANY: Interval = Interval { least: f64::NEG_INFINITY, greatest: f64::INFINITY, has_nan: true, only: None };
+    pub(crate) const EMPTY: Interval = Interval {
+        least: f64::INFINITY,
+        greatest: f64::NEG_INFINITY,
+        has_nan: false,
+        has_non_integer: false,
+        only: None,
+    };
+    const ANY: Interval = Interval {
+        least: f64::NEG_INFINITY,
+        greatest: f64::INFINITY,
+        has_nan: true,
+        has_non_integer: true,
+        only: None,
+    };
 
     fn of(number: f64) -> Interval {
         let only_nan = Interval { has_nan: true, ..Interval::EMPTY };
@@ -35,7 +48,8 @@ impl Interval {
     pub(crate) fn of_whole(value: &str, number: u32) -> Interval {
         let numbers = whole_texts(value).flat_map(|text| [to_number(text)].into_iter().chain(text.trim().parse().ok()));
         let all = numbers.map(Interval::of).reduce(Interval::with).unwrap_or(Interval::of(f64::NAN));
-        Interval { only: Some(number), ..all }
+        let has_non_integer = whole_texts(value).any(|text| text.trim().parse::<i64>().is_err());
+        Interval { only: Some(number), has_non_integer, ..all }
     }
 
     /// The interval of the values of both.
@@ -44,6 +58,7 @@ impl Interval {
             least: self.least.min(other.least),
             greatest: self.greatest.max(other.greatest),
             has_nan: self.has_nan || other.has_nan,
+            has_non_integer: self.has_non_integer || other.has_non_integer,
             only: self.only.filter(|_| self.only == other.only),
         }
     }
@@ -113,12 +128,14 @@ struct Estimate<'e> {
     searched: SmallVec<[(u32, Interval); 2]>,
     /// The searched numbers of typed tests, by the slot of their variable.
     typed: SmallVec<[(u32, Interval); 2]>,
+    /// Whether a comparison that may be unknown counts as having either truth value.
+    admits_unknown: bool,
 }
 
 impl Form {
     /// False only if the form holds for no values within the intervals of its inputs. `bounds` has the least of each
-    /// [bound](super::Condition::bounds) of the conditions in question.
-    pub(crate) fn may_hold(&self, inputs: &[Interval], mut bounds: &[i64]) -> bool {
+    /// [bound](super::Condition::bounds) of the conditions in question. With `admits_unknown`, it is not unknown either.
+    pub(crate) fn may_hold(&self, inputs: &[Interval], mut bounds: &[i64], admits_unknown: bool) -> bool {
         let searched = self.tests.iter().map(|test| {
             let own = bounds.split_off(..if test.is_number() { 2 } else { 4 }).unwrap_or_default();
             let numbers =
@@ -131,7 +148,7 @@ impl Form {
             let [least, most] = [*least, !*most].map(|count| Interval::of(count as f64 / MILLION as f64));
             (test.slots[2], least.with(most))
         });
-        let estimate = Estimate { form: self, inputs, searched, typed: typed.collect() };
+        let estimate = Estimate { form: self, inputs, searched, typed: typed.collect(), admits_unknown };
         !inputs.contains(&Interval::EMPTY) && estimate.may_be(self.expression.query().root, true)
     }
 }
@@ -178,7 +195,10 @@ impl Estimate<'_> {
                 if (to == AtomicType::Integer || to.bounds().is_some())
                     && matches!(query.expr(a), Expr::Variable(_)) =>
             {
-                self.typed_number(a, true)?
+                let values = self.typed_number(a, true)?;
+                let exceeds = |(least, most)| values.least < least as f64 || values.greatest > most as f64;
+                let may_fail = values.has_non_integer || to.bounds().is_some_and(exceeds);
+                Interval { has_nan: values.has_nan || may_fail, ..values }
             }
             Expr::Calculate(op, a, b) => {
                 let op = match op {
@@ -216,7 +236,8 @@ impl Estimate<'_> {
             (Expr::General(op, a, b) | Expr::Value(op, a, b), _) => {
                 let sides = |a, b| self.typed_number(a, false).and_then(|own| Some((own, self.typed_number(b, true)?)));
                 sides(a, b).or_else(|| sides(b, a).map(|(b, a)| (a, b))).is_none_or(|(a, b)| {
-                    let has_nan = (a.has_nan || b.has_nan) && truth == (op == CompareOp::NotEqual);
+                    let has_nan =
+                        (a.has_nan || b.has_nan) && (self.admits_unknown || truth == (op == CompareOp::NotEqual));
                     has_nan || a.may_be(if truth { op } else { opposite(op) }, b)
                 })
             }

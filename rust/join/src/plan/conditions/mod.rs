@@ -15,10 +15,12 @@ pub(crate) use intervals::Interval;
 use super::parts::OperandId;
 use super::shared::SharedMap;
 use comparisons::Test;
+use expression::Run;
 use sardonyx_query::ir::cells::{Cell, Constant, ExprId};
 use smallvec::SmallVec;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
+use typed::TypedTest;
 
 /// Number of a form.
 pub type FormId = u32;
@@ -49,6 +51,42 @@ pub struct Form {
     others: Box<[ExprId]>,
 }
 
+/// An operand of the outermost `and` of a form.
+enum Conjunct<'f> {
+    Other(ExprId),
+    Test(&'f Test),
+    Typed(&'f TypedTest),
+}
+
+impl Conjunct<'_> {
+    /// Adds its measures, and returns whether it holds with any constant; None if evaluating costs too much.
+    #[inline]
+    fn add_measures(&self, run: &mut Run<'_>, measures: &mut Coordinates) -> Option<bool> {
+        match self {
+            Conjunct::Other(id) => run.truth(*id),
+            Conjunct::Test(test) => test.add_measures(run, measures),
+            Conjunct::Typed(test) => test.add_measures(run, measures),
+        }
+    }
+
+    fn measure_count(&self) -> usize {
+        match self {
+            Conjunct::Other(_) => 0,
+            Conjunct::Test(test) if !test.is_number() => 4,
+            Conjunct::Test(_) | Conjunct::Typed(_) => 2,
+        }
+    }
+}
+
+/// The result of a form for one choice of nodes.
+#[derive(Default)]
+pub(crate) struct Evaluated {
+    /// See [`Form::measures`].
+    pub(crate) measures: Option<Coordinates>,
+    /// If a conjunct is unknown and none is false: the measures with the unknown conjuncts taken as true, and the error.
+    pub(crate) unknown: Option<(Coordinates, Arc<str>)>,
+}
+
 impl PartialEq for Form {
     fn eq(&self, other: &Form) -> bool {
         (&self.text, &self.inputs) == (&other.text, &other.inputs)
@@ -68,23 +106,40 @@ impl Form {
     /// are. Takes what that costs from what is `left`; None if that is not enough.
     pub(crate) fn measures(&self, values: &[&str], left: &mut u64) -> Option<Option<Coordinates>> {
         let mut run = self.expression.run(values, left)?;
-        for conjunct in &self.others {
-            if !run.truth(*conjunct)? {
-                return Some(None);
-            }
-        }
         let mut measures = Coordinates::new();
-        for test in &self.tests {
-            if !test.add_measures(&mut run, &mut measures)? {
-                return Some(None);
-            }
-        }
-        for test in &self.expression.typed_tests {
-            if !test.add_measures(&mut run, &mut measures)? {
+        for conjunct in self.conjuncts() {
+            if !conjunct.add_measures(&mut run, &mut measures)? {
                 return Some(None);
             }
         }
         Some(Some(measures))
+    }
+
+    /// As [`Form::measures`], but tells a conjunct that is unknown from one that is false.
+    pub(crate) fn evaluate(&self, values: &[&str], left: &mut u64) -> Option<Evaluated> {
+        let mut run = self.expression.run(values, left)?;
+        let (mut measures, mut possible, mut holds, mut error) = (Coordinates::new(), Coordinates::new(), true, None);
+        for conjunct in self.conjuncts() {
+            let first = measures.len();
+            let passes = conjunct.add_measures(&mut run, &mut measures)?;
+            match run.error.take() {
+                Some(message) => {
+                    error.get_or_insert(message);
+                    possible.resize(possible.len() + conjunct.measure_count(), i64::MAX);
+                }
+                None if passes => possible.extend_from_slice(&measures[first..]),
+                None => return Some(Evaluated::default()),
+            }
+            holds &= passes;
+        }
+        Some(Evaluated { measures: holds.then_some(measures), unknown: error.map(|error| (possible, error)) })
+    }
+
+    fn conjuncts(&self) -> impl Iterator<Item = Conjunct<'_>> {
+        let others = self.others.iter().copied().map(Conjunct::Other);
+        others
+            .chain(self.tests.iter().map(Conjunct::Test))
+            .chain(self.expression.typed_tests.iter().map(Conjunct::Typed))
     }
 
     /// The operands whose values it may be unable to read, each with its conversion.

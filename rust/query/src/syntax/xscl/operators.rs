@@ -38,8 +38,8 @@ impl OpenOperand<'_> {
 }
 
 impl<'t> Parser<'t> {
-    /// What follows the keywords of an operator.
-    pub(super) fn operator(&mut self, kind: OperatorKind) -> Outcome<OpenOperator<'t>> {
+    /// What follows the keywords of an operator. `PRECEDED BY` is read as `FOLLOWED BY` with a window that looks back.
+    pub(super) fn operator(&mut self, kind: OperatorKind, is_preceded: bool) -> Outcome<OpenOperator<'t>> {
         self.expect(Kind::OpenBrace, "{")?;
         let end = self.item_end(self.at);
         let has_only_window = self.token(end).kind == Kind::CloseBrace
@@ -49,7 +49,7 @@ impl<'t> Parser<'t> {
             let message = format!(
                 "{} needs an equality before its window, as in {{a = b, 1 h}}: only NOT FOLLOWED BY and GROUP work \
                  without a key",
-                kind.name()
+                if is_preceded { "PRECEDED BY" } else { kind.name() }
             );
             return Err(self.error(XsclErrorKind::Syntax, message, self.offset()));
         }
@@ -57,6 +57,11 @@ impl<'t> Parser<'t> {
             if has_only_window && kind == OperatorKind::Absence { (Vec::new(), None) } else { self.predicate()? };
         let offset = self.offset();
         let (lower_us, window_us) = match kind {
+            _ if is_preceded => {
+                let message = "PRECEDED BY needs a finite window, such as 365 d";
+                let length = self.window()?.ok_or_else(|| self.error(XsclErrorKind::Unsupported, message, offset))?;
+                (Some(-length), Some(0))
+            }
             OperatorKind::FollowedBy | OperatorKind::Absence => self.bounded_window()?,
             OperatorKind::Join | OperatorKind::Next => (None, self.window()?),
         };

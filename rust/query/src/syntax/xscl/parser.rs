@@ -97,7 +97,7 @@ pub fn parse_observed<'t>(
     }
     if parser.kind() != Kind::End && !parser.is_at("QUIET") && !parser.is_at("PUBLISH") {
         return Err(parser.unexpected(match total {
-            None => "JOIN, FOLLOWED BY, NEXT, NOT FOLLOWED BY, GROUP, QUIET, PUBLISH or the end",
+            None => "JOIN, FOLLOWED BY, PRECEDED BY, NEXT, NOT FOLLOWED BY, GROUP, QUIET, PUBLISH or the end",
             Some(_) => "and, or, QUIET, PUBLISH or the end",
         }));
     }
@@ -266,8 +266,8 @@ impl<'t> Parser<'t> {
         let mut operators = Vec::new();
         loop {
             self.block()?;
-            let Some(kind) = self.operator_kind()? else { return Ok(operators) };
-            operators.push(self.operator(kind)?);
+            let Some((kind, is_preceded)) = self.operator_kind()? else { return Ok(operators) };
+            operators.push(self.operator(kind, is_preceded)?);
             if kind == OperatorKind::Absence {
                 self.block()?;
                 return Ok(operators);
@@ -275,27 +275,23 @@ impl<'t> Parser<'t> {
         }
     }
 
-    /// Takes the keywords of an operator between blocks, if they come next.
-    fn operator_kind(&mut self) -> Outcome<Option<OperatorKind>> {
+    /// Takes the keywords of an operator between blocks, if they come next. Also returns whether they have `PRECEDED`.
+    fn operator_kind(&mut self) -> Outcome<Option<(OperatorKind, bool)>> {
         if self.keyword("JOIN") {
-            return Ok(Some(OperatorKind::Join));
+            return Ok(Some((OperatorKind::Join, false)));
         }
         if self.keyword("NEXT") {
-            return Ok(Some(OperatorKind::Next));
+            return Ok(Some((OperatorKind::Next, false)));
         }
         let is_absence = self.keyword("NOT");
-        if self.is_at("PRECEDED") {
-            let message = "there is no PRECEDED BY: for a document without an earlier one within an hour, write it on \
-                           the left of NOT FOLLOWED BY{a = b, -1 h TO 0 s}";
-            return Err(self.error(XsclErrorKind::Unsupported, message, self.offset()));
-        }
-        if !self.keyword("FOLLOWED") {
-            return if is_absence { Err(self.unexpected("FOLLOWED BY")) } else { Ok(None) };
+        let is_preceded = self.keyword("PRECEDED");
+        if !is_preceded && !self.keyword("FOLLOWED") {
+            return if is_absence { Err(self.unexpected("PRECEDED BY or FOLLOWED BY")) } else { Ok(None) };
         }
         if !self.keyword("BY") {
             return Err(self.unexpected("BY"));
         }
-        Ok(Some(if is_absence { OperatorKind::Absence } else { OperatorKind::FollowedBy }))
+        Ok(Some((if is_absence { OperatorKind::Absence } else { OperatorKind::FollowedBy }, is_preceded)))
     }
 
     /// Refuses an operator behind the last one that a query can have.
@@ -308,7 +304,7 @@ impl<'t> Parser<'t> {
         let rule = if is_group || has_total {
             "GROUP is the only operator of its query"
         } else {
-            "NOT FOLLOWED BY is the last operator of its query"
+            "NOT PRECEDED BY or NOT FOLLOWED BY is the last operator of its query"
         };
         let message = format!("{rule}: PUBLISH the results so far to a stream, and read that in another subscription");
         Err(self.error(XsclErrorKind::Unsupported, message, offset))

@@ -1,0 +1,121 @@
+"""An absence is marked if a possible partner has a value that cannot be cast, and every output shows the mark."""
+
+import json
+from dataclasses import fields
+from datetime import UTC, datetime, timedelta
+
+import pyarrow as pa
+import pytest
+
+from sardonyx import Broker, BrokerSettings, Document, JoinSettings, Notification
+from sardonyx.model import JOIN_FIELDS
+from sardonyx.routing import records
+from sardonyx.routing.interests import conditions
+from sardonyx.service.api import models
+from sardonyx.store.details import Details
+
+START = datetime(2026, 5, 1, tzinfo=UTC)
+END = START + timedelta(days=9)
+MARK = "unreadable_value"
+
+
+def overdue(block="", where=""):
+    return f"/order[id->a] NOT FOLLOWED BY{{a = b {where and 'WHERE'} {where}, 1 h}} /ship->s{block}[id->b]"
+
+
+def event(name, key, minute, content=""):
+    xml = f"<{name}><id>{key}</id>{content}</{name}>"
+    return Document(f"{name}{key}", xml, timestamp=START + timedelta(minutes=minute))
+
+
+def joining(*queries):
+    broker = Broker(BrokerSettings(joins=JoinSettings(lateness="1 d")))
+    for number, query in enumerate(queries):
+        broker.register(str(number), query, language="xscl")
+    return broker
+
+
+def played(broker, documents):
+    """The notifications and the dead letters."""
+    first, last = broker.publish_many(documents), broker.advance(END)
+    return [*first, *last], [*first.dead_letters, *last.dead_letters]
+
+
+@pytest.mark.parametrize("order", [1, -1])
+@pytest.mark.parametrize(
+    ("query", "content", "quoted"),
+    [
+        (overdue("[v->v]", "xs:date(v) <= xs:date('2026-05-04')"), "<v>2026-05-03T10:00:00</v>", "2026-05-03T10:00"),
+        (overdue("[v->v]", "not(xs:decimal(v) < 1) or v = 'all'"), "<v/>", '""'),
+        (overdue("", "sum(s/v/xs:decimal(.)) > 1"), "<v>1,5</v>", "1,5"),
+        (overdue("", "s/v[xs:decimal(.) > 1]"), "<v>1,5</v>", "1,5"),
+        (overdue("[xs:date(v) <= xs:date('2026-05-04')]"), "<v>2026-05-03T10:00:00</v>", "2026-05-03T10:00"),
+        (overdue("[xs:decimal(v) > 0]"), "<v>1.5</v><v>2</v>", '"1.5", "2"'),
+        (overdue("[xs:integer(v) = 7]"), "<v>7.0</v>", "7.0"),
+        (overdue("[v[xs:decimal(.) > 1]]"), "<v>0</v><v>1,5</v>", "1,5"),
+        (overdue("[v[xs:decimal(.) > 1]->v]", "v != '3'"), "<v>1,5</v>", "1,5"),
+        (overdue("[xs:decimal(v) > 0]") + " QUIET{a, 1 h}", "<v>1,5</v>", "1,5"),
+    ],
+)
+def test_only_the_absence_of_that_key_is_marked(query, content, quoted, order):
+    ship = event("ship", 1, 5, content)
+    found, (letter,) = played(joining(query), [event("order", 1, 0), event("order", 2, 0), ship][::order])
+    assert {absence.document_id: absence.uncertainty for absence in found} == {"order1": MARK, "order2": None}
+    assert (letter.kind, letter.document_id, letter.subscription_id) == ("dynamic_error", "ship1", "0")
+    assert quoted in letter.message
+    # Sites, prefilters and Spark's writers must not drop the shipment.
+    router = Broker()
+    router.register_many(conditions(pa.table({"subscription_id": ["j"], "query": [query], "language": ["xscl"]})))
+    assert router.match(ship.payload)
+
+
+@pytest.mark.parametrize(
+    "query",
+    [
+        overdue("[v castable as xs:decimal][xs:decimal(v) > 0]"),
+        overdue("[xs:decimal(v) > 0][@express]"),
+        overdue("[xs:decimal(v) > 0 and string-length(v) > 5]"),
+        overdue("[v->v]", "xs:decimal(v) > 0 and v castable as xs:decimal"),
+        overdue("[v->v]", "xs:decimal(v) > 0 and string-length(v) > 5"),
+    ],
+)
+def test_a_condition_that_is_false_anyway_leaves_no_doubt(query):
+    (absence,), letters = played(joining(query), [event("order", 1, 0), event("ship", 1, 5, "<v>1,5</v>")])
+    assert (absence.uncertainty, letters) == (None, [])
+
+
+def test_the_block_may_be_shared_with_an_earlier_pair():
+    query = overdue("[xs:decimal(v) > 0]")
+    (absence,), (letter,) = played(
+        joining(query.replace("NOT ", ""), query), [event("order", 1, 0), event("ship", 1, 5, "<v>1,5</v>")]
+    )
+    assert (absence.subscription_id, absence.uncertainty, letter.subscription_id) == ("1", MARK, "1")
+
+
+def test_the_partner_may_be_a_derived_document():
+    query = overdue("[xs:decimal(v) > 0]").replace("/ship", "copies//ship")
+    found, _ = played(joining(query, "/ship PUBLISH copies"), [event("order", 1, 0), event("ship", 1, 5, "<v>x</v>")])
+    assert [notification.uncertainty for notification in found] == [None, MARK]
+
+
+@pytest.mark.parametrize("is_asked", [False, True])
+def test_a_table_has_the_mark_if_asked_and_else_the_log_has_it(is_asked, caplog):
+    broker = joining(overdue("[xs:decimal(v) > 0]"))
+    broker.publish_many([event("order", 1, 0), event("ship", 1, 5, "<v>x</v>")])
+    (row,) = broker.advance_batch(END, with_uncertainty=is_asked).notifications.to_pylist()
+    assert row.get("uncertainty", "no column") == (MARK if is_asked else "no column")
+    assert ("absences that may be false" in caplog.text) != is_asked
+
+
+def test_every_output_has_all_fields_of_joins():
+    plain = {"document_id", "subscription_id", "notification_id", "result", "documents", "key"}
+    assert {field.name for field in fields(Notification)} == {*plain, *JOIN_FIELDS}
+    absence = Notification("d", "s", "n", None, ("d",), "absence", END, uncertainty=MARK)
+    outputs = [
+        json.loads(records.notification(absence).value),
+        Broker().publish_batch({"payload": ["<a/>"]}, with_uncertainty=True).notifications.column_names,
+        Details.__slots__,
+        models.NotificationState.model_fields,
+        pytest.importorskip("sardonyx.spark.schemas").JOINED_IN_FULL.names,
+    ]
+    assert [set(JOIN_FIELDS) - set(names) for names in outputs] == [set()] * len(outputs)
