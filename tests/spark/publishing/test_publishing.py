@@ -47,6 +47,7 @@ def test_the_job_of_the_manual(spark: Any, database: str, tmp_path: Path, monkey
         "unshipped": {"query": "/order[id->a] NOT FOLLOWED BY{a = b, 2 s} /ship[id->b]", "language": "xscl"},
     }
     (code,) = manual.code(manual.read("guides/service-operations.md", "Publish from your own Spark job"), "python")
+    code = code.replace('"orders")', '"orders", payload="xml", document_id="id")')  # the form for files
     names = {"orders": spark.readStream.schema("id string, xml string").json(str(inbox))}
     with (
         serving(tmp_path, **settings) as service,

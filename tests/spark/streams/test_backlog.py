@@ -3,13 +3,16 @@
 import time
 import uuid
 from collections import Counter
-from unittest.mock import patch
+from unittest.mock import Mock, patch
 
 import pytest
 from confluent_kafka import Producer
 
 pytest.importorskip("pyspark")
-from sardonyx import spark
+from sardonyx import JoinSettings, Limits, spark
+from sardonyx.joins.progress import InputProgress
+from sardonyx.spark.streams.backlog import Backlog
+from sardonyx.spark.streams.state_advice import StateAdvice
 from tests.support.simulator.runners import cluster
 
 pytestmark = pytest.mark.timeout(900)
@@ -67,13 +70,68 @@ def test_a_batch_that_is_replayed_after_a_restart_waits_too(options, tmp_path):
     assert run_pipeline(tmp_path, options, "driver") == (3, EXPECTED)
 
 
-def test_a_stream_without_the_columns_of_partitions_is_warned_once(options, tmp_path, caplog):
+def test_a_stream_without_the_columns_of_partitions_waits_and_is_warned_once(options, tmp_path, caplog):
+    rows = []
     records = spark.local_session().readStream.format("kafka").options(**options).load()
     each = spark.match_each_batch(
         lambda: (1, records.sparkSession.createDataFrame([("s", UNSHIPPED, "xscl")], ["id", "query", "language"])),
         tmp_path, lambda *_: None, payload="value", document_id="id", timestamp="timestamp",
-        write_joined=lambda *_: None,
+        write_joined=lambda joined, _: rows.extend(joined.collect()),
     )  # fmt: skip
     documents = records.selectExpr("value", "concat(topic, offset) AS id", "timestamp")
     each.attach(documents).trigger(availableNow=True).start().awaitTermination()
     assert sum("lacks the columns topic and partition" in each for each in caplog.messages) == 1
+    assert Counter(row.result for row in rows) == EXPECTED
+    assert caplog.text.count("batch 0: a backlog holds the watermarks") == 1
+
+
+def test_such_a_stream_makes_progress_although_it_never_catches_up():
+    backlog, source, found = Backlog(JoinSettings(), Limits()), Mock(), []
+    for batch in range(5):
+        source.offsets.return_value = {("t", 0): batch}, {("t", 0): batch + 2}
+        found.append(backlog._progress_without_partitions(source))
+        backlog.note(Mock(), Mock(), (), {None: (100 + batch, None)})
+    assert found == [None, None, None, 100, 101]
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("joins_on", ["driver", "executors"])
+def test_a_job_takes_the_records_as_they_are(options, tmp_path, caplog, joins_on):
+    rows, records = [], spark.local_session().readStream.format("kafka").options(**options).load()
+    match = spark.match_each_batch(
+        lambda: (1, [{"subscription_id": "s", "query": UNSHIPPED, "language": "xscl"}]), tmp_path, lambda *_: None,
+        write_joined=lambda joined, _: rows.extend(joined.collect()), joins_on=joins_on,
+    )  # fmt: skip
+    match.attach(records).trigger(availableNow=True).start().awaitTermination()
+    assert Counter(row.result for row in rows) == EXPECTED
+    assert caplog.text.count("aborted Kafka transactions") == caplog.text.count("batch 0: a backlog holds") == 1
+
+
+@pytest.mark.soak
+def test_the_size_of_the_state_is_reported_a_batch_before_the_hold_ends(spark_with_kafka, tmp_path, caplog):
+    was_warned, rows = False, []
+    match = spark.match_each_batch(
+        lambda: (1, [{"subscription_id": "s", "query": UNSHIPPED, "language": "xscl"}]), tmp_path, lambda *_: None,
+        payload="xml", document_id="id", timestamp="sent", write_joined=lambda joined, _: rows.extend(joined.collect()),
+        joins=JoinSettings(state_bytes=400_000), with_uncertainty=True,
+    )  # fmt: skip
+    xml = "concat('<order><id>', id, '</id>', repeat('x', 10000), '</order>') AS xml"
+    with patch.object(Backlog, "progress", return_value=[InputProgress(None, None)]):
+        for batch_id in range(4):
+            assert not rows
+            was_warned = "the join state has grown" in caplog.text
+            numbers = spark_with_kafka.range(10 * batch_id, 10 * batch_id + 10, numPartitions=1)
+            match(numbers.selectExpr("id", xml, "1700000000 + 3600 * id AS sent"), batch_id)
+    assert was_warned
+    assert {row.uncertainty for row in rows} == {"unread_input"}
+
+
+@pytest.mark.parametrize(("joins_on", "loss"), [("driver", "may be late"), ("executors", "state_limit")])
+def test_a_state_that_grows_behind_a_backlog_is_reported_before_it_is_full(caplog, joins_on, loss):
+    advice = StateAdvice(1000, joins_on)
+    for batch_id, size in enumerate([None, 200, 400, 600, 100, 900, 900]):
+        advice.before_batch(batch_id, size, is_held=batch_id not in (4, 5), is_limited=True)
+    assert [message.partition(":")[0] for message in caplog.messages] == ["batch 0", "batch 2", "batch 6"]
+    assert all(loss in message and "state_bytes" in message for message in caplog.messages)
+    StateAdvice(1000, joins_on).before_batch(0, None, is_held=False, is_limited=False)
+    assert ("does not limit its batches" in caplog.text) == (joins_on == "executors")

@@ -201,6 +201,8 @@ class BatchJoins:
         self._optional_timestamps = optional_timestamps
         self.stats: Mapping[str, int | None] = {}
         """The last batch: `repetitions` (documents joined before), and `watermark_us` and `JoinEngine.stats`."""
+        self.state_bytes: int | None = None
+        """The size of the state after the last batch."""
         self.times: JoinTimes | None = None
         """The largest timestamps and the first deadlines after the last batch."""
         self.uncertain = Counter[JoinWarning]()
@@ -239,6 +241,7 @@ class BatchJoins:
             rows += joined_rows(engine.index, None, each, self._ids, first_us)
         self.uncertain = sum(map(JoinOutput.uncertain, (output, *advanced)), Counter())
         self.stats = {"watermark_us": engine.watermark_us, **engine.stats(), "repetitions": output.repetitions}
+        self.state_bytes = self.stats["join_state_bytes"]
         if timing.has_clock:
             self.times = {each.stream_set_id: (each.clock_us, each.next_deadline_us) for each in engine.stream_sets()}
         else:

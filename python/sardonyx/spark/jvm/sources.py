@@ -28,11 +28,17 @@ class LimitedSource:
     @private("finding the backlog in Kafka")
     def partitions_behind(self) -> list[Partition]:
         """Of a `KafkaMicroBatchStream`: the partitions that have records after this batch."""
+        ends, latest = self.offsets()
+        return [partition for partition, offset in ends.items() if offset < latest.get(partition, offset + 1)]
+
+    @private("finding the backlog in Kafka")
+    def offsets(self) -> tuple[dict[Partition, int], dict[Partition, int]]:
+        """Of a `KafkaMicroBatchStream`: the offsets at which this batch ends, and the latest ones if they are known."""
         try:
             latest = kafka_offsets(self._source.reportLatestOffset())
         except Py4JError:  # a batch that is replayed after a restart has not asked Kafka, and Spark fails on a null
             latest = {}
-        return [each for each, offset in kafka_offsets(self._end).items() if offset < latest.get(each, offset + 1)]
+        return kafka_offsets(self._end), latest
 
     @private("finding unread files")
     def last_file(self) -> object | None:

@@ -4,6 +4,8 @@ With `maxOffsetsPerTrigger`, a batch takes an equal share of each partition's of
 is behind after a batch holds the watermark at a timestamp from an earlier batch: joins on the executors need the report
 before they have seen their batch. That timestamp is only in memory, so a restart holds the watermark one batch longer.
 A partition is also behind while an open transaction hides records; see `sardonyx.spark.streams.transactions`.
+If the stream has dropped the columns that name a record's partition, the watermark waits for the whole backlog: it
+moves to the clock of an earlier batch when all records that Kafka had at that batch are read.
 
 With `maxFilesPerTrigger`, a batch takes files by their modification times, which say nothing about event time. So the
 watermark stays where it is until all files of one listing are read. Files that come meanwhile belong to the next one.
@@ -20,6 +22,7 @@ from pyspark.sql import functions as sf
 
 from sardonyx.joins.progress import InputProgress
 from sardonyx.joins.reception import is_too_far_ahead
+from sardonyx.kafka.high_watermarks import HighWatermarks
 from sardonyx.settings import JoinSettings, Limits
 from sardonyx.spark.column.shipping import ShippedIndex
 from sardonyx.spark.column.task import WitnessTask
@@ -54,6 +57,10 @@ class Backlog:
         """By the key of a source, the last file of the listing that it is reading."""
         self._clock_us: int | None = None
         """The largest timestamp that joins have read in the earlier batches."""
+        self._unplaced: dict[int, tuple[HighWatermarks[Partition], int | None]] = {}
+        """By the key of a source whose records name no partition: its ends at earlier clocks, and its progress."""
+        self.is_limited = True
+        """False if no source of the last batch's query limits its batches."""
         self.is_unknown = False
         """Whether a source may have, or has had, a backlog that holds nothing. The user has been warned."""
 
@@ -66,9 +73,14 @@ class Backlog:
             return []
         try:
             execution = Execution.current(batch.sparkSession)
-            for source in () if execution is None else execution.limited_sources(batch.sparkSession):
+            limited = [] if execution is None else execution.limited_sources(batch.sparkSession)
+            self.is_limited = execution is None or bool(limited)
+            for source in limited:
                 if (kind := source.kind) == "KafkaMicroBatchStream":
-                    self._behind += source.partitions_behind()
+                    if {*PARTITION_COLUMNS} <= {*batch.columns}:
+                        self._behind += source.partitions_behind()
+                    elif source.partitions_behind():
+                        held.append(self._progress_without_partitions(source))
                 elif kind == "FileStreamSource":
                     held += self._held_by_files(source)
                 else:
@@ -77,12 +89,6 @@ class Backlog:
                 hidden = self._transactions.before_batch(execution)
         except (Py4JError, KeyError) as error:
             self._warn(f"cannot see how far Spark has read its sources ({str(error).splitlines()[0]}), {_CONSEQUENCE}")
-        if self._behind and not {*PARTITION_COLUMNS} <= {*batch.columns}:
-            self._behind = []
-            self._warn(
-                f"Kafka has a backlog, but the stream lacks the columns topic and partition, {_CONSEQUENCE}. Keep "
-                "these columns, or remove the option maxOffsetsPerTrigger"
-            )
         held += map(self._read_up_to.get, self._behind)
         for partition, reached_us in hidden:
             held.append(max(filter(None, (reached_us, self._read_up_to.get(partition))), default=None))
@@ -90,6 +96,22 @@ class Backlog:
                 self._behind.append(partition)
         known = [each for each in held if each is not None]
         return [InputProgress(None, min(known) if len(known) == len(held) else None)] if held else []
+
+    def _progress_without_partitions(self, source: LimitedSource) -> int | None:
+        """How far a Kafka source with a backlog has been read. None keeps the watermark where it is."""
+        if not self._unplaced:
+            _LOG.warning(
+                "Kafka has a backlog, but the stream lacks the columns topic and partition, so deadlines wait for the "
+                "whole backlog. Keep these columns, or pass Kafka's DataFrame without payload and document_id"
+            )
+        ends, progress_us = self._unplaced.get(source.key, (HighWatermarks(), None))
+        offsets, latest = source.offsets()
+        if latest and self._clock_us is not None:
+            ends.add(self._clock_us, latest)
+        if (reached_us := ends.reached(offsets)) is not None:
+            progress_us = reached_us
+        self._unplaced[source.key] = ends, progress_us
+        return progress_us
 
     def _held_by_files(self, source: LimitedSource) -> list[int | None]:
         """How far the source has been read, if the batch leaves files unread. None keeps the watermark where it is."""

@@ -40,6 +40,7 @@ from sardonyx.spark.streams.checkpoint import Checkpoint
 from sardonyx.spark.streams.followed import OWN_DIRECTORY, FollowedSubscriptions
 from sardonyx.spark.streams.idle import IdleTime
 from sardonyx.spark.streams.own_readers import OwnReaders
+from sardonyx.spark.streams.state_advice import StateAdvice
 from sardonyx.spark.streams.ticks import Ticks
 from sardonyx.subscriptions.tabular import Defaults
 
@@ -200,6 +201,7 @@ class EachBatch:
         self._warnings = WarningLog()
         self._idle: IdleTime | None = None
         self._backlog = None if joins is None else Backlog(joins, limits)
+        self._state_advice = None if joins is None else StateAdvice(joins.state_bytes, self.checkpoint.joins_on)
         self._has_ticks = False
         self._deadlines: tuple[str, bool] | None = None
         """The content hash of the last generation, and whether it has deadlines."""
@@ -356,6 +358,10 @@ class EachBatch:
             documents, joined, backlog = batch, None, self._backlog if generation.joins else None
             if backlog is not None:
                 timing = timing._replace(progress=backlog.progress(batch))
+                if joins is not None and self._state_advice is not None:
+                    self._state_advice.before_batch(
+                        batch_id, joins.state_bytes, is_held=bool(timing.progress), is_limited=backlog.is_limited
+                    )
                 if backlog.is_unknown:  # a stream set without documents may have them in that backlog
                     timing = timing._replace(has_clock=False, advances=timing.advances if is_tick else ())
             if isinstance(joins, BucketJoins):

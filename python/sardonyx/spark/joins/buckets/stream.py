@@ -92,6 +92,8 @@ class BucketJoins:
         self._next_warning = time.monotonic()
         self.stats: Mapping[str, int | None] = {}
         """The sums over all buckets after the last batch."""
+        self.state_bytes: int | None = None
+        """The stored size of the largest bucket after the last batch."""
         self.times: JoinTimes | None = None
         """The largest timestamps, and times before which no deadline is due; None until the buckets have run."""
         self.uncertain = Counter[JoinWarning]()
@@ -166,6 +168,7 @@ class BucketJoins:
             kinds = {name: any(report[name] for report in reports) for name in ("has_dated", "has_undated")}
             self._times.note(batch_id, **kinds)
             self.times = join_times(reports)
+            self.state_bytes = max(report["counts"]["join_state_bytes"] for report in reports)
         if must_fire_again(reports):
             _LOG.warning(
                 "batch %s repeats a document with other content or keys, so its deadlines fire with the next batch",
