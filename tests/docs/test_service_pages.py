@@ -34,6 +34,7 @@ def test_the_settings_of_sources_can_be_read(tmp_path: Path) -> None:
         ("guides/sources.md", "Take documents out of JSON messages", ["trains", "weather"]),
         ("guides/sources.md", "Follow numbered files", ["map", "papers"]),
         ("guides/profiles.md", "Unwrap envelopes", ["invoices"]),
+        ("guides/invoices.md", "Check invoices as they arrive", ["invoices", "bank"]),
     ],
 )
 def test_the_settings_of_each_task_can_be_read(page: str, heading: str, streams: list[str]) -> None:

@@ -48,6 +48,19 @@ def test_requests_share_a_group_and_one_fails_no_other():
     assert (disk.committed, disk.commit.waiting_bytes) == (list("abcdef"), 0)
 
 
+def test_a_call_keeps_its_place_among_the_requests_even_if_they_are_retried():
+    async def run():
+        earlier = [disk.submit("a"), disk.submit("bad")]
+        call = disk.commit.call_in_turn(lambda: disk.groups.append("call"))
+        disk.commit.call_in_turn(lambda: disk.groups.append("cancelled")).cancel()
+        failing = disk.commit.call_in_turn(lambda: 1 / 0)
+        return await asyncio.gather(*earlier, call, failing, disk.submit("b"), return_exceptions=True)
+
+    disk = Disk()
+    assert list(map(type, asyncio.run(run()))) == [list, ValueError, type(None), ZeroDivisionError, list]
+    assert disk.groups == [["a", "bad"], ["a"], ["bad"], "call", ["b"]]
+
+
 def test_a_single_request_is_retried_only_after_a_transient_error():
     async def run():
         assert await disk.submit("flaky") == list("flaky")

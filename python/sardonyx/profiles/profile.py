@@ -161,6 +161,11 @@ class Profile(Settings, frozen=True):
         {}, description="The prefixes of queries, each with one URI or several, and `*` at the end of a URI."
     )
     document: Places = Field(description="Where documents have their id, title, time and other facts.")
+    time_is_business_date: bool = Field(
+        default=False,
+        description="Whether documents usually arrive out of the order of their `time`, as invoices do. The console "
+        "then gives a new stream `clock: arrival`.",
+    )
     display: tuple[DisplayField, ...] = Field(
         (), max_length=MOST_FIELDS, description="The fields that messages show, in their order."
     )

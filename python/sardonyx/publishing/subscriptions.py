@@ -77,7 +77,14 @@ class LiveSubscriptions:
             if profile is not None and name not in streams.settings.streams:
                 self._profiles[name] = own = Profile.load(profile)
                 streams.followed.update([name] if own.document.references else [])
-            streams.added[name] = StreamRules(profile=profile, keep_days=keep_days)
+            is_in_settings = name in streams.settings.streams or name in (
+                streams.settings.broker.joins.timestamps or ()
+            )
+            if added.clock == "arrival" and not is_in_settings:
+                streams.by_arrival.add(name)
+            streams.added[name] = StreamRules(
+                profile=profile, keep_days=keep_days, clock="arrival" if name in streams.by_arrival else "document"
+            )
             if keep_days is not None:
                 self.keep_days.setdefault(name, keep_days)
 

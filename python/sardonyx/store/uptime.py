@@ -21,6 +21,8 @@ Origin = tuple[str | None, str | None]
 
 _SEPARATOR = " "
 """Stands between the tenant and the id of a stream set in the key of a clock."""
+_RECENT_DOCUMENTS = 1000
+"""How many of the newest documents are searched for one that the service itself has stored."""
 
 _outage, _clock, _document = tables.outage.c, tables.join_clock.c, tables.document.c
 
@@ -39,11 +41,14 @@ class Heartbeat(NamedTuple):
 
 
 def load(database: Database) -> Heartbeat:
-    """The last heartbeat. A document that arrived afterwards also shows that the service ran.
+    """The last heartbeat. A document that arrived afterwards also shows that the service ran, unless Spark stored it.
 
     Without either, publishers may have been waiting for the service since the last registration.
     """
-    newest = sa.select(_document.received_at).order_by(_document.number.desc()).limit(1)
+    last = sa.select(_document.number, _document.received_at).order_by(_document.number.desc())
+    recent = last.limit(_RECENT_DOCUMENTS).subquery().c
+    is_of_spark = sa.exists().where(tables.pipeline_document.c.document == recent.number)
+    newest = sa.select(recent.received_at).where(~is_of_spark).order_by(recent.number.desc()).limit(1)
     outages: dict[Origin, list[Outage]] = {}
     idle: dict[str, dict[int | None, Idle]] = {}
     with database.reading() as connection:

@@ -8,6 +8,8 @@ namespaces:
     - http://www.six-interbank-clearing.com/de/camt.*  # Switzerland
     - urn:swift:xsd:camt.*
 
+time_is_business_date: true
+
 document:
   root: //camt:Document/* | /camt:*[camt:GrpHdr]
   # Message ids are unique only for one bank and customer.

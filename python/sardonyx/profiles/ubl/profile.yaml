@@ -9,6 +9,8 @@ namespaces:
   ram: urn:un:unece:uncefact:data:standard:ReusableAggregateBusinessInformationEntity:100
   udt: urn:un:unece:uncefact:data:standard:UnqualifiedDataType:100
 
+time_is_business_date: true
+
 document:
   root: /ubl:* | /rsm:CrossIndustryInvoice
   # Every supplier has a number 1.

@@ -536,7 +536,9 @@ class Account(Queries):
         with self.metered():
             select = self.recipient(draft, area).select
             if draft.language == "xscl":
-                found = join_backtests.backtest(self, self.settings.limits, draft, documents, select if area else None)
+                found = join_backtests.backtest(
+                    self, self.settings.limits, draft, documents, select if area else None, self.references.streams
+                )
             else:
                 found = backtesting.backtest(self, self.settings.limits, draft, documents, select)
         if payloads:

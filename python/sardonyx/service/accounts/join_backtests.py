@@ -18,6 +18,8 @@ from sardonyx.joins.outline import JoinOutline, outline_of
 from sardonyx.joins.output import Joined
 from sardonyx.joins.reception import Reception
 from sardonyx.model import Document, Subscription, to_microseconds
+from sardonyx.publishing.clocks import apply_clocks
+from sardonyx.publishing.references import Streams
 from sardonyx.service.accounts.backtesting import SHOWN, Select, alone, holding
 from sardonyx.service.publishing.wording import short
 from sardonyx.service.settings import RequestLimits
@@ -38,7 +40,12 @@ _PATH_CHARACTERS = 200
 
 
 def backtest(
-    queries: Queries, limits: RequestLimits, draft: Subscription, documents: int, select: Select | None
+    queries: Queries,
+    limits: RequestLimits,
+    draft: Subscription,
+    documents: int,
+    select: Select | None,
+    streams: Streams,
 ) -> Backtest:
     """What a join would have notified, had it been registered before the newest stored documents of its streams.
 
@@ -67,7 +74,8 @@ def backtest(
             break
         tally.note(row := rows.pop())
         with holding(row.size):
-            document = _document(queries, row, row.document_id)
+            # The document may have been stored before its stream got its present clock.
+            (document,) = apply_clocks(streams, [_document(queries, row, row.document_id)])
             tally.add(engine.join(arrived := reception.receive([document], now)).objects(arrived))
             unreadable.add([replace(document, document_id=str(row.number))])
             blocks.add(document)

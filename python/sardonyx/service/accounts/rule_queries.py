@@ -40,7 +40,7 @@ _TESTS = {
     for name, test in TESTS.items()
 }
 _WINDOW = rf"(?P<window>{_NUMBER}) (?P<unit>{'|'.join(UNITS)})"
-_ABSENCE = rf"\nNOT FOLLOWED BY\{{[^,]*, 0 s TO {_WINDOW}\}}\n"
+_ABSENCE = rf"\nNOT FOLLOWED BY\{{[^,]*, (?:0 s|-(?P<earlier>{_NUMBER}) \w+) TO {_WINDOW}\}}\n"
 _TOTAL = (
     rf"\nGROUP\{{(?:[^,]*, )?{_WINDOW}\}} HAVING (?P<aggregate>{'|'.join(AGGREGATES)})\(\w*\) "
     rf"(?P<sign>[<>]=?) (?P<threshold>{_NUMBER})"
@@ -90,7 +90,7 @@ class _Reader:
         if found := self._take(_ABSENCE):
             replies = self._selection()
             own, replies = replace(own, key=self._path("request")), replace(replies, key=self._path("reply"))
-            rule = Rule("absence", own, replies, found["window"], found["unit"])
+            rule = Rule("absence", own, replies, found["window"], found["unit"], earlier=found["earlier"] or "")
         elif found := self._take(_TOTAL):
             comparison = next(name for name, sign in COMPARISONS.items() if sign == found["sign"])
             summand = "" if found["aggregate"] == "count" else self._path("value")

@@ -138,6 +138,8 @@ class Rule:
     """At least the prefixes of its paths."""
     area: str | None = None
     is_once: bool = False
+    earlier: str = ""
+    """How long before its request a reply still counts, in `unit`; empty if an earlier reply does not count."""
 
     @property
     def stream(self) -> str | None:
@@ -162,12 +164,13 @@ class Rule:
     @property
     def sentence(self) -> str:
         """A sentence for people, without a full stop."""
-        own, within = self.documents, f"within {self.window} {UNITS[self.unit]}{'' if self.window == '1' else 's'}"
+        own, within = self.documents, f"within {self._duration(self.window)}"
         if self.kind == "filter":
             return f"Every {own}"
         if self.replies is not None:
             word = "and" if self.replies.conditions else "whose"
             link = f"{word} {label_of(self.replies.key)} is its {label_of(own.key)}"
+            within += f" or up to {self._duration(self.earlier)} before" if self.earlier else ""
             return f"Every {own} that, {within}, gets no {self.replies} {link}"
         what = (
             "Number of" if self.aggregate == "count" else f"{AGGREGATES[self.aggregate]} of {label_of(self.summand)} in"
@@ -189,8 +192,9 @@ class Rule:
         if self.kind == "filter":
             return "/" + self._tree(own, {}).written(own.root)
         if self.replies is not None:
-            # From 0 s, because a reply often has the timestamp of its request.
-            link = f"NOT FOLLOWED BY{{normalize-space(request) = normalize-space(reply), 0 s TO {window}}}"
+            # At least from 0 s, because a reply often has the timestamp of its request.
+            start = f"-{self.earlier} {self.unit}" if self.earlier else "0 s"
+            link = f"NOT FOLLOWED BY{{normalize-space(request) = normalize-space(reply), {start} TO {window}}}"
             return "\n".join(
                 (self._block(own, request=own.key), link, self._block(self.replies, reply=self.replies.key))
             )
@@ -208,6 +212,9 @@ class Rule:
         # Lists, as the store returns them.
         namespaces = {prefix: uri if isinstance(uri, str) else list(uri) for prefix, uri in (bound | used).items()}
         return account.complete(Subscription(name, self.query, self.language, namespaces or None, self.stream))
+
+    def _duration(self, count: str) -> str:
+        return f"{count} {UNITS[self.unit]}{'' if count == '1' else 's'}"
 
     def _block(self, selection: Selection, **variables: str) -> str:
         stream = "" if selection.stream is None else _literal(selection.stream)

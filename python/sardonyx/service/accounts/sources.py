@@ -13,6 +13,7 @@ from typing import Any, Literal, NamedTuple
 from sardonyx.errors import QuotaError, SardonyxError, SettingsError
 from sardonyx.inputs.feeds.links import feed_address, public_url
 from sardonyx.inputs.feeds.opml import Outline, read_opml, write_opml
+from sardonyx.profiles import Profile
 from sardonyx.publishing.quotas import exceeded
 from sardonyx.service import outgoing
 from sardonyx.service.accounts.account import Account
@@ -184,9 +185,18 @@ async def preview(
 
 
 async def add(
-    account: Account, seen: Preview, title: str | None, every_seconds: float | None, *, notify_backlog: bool
+    account: Account,
+    seen: Preview,
+    title: str | None,
+    every_seconds: float | None,
+    *,
+    notify_backlog: bool,
+    chooses_clock: bool = False,
 ) -> Listed:
-    """Follow a feed that was previewed. Raises `SourceConflictError`, `QuotaError`, and what `preview` raises."""
+    """Follow a feed that was previewed. Raises `SourceConflictError`, `QuotaError`, and what `preview` raises.
+
+    With `chooses_clock`, a new stream gets `clock: arrival` if its profile's time is a business date.
+    """
     assert seen.found.url is not None
     assert seen.place is not None
     url, (stream, profile) = seen.found.url, seen.place
@@ -194,7 +204,7 @@ async def add(
     def store() -> SourceKey:
         additions = _Additions(account, every_seconds, _SECONDS, notify_backlog)
         key = additions.take(url, title or seen.found.title, stream, profile)
-        additions.store()
+        additions.store(chooses_clock=chooses_clock)
         return key
 
     async with account.stages.feeds.changing:
@@ -393,15 +403,20 @@ class _Additions:
         self.new.append(AddedFeed(*key, self._tenant, url, _title(title), self._seconds, self._notifies, now))
         return key
 
-    def store(self) -> None:
+    def store(self, *, chooses_clock: bool = False) -> None:
         population = self._account.stages.publishing.population
         made = [
-            AddedStream(name, profile, StreamSettings().keep_days) if is_new(self._account, name) else AddedStream(name)
+            _new_stream(name, profile, chooses_clock) if is_new(self._account, name) else AddedStream(name)
             for name, profile in self._streams.items()
             if name not in population.streams.added
         ]
         feeds.add(self._account.store, self.new, made)
         population.load_streams()
+
+
+def _new_stream(name: str, profile: str | None, chooses_clock: bool) -> AddedStream:
+    by_arrival = chooses_clock and profile is not None and Profile.load(profile).time_is_business_date
+    return AddedStream(name, profile, StreamSettings().keep_days, "arrival" if by_arrival else None)
 
 
 def _require_feeds(account: Account) -> None:

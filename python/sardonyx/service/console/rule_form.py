@@ -26,6 +26,7 @@ from sardonyx.service.accounts.rules import (
     label_of,
     prefixes_in,
 )
+from sardonyx.service.console.rule_clocks import clock_warnings
 from sardonyx.service.console.rule_samples import FEED_ROOTS, Prefixes, Sample, Samples, likely_request
 from sardonyx.service.console.rule_values import notations_of, read_day, read_number
 from sardonyx.store.scope import NOTICES, prefix_in
@@ -93,6 +94,8 @@ class RuleFields:
     notation: str = ""
     namespaces: str = ""
     """JSON."""
+    earlier: str = ""
+    """How long before its request a reply still counts. Empty: as long as the window for a payment, otherwise 0."""
 
     @classmethod
     def of(cls, given: ImmutableMultiDict[str, Any]) -> RuleFields | None:
@@ -118,7 +121,7 @@ class RuleFields:
         return cls(
             rule.kind, Side.saved(rule.documents, ""), Side.saved(rule.replies, "reply_"), rule.window, rule.unit,
             rule.aggregate, rule.summand, rule.comparison, rule.threshold,
-            rule.notation if _reads_numbers(rule) else "", json.dumps(dict(rule.namespaces)),
+            rule.notation if _reads_numbers(rule) else "", json.dumps(dict(rule.namespaces)), rule.earlier or "0",
         )  # fmt: skip
 
     @property
@@ -161,6 +164,17 @@ class RuleForm:
         offered = [path for each in self.samples.values() for path in each.values]
         chosen = [path for it in fields.sides for path in (it.root, it.key, *(row.path for row in it.rows))]
         fields.namespaces = self._prefixes.json(prefixes_in([*offered, *chosen, fields.summand]))
+        streams = [side.stream for side in fields.sides]
+        self.clock_warnings = [] if fields.kind == "filter" else clock_warnings(account, streams)
+
+    @property
+    def awaits_payment(self) -> bool:
+        """Whether the requests are invoices or the replies are payments. An invoice may be paid before it arrives.
+
+        Other keys, such as the name of a device, recur, so an earlier reply could hide a real absence.
+        """
+        is_invoice = "invoice" in label_of(self.fields.documents.root).lower()
+        return is_invoice or "payment" in label_of(self.fields.replies.root).lower()
 
     @property
     def is_about_articles(self) -> bool:
@@ -219,7 +233,15 @@ class RuleForm:
             self._notes.append(
                 f"A request may have several {repeated} elements. Each {label_of(own.key)} needs a reply."
             )
-        return replace(rule, kind="absence", replies=replies[0])
+        return replace(rule, kind="absence", replies=replies[0], earlier=self._earlier(window))
+
+    def _earlier(self, window: str) -> str:
+        if not self.fields.earlier:
+            return window if self.awaits_payment else ""
+        earlier = self._number(self.fields.earlier, "the time before the request")
+        if float(earlier) < 0:
+            raise InvalidFieldError("the time before the request must be 0 or more")
+        return earlier if float(earlier) else ""
 
     def _total(self, rule: Rule) -> Rule:
         fields, values = self.fields, self.samples[""].values
