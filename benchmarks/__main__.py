@@ -53,6 +53,8 @@ BENCHMARKS = {
     "publishing": "CPU time of the service for each alert: singly and in bulk, with and without a profile",
     "storing": "CPU time of PostgreSQL for Store.publish beside COPY, and of the service in bulk beside match_batch",
     "growing": "CPU time of executors, driver, PostgreSQL and service on Spark, beside the service alone",
+    "turns": "how long an alert waits while `run --service` catches up on another topic",
+    "catching_up": "the peak join state of the service with a backlog, and with ten times as much",
     "retention": "CPU time of retention beside the tasks of Spark that store the documents; bytes for a document",
     "once": "CPU time of publishing with `once_per` and a million live keys, beside publishing without it",
     "pages": "CPU time of the lists of matches with 300,000 notifications beside 30,000, on SQLite and PostgreSQL",
