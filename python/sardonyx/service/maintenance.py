@@ -33,6 +33,7 @@ _RUN_SECONDS = 120.0
 _BEHIND_SECONDS = 1800
 """The operator is told when retention has not finished for so long."""
 _SLOW = "Look for locks and load on the database. On PostgreSQL, raise retention_connections or run fewer Spark tasks"
+_UNSAVED = "The join state cannot be saved, so the documents since its last snapshot are kept. The log has the cause"
 _LISTED_STREAMS = 5
 _logger = logging.getLogger("sardonyx")
 
@@ -187,7 +188,7 @@ class Maintenance:
             else:
                 self._behind_since, self._why_behind = None, _SLOW
                 if not is_start:  # that run leaves the undelivered documents
-                    self._reporter.end("retention-behind")
+                    self._reporter.end("retention-behind", cause="")
 
     async def _run_retention(self, now: datetime, seconds: float, is_start: bool, is_resumed: bool) -> list[str]:
         stages, stop = self._stages, threading.Event()
@@ -213,17 +214,23 @@ class Maintenance:
         """The number of the last document that retention may delete; None for all.
 
         After a crash, joins are given the documents since their snapshot again, and a deleted one would seem absent.
-        Joins without deadlines need a new snapshot too if a pipeline may have given them expired documents.
+        Joins without deadlines need a new snapshot too if a queue may have given them expired documents.
         """
-        exported, last, deadlines = self._stages.exported_up_to, late_joins.last_document, self._publishing.deadlines
-        if not (deadlines.is_used or (deadlines.has_joins and late_joins.has_pipeline_documents)):
+        exported, publishing, deadlines = self._stages.exported_up_to, self._publishing, self._publishing.deadlines
+        if not (deadlines.is_used or (deadlines.has_joins and late_joins.has_queued_documents)):
+            self._reporter.end("retention-behind", cause="snapshot")
             return exported
         try:
-            self._publishing.save_joins()
+            publishing.save_joins()
         except (OSError, *DATABASE_ERRORS) as error:  # on a full disk, only retention makes room
             _logger.error("the state of joins cannot be saved before retention: %s", getattr(error, "orig", error))
-            return exported
-        return last if exported is None else min(last, exported)
+            late_joins.fall_back_to(publishing.joins.saved_positions() + publishing.tenant_joins.saved_positions())
+            self._reporter.begin(
+                "retention-behind", _UNSAVED, cause="snapshot", after=timedelta(seconds=_BEHIND_SECONDS)
+            )
+        else:
+            self._reporter.end("retention-behind", cause="snapshot")
+        return late_joins.last_document if exported is None else min(late_joins.last_document, exported)
 
 
 async def _every(

@@ -203,6 +203,12 @@ class _ProcessSettings(Settings, frozen=True):
         le=32,
         description="The most connections on which retention deletes in PostgreSQL. It uses one while that keeps up.",
     )
+    join_queue_bytes: int = Field(
+        default=16 * 2**30,
+        ge=0,
+        description="The documents that may wait in the store until a slower source has caught up, for the joins of "
+        "the operator and of each tenant. With 0, none waits.",
+    )
     log_format: LogFormat = Field(
         default="text",
         description="The log of `sardonyx serve`. With `json`, each line is an object with `time`, `level`, `logger`, "

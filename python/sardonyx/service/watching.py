@@ -21,7 +21,11 @@ from sardonyx.store.service.delivery import endpoints
 __all__ = ["Watch"]
 
 _HELD_FOR = timedelta(minutes=15)
-"""For so long a deadline may be overdue before its owner is told."""
+"""For so long a deadline may be overdue, or documents may wait for joins, before their owner is told."""
+_JOINS_WAITING = (
+    "Documents are ahead of a source that is behind, failing or seldom polled, and wait in the store so that they do "
+    "not fill the join state. Their joins notify when that source has caught up. Filters are not delayed"
+)
 _WARNING_BYTES = (3 * ROOM_BYTES, 2 * 2**30)
 """The disk is filling when a tenth of it is left, but within these bounds."""
 _LISTED = 5
@@ -55,6 +59,7 @@ class Watch:
             known = {key: each for key, each in self._conditions.all().items() if each.until is None}
             self._sources(known)
             self._deadlines(known)
+            self._join_queues(known)
             if (log := self._stages.log).rewinds != self._rewinds:
                 self._rewinds = log.rewinds
                 self._service.event("store-rewound", _REWOUND.format(log.rewound_to), logs=False)
@@ -104,6 +109,14 @@ class Watch:
             self._conditions.about(owner).begin("deadlines-held", text, after=_HELD_FOR)
         for key in (each for each in known if each.kind == "deadlines-held" and each.subject not in overdue):
             self._end(key)
+
+    def _join_queues(self, known: Mapping[Key, Condition]) -> None:
+        owners = set(self._stages.publishing.timekeeper.queues.owners())
+        for owner in owners:
+            self._conditions.about(owner).begin("joins-waiting", _JOINS_WAITING, after=_HELD_FOR)
+        for key in known:
+            if key.kind == "joins-waiting" and key.subject not in owners:
+                self._end(key)
 
     def _disk(self) -> None:
         folder, (least, most) = self._stages.settings.data, _WARNING_BYTES

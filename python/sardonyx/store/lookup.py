@@ -289,6 +289,25 @@ class Lookup:
         with self._connection() as connection:
             return {name: at for name, at in select_among(connection, asked, subscription_ids)}  # noqa: C416
 
+    def queued_before_registration(self, subscription_id: str, tenant: str, numbers: set[int]) -> dict[int, datetime]:
+        """Those of some documents that have waited for a tenant's joins and precede a join's query, with its time."""
+        queue, known = tables.join_queue.c, tables.subscription.c
+        changed_at = sa.select(known.changed_at).where(known.subscription_id == subscription_id).scalar_subquery()
+        asked = sa.select(queue.document, changed_at).join_from(tables.join_queue, tables.document)
+        asked = asked.where(queue.tenant == tenant, _document.received_at < changed_at)
+        ordered, found = sorted(numbers), dict[int, datetime]()
+        with self._connection() as connection:
+            for start in range(0, len(ordered), _IDS):
+                rows = connection.execute(asked.where(queue.document.in_(ordered[start : start + _IDS])))
+                found.update((row[0], row[1]) for row in rows)
+        return found
+
+    def has_queued(self, numbers: Collection[int]) -> bool:
+        """Whether any document in the range of some numbers has waited for joins."""
+        exists = sa.exists().where(tables.join_queue.c.document.between(min(numbers), max(numbers)))
+        with self._connection() as connection:
+            return bool(connection.scalar(sa.select(exists)))
+
     def payloads(self, numbers: Sequence[int], most_bytes: int) -> Iterator[tuple[int, bytes]]:
         """Number and payload of those of some documents that are stored and no larger than a size, a few at a time."""
         asked = sa.select(_document.number, _document.payload).where(

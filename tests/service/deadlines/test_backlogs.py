@@ -107,8 +107,8 @@ def test_a_dated_request_that_is_sent_again_after_downtime_gets_its_absence(rig,
 
 
 def test_a_request_stays_late_if_there_was_no_room_for_the_replies_after_it(rig):
-    timestamps = {"shop": "/*/@at"}
-    start(rig, shop := Feed(rig, "shop"), broker={"joins": {"state_bytes": 20_000, "timestamps": timestamps}})
+    joins = {"state_bytes": 20_000, "timestamps": {"shop": "/*/@at"}}
+    start(rig, shop := Feed(rig, "shop"), broker={"joins": joins}, join_queue_bytes=0)
     rig.subscribe()
     rig.publish(*(ship(name, name + 1) for name in range(100)))
     shop.poll(order(0, 0), order(98, 98), order(100, 98))

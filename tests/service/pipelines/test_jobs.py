@@ -268,6 +268,30 @@ def test_the_operator_sees_lag_counts_and_dead_letters(tmp_path: Path, database:
             assert "3 dead letters" in text
 
 
+@on_event_loop
+async def test_a_backlog_that_exceeds_the_join_state_waits_in_the_store(tmp_path: Path, database: str) -> None:
+    async with following(tmp_path, database, broker={"joins": {"state_bytes": 400_000}}) as service:
+        service.register(join("unshipped", UNSHIPPED))
+        with driving(service.settings) as driver:
+            job = Job(driver)
+            job.report_caught_up()
+            (runner,) = service.stages.supervisor.runners
+            await soon(lambda: runner.pipeline and runner.pipeline.completed_until)
+            job.task(*((f"o{n}", f"<order><id>{n}</id>{f'{n:02}' * 20_000}</order>", at(2 * n)) for n in range(15)))
+            job.end_batch()
+            await soon(lambda: not unjoined(service))
+            assert service.stages.publishing.timekeeper.queues.payload_bytes() > 0
+            job.task(*(row("ship", n, 2 * n + 0.5) for n in range(16) if n not in (3, 14)))
+            job.end_batch()
+
+            def has_finished() -> bool:
+                job.report_caught_up()
+                return "unshipped:o14" in told(service)
+
+            await soon(has_finished)
+        assert (told(service), service.dead_letters()) == (["unshipped:o3", "unshipped:o14"], [])
+
+
 TOPIC = {"kafka": "main", "topic": "t", "runs_on": "spark"}
 
 

@@ -217,4 +217,5 @@ class Intake(Reader):
             if not is_refused and (own := inputs.get(each.partition)) is not None:
                 known_us, read_us = largest_us.get(own, own.largest_us), min(time_us, now_us)
                 largest_us[own] = read_us if known_us is None else max(known_us, read_us)
+                own.disorder_us = max(own.disorder_us, largest_us[own] - read_us)
         return Read(largest_us, [time_us for each, time_us in dated if each.document.timestamp is None])

@@ -63,6 +63,8 @@ KINDS: Mapping[str, Kind] = {
     "endpoint-unreachable": Kind("endpoint", "{} gets no notifications", "{} no longer fails"),
     "endpoint-repeat": Kind("endpoint", "{} may have got a message twice", "{} has had no further repeats"),
     "deadlines-held": Kind("", "Deadlines wait for a source", "Deadlines no longer wait for a source"),
+    "joins-waiting": Kind("", "Joins wait for a source", "Joins no longer wait for a source"),
+    "join-queue-full": Kind("", "Too many documents wait for joins", "The queue for joins has not been full again"),
     "dead-letters": Kind("", "New dead letters: {1}", "No further dead letters: {1}", _WEEK),
     "disk-filling": Kind("", "The disk is filling up", "The disk is no longer filling up"),
     "disk-full": Kind("", "The disk is full", "The disk is no longer full"),

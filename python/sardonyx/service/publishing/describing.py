@@ -28,6 +28,7 @@ from sardonyx.settings import JoinSettings
 from sardonyx.store.details import Details, Outage
 from sardonyx.store.lookup import UNTIMED, Lookup, Missed
 from sardonyx.store.orphans import NO_PUBLISHER
+from sardonyx.store.service.join_state import tenant_key
 from sardonyx.store.withholding import with_consequences
 
 __all__ = ["Describer", "duration"]
@@ -221,6 +222,7 @@ class Describer:
             [(each, join, arrival) for each, join, arrival, _ in opened if each.kind == "absence"], said
         )
         resumed = self._lookup.resumed({each.subscription_id for each, *_ in opened}) if opened else {}
+        inherited = self._inherited(absences, said) if arrivals and self._lookup.has_queued(arrivals) else {}
         for each, join, arrival, since in opened:
             lost: Iterable[Outage | None]
             known = chain(orphans.get(each.subscription_id, ()), (it for it in missed if it.refused_at >= since))
@@ -229,10 +231,28 @@ class Describer:
             if resumed_at and each.due and join.looked_back(max(join.paused.opened(each.due), _LONG_AGO)) < resumed_at:
                 # A late request, whose reply may have come while the subscription was paused.
                 lost = chain(lost, [Outage("rebuilt", resumed_at, resumed_at)])
+            if registered_at := inherited.get(each.subscription_id, {}).get(said[each.notification_id].document or 0):
+                lost = chain(lost, [Outage("rebuilt", registered_at, registered_at)])
             during = islice(chain(self._during(each, join, arrival), self._unawaited(join, each.due)), _OUTAGES)
             doubts = chain(islice(filter(None, lost), 1), retried.get(each.notification_id, ()), during)
             if outages := tuple(dict.fromkeys((*doubts, *said[each.notification_id].outages)))[:_OUTAGES]:
                 said[each.notification_id] = replace(said[each.notification_id], outages=outages)
+
+    def _inherited(
+        self, absences: Sequence[Notification], said: Mapping[str, Details]
+    ) -> dict[str, dict[int, datetime]]:
+        """By subscription, the requests that it got from its owner's queue although they precede its registration.
+
+        Their replies may not have waited, and then never reached that join.
+        """
+        requests: dict[str, set[int]] = {}
+        for absence in absences:
+            requests.setdefault(absence.subscription_id, set()).add(said[absence.notification_id].document or 0)
+        return {
+            name: self._lookup.queued_before_registration(name, tenant_key(join.owner), numbers)
+            for name, numbers in requests.items()
+            if (join := self._join(name)) is not None
+        }
 
     def _start_of_total(self, join: _Join, due: datetime, arrival: datetime | None) -> datetime:
         """When the window of a total began by the clock. With old data, the timestamps do not tell."""

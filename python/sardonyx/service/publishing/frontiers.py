@@ -64,6 +64,11 @@ class Frontiers:
         """Have the states told before their next documents. Any thread may call it."""
         self._since = None
 
+    def expire_for(self, owner: str) -> None:
+        """Have one owner's state told before its next documents."""
+        self._streams.clear()
+        self._owners.discard(owner)
+
     def renew(self, now: datetime) -> bool:
         """Forget who has been told, if that is too long ago; returns whether it is."""
         if (since := self._since) is not None and abs(now - since) < _FRESH:

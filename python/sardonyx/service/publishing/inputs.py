@@ -6,7 +6,7 @@ joins had reached when it last caught up. All times are microseconds.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from itertools import accumulate, chain, islice
@@ -99,6 +99,12 @@ class InputReports:
         """Whether an input has made no progress for `hold_timeout`, as of the last `follow`."""
         return source.name in self._holds.ended
 
+    def holding(self, owner: str, streams: Collection[str] | None) -> Iterator[Input]:
+        """The inputs that hold an owner's joins of some streams, or of all, as of the last `follow`."""
+        for table in (self._by_owner[name] for name in {"", owner} if name in self._by_owner):
+            for stream in table if streams is None else table.keys() & {None, *streams}:
+                yield from (source for _, source in table[stream].holding)
+
     def follow(self, progress: Sequence[Progress], uptime_us: int, is_stamped: Callable[[str | None], bool]) -> None:
         """Note how far the sources have been read. The time that a source needs to poll or to start is no stall."""
         stalled = (each for each in progress if each.outage is not None and each.holds and not each.is_starting)
@@ -117,10 +123,11 @@ class InputReports:
 
     def report(
         self, owner: str, engine: JoinEngine, readable: Collection[str] | None, time_at: TimeAt, arrivals: Arrivals,
-        until_us: int | None = None,
+        until_us: int | None, all_sets: Iterable[StreamSet],
     ) -> list[InputProgress]:  # fmt: skip
         """What an owner's joins are told before some documents, or before an advance up to a time.
 
+        `all_sets` are the engine's stream sets, with clocks that count the documents which wait in the store.
         It leaves out the inputs that are too far ahead to matter, so that it seldom changes and is seldom logged.
         """
         tables = [self._by_owner[each] for each in {"", owner} if each in self._by_owner]
@@ -129,7 +136,7 @@ class InputReports:
         readers: dict[str | None, list[StreamSet]] = {}
         clocks: dict[int, int] = {}
         counted = arrivals.largest_us
-        for each in engine.stream_sets():
+        for each in all_sets:
             for stream in [None] if None in each.streams else each.streams:
                 readers.setdefault(stream, []).append(each)
             clocks[each.stream_set_id] = clock_us = _NEVER_US if each.clock_us is None else each.clock_us

@@ -30,6 +30,8 @@ class Input:
     """The largest timestamp that its published documents have stated, as far as they have come in order."""
     position: int = 0
     """Grows when it brings new documents."""
+    disorder_us: int = 0
+    """The most by which one of its timestamps has been before `largest_us`."""
 
 
 class Progress(NamedTuple):

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from bisect import bisect_left
+from collections import deque
 from collections.abc import Callable, Collection, Container, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
@@ -30,16 +32,17 @@ from sardonyx.service.publishing.bypassed import Unselected
 from sardonyx.service.publishing.deadlines import Deadlines, Due
 from sardonyx.service.publishing.describing import Describer
 from sardonyx.service.publishing.inputs import Arrivals, Read
+from sardonyx.service.publishing.join_group import JoinGroup
 from sardonyx.service.publishing.overtaking import Overtaking
-from sardonyx.service.publishing.tenant_joins import TenantJoins
+from sardonyx.service.publishing.pacing import Pacing
+from sardonyx.service.publishing.tenant_joins import Routes, TenantJoins
 from sardonyx.service.publishing.timekeeper import Timekeeper
 from sardonyx.service.tenants.registry import Tenants
 from sardonyx.store import join_advances, uptime
 from sardonyx.store.columns import concatenated, last_number
 from sardonyx.store.db.failures import is_disconnect, retried
 from sardonyx.store.db.fence import fence_of
-from sardonyx.store.documents import runs
-from sardonyx.store.join_advances import Advance
+from sardonyx.store.documents import key, runs
 from sardonyx.store.lookup import Lookup
 from sardonyx.store.matching import Matches
 from sardonyx.store.publishing import Transaction
@@ -64,32 +67,12 @@ _MANY_DOCUMENTS = 500
 _WAITING_BYTES = 256 * 1024 * 1024
 _JOINED_BYTES = 1024 * 1024
 """Payloads that are converted together for tenants' joins."""
+_TURN_SECONDS = 0.25
+"""Waiting documents are joined for about so long before new documents have their turn."""
 
 
 class BusyError(Exception):
     """More documents wait to be written than the service keeps; the publisher should come back in a moment."""
-
-
-class _Reports:
-    """Tells an owner's joins the progress of their inputs, once, before they get any document of a group."""
-
-    def __init__(self, deadlines: Deadlines, timekeeper: Timekeeper, arrivals: Arrivals) -> None:
-        self._deadlines, self._timekeeper, self._arrivals = deadlines, timekeeper, arrivals
-        self._told: set[str] = set()
-        self._unlogged: list[Advance] = []
-
-    def tell(self, owners: Collection[str]) -> None:
-        for owner in owners:
-            if owner not in self._told:
-                self._told.add(owner)
-                inputs = self._timekeeper.progress_for(owner, self._arrivals)
-                self._unlogged += self._deadlines.report_progress(owner, inputs)
-
-    def logged_with(self, matches: Matches) -> Matches:
-        """Add the reports since the last call to the matches that have followed them."""
-        if self._unlogged:
-            matches.advances, self._unlogged = [*self._unlogged, *matches.advances], []
-        return matches
 
 
 class Publisher:
@@ -97,13 +80,13 @@ class Publisher:
 
     def __init__(
         self, population: LiveSubscriptions, tenants: Tenants, joins: OperatorJoins, tenant_joins: TenantJoins,
-        delayed: DelayedMatching, clock: Clock, on_commit: OnCommit,
+        delayed: DelayedMatching, clock: Clock, on_commit: OnCommit, deadlines: Deadlines, timekeeper: Timekeeper,
+        pacing: Pacing,
     ) -> None:  # fmt: skip
         self._store, self._population, self._tenants = population.store, population, tenants
         self._joins, self._tenant_joins = joins, tenant_joins
         self._clock = clock
-        self.deadlines = Deadlines(joins, tenant_joins, population.broker.settings)
-        self.timekeeper = Timekeeper(self._store, self.deadlines, population.broker.settings.joins, clock)
+        self.deadlines, self.timekeeper, self._pacing = deadlines, timekeeper, pacing
         self.on_timed: Callable[[int], None] = lambda _: None
         """Gets the number of committed notifications that were made because time passed, on the publishing thread."""
         self._transactions = transactions = Transactions(population, tenants, delayed, tenant_joins)
@@ -196,34 +179,77 @@ class Publisher:
         self.timekeeper.pauses.note_documents(is_dated)
         self._catch_up_pauses(is_dated.keys())
         declared_us = [time_us for each, time_us in zip(documents, times_us, strict=False) if each.timestamp is None]
-        reports = self._reports([(documents, None, is_dated, Read({}, declared_us))])
+        joining = self._join_group([(documents, None, is_dated, Read({}, declared_us))])
         with self._undoing():
-            count, matches = self._join(reports, documents, numbers, now)
+            count, matches = self._join(joining, documents, numbers, now, joining.admit)
             with self._transaction() as transaction:
                 uptime.save_dated(transaction.connection, self.timekeeper.pauses.unsaved)
                 pipelines.save_stamps(transaction.connection, numbers[:count], stamps)
                 notified = self._transactions.joined(transaction, documents[:count], numbers[:count], matches)
                 pipelines.mark_joined(transaction.connection, numbers[:count])
+                joining.write(transaction, zip(map(key, documents[:count]), numbers, strict=False))
         self.timekeeper.pauses.unsaved.clear()
         self._committed(0)
         return count, notified
 
+    def join_waiting(self) -> bool:
+        """Join documents from the owners' queues, in turns; returns whether it has joined any.
+
+        Call it within `between`. It returns soon, but not while a queue exceeds its bound.
+        """
+        owners, has_joined = deque(self.timekeeper.queues.owners()), False
+        until = time.monotonic() + _TURN_SECONDS
+        while owners:
+            owner = owners.popleft()
+            has_turn = not has_joined or time.monotonic() < until or self._pacing.is_overflowing(owner)
+            if has_turn and retried(partial(around_refusals, partial(self._join_waiting_once, owner))):
+                owners.append(owner)
+                has_joined = True
+        return has_joined
+
+    def _join_waiting_once(self, owner: str) -> bool:
+        """One transaction; returns False if none of an owner's waiting documents can be joined now."""
+        self.repair()
+        if not (page := self._pacing.next_page(owner)):
+            return False
+        now = datetime.now(UTC)
+        documents = next(runs([replace(document, arrival=now) for _, document in page]))
+        entries = [entry for entry, _ in page[: len(documents)]]
+        numbers, streams = [entry.document for entry in entries], {entry.stream for entry in entries}
+        self._catch_up_pauses(streams)
+        arrivals = Arrivals(streams, entries[-1].time_us, entries[0].time_us)
+        joining = JoinGroup(self.deadlines, self.timekeeper, self._pacing, arrivals)
+
+        def admit(_documents: Sequence[Document], routes: Routes) -> Routes:
+            joining.tell([owner])
+            return {owner: routes[owner]} if owner in routes else {}
+
+        with self._undoing():
+            count, matches = self._join(joining, documents, numbers, now, admit)
+            with self._transaction() as transaction:
+                notified = self._transactions.joined(transaction, documents[:count], numbers[:count], matches)
+                self.timekeeper.queues.remove(transaction, owner, entries[:count])
+        self._committed(0)
+        self.on_timed(notified)
+        return True
+
     def _join(
-        self, reports: _Reports, documents: Sequence[Document], numbers: Sequence[int], now: datetime
-    ) -> tuple[int, Matches]:
+        self, joining: JoinGroup, documents: Sequence[Document], numbers: Sequence[int], now: datetime,
+        admit: Callable[[Sequence[Document], Routes], Routes],
+    ) -> tuple[int, Matches]:  # fmt: skip
         """As `_match` for joins alone: how many of the first documents they have met, and what they have found.
 
-        The advances name these documents, since a replay cannot tell their order from their numbers.
+        The advances name these documents, since a replay cannot tell their order from their numbers. `admit` chooses
+        the documents that each owner's joins get, as `JoinGroup.admit` does.
         """
         if not self.deadlines.has_joins:
             return len(documents), Matches()
-        reports.tell([OPERATOR])
-        count, matches = self.deadlines.make_way(documents, self._complete, reports.tell)
-        routes: dict[str, Sequence[int]] = {}
+        routes = dict(admit(documents, {OPERATOR: range(len(documents))} if self._joins.is_used else {}))
+        count, matches = self.deadlines.make_way(documents, self._complete, joining.tell)
 
-        def prepare(found: Mapping[str, Sequence[int]]) -> None:
-            routes.update(found)
-            reports.tell(found)
+        def prepare(routed: Sequence[Document], found: Routes) -> Routes:
+            routes.update(admitted := admit(routed, found))
+            return admitted
 
         if count and self._tenant_joins.is_used:
             most = min(
@@ -234,14 +260,13 @@ class Publisher:
                 more, found = join(count, most, UNWRITTEN_SIZE, documents_at_once(self._fair.shares))
                 count += more
                 matches.extend(found)
-        if count and self._joins.is_used:
-            routes[OPERATOR] = range(count)
-            found = self._complete(OPERATOR, self._joins.join(documents[:count]))
-            found.mark_earlier(self._population.broker, documents[:count])
+        if for_operator := [documents[at] for at in routes.get(OPERATOR, ()) if at < count]:
+            found = self._complete(OPERATOR, self._joins.join(for_operator))
+            found.mark_earlier(self._population.broker, for_operator)
             matches.extend(found)
         met = {owner: own for owner, route in routes.items() if (own := [numbers[at] for at in route if at < count])}
         matches.extend(Matches(advances=self.deadlines.note_joined(met, now)))
-        return count, reports.logged_with(matches)
+        return count, joining.logged_with(matches)
 
     def pause(self, now: datetime, streams: Collection[str] = ()) -> None:
         """Tell joins what `Timekeeper.pauses_for` gives, and log what that changes. Call it within `between`."""
@@ -265,6 +290,7 @@ class Publisher:
         self._joins.repair()
         self._tenant_joins.repair()
         self._transactions.repair()
+        self.timekeeper.queues.repair()
 
     async def close(self) -> None:
         """Wait until everything is written that was given."""
@@ -308,20 +334,22 @@ class Publisher:
         self.repair()
         self.timekeeper.pauses.note_documents(is_dated)
         self._catch_up_pauses(is_dated.keys())
-        match = partial(self._match, self._reports(group))
+        match = partial(self._match, joining := self._join_group(group))
         with self._undoing(), self._transaction() as transaction:
             uptime.save_dated(transaction.connection, self.timekeeper.pauses.unsaved)
             published = concatenated([self._transactions.publish(transaction, it, match, also) for it in prepared])
             self.unselected.write(transaction, published)
+            joining.write(transaction, _new_numbers(published))
         self.timekeeper.pauses.unsaved.clear()
         self.timekeeper.bypassed.note(published)
         self.unselected.note(published)
         self._committed(last_number(published))
         return published
 
-    def _reports(self, group: Sequence[_Request]) -> _Reports:
+    def _join_group(self, group: Sequence[_Request]) -> JoinGroup:
         requests = ((documents, read) for documents, *_, read in group if self.timekeeper.has_inputs)
-        return _Reports(self.deadlines, self.timekeeper, Arrivals.of(requests, self._population.broker.settings.joins))
+        arrivals = Arrivals.of(requests, self._population.broker.settings.joins)
+        return JoinGroup(self.deadlines, self.timekeeper, self._pacing, arrivals)
 
     @contextmanager
     def _undoing(self) -> Iterator[None]:
@@ -330,6 +358,7 @@ class Publisher:
             yield
         except BaseException:
             self._ahead, self.deadlines.has_fired = None, False
+            self.timekeeper.queues.invalidate()
             self._joins.restore()
             raise
 
@@ -381,16 +410,18 @@ class Publisher:
                 self._with_lookups.add_to(matches, [], self._store.notification_ids, self._fair_lookups)
         return matches
 
-    def _match(self, reports: _Reports, documents: Sequence[Document]) -> Matches:
+    def _match(self, joining: JoinGroup, documents: Sequence[Document]) -> Matches:
         count = len(documents)
         if count and self.deadlines.has_joins:
-            reports.tell([OPERATOR])
-            count, fired = self.deadlines.make_way(documents, self._complete, reports.tell)
+            if not joining.has_postponed:  # the operator's joins may have met postponed documents already
+                joining.set_aside(OPERATOR, documents)
+            joining.tell([OPERATOR])
+            count, fired = self.deadlines.make_way(documents, self._complete, joining.tell)
             if not count:
                 fired.postponed = len(documents)
-                return reports.logged_with(fired)
-        if self._tenants:
-            count, matches, joined = self._match_some(reports, documents, count)
+                return joining.logged_with(fired)
+        if self._tenants or joining.has_waiting(OPERATOR):
+            count, matches, joined = self._match_some(joining, documents, count)
         else:
             matches, joined = self._fair(documents[:count]), None
         matches.postponed, documents = len(documents) - count, documents[:count]
@@ -400,9 +431,9 @@ class Publisher:
             self._with_lookups.add_to(matches, list(documents), self._store.notification_ids, self._fair_lookups)
         if joined is not None:
             matches.extend(joined)
-        return reports.logged_with(matches)
+        return joining.logged_with(matches)
 
-    def _match_some(self, reports: _Reports, documents: Sequence[Document], most: int) -> tuple[int, Matches, Matches]:
+    def _match_some(self, joining: JoinGroup, documents: Sequence[Document], most: int) -> tuple[int, Matches, Matches]:
         """Match up to `most` documents; returns how many, what the shared index finds, and what tenants' joins find.
 
         A tenant's results must fit into memory until they are charged and written, so matching stops once they are
@@ -413,7 +444,7 @@ class Publisher:
         if self._tenant_joins.is_used:
             sizes = list(accumulate(len(each.payload or b"") for each in documents))
             documents = documents[: bisect_left(sizes, _JOINED_BYTES) + 1]
-            join = self._tenant_joins.joiner(documents, self._suspender.withhold, reports.tell)
+            join = self._tenant_joins.joiner(documents, self._suspender.withhold, joining.admit)
         private = {stream for stream in streams_of(documents) if self._tenants.owner_of(stream).tenant_id}
         count = matched = size = 0  # `matched` documents have passed the shared index, and `count` the joins too
         if self._ahead is not None:
@@ -422,7 +453,7 @@ class Publisher:
         while count < len(documents) and (size < UNWRITTEN_SIZE or (count < matched and not can_split)):
             if count == matched:
                 limit = UNWRITTEN_SIZE - size if join is not None or self._fair.has_transformations else None
-                more, matches = self._match_shared(documents[count:], private, limit)
+                more, matches = self._match_shared(joining, documents[count:], private, limit)
                 matched, size = matched + more, size + matches.size()
                 # What the operator's joins make cannot be split by document, but they get few documents at a time.
                 can_split = not (matches.notifications or matches.derived)
@@ -439,12 +470,23 @@ class Publisher:
         return count, shared, joined
 
     def _match_shared(
-        self, documents: Sequence[Document], private: Container[str | None], size_limit: int | None
+        self, joining: JoinGroup, documents: Sequence[Document], private: Container[str | None], size_limit: int | None
     ) -> tuple[int, Matches]:
         """Match the first documents with the shared index; returns how many, and their matches."""
-        # A tenant's notices, whose streams are `private`, must not move the watermark of the operator's joins.
-        is_private = documents[0].stream in private
-        if private:
-            documents = list(takewhile(lambda each: (each.stream in private) == is_private, documents))
-        matches = (self._fair_notices if is_private else self._fair)(documents, size_limit)
+
+        def skips_joins(document: Document) -> bool:
+            # A tenant's notices, whose streams are `private`, must not move the watermark of the operator's joins.
+            return document.stream in private or joining.is_waiting(OPERATOR, document)
+
+        only_filters = skips_joins(documents[0])
+        if private or joining.has_waiting(OPERATOR):
+            documents = list(takewhile(lambda document: skips_joins(document) == only_filters, documents))
+        matches = (self._fair_notices if only_filters else self._fair)(documents, size_limit)
         return len(documents) - matches.postponed, matches
+
+
+def _new_numbers(published: Sequence[Published]) -> Iterator[tuple[tuple[str, str], int]]:
+    """The key and the number of each document that is new in the store."""
+    for result in published:
+        if result.number and not result.is_duplicate:
+            yield (result.stream or "", result.document_id), result.number

@@ -21,11 +21,14 @@ from sardonyx.publishing.delayed import DelayedMatching
 from sardonyx.publishing.intake.columns import as_objects
 from sardonyx.publishing.subscriptions import LiveSubscriptions
 from sardonyx.service.clock import Clock
+from sardonyx.service.publishing.deadlines import Deadlines
 from sardonyx.service.publishing.inputs import Read
 from sardonyx.service.publishing.notices import Notices
 from sardonyx.service.publishing.outages import Progress
+from sardonyx.service.publishing.pacing import Pacing
 from sardonyx.service.publishing.publisher import OnCommit, Publisher
 from sardonyx.service.publishing.tenant_joins import TenantJoins
+from sardonyx.service.publishing.timekeeper import Timekeeper
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.service.tenants.registry import Tenants
 from sardonyx.store import Store
@@ -71,8 +74,14 @@ class Publishing:
         self.tenant_joins = TenantJoins(store, tenants, clock, population.keep_days)
         self.joins = OperatorJoins(store, population.index, settings.data / "joins", population.keep_days, clock.now)
         self.joins.restore()
-        self._publisher = Publisher(population, tenants, self.joins, self.tenant_joins, self.delayed, clock, on_commit)
-        self.deadlines, self.timekeeper = self._publisher.deadlines, self._publisher.timekeeper
+        self.deadlines = Deadlines(self.joins, self.tenant_joins, population.broker.settings)
+        self.timekeeper = Timekeeper(store, self.deadlines, population.broker.settings.joins, clock)
+        self._pacing = Pacing(store, settings, self.deadlines, self.timekeeper, self.conditions)
+        self.tenant_joins.is_excused = self._pacing.is_excused
+        self._publisher = Publisher(
+            population, tenants, self.joins, self.tenant_joins, self.delayed, clock, on_commit, self.deadlines,
+            self.timekeeper, self._pacing,
+        )  # fmt: skip
         self._passing_time, self._has_due = asyncio.Lock(), False
         self._warnings: set[JoinWarning] = set()
         self._stalled: Sequence[Outage] = ()
@@ -100,14 +109,16 @@ class Publishing:
         undated = dict.fromkeys(self.population.streams.by_arrival, False)  # the last run may have had other clocks
         self._publisher.between(partial(self.timekeeper.pauses.note_documents, undated))
         self._publisher.between(self.timekeeper.start)
+        self._publisher.between(partial(self._pacing.start, self.clock.now()))
 
     async def pass_time(self, on_fired: Callable[[], object]) -> None:
-        """Fire the deadlines that are due although no document has arrived. Call it about once a second.
+        """Join the documents whose wait is over, and fire the deadlines that are due. Call it about once a second.
 
         `on_fired` is called after each commit, on the publishing thread.
         """
         async with self._passing_time:
-            if not (self.deadlines.is_used or (self.has_joins and self.timekeeper.outages.progress())):
+            is_waiting = self.deadlines.is_used or self.timekeeper.queues.owners()
+            if not (is_waiting or (self.has_joins and self.timekeeper.outages.progress())):
                 self.timekeeper.rest()
                 self.overdue = {}
                 return
@@ -140,6 +151,7 @@ class Publishing:
         self._publisher.repair()
         self.timekeeper.tick(now, progress)
         self._stalled = self.timekeeper.stalled(progress)
+        self._pacing.tick(now)
         self._publisher.pause(now)
         due = self.timekeeper.due(now, progress)
 
@@ -149,6 +161,9 @@ class Publishing:
 
         has_fired, self._has_due = around_refusals(fire)
         if has_fired:
+            on_fired()
+        if self._publisher.join_waiting():
+            self._has_due = True
             on_fired()
         self.overdue = self.timekeeper.overdue()
         self.timekeeper.heartbeat()

@@ -32,7 +32,10 @@ from sardonyx.store.service.join_state import AddJoins, JoinMemory
 from sardonyx.store.tenants import Holdings, Registration
 from sardonyx.subscriptions import tabular
 
-__all__ = ["TenantJoins"]
+__all__ = ["Routes", "TenantJoins"]
+
+Routes = Mapping[str, Sequence[int]]
+"""By owner, the ascending positions of the documents for its joins."""
 
 
 class TenantJoins(JoinMemory):
@@ -48,6 +51,8 @@ class TenantJoins(JoinMemory):
         self._match_patterns = BrokerMatcher(self._patterns)
         self._reception = Reception(settings.broker.joins)
         self._engines: dict[str, TenantEngine] = {}
+        self.is_excused: Callable[[str], bool] = lambda _prefix: False
+        """Whether a tenant gets no strike for a full state, because a backlog may be the cause."""
         self._unmeasured: set[str] = set()
         self._advanced = self._covered
         """The last document that all snapshots are known to cover."""
@@ -148,16 +153,16 @@ class TenantJoins(JoinMemory):
 
     def joiner(
         self, documents: Sequence[Document], withhold: Callable[[dict[str, str]], None],
-        prepare: Callable[[Mapping[str, Sequence[int]]], None],
+        admit: Callable[[Sequence[Document], Routes], Routes],
     ) -> Callable[[int, int, int, int], tuple[int, Matches]]:  # fmt: skip
         """A function that joins some new documents, from one position up to another; call it for consecutive ranges.
 
         The function also takes the two limits of `join_in_step`, and returns how many documents it has joined. Routing
         and converting to Arrow cost mostly per call, so they are done here for all documents. `commit` or `repair` must
-        follow. `withhold` is that of `FairMatcher`. `prepare` first gets the documents' positions by tenant.
+        follow. `withhold` is that of `FairMatcher`. `admit` gets the documents with their routes, and returns the
+        routes of those to join.
         """
-        routes = self._route(documents)
-        prepare(routes)
+        routes = admit(documents, self._route(documents))
         prefixes, readers = list(routes), [list[int]() for _ in documents]
         for number, positions in enumerate(routes.values()):
             for at in positions:
@@ -211,7 +216,9 @@ class TenantJoins(JoinMemory):
     def _strike(self, engine: TenantEngine, letter: DeadLetter, due: dict[str, str]) -> DeadLetter:
         """The letter as the tenant's. One that is about no single join has the bare prefix as its subscription."""
         quota = {"cost_limit": "cost_limit", "state_limit": "join_state_bytes"}.get(letter.kind)
-        if quota is not None:
+        if letter.kind == "state_limit" and self.is_excused(engine.owner.scope.prefix):
+            letter = replace(letter, message=f"your joins exceed quotas.{quota} during a backlog; {letter.message}")
+        elif quota is not None:
             is_named = letter.subscription_id is not None and letter.kind == "cost_limit"
             names = [str(letter.subscription_id)] if is_named else engine.largest()
             due |= self._tenants.strikes.add(names, letter.document_id, quota, getattr(engine.owner.quotas, quota))
@@ -261,6 +268,7 @@ class TenantJoins(JoinMemory):
             stale = [prefix[1:-1] for prefix in self._unsaved | self._uncommitted]
             join_snapshots.advance(self._store, self._covered, self._last_advance, stale)
             self._advanced = self._covered
+            self._note_saved(self._saved.keys() - self._unsaved - self._uncommitted)
 
     def measure(self) -> dict[str, str]:
         """Measure the state. If all tenants' together exceeds `broker.joins.state_bytes`, returns whom to suspend."""

@@ -16,6 +16,7 @@ from sardonyx.service.publishing.bypassed import Bypassed
 from sardonyx.service.publishing.deadlines import Deadlines, Due
 from sardonyx.service.publishing.frontiers import ClockHistory, Frontiers
 from sardonyx.service.publishing.inputs import Arrivals, InputReports
+from sardonyx.service.publishing.join_queues import JoinQueues
 from sardonyx.service.publishing.outages import Input, Outages, Progress, seen_by
 from sardonyx.service.publishing.pauses import Pauses
 from sardonyx.settings import JoinSettings, microseconds
@@ -30,6 +31,8 @@ _LEAST_GAP = timedelta(seconds=5)
 """A pause of the service counts as downtime if it is longer than this and than `grace`."""
 _HEARTBEAT_US = (1_000_000, 60_000_000)
 """The least and the most uptime between two heartbeats, and so the most that a crash delays a deadline by."""
+_STARTING = timedelta(seconds=30)
+"""For so long after its start, a source that has brought nothing is expected to bring a backlog."""
 _LAST_US = to_microseconds(datetime(9999, 1, 1, tzinfo=UTC))
 
 
@@ -67,6 +70,11 @@ class Timekeeper:
         self._store, self._deadlines, self._settings, self._clock = store, deadlines, settings, clock
         self.outages, self.pauses, self.frontiers = Outages(), Pauses(settings.timestamps or ()), Frontiers()
         self.bypassed, self._inputs = Bypassed(store), InputReports(settings)
+        self.queues = JoinQueues(store)
+        self._backlogs = InputReports(settings)
+        """Follows only the sources that read a backlog."""
+        self._catching_up: set[str] = set()
+        """The owners for which `follow_backlog` applies."""
         self._started_at = clock.now()
         self._longest_gap = max(settings.grace, _LEAST_GAP)
         self._uptime, self._saved_us = Uptime(microseconds(self._longest_gap)), 0
@@ -91,11 +99,18 @@ class Timekeeper:
         self._idle, self._saved, self._running_at = dict(beat.idle), dict(beat.idle), now
         self._deadlines.measure([owner for owner, _ in self._deadlines.brokers()])
         self._started_at = self._joined_at = now
+        self.queues.invalidate()
+        self.queues.repair()
         self.outages.resume(beat.outages, now)
         self.pauses.resume(uptime.load_dated(self._store))
         if beat.running_at is not None and beat.running_at < now and self._deadlines.is_used:
             self.outages.add(Outage("down", beat.running_at, now))
             self.pauses.add_downtime(beat.running_at, now)
+
+    @property
+    def is_started(self) -> bool:
+        """Whether this process serves the store, and lets time pass."""
+        return self._running_at is not None
 
     def rest(self) -> None:
         """In place of `tick` while no join waits for time or a source. Any thread may call it between ticks."""
@@ -130,7 +145,7 @@ class Timekeeper:
             self.frontiers.expire()
         if self.frontiers.renew(now) and self._deadlines.has_joins:
             self.pauses.note_reading(progress := self.outages.progress())
-            self._inputs.follow(progress, self._uptime.total_us, self.pauses.is_stamped)
+            self._follow_inputs(progress, now)
         return now if self.pauses.is_outdated or not self.frontiers.are_told(streams) else None
 
     def pauses_for(self, streams: Collection[str]) -> dict[str, Pause]:
@@ -144,8 +159,37 @@ class Timekeeper:
                 frontiers = [
                     (name, self._frontier_us(owner, broker.joins, name, at) if at else None) for name, at in read
                 ]
+                if owner in self._catching_up or self.queues.of(owner):
+                    frontiers = list(self._within_backlog(owner, frontiers))
                 told[owner] = self.pauses.for_streams(owner, readable, frontiers, documents_follow=is_needed)
         return told
+
+    def follow_backlog(self, owner: str) -> None:
+        """Move an owner's frontiers with each batch of a large backlog, instead of at its end.
+
+        The state keeps all replies and open deadlines since the frontiers, and would otherwise grow with the backlog.
+        """
+        self._catching_up.add(owner)
+        self.frontiers.expire_for(owner)
+
+    def _within_backlog(
+        self, owner: str, frontiers: Sequence[tuple[str | None, int | None]]
+    ) -> Iterator[tuple[str | None, int | None]]:
+        """Raise frontiers to the progress of their inputs, and keep them before the documents that wait.
+
+        They stay behind by twice the disorder that the inputs have shown, so that late documents still count.
+        """
+        report, queued = self.source_progress(owner, Arrivals(), _LAST_US), self.queues.progress(owner)
+        lateness_us = microseconds(self._settings.lateness)
+        for stream, frontier_us in frontiers:
+            known_us = [] if frontier_us is None else [frontier_us]
+            read_us, first_us = _least(report, stream), _least(queued, stream)
+            inputs = self._inputs.holding(owner, None if stream is None else [stream])
+            margin_us = max(lateness_us, 2 * max((source.disorder_us for source in inputs), default=0))
+            if read_us is not None and not self.pauses.is_stamped(stream):
+                known_us.append(read_us - margin_us)
+            most_us = _LAST_US if first_us is None else first_us - lateness_us
+            yield stream, min(max(known_us), most_us) if known_us else None
 
     def mark_told(self, streams: Collection[str], told: Mapping[str, Pause]) -> None:
         """Note that the store has the result of `pauses_for`."""
@@ -163,10 +207,35 @@ class Timekeeper:
 
     def progress_for(self, owner: str, arrivals: Arrivals, until_us: int | None = None) -> list[InputProgress]:
         """The report for an owner's joins before some documents, after `catch_up`, or before an advance to a time."""
-        if (engine := self._deadlines.engine(owner)) is None:
+        return self.source_progress(owner, arrivals, until_us) + self.queues.progress(owner)
+
+    def source_progress(self, owner: str, arrivals: Arrivals, until_us: int | None = None) -> list[InputProgress]:
+        """As `progress_for`, without the documents that wait in the store."""
+        return self._report(self._inputs, owner, arrivals, until_us)
+
+    def backlog_progress(self, owner: str, arrivals: Arrivals) -> list[InputProgress]:
+        """As `source_progress`, for the sources that read a backlog."""
+        return self._report(self._backlogs, owner, arrivals, None)
+
+    def _report(
+        self, inputs: InputReports, owner: str, arrivals: Arrivals, until_us: int | None
+    ) -> list[InputProgress]:
+        if inputs.is_empty or (engine := self._deadlines.engine(owner)) is None:
             return []
-        time_at = partial(self._time_at, owner, engine)
-        return self._inputs.report(owner, engine, self._deadlines.readable(owner), time_at, arrivals, until_us)
+        time_at, stream_sets = partial(self._time_at, owner, engine), self._stream_sets(owner, engine)
+        return inputs.report(owner, engine, self._deadlines.readable(owner), time_at, arrivals, until_us, stream_sets)
+
+    def _stream_sets(self, owner: str, engine: JoinEngine) -> list[StreamSet]:
+        return [self.queues.with_waiting(owner, stream_set) for stream_set in engine.stream_sets()]
+
+    def has_backlog(self, owner: str) -> bool:
+        """Whether a source of the streams that an owner may read is reading a backlog."""
+        return not self._backlogs.is_empty and any(self._backlogs.holding(owner, self._deadlines.readable(owner)))
+
+    def has_read_past(self, owner: str, moment: datetime) -> bool:
+        """Whether all inputs that may hold an owner's joins have caught up after a moment."""
+        inputs = self._inputs.holding(owner, self._deadlines.readable(owner))
+        return all(source.caught_up_at is not None and source.caught_up_at > moment for source in inputs)
 
     def _frontier_us(self, owner: str, engine: JoinEngine, stream: str | None, read_at: datetime) -> int | None:
         """The time of an owner's absences up to which a stream has been read; None if that is unknown.
@@ -207,7 +276,7 @@ class Timekeeper:
         self._uptime.tick(to_microseconds(now))
         self._running_at, self._is_interrupted = now, False
         joined_us = max(self._uptime.total_us - max(microseconds(now - self._joined_at), 0), before_us)
-        self._streams = {owner: engine.stream_sets() for owner, engine in self._deadlines.engines()}
+        self._streams = {owner: self._stream_sets(owner, engine) for owner, engine in self._deadlines.engines()}
         histories, self._histories = self._histories, {}
         for owner, stream_sets in self._streams.items():
             self._idle[tenant_key(owner)] = {
@@ -223,7 +292,13 @@ class Timekeeper:
         self.outages.follow(progress, now)
         self.pauses.follow(progress, self._started_at)
         self.frontiers.expire()  # `progress` may be older than what documents have been joined with
+        self._follow_inputs(progress, now)
+        self._catching_up = {owner for owner in self._catching_up if self.queues.of(owner) or self.has_backlog(owner)}
+
+    def _follow_inputs(self, progress: Sequence[Progress], now: datetime) -> None:
+        backlogs = [source for source in progress if _reads_backlog(source, now)]
         self._inputs.follow(progress, self._uptime.total_us, self.pauses.is_stamped)
+        self._backlogs.follow(backlogs, self._uptime.total_us, self.pauses.is_stamped)
 
     def due(self, now: datetime, progress: Sequence[Progress]) -> list[Due]:
         """What may be due after a `tick` with these arguments, once the joins have its pauses."""
@@ -231,10 +306,13 @@ class Timekeeper:
         due: list[Due] = []
         for owner, engine, stream_set, next_us, time_us in self._waiting():
             own = [lags[each] for each in {"", owner} if each in lags]
-            lag_us = _longest(own, self._streams_of(owner, stream_set)) if next_us < time_us else None
+            # What documents have made due behind a hold fires when that hold has passed, without `grace`.
+            clock_us = stream_set.clock_us
+            passed_us = next_us if clock_us is None else clock_us - microseconds(self._settings.lateness)
+            lag_us = _longest(own, self._streams_of(owner, stream_set)) if next_us < max(time_us, passed_us) else None
             read_us = None if lag_us is None else self._time_us(engine, self._idle_of(owner, stream_set), lag_us)
-            if read_us is not None and next_us < read_us:
-                due.append(Due(owner, read_us, [stream_set.stream_set_id]))
+            if read_us is not None and next_us < max(read_us, passed_us):
+                due.append(Due(owner, max(read_us, passed_us), [stream_set.stream_set_id]))
         return due
 
     def _lags(self, progress: Sequence[Progress], now: datetime) -> dict[str, dict[str | None, int | None]]:
@@ -362,6 +440,20 @@ class Timekeeper:
 
 def _moment(time_us: int) -> datetime:
     return from_microseconds(min(time_us, _LAST_US))
+
+
+def _reads_backlog(source: Progress, now: datetime) -> bool:
+    """Whether a source is behind and at work. A feed that still waits for its first poll is not."""
+    if source.outage is None or source.outage.cause != "backlog":
+        return False
+    has_begun = any(partition.position for partition in source.inputs)
+    return has_begun or not source.is_starting or now - source.outage.since < _STARTING
+
+
+def _least(report: Sequence[InputProgress], stream: str | None) -> int | None:
+    """The least progress of the inputs of a stream, or of all streams; None if it is unknown."""
+    times_us = [progress.read_up_to_us for progress in report if stream in (None, progress.stream)]
+    return None if None in times_us else min((time_us for time_us in times_us if time_us is not None), default=None)
 
 
 def _concerns(stream: str | None, streams: Collection[str] | None) -> bool:

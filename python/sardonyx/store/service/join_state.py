@@ -6,7 +6,7 @@ import logging
 import math
 from abc import ABC, abstractmethod
 from collections import deque
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Container, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -30,7 +30,7 @@ from sardonyx.store.documents import write_letters
 from sardonyx.store.join_advances import Advance, Logged
 from sardonyx.store.reading import history
 from sardonyx.store.scope import tenant_of
-from sardonyx.store.service import join_snapshots
+from sardonyx.store.service import join_queue, join_snapshots
 from sardonyx.store.service.join_snapshots import Snapshot
 from sardonyx.store.tenants import Registration
 
@@ -79,6 +79,8 @@ class JoinMemory(ABC):
         self._last_before_upgrade = join_advances.last_with_single_watermark(store)
         self._unsaved: set[str] = set()
         """The owners whose snapshot is outdated."""
+        self._saved: dict[str, _Position] = {}
+        """By owner, what its snapshot covers."""
         self._uncommitted: set[str] = set()
         """The owners whose state may reflect other documents or advances than the stored ones."""
 
@@ -141,6 +143,14 @@ class JoinMemory(ABC):
                     snapshots[owner] = Snapshot(self._covered, broker.joins.save(), self._last_advance)
             self._write(snapshots)
             self._unsaved.difference_update(group)
+            self._note_saved(group)
+
+    def _note_saved(self, owners: Iterable[str]) -> None:
+        self._saved |= dict.fromkeys(owners, _Position(self._covered, self._last_advance))
+
+    def saved_positions(self) -> list[tuple[int, int]]:
+        """For each owner, the numbers of the last document and advance that its snapshot covers. Thread-safe."""
+        return [self._saved.get(owner, (0, 0)) for owner in self.owners()]
 
     def unsaved(self) -> list[list[str]]:
         """The owners whose snapshot is outdated, in groups that are quick to save. Thread-safe."""
@@ -227,7 +237,9 @@ class JoinMemory(ABC):
                 _log.error("rebuilding the join state of %s from stored documents: %s: %s", _name(owner), place, error)
             else:
                 self._unsaved.discard(owner)
-                return _Position(snapshot.document, snapshot.advance)
+                self._saved[owner] = _Position(snapshot.document, snapshot.advance)
+                return self._saved[owner]
+        self._saved.pop(owner, None)
         return None
 
     def _rebuild(self, owners: Collection[str]) -> None:
@@ -278,18 +290,18 @@ class JoinMemory(ABC):
                 full.add(owner)
 
         while page := list(islice(stored, _REPLAYED)):
-            start = 0
+            start, queued = 0, join_queue.queued_between(self._store, page[0][0], page[-1][0])
             for position, (number, document) in enumerate(page):
                 while advance is not None and advance.document < number:
-                    full |= self._meet(page[start:position], after, reception)
+                    full |= self._meet(page[start:position], after, reception, queued)
                     start = position
                     repeat(advance)
                     advance = next(advances, None)
                 while due and document.arrival is not None and due[0][0] <= document.arrival:
-                    full |= self._meet(page[start:position], after, reception)
+                    full |= self._meet(page[start:position], after, reception, queued)
                     start = position
                     due.popleft()[1]()
-            full |= self._meet(page[start:], after, reception)
+            full |= self._meet(page[start:], after, reception, queued)
         while advance is not None:
             repeat(advance)
             advance = next(advances, None)
@@ -312,26 +324,35 @@ class JoinMemory(ABC):
         return is_full
 
     def _meet_again(self, owner: str, numbers: Sequence[int], arrival: datetime) -> bool:
-        """Let an owner's joins meet documents that a pipeline has stored; returns whether one found no room."""
+        """Let an owner's joins meet documents that have waited in the store; returns whether one found no room."""
         with self._store.reading() as connection:
             stored = [(at, replace(each, arrival=arrival)) for at, each in history.documents_in(connection, numbers)]
         return bool(self._meet(stored, {owner: _Position(0, 0)}, Reception(self._settings, is_replay=True)))
 
     def _meet(
-        self, stored: Sequence[tuple[int, Document]], after: Mapping[str, _Position], reception: Reception
+        self,
+        stored: Sequence[tuple[int, Document]],
+        after: Mapping[str, _Position],
+        reception: Reception,
+        queued: Container[tuple[str, int]] = (),
     ) -> set[str]:
-        """Let joins meet documents, given with their numbers; returns the owners whose state had no room for one."""
+        """Let joins meet documents, given with their numbers; returns the owners whose state had no room for one.
+
+        `queued` has the tenants and numbers of the documents to skip, because they were not joined on arrival.
+        """
         full: set[str] = set()
         if not stored:
             return full
         if stored[0][0] <= self._last_before_upgrade < stored[-1][0]:
             count = sum(number <= self._last_before_upgrade for number, _ in stored)
-            return self._meet(stored[:count], after, reception) | self._meet(stored[count:], after, reception)
+            full = self._meet(stored[:count], after, reception)
+            return full | self._meet(stored[count:], after, reception, queued)
         documents = [document for _, document in stored]
         arrived = reception.receive(documents, datetime.now(UTC))
         for owner, positions in self._route(documents).items():
             if owner in after and (broker := self._broker_of(owner)) is not None:
-                for start, end in spans([at for at in positions if stored[at][0] > after[owner].document]):
+                tenant, new = tenant_key(owner), (at for at in positions if stored[at][0] > after[owner].document)
+                for start, end in spans([at for at in new if (tenant, stored[at][0]) not in queued]):
                     # What a document has fired in an earlier release must not fire again.
                     broker.joins.use_clock(stored[0][0] > self._last_before_upgrade)
                     try:

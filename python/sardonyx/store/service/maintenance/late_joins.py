@@ -1,9 +1,9 @@
-"""`LateJoins`: the documents of pipelines that a replay of the joins needs, although they may have expired."""
+"""`LateJoins`: the queued documents that a replay of the joins needs, although they may have expired."""
 
 from __future__ import annotations
 
 import threading
-from collections.abc import Container
+from collections.abc import Container, Iterable
 
 import sqlalchemy as sa
 
@@ -16,7 +16,7 @@ __all__ = ["LateJoins"]
 class LateJoins:
     """Tracks the documents that are already stored when it is created, and are joined later. Thread-safe.
 
-    A pipeline's document may wait for the joins beyond its `keep_days`, and its number does not show whether a snapshot
+    A queued document may wait for the joins beyond its `keep_days`, and its number does not show whether a snapshot
     of the joins covers it. So create this object before the snapshot, and delete none of its `documents`.
     """
 
@@ -26,8 +26,16 @@ class LateJoins:
         self.last_document = last_document(store)
         """Documents with greater numbers are not tracked."""
         with store.reading() as connection:
-            first = connection.scalar(sa.select(sa.func.min(tables.pipeline_document.c.document)))
-        self.has_pipeline_documents = first is not None
+            queues = (tables.pipeline_document, tables.join_queue)
+            firsts = [connection.scalar(sa.select(sa.func.min(queue.c.document))) for queue in queues]
+        self.has_queued_documents = any(first is not None for first in firsts)
+
+    def fall_back_to(self, snapshots: Iterable[tuple[int, int]]) -> None:
+        """If the snapshot has failed, go by the earlier ones, each given by its last document and its last advance."""
+        with self._reading:
+            for document, advance in snapshots:
+                self.last_document = min(self.last_document, document)
+                self._last_advance = min(self._last_advance, advance)
 
     def documents(self) -> Container[int]:
         """The numbers of the tracked documents that have been joined by now."""

@@ -177,6 +177,7 @@ def _delete_documents(
         )
 
     needed = [*map(has_row, _UNFINISHED), has_row(tables.pipeline_document, _unjoined.source_id.is_not(None))]
+    needed.append(has_row(tables.join_queue, tables.join_queue.c.stream.is_not(None)))
     to_endpoint = _told.endpoint == _endpoint.endpoint_id
     if keeps_undelivered:
         waits = has_row(tables.notification, _told.number > sa.func.coalesce(_endpoint.cursor, 0))

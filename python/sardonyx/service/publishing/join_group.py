@@ -1,0 +1,92 @@
+"""`JoinGroup`: prepares the joins for the documents of one transaction."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Sequence
+
+from sardonyx.joins.progress import InputProgress
+from sardonyx.model import Document
+from sardonyx.service.publishing.deadlines import Deadlines
+from sardonyx.service.publishing.inputs import Arrivals
+from sardonyx.service.publishing.pacing import Pacing
+from sardonyx.service.publishing.tenant_joins import Routes
+from sardonyx.service.publishing.timekeeper import Timekeeper
+from sardonyx.store.documents import key
+from sardonyx.store.join_advances import Advance
+from sardonyx.store.matching import Matches
+from sardonyx.store.publishing import Transaction
+from sardonyx.store.service.join_queue import Entry
+
+__all__ = ["JoinGroup"]
+
+
+class JoinGroup:
+    """Sets aside the documents that must wait, and tells each owner's joins the progress of their inputs.
+
+    For the publishing thread.
+    """
+
+    def __init__(self, deadlines: Deadlines, timekeeper: Timekeeper, pacing: Pacing, arrivals: Arrivals) -> None:
+        self._deadlines, self._timekeeper, self._pacing, self._arrivals = deadlines, timekeeper, pacing, arrivals
+        self._told: set[str] = set()
+        self._unlogged: list[Advance] = []
+        self._waiting: dict[str, dict[tuple[str, str], Entry]] = {}
+        """By owner, and by stream and id, the documents that are set aside. `write` gives them their numbers."""
+        self._first_us: dict[str, dict[str, int]] = {}
+        """By owner and stream, the earliest time among them."""
+        self.has_postponed = False
+        """Whether the last matches have left documents for the next call of the matcher."""
+
+    def set_aside(self, owner: str, documents: Sequence[Document]) -> None:
+        """Choose the documents that wait for an owner's joins. `tell` must follow before these get the others."""
+        for position, time_us in self._pacing.must_wait(owner, documents, self._arrivals, self._holds(owner)).items():
+            document, first_us = documents[position], self._first_us.setdefault(owner, {})
+            entry = Entry(time_us, 0, document.stream or "", len(document.payload or b""))
+            self._waiting.setdefault(owner, {})[key(document)] = entry
+            first_us[entry.stream] = min(time_us, first_us.get(entry.stream, time_us))
+            self._told.discard(owner)
+
+    def has_waiting(self, owner: str) -> bool:
+        """Whether any document is set aside for an owner."""
+        return owner in self._waiting
+
+    def is_waiting(self, owner: str, document: Document) -> bool:
+        """Whether a document is set aside for an owner."""
+        return owner in self._waiting and key(document) in self._waiting[owner]
+
+    def admit(self, documents: Sequence[Document], routes: Routes) -> Routes:
+        """`set_aside` and `tell`, given by owner the positions of its documents. Returns the positions to join now."""
+        admitted = dict(routes)
+        for owner, positions in routes.items():
+            self.set_aside(owner, [documents[position] for position in positions])
+            if self.has_waiting(owner):
+                admitted[owner] = [at for at in positions if not self.is_waiting(owner, documents[at])]
+        self.tell(routes)
+        return admitted
+
+    def _holds(self, owner: str) -> list[InputProgress]:
+        return [InputProgress(stream, time_us) for stream, time_us in self._first_us.get(owner, {}).items()]
+
+    def tell(self, owners: Collection[str]) -> None:
+        """Report the progress of their inputs to those of some owners' joins that do not have it yet."""
+        for owner in owners:
+            if owner not in self._told:
+                self._told.add(owner)
+                inputs = self._timekeeper.progress_for(owner, self._arrivals) + self._holds(owner)
+                self._unlogged += self._deadlines.report_progress(owner, inputs)
+
+    def logged_with(self, matches: Matches) -> Matches:
+        """Add the reports since the last call to the matches that have followed them."""
+        self.has_postponed = matches.postponed > 0
+        if self._unlogged:
+            matches.advances, self._unlogged = [*self._unlogged, *matches.advances], []
+        return matches
+
+    def write(self, transaction: Transaction, stored: Iterable[tuple[tuple[str, str], int]]) -> None:
+        """Queue what was set aside among the documents that the transaction completes, given by key and number."""
+        numbers = dict(stored) if self._waiting else {}
+        for owner, waiting in self._waiting.items():
+            if entries := [
+                entry._replace(document=numbers[name]) for name, entry in waiting.items() if name in numbers
+            ]:
+                self._timekeeper.queues.add(transaction, owner, entries)

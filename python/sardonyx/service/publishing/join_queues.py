@@ -1,0 +1,94 @@
+"""`JoinQueues`: for each owner of joins, the documents that wait in the store instead of the join state."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from sardonyx.joins.engine import StreamSet
+from sardonyx.joins.progress import InputProgress
+from sardonyx.store import Store
+from sardonyx.store.publishing import Transaction
+from sardonyx.store.service import join_queue
+from sardonyx.store.service.join_queue import Entry, Summary
+from sardonyx.store.service.join_state import tenant_key
+
+__all__ = ["JoinQueues"]
+
+
+class JoinQueues:
+    """Writes the queues, and keeps a summary of them in memory. For the publishing thread, unless stated.
+
+    An owner is named by the prefix of its ids. Each stream of a queue is one more input of that owner's joins.
+    """
+
+    def __init__(self, store: Store) -> None:
+        self._store = store
+        self._summaries: dict[str, Mapping[str, Summary]] = {}
+        """By owner and stream. An owner's mapping is replaced whole, since other threads read it."""
+        self._is_outdated = True
+
+    def invalidate(self) -> None:
+        """Note that the summary may differ from the store, as it does after a failed transaction."""
+        self._is_outdated = True
+
+    def repair(self) -> None:
+        """Read the summary again if it is outdated."""
+        if self._is_outdated:
+            loaded: dict[str, dict[str, Summary]] = {}
+            for (tenant, stream), summary in join_queue.summaries(self._store).items():
+                loaded.setdefault(tenant and f"@{tenant}:", {})[stream] = summary
+            self._summaries, self._is_outdated = dict(loaded), False
+
+    def owners(self) -> list[str]:
+        """The owners that have waiting documents. Thread-safe."""
+        return list(self._summaries)
+
+    def of(self, owner: str) -> Mapping[str, Summary]:
+        """What waits for an owner's joins, by stream. Thread-safe."""
+        return self._summaries.get(owner, {})
+
+    def payload_bytes(self, owner: str | None = None) -> int:
+        """The size of an owner's queue, or of all queues. Thread-safe."""
+        owners = self.owners() if owner is None else [owner]
+        return sum(summary.payload_bytes for name in owners for summary in self.of(name).values())
+
+    def progress(self, owner: str) -> list[InputProgress]:
+        """The holds that keep an owner's waiting documents from becoming late."""
+        return [InputProgress(stream, summary.first_us) for stream, summary in self.of(owner).items()]
+
+    def with_waiting(self, owner: str, stream_set: StreamSet) -> StreamSet:
+        """A stream set with the clock that it would have if no document waited.
+
+        The progress of a caught-up input follows that clock, and so passes the documents that were stored before.
+        """
+        times_us = [summary.last_us for stream, summary in self.of(owner).items() if stream_set.reads(stream)]
+        if times_us and (stream_set.clock_us is None or stream_set.clock_us < max(times_us)):
+            return stream_set._replace(clock_us=max(times_us))
+        return stream_set
+
+    def add(self, transaction: Transaction, owner: str, entries: Sequence[Entry]) -> None:
+        """Queue documents. If the transaction fails, call `invalidate`."""
+        join_queue.add(transaction.connection, tenant_key(owner), entries)
+        summaries = dict(self.of(owner))
+        for time_us, _, stream, size in entries:
+            first_us, last_us, total = summaries.get(stream, (time_us, time_us, 0))
+            summaries[stream] = Summary(min(first_us, time_us), max(last_us, time_us), total + size)
+        self._summaries[owner] = summaries
+
+    def remove(self, transaction: Transaction, owner: str, entries: Sequence[Entry]) -> None:
+        """Take joined documents out of a queue. If the transaction fails, call `invalidate`."""
+        connection, tenant, summaries = transaction.connection, tenant_key(owner), dict(self.of(owner))
+        join_queue.mark_joined(connection, tenant, [entry.document for entry in entries])
+        for stream in {entry.stream for entry in entries}:
+            _, last_us, total = summaries.pop(stream)
+            if remaining := join_queue.earliest(connection, tenant, {stream: last_us}, 1):
+                joined_bytes = sum(entry.payload_bytes for entry in entries if entry.stream == stream)
+                summaries[stream] = Summary(remaining[0].time_us, last_us, total - joined_bytes)
+        del self._summaries[owner]  # so its next turn comes after those of the other owners
+        if summaries:
+            self._summaries[owner] = summaries
+
+    def discard(self, owner: str) -> None:
+        """Empty the queue of an owner that has no joins any more."""
+        join_queue.discard(self._store, tenant_key(owner))
+        del self._summaries[owner]

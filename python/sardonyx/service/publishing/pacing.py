@@ -1,0 +1,226 @@
+"""`Pacing`: decides which documents wait in the `JoinQueues`, and when the joins get them.
+
+A document that is ahead of a hold cannot expire. It is still joined at once while the state is small, so that its pairs
+are not delayed. Otherwise it waits until the hold has reached it, which merges the inputs by event time.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from datetime import UTC, datetime
+from functools import cache
+from itertools import accumulate
+from typing import NamedTuple
+
+from sardonyx.joins.engine import JoinEngine, StreamSet
+from sardonyx.joins.extraction import stated_times
+from sardonyx.joins.progress import InputProgress
+from sardonyx.model import Document, to_microseconds
+from sardonyx.publishing.identity import backlog_of
+from sardonyx.service.publishing.conditions import Conditions
+from sardonyx.service.publishing.deadlines import Deadlines
+from sardonyx.service.publishing.inputs import Arrivals
+from sardonyx.service.publishing.timekeeper import Timekeeper
+from sardonyx.service.settings import ServiceSettings
+from sardonyx.store import Store
+from sardonyx.store.reading import history
+from sardonyx.store.service import join_queue
+from sardonyx.store.service.join_queue import Entry
+from sardonyx.store.service.join_state import tenant_key
+
+__all__ = ["Pacing"]
+
+_SMALL_BYTES = 2**20
+"""While an input reads a backlog, a larger state gets no documents that are ahead of that input."""
+_PAGE_ROWS, _PAGE_BYTES = 500, 2 * 2**20
+"""The most documents that leave a queue in one transaction, and their `_estimated_bytes`."""
+_NEVER_US, _FOREVER_US = -(2**62), 2**62
+_OVERFLOW = (
+    "The documents that wait for a slower source exceed join_queue_bytes ({:,}), so the earliest are joined without "
+    "waiting. If they fill the join state, notifications are marked as uncertain, and documents get dead letters. "
+    "Repair that source, or have the operator raise the setting"
+)
+
+
+class _Marks(NamedTuple):
+    """The sizes of a state from which documents wait."""
+
+    for_backlogs: int
+    """For inputs that read a backlog."""
+    for_all: int
+    """Also for inputs that are quiet, seldom polled or failing."""
+
+
+class _Usage(NamedTuple):
+    """Samples of the size of a state. A sample is settled once all inputs have caught up after it was taken."""
+
+    settled_bytes: int
+    sampled_bytes: int
+    sampled_at: datetime
+
+
+class Pacing:
+    """For the publishing thread. An owner is named by the prefix of its ids."""
+
+    def __init__(
+        self, store: Store, settings: ServiceSettings, deadlines: Deadlines, timekeeper: Timekeeper,
+        conditions: Conditions,
+    ) -> None:  # fmt: skip
+        self._store, self._settings, self._conditions = store, settings, conditions
+        self._deadlines, self._timekeeper, self._queues = deadlines, timekeeper, timekeeper.queues
+        self._usage: dict[str, _Usage] = {}
+        self._are_tenants_crowded = False
+        """Whether the states of all tenants together are close to `state_bytes`."""
+        self._overflowed: set[str] = set()
+        """The owners whose queue has exceeded its bound since it was last empty."""
+
+    def start(self, now: datetime) -> None:
+        """Take the restored states as settled, unless documents wait for them."""
+        sizes = {owner: _size(engine) for owner, engine in self._deadlines.engines() if not self._queues.of(owner)}
+        self._usage = {owner: _Usage(size, size, now) for owner, size in sizes.items()}
+
+    def tick(self, now: datetime) -> None:
+        """After a tick of the `Timekeeper`: sample the sizes of the states."""
+        sizes = {owner: _size(engine) for owner, engine in self._deadlines.engines()}
+        self._usage = {owner: self._usage.get(owner) or _Usage(0, size, now) for owner, size in sizes.items()}
+        for owner, usage in self._usage.items():
+            if self._timekeeper.has_read_past(owner, usage.sampled_at):
+                self._usage[owner] = _Usage(min(usage.sampled_bytes, sizes[owner]), sizes[owner], now)
+        tenant_bytes = sum(size for owner, size in sizes.items() if owner)
+        self._are_tenants_crowded = tenant_bytes > self._settings.broker.joins.state_bytes * 3 // 4
+        self._overflowed.intersection_update(self._queues.owners())
+
+    def is_overflowing(self, owner: str) -> bool:
+        """Whether an owner's queue exceeds its bound."""
+        return self._queues.payload_bytes(owner) > self._settings.join_queue_bytes
+
+    def is_excused(self, owner: str) -> bool:
+        """Whether a backlog, and not the owner's windows, may be what fills its state."""
+        return owner in self._overflowed or (bool(self._queues.of(owner)) and self._timekeeper.has_backlog(owner))
+
+    def _marks(self, owner: str, engine: JoinEngine) -> _Marks:
+        """Documents that are ahead may take half of the room that is usually free; the input behind needs the rest."""
+        if owner and self._are_tenants_crowded:
+            return _Marks(0, 0)
+        limit, usage = engine.settings["state_bytes"], self._usage.get(owner)
+        settled_bytes = 0 if usage is None else usage.settled_bytes
+        return _Marks(min(limit // 8, _SMALL_BYTES), min((limit + settled_bytes) // 2, limit * 3 // 4))
+
+    def must_wait(
+        self, owner: str, documents: Sequence[Document], arrivals: Arrivals, queued: Sequence[InputProgress]
+    ) -> dict[int, int]:
+        """By position, the event times of those new documents that an owner's joins must not get yet.
+
+        `queued` are the holds of the documents that the open transaction has already chosen to wait.
+        """
+        timekeeper, queued = self._timekeeper, [*queued, *self._queues.progress(owner)]
+        if not (timekeeper.has_inputs or queued) or (engine := self._deadlines.engine(owner)) is None:
+            return {}
+        size, marks = _size(engine), self._marks(owner, engine)
+        costs = [_estimated_bytes(len(document.payload or b"")) for document in documents]
+        has_backlog = timekeeper.has_backlog(owner)
+        if not queued and size + sum(costs) < (marks.for_backlogs if has_backlog else marks.for_all):
+            return {}
+        if has_backlog and size >= marks.for_backlogs:
+            timekeeper.follow_backlog(owner)
+        if not (timekeeper.is_started and self._settings.join_queue_bytes):
+            return {}
+        stream_sets = engine.stream_sets()
+        reports = (queued, timekeeper.backlog_progress(owner, arrivals), timekeeper.source_progress(owner, arrivals))
+        holds_of = cache(lambda stream: [_hold_us(stream, stream_sets, report) for report in reports])
+        waiting = {}
+        for position, time_us in self._event_times(documents) if any(reports) else ():
+            queue_us, backlog_us, source_us = holds_of(documents[position].stream or "")
+            if (
+                time_us >= queue_us
+                or (time_us > backlog_us and size >= marks.for_backlogs)
+                or (time_us > source_us and size >= marks.for_all)
+            ):
+                waiting[position] = time_us
+            elif time_us > source_us:
+                size += costs[position]
+        return waiting
+
+    def _event_times(self, documents: Sequence[Document]) -> list[tuple[int, int]]:
+        """The positions and times of the documents whose results do not depend on when they are joined.
+
+        That excludes undated documents, timestamps in the future, and a first poll that must not notify.
+        """
+        dated, now_us = set(self._timekeeper.pauses.dated), to_microseconds(datetime.now(UTC))
+        return [
+            (position, time_us)
+            for position, time_us in sorted(stated_times(self._settings.broker, documents).items())
+            if time_us <= now_us and (documents[position].stream or "") in dated and not backlog_of(documents[position])
+        ]
+
+    def next_page(self, owner: str) -> list[tuple[Entry, Document]]:
+        """The earliest of an owner's waiting documents that its joins can get now, sorted by time."""
+        if not self._queues.of(owner):
+            return []
+        if (engine := self._deadlines.engine(owner)) is None:
+            self._queues.discard(owner)
+            return []
+        if self.is_overflowing(owner) and owner not in self._overflowed:
+            self._overflowed.add(owner)
+            self._conditions.about(owner).event("join-queue-full", _OVERFLOW.format(self._settings.join_queue_bytes))
+        if not (until_us := self._releasable(owner, engine)):
+            return []
+        page_bytes = min(engine.settings["state_bytes"] // 8, _PAGE_BYTES)
+        with self._store.reading() as connection:
+            entries = join_queue.earliest(connection, tenant_key(owner), until_us, _PAGE_ROWS)
+            totals = list(accumulate(_estimated_bytes(entry.payload_bytes) for entry in entries))
+            del entries[max(bisect_right(totals, page_bytes), 1) :]
+            documents = dict(history.documents_in(connection, [entry.document for entry in entries]))
+        if not documents:  # another program has deleted them
+            self._queues.invalidate()
+        self._timekeeper.follow_backlog(owner)
+        return [(entry, documents[entry.document]) for entry in entries if entry.document in documents]
+
+    def _releasable(self, owner: str, engine: JoinEngine) -> dict[str, int]:
+        """For each stream whose first waiting document can be joined, the time up to which its documents can."""
+        queue, size, marks = self._queues.of(owner), _size(engine), self._marks(owner, engine)
+        arrivals = Arrivals(queue.keys(), max(summary.last_us for summary in queue.values()))
+        if size < marks.for_backlogs or self.is_overflowing(owner):
+            report = []
+        elif size < marks.for_all:
+            report = self._timekeeper.backlog_progress(owner, arrivals)
+        else:
+            report = self._timekeeper.source_progress(owner, arrivals)
+        first_us = {stream: summary.first_us for stream, summary in queue.items()}
+        until_us = _with_blocked_streams(first_us, engine.stream_sets(), report)
+        return {stream: time_us for stream, time_us in until_us.items() if first_us[stream] <= time_us}
+
+
+def _size(engine: JoinEngine) -> int:
+    return engine.stats()["join_state_bytes"]
+
+
+def _estimated_bytes(payload_bytes: int) -> int:
+    """A generous guess of what a document adds to a state. The state is measured again after each batch."""
+    return 4 * payload_bytes + 1024
+
+
+def _hold_us(stream: str, stream_sets: Iterable[StreamSet], report: Collection[InputProgress]) -> int:
+    """The least progress of the inputs that hold a join which reads a stream."""
+    readers = (stream_set for stream_set in stream_sets if stream_set.reads(stream))
+    holds = (hold for reader in readers for hold in report if hold.holds and reader.reads(hold.stream))
+    return min((_NEVER_US if hold.read_up_to_us is None else hold.read_up_to_us for hold in holds), default=_FOREVER_US)
+
+
+def _with_blocked_streams(
+    first_us: Mapping[str, int], stream_sets: Sequence[StreamSet], report: Sequence[InputProgress]
+) -> dict[str, int]:
+    """The hold of each waiting stream, given its first time. Documents that stay in the queue hold their partners too.
+
+    >>> stream_sets = [StreamSet(0, streams, None, None, None, False) for streams in (["a", "b"], ["b", "c"])]
+    >>> _with_blocked_streams({"b": 20, "c": 15}, stream_sets, [InputProgress("a", 10)])
+    {'b': 10, 'c': 20}
+    """
+    until_us = dict.fromkeys(first_us, _FOREVER_US)
+    while True:
+        blocked = [InputProgress(stream, max(time_us, first_us[stream])) for stream, time_us in until_us.items()]
+        lowered = {stream: _hold_us(stream, stream_sets, [*report, *blocked]) for stream in first_us}
+        if lowered == until_us:
+            return until_us
+        until_us = lowered

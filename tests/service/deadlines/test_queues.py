@@ -1,0 +1,203 @@
+"""Documents that are ahead of a slower input wait in the store, so that a backlog does not fill the join state."""
+
+from dataclasses import replace
+from datetime import timedelta
+
+import pytest
+
+from sardonyx import Broker, Document, Subscription
+from sardonyx.service.publishing.join_queues import JoinQueues
+from sardonyx.store.service.join_state import JoinMemory
+from sardonyx.store.service.maintenance import retention
+from tests.service.conftest import stop_jobs
+from tests.service.deadlines.conftest import (
+    GRACE,
+    SPENT,
+    UNSHIPPED,
+    Rig,
+    at,
+    for_both_owners,
+    on_both,
+    order,
+    payment,
+    ship,
+)
+from tests.service.deadlines.inputs import SHIPPED, Feed, kinds, rebuild, start, take_over
+
+LIMIT = 400_000
+"""Half of the orders would fill it, and one window has three."""
+ORDERS = [replace(order(n, 30 * n), payload=f"<order><id>{n}</id>{f'{n:02}' * 10_000}</order>") for n in range(40)]
+SHIPS = [*(ship(n, 30 * n + 5) for n in range(40) if n % 10), ship("last", 2000)]
+UNANSWERED = ["o0", "o10", "o20", "o30"]
+QUERIES = {"watch": UNSHIPPED, "shipped": SHIPPED}
+
+
+def set_up(rig, tenant=None, **settings):
+    shop, depot = Feed(rig, "shop"), Feed(rig, "depot")
+    broker = {"notification_ids": "without_stream", "joins": {} if tenant else {"state_bytes": LIMIT}}
+    start(rig, shop, depot, broker=broker, **settings)
+    rig.become(tenant, join_state_bytes=LIMIT)
+    for name, query in QUERIES.items():
+        rig.subscribe(query, name)
+    return shop, depot
+
+
+def queued_bytes(rig):
+    return rig.service.stages.publishing.timekeeper.queues.payload_bytes()
+
+
+def conditions(rig):
+    found = rig.service.stages.publishing.conditions.of(rig.account.scope.prefix, "")
+    return {key.kind for key in found}
+
+
+def catch_up(rig, *feeds):
+    rig.idle(18 + GRACE, lambda: [feed.poll() for feed in feeds])
+
+
+def assert_as_if_sorted(rig, refused=()):
+    broker = Broker()
+    broker.register_many([(rig.account.scope.prefix + name, query, "xscl") for name, query in QUERIES.items()])
+    expected = broker.publish_many(sorted(ORDERS + SHIPS, key=lambda document: document.timestamp)).notifications
+    told = rig.told() + rig.told("shipped")
+    assert sorted(row.notification_id for row in told) == sorted(row.notification_id for row in expected)
+    assert {row.details.uncertainty for row in rig.told()} == {None}
+    assert [letter.document_id for letter in rig.service.dead_letters()] == list(refused)
+    assert (len(told), queued_bytes(rig)) == (40, 0)
+
+
+@pytest.mark.parametrize(
+    ("rig", "tenant", "end"),
+    [
+        ("sqlite", None, Rig.crash),
+        ("sqlite", "acme", rebuild),
+        ("postgresql", "acme", take_over),
+    ],
+    indirect=["rig"],
+)
+def test_a_backlog_gives_the_notifications_of_the_sorted_documents_through_a_restart(rig, tenant, end):
+    shop, depot = set_up(rig, tenant)
+    rig.account.register(Subscription("orders", "/order", stream="shop"))
+    shop.poll(*ORDERS)
+    assert len(rig.told("orders")) == 40
+    depot.poll(*SHIPS[:10])
+    rig.idle(0)
+    assert len(rig.told("shipped")) == 10
+    assert (waiting := queued_bytes(rig)) > 0
+    end(rig)
+    start(rig, shop, depot)
+    assert queued_bytes(rig) == waiting
+    depot.poll(*SHIPS[10:])
+    catch_up(rig, shop, depot)
+    assert_as_if_sorted(rig)
+    assert len(rig.told("orders")) == 40
+
+
+def test_waiting_documents_outlast_retention_an_edit_and_a_failed_transaction(rig, monkeypatch):
+    shop, depot = set_up(rig, "acme")
+    shop.poll(*ORDERS, Document("broken", "<order>", "shop", at(1500)))
+    rig.subscribe(SHIPPED.replace("1 min", "2 min"), "added")
+    retention.delete_old(rig.service.store, {"shop": 1}, rig.clock.now() + timedelta(days=2), {})
+    assert 30 < len(kept := rig.service.documents(stream="shop")) < 40
+    depot.poll(*SHIPS)
+    remove = JoinQueues.remove
+
+    def fail(*arguments):
+        remove(*arguments)
+        raise OSError("the disk fails")
+
+    with monkeypatch.context() as patch, pytest.raises(OSError, match="the disk fails"):
+        patch.setattr(JoinQueues, "remove", fail)
+        rig.idle(0)
+    catch_up(rig, shop, depot)
+    assert_as_if_sorted(rig, refused=["broken"])
+    assert len(rig.told("added")) == len({document.document_id for document in kept} - set(UNANSWERED))
+
+
+@pytest.mark.parametrize("is_up", [True, False])
+def test_a_quiet_or_failed_source_delays_no_pair_while_the_state_has_room(rig, is_up):
+    shop, depot = set_up(rig)
+    depot.is_up = is_up
+    shop.poll()
+    depot.poll()
+    rig.idle(2)
+    for number in range(1, 7):
+        rig.publish(ORDERS[number])
+        rig.publish(SHIPS[number - 1])
+        assert len(rig.told("shipped")) == number
+
+
+def test_the_queue_of_one_tenant_delays_no_other_and_goes_with_its_last_join(rig):
+    shop, depot = set_up(rig, "acme")
+    rig.become("large")
+    rig.subscribe(SHIPPED)
+    catch_up(rig, shop, depot)
+    rig.publish(*ORDERS, *SHIPS)
+    assert len(rig.told()) == 36
+    rig.become("acme")
+    rig.run(rig.service.report_conditions())
+    assert "joins-waiting" in conditions(rig)
+    for name in QUERIES:
+        rig.account.unregister(name)
+    rig.idle(0)
+    rig.run(rig.service.report_conditions())
+    assert (queued_bytes(rig), conditions(rig)) == (0, set())
+
+
+def test_the_wait_ends_when_the_slower_source_turns_out_to_be_empty(rig):
+    shop, depot = set_up(rig)
+    shop.poll(*ORDERS)
+    catch_up(rig, shop, depot)
+    assert (rig.absent(), kinds(rig), queued_bytes(rig)) == ([f"o{n}" for n in range(38)], [], 0)
+
+
+@on_both
+def test_an_absence_is_uncertain_if_its_request_was_waiting_when_the_join_was_added(rig):
+    shop, depot = set_up(rig)
+    shop.poll(*ORDERS[:6])
+    rig.subscribe(UNSHIPPED.replace("ship[", "approval["), "added")
+    catch_up(rig, shop, depot)
+    assert {row.details.outages[0].cause for row in rig.told("added")} == {"rebuilt"}
+    assert {row.details.outages for row in rig.told()} == {()}
+
+
+def test_a_full_queue_is_reported_and_suspends_no_join(rig):
+    shop, _ = set_up(rig, "acme", join_queue_bytes=50_000)
+    shop.poll(*(replace(document, timestamp=at(0)) for document in ORDERS))
+    rig.idle(0)
+    assert 0 < queued_bytes(rig) <= 50_000
+    assert "join-queue-full" in conditions(rig)
+    assert kinds(rig).count("state_limit") > 3
+    assert len(rig.service.stages.publishing.tenant_joins.extents("@acme:")) == 2
+
+
+def test_what_documents_have_made_due_behind_a_hold_does_not_wait_for_grace(rig):
+    start(rig, shop := Feed(rig, "shop"), broker={"joins": {"grace": "1 d"}})
+    rig.subscribe(f"{SPENT} QUIET{{c, 1 h}}")
+    rig.publish(payment("large", 2000, 0), payment("later", 1, 5))
+    rig.idle(9)
+    assert rig.absent() == []
+    rig.idle(9, shop.poll)
+    assert rig.absent() == ["large"]
+
+
+@for_both_owners
+def test_retention_keeps_the_documents_since_the_last_snapshot_if_the_next_one_fails(rig, tenant, monkeypatch):
+    def fail(*_):
+        raise OSError("the disk is full")
+
+    stop_jobs(monkeypatch, "retention", "following subscriptions")
+    rig.start(streams={"shop": {"keep_days": 1}, "depot": {"keep_days": 1}})
+    rig.become(tenant)
+    rig.subscribe()
+    rig.publish(order(1), order(2))
+    rig.service.stages.publishing.save_joins()
+    rig.publish(ship(1, 5))
+    with monkeypatch.context() as patch:
+        patch.setattr(JoinMemory, "_save", fail)
+        rig.run(rig.service._maintenance._delete_old(rig.clock.now() + timedelta(days=2), 60))
+    assert [document.document_id for document in rig.service.documents()] == ["s1"]
+    rig.crash()
+    rig.start()
+    rig.publish(ship(9, 1000))
+    assert rig.absent() == ["o2"]
