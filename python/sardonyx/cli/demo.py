@@ -89,9 +89,8 @@ def _show_marketplace() -> None:
     click.echo(f"{len(absences)} orders were not shipped")
 
     unshipped = {absence["document_id"] for absence in absences}
-    order = min(
-        (document for document in week if document.document_id in unshipped), key=lambda order: len(order.payload)
-    )
+    candidates = [document for document in week if document.document_id in unshipped]
+    order = min(candidates, key=lambda candidate: len(candidate.payload or b""))
     _show_order(order, [*notifications, *absences], described)
 
     _heading("Speed")
