@@ -14,6 +14,7 @@ from sardonyx.routing.kafka.catalog import Catalog
 from sardonyx.routing.kafka.control.upstream import Upstream
 from sardonyx.routing.progress_reports import LinkEnd, LinkReports, ProgressReport, report_name
 from tests.routing.kafka_sites import Sites, until
+from tests.support.kafka_transactions import Transactions
 
 NOON = datetime(2025, 5, 1, 12, tzinfo=UTC)
 
@@ -73,9 +74,10 @@ def progress_at(sites, worker, **joins):
     with closing(Upstream(settings, worker.control.reports, worker.control.sources)) as upstream:
         progress = SiteProgress(settings, upstream)
 
-        def after(taken, most=10**6):
+        def after(taken, most=10**6, is_hidden=False):
             starts = {one: dict.fromkeys(range(sites.partitions), 0) for one in inputs}
-            return progress.report(starts, {one: dict.fromkeys(starts[one], taken) for one in inputs}, most)
+            ends = {one: dict.fromkeys(starts[one], taken) for one in inputs}
+            return progress.report(starts, ends, most, inputs[:1] if is_hidden else ())
 
         yield after
 
@@ -131,6 +133,25 @@ def test_a_site_with_a_backlog_reports_where_that_begins(cluster, tmp_path, monk
         with sites.running("b"):
             wanted = [(None, to_microseconds(NOON + timedelta(minutes=3)), True)]
             until(lambda: after(0) == wanted, "the time of the first document that b has not routed")
+
+
+def test_an_open_transaction_holds_a_site_and_its_neighbour_at_the_hidden_records(cluster, tmp_path):
+    def begin(minute):
+        other.begin(headers={"timestamp": (moment := NOON + timedelta(minutes=minute)).isoformat()})
+        return None, to_microseconds(moment), True
+
+    sites = Sites(tmp_path, cluster[0], [("a", "b")])
+    other = Transactions(sites.admin, sites.settings["b"].topic("documents"))
+    first, second = begin(3), begin(4)
+    with sites.running("a", "b") as workers, progress_at(sites, workers["a"]) as after:
+        with progress_at(sites, workers["b"]) as after_here:
+            assert first in after_here(0, is_hidden=True)
+        until(lambda: after(1000) == [first], "the time of the first transaction")
+        other.end(commits=False)
+        until(lambda: after(1000) == [second], "the time of the second transaction")
+        other.end(commits=False)
+        ended_us = time.time_ns() // 1000
+        until(lambda: (after(1000)[0].read_up_to_us or 0) > ended_us, "the present")
 
 
 def test_a_backlog_has_the_times_that_joins_find_in_it(cluster, tmp_path):

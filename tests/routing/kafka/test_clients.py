@@ -10,6 +10,7 @@ import threading
 import uuid
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 from unittest.mock import Mock
@@ -33,6 +34,7 @@ from sardonyx.routing.kafka.data import links
 from sardonyx.routing.kafka.data.outbox import route
 from tests.service.conftest import make
 from tests.support.kafka_admin import Administrator, until
+from tests.support.kafka_transactions import Transactions
 from tests.support.servers.kafka import Line
 
 
@@ -157,6 +159,38 @@ def test_a_source_commits_past_markers_and_reports_one_lost_record(admin: Admini
         admin.expire(topic)
         reader.open()
     assert "up to 1 records were deleted" in caplog.text
+
+
+def test_a_source_is_complete_up_to_the_high_watermarks_it_has_reached(admin, topic, monkeypatch) -> None:
+    """Some transaction is open until the last step. The first one is aborted."""
+
+    def progress_at(minute: int, offset: int) -> list[int]:
+        nonlocal now
+        now, moments = now.replace(minute=minute), []
+
+        def has_reached() -> bool:
+            reader.take()
+            moments.append(reader.completed_until)
+            return reader.position[1] == {0: offset}
+
+        until(has_reached, f"the offset {offset}")
+        return [moment.minute for moment in moments if moment is not None][-1:]
+
+    monkeypatch.setattr("sardonyx.kafka.reader.CHECK_SECONDS", 0)
+    monkeypatch.setattr("sardonyx.kafka.reader._LEADER_SECONDS", 60)
+    now, other = datetime(2026, 5, 4, tzinfo=UTC), Transactions(admin, topic)
+    with closing(Reader(Connection(Cluster("main", admin.cluster)), topic, topic, lambda: now)) as reader:
+        reader.open()
+        assert (progress_at(0, 0), reader.caught_up_partitions) == ([0], [0])
+        other.begin()
+        admin.send(topic, [("reply", "<a/>")])
+        assert (progress_at(1, 0), reader.caught_up_partitions, reader.has_long_transaction) == ([], [], False)
+        until(lambda: progress_at(7, 0) == [] and reader.has_long_transaction, "the warning")
+        other.begin()
+        other.end(commits=False)
+        assert (progress_at(8, 2), reader.has_long_transaction) == ([7], False)
+        other.end()
+        assert progress_at(9, 5) == [9]
 
 
 def test_copied_client_settings_neither_skip_records_nor_stop_writers(admin: Administrator, topic: str) -> None:

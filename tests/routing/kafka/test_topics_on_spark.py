@@ -27,6 +27,7 @@ from sardonyx.store.service import kafka_offsets
 from tests.service.conftest import soon
 from tests.support.databases import sql
 from tests.support.kafka_admin import Administrator, until
+from tests.support.kafka_transactions import Transactions
 from tests.support.servers import kafka
 
 pytest.importorskip("pyspark")
@@ -64,10 +65,10 @@ class Setup:
     async def serving(self, runs_on: str = "spark") -> AsyncIterator[Service]:
         service = Service(self.settings(runs_on))
         await service.start()
-        (source,) = service.stages.supervisor.runners
+        sources = service.stages.supervisor.runners
         reading = asyncio.create_task(service.stages.supervisor.run())
         try:
-            await soon(lambda: runs_on == "service" or source.pipeline)
+            await soon(lambda: runs_on == "service" or all(source.pipeline for source in sources))
             yield service
         finally:
             reading.cancel()
@@ -248,6 +249,71 @@ async def test_transactions_deleted_records_and_a_new_topic(setup: Setup) -> Non
         setup.send("<a/>", partition=2)
         await setup.run()
         assert setup.told(service) == ["a:0-0", "a:0-5", "a:2-0"]
+
+
+@pytest.mark.parametrize("runs_on", ["service", "spark"])
+@on_event_loop
+async def test_absences_wait_for_an_open_transaction_but_not_for_ever(
+    setup: Setup, runs_on: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A transaction hides a reply, and from then on some transaction is always open. Each run is a new driver."""
+
+    async def read() -> None:
+        if runs_on == "spark":
+            await setup.run()
+        await asyncio.sleep(1)
+
+    monkeypatch.setattr("sardonyx.kafka.reader.CHECK_SECONDS", 0.2)
+    monkeypatch.setattr("sardonyx.service.sources.runner._RECOVERY_SECONDS", 0)
+    async with setup.serving() as service:
+        service.register(Subscription("late", "/a[id->x] NOT FOLLOWED BY{x = y, 2 s} /b[id->y]", "xscl"))
+        service.register(Subscription("last", "/a[id = 2]"))
+    for number, second in enumerate((0, 0, 60)):
+        setup.send(f"<a><id>{number}</id></a>", partition=1, second=second)
+    (other := Transactions(setup.admin, setup.topic)).begin()
+    setup.send("<b><id>0</id></b>", second=1)
+    async with setup.serving(runs_on) as service:
+        await read()
+        await soon(lambda: setup.told(service))
+        await read()
+        assert setup.told(service) == ["last:1-2"]
+        while "late:1-2" not in setup.told(service):
+            await asyncio.to_thread(other.begin)
+            await asyncio.to_thread(other.end, commits=False)
+            await read()
+        assert (setup.told(service), service.dead_letters()) == (["last:1-2", "late:1-1", "late:1-2"], [])
+
+
+@pytest.mark.parametrize(("bound", "value"), [("TURN_RECORDS", 2), ("TURN_BYTES", 8)])
+@on_event_loop
+async def test_topics_take_bounded_turns_within_one_batch_and_reports_name_them(
+    setup: Setup, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, bound: str, value: int
+) -> None:
+    class Recording(InProcess):
+        def run(self, task: Any, shares: Sequence[Any]) -> Any:
+            outcomes = super().run(task, shares)
+            turns.append([outcome.counts.documents for outcome in outcomes])
+            return outcomes
+
+    turns: list[list[int]] = []
+    monkeypatch.setattr(ranges, "_RECORDS", 1)
+    monkeypatch.setattr(f"sardonyx.spark.publishing.topic_task.{bound}", value)
+    monkeypatch.setattr("sardonyx.spark.publishing.topics.SparkExecutors", lambda _: Recording())
+    monkeypatch.setattr("sardonyx.spark.local_session", Mock())
+    setup.admin.create(quiet := f"{setup.topic}-quiet")
+    sources = [{"kafka": "main", "topic": name, "group": name, "runs_on": "spark"} for name in (setup.topic, quiet)]
+    setup.rules = {"sources": sources}
+    settings = {"store": setup.settings().store, "kafka": {"main": setup.admin.cluster}, "streams": {"s": setup.rules}}
+    (file := tmp_path / "service.yaml").write_text(yaml.safe_dump(settings))
+    async with setup.serving() as service:
+        service.register(Subscription("a", "/a"))
+        setup.send(*["<a/>"] * 4)
+        setup.send(*["<a/>"] * 3, partition=1)
+        options = ["--service", str(file), "--trigger", "available_now", "--connections", "2"]
+        result = CliRunner().invoke(main, ["run", *options])
+        assert f"topic {setup.topic} (stream s), batch 0: 7 documents" in result.output
+        assert (turns, len(set(setup.told(service)))) == ([[2], [2], [2], [1]], 7)
+        assert sql(settings["store"], "SELECT max(batches) FROM sardonyx_pipeline")[0][0] == 1
 
 
 @on_event_loop
