@@ -1,7 +1,10 @@
 """Rules about invoices: the clock of their stream, and payments that come early."""
 
+import json
 from copy import copy
 
+from sardonyx import Subscription
+from sardonyx.inputs.columns import FEW_DOCUMENTS
 from sardonyx.profiles import Profile
 from tests.console.forms import Form
 from tests.service.added_feeds.conftest import add, polled, site, until, web
@@ -28,6 +31,10 @@ def test_an_early_payment_counts_and_a_saved_rule_keeps_its_query(site):
     form = Form(user, "/alerts/new?kind=absence&stream=invoices").send(reply_stream="payments").send(**UNPAID)
     assert "within 5 days or up to 5 days before" in form.text()
     assert "must be 0 or more" in copy(form).send(earlier="-1").text()
+    following = Form(user, "/alerts/new?kind=absence&stream=payments").send(reply_stream="payments")
+    assert "0 s TO 5 d" in following.send(**UNPAID | {"key": "invoice"}).query
+    tenant = site.tenant("acme", ["invoices", "payments"])  # whose windows may last 7 days
+    Form(tenant, "/alerts/new?kind=absence&stream=invoices").send(reply_stream="payments").save(**UNPAID)
     for name, earlier, window in (
         ("new", "", "-5 d TO 5 d"),
         ("long", "9", "-9 d TO 5 d"),
@@ -73,6 +80,30 @@ def test_the_form_and_the_notice_name_the_setting_until_it_is_set(site, tmp_path
     user = site.start(streams={"invoices": stream | {"clock": "arrival"}})
     form = Form(user, total).send(**counting)
     assert (form.text(WARNING), "would have given 1 notification" in form.text()) == ("", True)
+
+
+def test_the_form_warns_of_other_profiles_once_their_dates_are_out_of_order(site, tmp_path):
+    (inbox := tmp_path / "inbox").mkdir()
+    user = site.start(streams={"alerts": {"profile": "cap", "sources": [{"folder": inbox}]}})
+    for day, is_warned in ((1, False), (3, False), (2, True)):
+        user.ok("POST", f"/v1/streams/alerts/documents?timestamp=2025-05-0{day}T00:00:00Z", f"<a>{day}</a>")
+        assert ("clock: arrival" in Form(user, "/alerts/new?kind=total&stream=alerts").text(WARNING)) == is_warned
+
+
+def test_a_large_upload_and_a_withheld_backlog_are_timed_by_arrival(site, web):
+    user = site.start(streams={"invoices": {"profile": "ubl", "clock": "arrival"}})
+    site.service.register(Subscription("unpaid", "invoices/*->a NOT FOLLOWED BY{1 d} payments/*->b", "xscl"))
+    lines = (
+        json.dumps({"payload": invoice(number, 1), "timestamp": f"{2025 - number}-05-01T00:00:00Z"})
+        for number in range(FEW_DOCUMENTS)
+    )
+    headers = {"Content-Type": "application/x-ndjson"}
+    user.ok("POST", "/v1/streams/invoices/documents", "\n".join(lines), headers=headers)
+    assert (site.service.pending("unpaid").open, user.get("/v1/dead-letters")) == (FEW_DOCUMENTS, [])
+
+    web.put("/old", invoice("old", 1))
+    user.ok("POST", "/v1/sources", {"url": f"{web.url}/old", "stream": "invoices", "notify_backlog": False})
+    until(lambda: "they count towards totals" in user.get("/notices"))
 
 
 def test_only_the_consoles_new_streams_of_business_documents_get_the_arrival_clock(site, web):

@@ -171,10 +171,11 @@ class RuleForm:
     def awaits_payment(self) -> bool:
         """Whether the requests are invoices or the replies are payments. An invoice may be paid before it arrives.
 
-        Other keys, such as the name of a device, recur, so an earlier reply could hide a real absence.
+        Other keys, such as the name of a device, recur, so an earlier reply could hide a real absence. So do the keys
+        of a rule that waits for the next invoice or the next payment.
         """
-        is_invoice = "invoice" in label_of(self.fields.documents.root).lower()
-        return is_invoice or "payment" in label_of(self.fields.replies.root).lower()
+        request, reply = (label_of(side.root).lower() for side in (self.fields.documents, self.fields.replies))
+        return request != reply and ("invoice" in request or "payment" in reply)
 
     @property
     def is_about_articles(self) -> bool:
