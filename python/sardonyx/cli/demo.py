@@ -95,7 +95,7 @@ def _show_marketplace() -> None:
 
     _heading("Speed")
     rate = sum(map(len, days[1:])) / sum(seconds[1:])
-    click.echo(f"  {rate:,.0f} documents a second, each against all filters and transformations.")
+    click.echo(f"  {rate:,.0f} documents a second against all filters and transformations; half are tiny shipments.")
     click.echo("  That includes the cost of a Spark job for each day, but not Monday, when the workers started.")
     _heading("Try next (in a checkout, after: source .venv/bin/activate)")
     for step, purpose in _NEXT_STEPS.items():
