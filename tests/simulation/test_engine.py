@@ -6,8 +6,10 @@ from tests.simulation.cases import check_mixes, check_switch, each_switch
 from tests.support.simulator.runners.engine import EngineRunner
 from tests.support.simulator.scenario import SWITCHES
 
+SUPPORTED = [switch for switch in SWITCHES if switch not in EngineRunner.unsupported]
 
-@pytest.mark.parametrize("switch", each_switch("engine", SWITCHES))
+
+@pytest.mark.parametrize("switch", each_switch("engine", SUPPORTED))
 def test_one_switch(switch):
     check_switch(EngineRunner(), switch, range(3))
 

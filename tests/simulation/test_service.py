@@ -2,16 +2,17 @@
 
 import pytest
 
-from tests.simulation.cases import check_mixes, check_switch, each_switch
+from tests.simulation.cases import check_mixes, check_switch, check_together, each_switch, mix
 from tests.support.simulator.disturbances import DISTURBANCES
 from tests.support.simulator.runners.service import ServiceRunner
 
 SMALL, SEED = 30, 6
 """In the world of this size and seed, each switch can change an answer."""
-FEATURES = ("slow_clock", "fast_clock", "derived_streams", "marked_ties", "rules")
+FEATURES = ("slow_clock", "fast_clock", "derived_streams", "marked_ties", "rules", "business_dates")
+SUPPORTED = [switch for switch in (*DISTURBANCES, *FEATURES) if switch not in ServiceRunner.unsupported]
 
 
-@pytest.mark.parametrize("switch", each_switch("service", [*DISTURBANCES, *FEATURES]))
+@pytest.mark.parametrize("switch", each_switch("service", SUPPORTED))
 def test_one_switch(switch):
     check_switch(ServiceRunner(), switch, [SEED], SMALL)
 
@@ -21,11 +22,16 @@ def test_mixes():
 
 
 def test_a_crash_moves_no_due_time_of_a_join_that_names_no_stream():
-    check_mixes(ServiceRunner(), [436])
+    check_together(ServiceRunner(), mix(436, last="rules"), 436)
 
 
 def test_a_stream_with_a_slow_clock_keeps_no_quiet_period_of_other_streams():
-    check_mixes(ServiceRunner(), [9])
+    check_together(ServiceRunner(), mix(9, last="rules"), 9)
+
+
+@pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(2, 20))])
+def test_a_backlog_does_not_fill_a_tight_state(seed):
+    check_switch(ServiceRunner(), "tight_state", [seed], SMALL)
 
 
 @pytest.mark.soak

@@ -1,11 +1,14 @@
-"""The properties of time hold on Spark: in a pipeline, through the prefilter, for the service, and on a site."""
+"""The properties of time hold for every reader of Kafka: pipelines, users' jobs, the service and sites."""
 
 import pytest
 
 from tests.simulation.cases import check_mixes, check_switch, check_together, each_switch
 from tests.support.simulator.runners import cluster
 from tests.support.simulator.runners.grown import GrownRunner
+from tests.support.simulator.runners.matching_job import MatchingJobRunner
 from tests.support.simulator.runners.prefilter import PrefilterRunner
+from tests.support.simulator.runners.publishing_job import PublishingJobRunner
+from tests.support.simulator.runners.replay import KafkaRunner
 from tests.support.simulator.runners.site import SiteRunner
 from tests.support.simulator.runners.spark import SparkRunner
 
@@ -13,6 +16,7 @@ pytest.importorskip("pyspark")
 pytestmark = pytest.mark.timeout(900)
 
 SIZE, SEEDS = 30, 20
+BACKLOGS = ("unequal_density", "tight_state", "open_transactions")
 
 
 @pytest.fixture(scope="module")
@@ -28,8 +32,8 @@ def running():
 
 
 def soak_cases(runner_name, seeds=SEEDS):
-    """The switches of the runner's known faults, and the seeds of its mixes."""
-    return pytest.mark.parametrize("case", [*each_switch(runner_name), *range(seeds)])
+    """The switches of backlogs and of the runner's known faults, and the seeds of its mixes."""
+    return pytest.mark.parametrize("case", [*each_switch(runner_name, BACKLOGS), *range(seeds)])
 
 
 def check_case(runner, case):
@@ -78,3 +82,38 @@ def test_for_the_service(running, server, case):
 @soak_cases("site")
 def test_on_a_site(running, case):
     check_case(SiteRunner(running), case)
+
+
+@pytest.mark.spark
+@pytest.mark.soak
+@soak_cases("kafka", SEEDS // 2)
+def test_the_service_reads_kafka(running, case):
+    check_case(KafkaRunner(running), case)
+
+
+@pytest.mark.spark
+@pytest.mark.soak
+@soak_cases("match-records", SEEDS // 2)
+def test_a_job_matches_kafka_records(running, case):
+    check_case(MatchingJobRunner(running, names_columns=False), case)
+
+
+@pytest.mark.spark
+@pytest.mark.soak
+@soak_cases("match-columns", SEEDS // 2)
+def test_a_job_matches_named_columns(running, case):
+    check_case(MatchingJobRunner(running, names_columns=True), case)
+
+
+@pytest.mark.spark
+@pytest.mark.soak
+@soak_cases("publish-records", SEEDS // 5)
+def test_a_job_publishes_kafka_records(running, server, case):
+    check_case(PublishingJobRunner(running, server, names_columns=False), case)
+
+
+@pytest.mark.spark
+@pytest.mark.soak
+@soak_cases("publish-columns", SEEDS // 5)
+def test_a_job_publishes_named_columns(running, server, case):
+    check_case(PublishingJobRunner(running, server, names_columns=True), case)

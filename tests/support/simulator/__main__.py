@@ -10,7 +10,7 @@ from tests.support.simulator.runners import catalog
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("runner", choices=[*catalog.IN_PROCESS, *catalog.ON_CLUSTER])
+    parser.add_argument("runner", choices=[*catalog.IN_PROCESS, *catalog.ON_CLUSTER, *catalog.WITH_POSTGRESQL])
     parser.add_argument("seed", type=int)
     parser.add_argument("switches", nargs="*", help=", ".join(scenario.SWITCHES))
     parser.add_argument("--size", type=int, default=scenario.SIZE, help="about so many events")

@@ -7,7 +7,7 @@ from collections import Counter
 from dataclasses import dataclass
 
 from tests.support.simulator.disturbances import Backlog, Batching, Edit, Outage, Restart, Retry
-from tests.support.simulator.model import Event
+from tests.support.simulator.model import ARRIVAL_STREAMS, Event
 
 PROBE_SECONDS = 5
 """Without events, an empty batch comes so often."""
@@ -37,6 +37,7 @@ def steps(scenario):
         for retry in scenario.all(Retry):
             if retry.second == second and (events := reader.again(retry)):
                 yield reader.batch(second, events)
+        yield from (reader.batch(second, (event,)) for event in reader.arrivals(second))
         is_polled = batching is None or second % batching.interval == 0 or second == last
         while is_polled and (events := reader.take(second, batching)):
             yield reader.batch(second, events)
@@ -57,6 +58,13 @@ class _Reader:
         self._backlogs, self._outages = scenario.all(Backlog), scenario.all(Outage)
         self._unread = list(scenario.world.events)
         self._read = {each.name: [] for each in scenario.world.inputs}
+
+    def arrivals(self, second):
+        """Read the new events of the streams whose clock is arrival."""
+        events = [event for event in self._unread if event.stream in ARRIVAL_STREAMS and event.written == second]
+        for event in events:
+            self._unread.remove(event)
+        return events
 
     def take(self, second, batching):
         """Read the next batch."""

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from random import Random
 
 from tests.support.simulator import queries
-from tests.support.simulator.model import Query
+from tests.support.simulator.model import ARRIVAL_STREAMS, Query
 
 HOLD_TIMEOUT = 300
 
@@ -33,6 +33,15 @@ class Outage:
     input: str
     start: int
     end: int
+
+
+@dataclass(frozen=True)
+class OpenTransaction:
+    """Another producer writes to an input in a Kafka transaction, which hides all later records until the end."""
+
+    input: str
+    second: int
+    is_aborted: bool
 
 
 @dataclass(frozen=True)
@@ -67,11 +76,21 @@ def _span(random, world):
 
 
 def _input(random, world):
-    return random.choice([each.name for each in world.inputs] + ["shop", "depot"])
+    return random.choice([each.name for each in world.inputs if each.name not in ARRIVAL_STREAMS] + ["shop", "depot"])
 
 
 def _batches(random, world):
     return [Batching(random.choice((2, 7, 30)), random.choice((1, 3, 100)))]
+
+
+def _catching_up(random, world):
+    """Nothing is read until all is written, and then equally many events of each input at a time."""
+    return [Batching(3600, random.choice((4, 10, 30)))]
+
+
+def _open_transactions(random, world):
+    name = random.choice(("depot", _input(random, world)))
+    return [OpenTransaction(name, random.randint(0, world.end // 2), random.random() < 0.3)]
 
 
 def _backlogs(random, world):
@@ -99,6 +118,7 @@ def _edits(random, world):
 
 
 DISTURBANCES = {
+    "catching_up": _catching_up,
     "batches": _batches,
     "backlogs": _backlogs,
     "outages": _outages,
@@ -106,6 +126,7 @@ DISTURBANCES = {
     "retries": _retries,
     "restarts": _restarts,
     "edits": _edits,
+    "open_transactions": _open_transactions,
 }
 
 

@@ -10,9 +10,18 @@ GRACE = 10
 HORIZON = 70
 """So long after the last event, every window of every chain has ended."""
 
-CLOCK_SKEW = {"shop": 0, "depot": 0, "hosts": 0, "audit": 0, "archive": -2 * 86_400, "forecasts": 1800}
+ARRIVAL_STREAMS = ("invoices", "bank")
+"""The streams whose clock is arrival. Each has one input of its name, which is always read at once."""
+CLOCK_SKEW = {
+    **dict.fromkeys(("shop", "depot", "hosts", "audit", *ARRIVAL_STREAMS), 0),
+    "archive": -2 * 86_400,
+    "forecasts": 1800,
+}
 """The streams, and how far the clock of each is ahead of the true time."""
-TENANTS = {"acme": ("shop", "depot", "hosts"), "globex": ("shop", "depot", "hosts", "audit", "archive")}
+TENANTS = {
+    "acme": ("shop", "depot", "hosts", *ARRIVAL_STREAMS),
+    "globex": ("shop", "depot", "hosts", "audit", "archive"),
+}
 
 
 def moment(second):
@@ -63,7 +72,7 @@ class Query:
     def waits(self):
         """Whether its notifications depend on deadlines."""
         return self.producer is not None or any(
-            word in self.text for word in ("NEXT", "NOT FOLLOWED", "GROUP", "QUIET")
+            word in self.text for word in ("NEXT", "NOT FOLLOWED", "NOT PRECEDED", "GROUP", "QUIET")
         )
 
 
@@ -75,6 +84,13 @@ class World:
     inputs: tuple[Input, ...]
     events: tuple[Event, ...]
     queries: tuple[Query, ...]
+    state_bytes: int | None = None
+    """A limit that is enough for the windows, but not for all events."""
+
+    @property
+    def join_settings(self):
+        """The fields of `JoinSettings` that every runner gets."""
+        return {"lateness": f"{self.lateness} s"} | ({"state_bytes": self.state_bytes} if self.state_bytes else {})
 
     @property
     def end(self):

@@ -16,12 +16,14 @@ from tests.support.simulator.model import GRACE
 
 _US = 1_000_000
 _FOREVER_US = 10**18
+_PRECEDED_BY = re.compile(r"PRECEDED BY\{([^{}]*), (\d+ s)\}")
 _COPY = re.compile(r"<copy>\{(.*)\}</copy>")
 
 
 @cache
 def _read(text):
     """The definition knows only XPath 1.0. Amounts are small whole numbers, which doubles hold exactly."""
+    text = _PRECEDED_BY.sub(r"FOLLOWED BY{\1, -\2 TO 0 s}", text)
     return join_reader.read(text.replace("xs:decimal(", "number("))
 
 
@@ -40,7 +42,7 @@ class Answer(NamedTuple):
 
     def __str__(self):
         due = "" if self.due is None else f" due at {self.due} s"
-        return f"{self.query}: {self.kind} of {self.documents}{due}: {self.result}"
+        return f"{self.query}: {self.kind} of {self.documents}{due}: {self.result!s:.500}"
 
 
 def _last(documents):
@@ -76,7 +78,9 @@ class Oracle:
 
     def _joined(self, registered, lower_bound):
         name = registered.subscription.id
-        if lower_bound is None:
+        if _looks_back(registered.subscription.query):
+            notifications = _LookBackReading(self._definition, registered).notifications()
+        elif lower_bound is None:
             notifications = [each for each in self._plain if each.subscription_id == name]
         else:
             notifications = _BoundedReading(self._definition, registered, lower_bound * _US).notifications()
@@ -104,6 +108,27 @@ def names_no_documents(query_id):
     One pause or burst then notifies once. A hash decides which of the tied documents it names, so answers name none.
     """
     return query_id.startswith(("silent", "quiet"))
+
+
+def _looks_back(query):
+    return any(operator.window_us == 0 for operator in query.operators)
+
+
+class _LookBackReading(Reading):
+    """A window that ends at zero sees every strictly earlier document in it, whatever else that document matches."""
+
+    def partners(self, number, left):
+        operator, partners = self.query.operators[number - 1], super().partners(number, left)
+        if operator.window_us != 0:
+            return partners
+        earlier = [
+            (row, batch)
+            for batch, rows in self.heard[number]
+            for row in rows
+            if operator.lower_us <= row.message.timestamp_us - left.timestamp_us < 0
+            if self.plan.holds(operator, left.rows, row)
+        ]
+        return earlier + [(row, batch) for row, batch in partners if row.message.timestamp_us == left.timestamp_us]
 
 
 class _BoundedReading(Reading):

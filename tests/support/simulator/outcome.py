@@ -18,6 +18,19 @@ class Notified:
     due: datetime | None
     is_uncertain: bool = False
 
+    @classmethod
+    def from_json(cls, record):
+        """From a line of `sardonyx match --json`, or a record of a site."""
+        return cls(
+            record["notification_id"],
+            record["subscription_id"],
+            record.get("kind", "match"),
+            tuple(record.get("documents") or [record["document_id"]]),
+            record.get("result"),
+            record.get("due") and datetime.fromisoformat(record["due"]),
+            record.get("uncertainty") is not None,
+        )
+
 
 @dataclass
 class Outcome:
@@ -50,12 +63,15 @@ def _answer(notified, by_id):
     documents = [_origin(by_id[name], by_id) if name in by_id else name for name in notified.documents]
     if notified.kind == "total":
         documents.sort(key=repr)
+    due = notified.due and (notified.due - START).total_seconds()
+    if notified.query.startswith("invoice"):  # the service separates equal arrival times by microseconds
+        due = int(due)
     return Answer(
         notified.query,
         notified.kind,
         () if names_no_documents(notified.query) else tuple(documents),
         notified.result and canonical(notified.result),
-        notified.due and (notified.due - START).total_seconds(),
+        due,
     )
 
 

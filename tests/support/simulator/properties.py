@@ -21,7 +21,7 @@ class Violation(NamedTuple):
 
 def violations(scenario, runner):
     """Play a scenario, and check all properties."""
-    run = _Run(scenario, runner)
+    run = _Run(runner.adapted(scenario), runner)
     checks = (_equals_the_sorted_whole, _is_independent, _admits_uncertainty, _drains)
     return [violation for check in checks for violation in check(run)]
 
@@ -39,6 +39,9 @@ class _Run:
         is_long = any(each.end - each.start > HOLD_TIMEOUT for each in scenario.all(Outage))
         self.hold_has_ended = is_long and runner.has_clock
         self.exact = {query.id for query in self.queries if not self.hold_has_ended or _outlasts_holds(query)}
+        self.may_overflow = world.state_bytes is not None and not runner.stores_backlog
+        if self.may_overflow:  # a hold ends when the state is full, also for absences
+            self.hold_has_ended, self.exact = True, {query.id for query in self.queries if query.language != "xscl"}
 
     def shown(self, answer):
         return answer if self.runner.names_all_documents else answer.with_last_document()
@@ -63,6 +66,8 @@ def _equals_the_sorted_whole(run):
         yield from (Violation(rule, str(answer)) for answer in answers if answer.query in run.exact)
     retried = delivery.retried(run.scenario)
     for kind, document in run.outcome.dead_letters:
+        if kind == "state_limit" and run.may_overflow:
+            continue
         # A duplicate behind the watermark is reported as late.
         if kind != "late_document" or not (document in retried or run.hold_has_ended):
             yield Violation("dead letter", f"{kind} for {document}")

@@ -3,11 +3,14 @@
 import re
 from dataclasses import replace
 
+import yaml
+
 from tests.support.simulator.model import TENANTS, Query
 
 ORDER, SHIP = "shop/order[id->a][sum->s]", "depot/ship[id->b][sum->p]"
 PAYMENT, BEAT = "shop/payment[id->c][sum->v]", "hosts/beat[id->{}][sum->{}]"
 WINDOWS = (1, 3, 8, 20)
+_LOOK_BACK = re.compile(r"FOLLOWED BY\{([^{}]*), -(\d+ s) TO 0 s\}")
 
 
 def choose(random, features):
@@ -50,10 +53,22 @@ def choose(random, features):
         queries += _unnamed(joins, features)
     if "derived_streams" in features:
         queries += _derived(joins, window)
-    if "rules" in features:
-        rules = [Query(name, text) for name, text in _rules(joins, window).items()]
-        queries += [_with_owner(query, random) for query in rules] if "tenants" in features else rules
+    more = _rules(joins, window) if "rules" in features else {}
+    if "preceded_by" in features:
+        more |= {name: _LOOK_BACK.sub(r"PRECEDED BY{\1, \2}", text) for name, text in _look_backs(window).items()}
+    elif "look_backs" in features:
+        more |= _look_backs(window)
+    for name, text in more.items():
+        queries.append(_with_owner(Query(name, text), random) if "tenants" in features else Query(name, text))
     return tuple(queries)
+
+
+def write_subscriptions(path, queries):
+    """Save subscriptions as YAML."""
+    rows = [
+        {"id": query.id, "query": query.text, "language": query.language, "stream": query.stream} for query in queries
+    ]
+    path.write_text(yaml.safe_dump(rows))
 
 
 def bystander(random):
@@ -90,6 +105,23 @@ def _rules(joins, window):
         "large-unpaid": joins["unpaid"]
         .replace("v >= s", "xs:decimal(v) - xs:decimal(s) >= 0")
         .replace("[sum->s]", "[sum->s][xs:decimal(sum) > 2]"),
+    }
+
+
+def _look_backs(window):
+    """The two chains differ only in the spelling of an equality."""
+    beat, earlier_beat, earlier_order = BEAT.format("a", "x"), BEAT.format("b", "y"), "shop/order[id->b][sum->p]"
+    first_beat = f"SELECT <r>{{string($a)}}</r> FROM {beat}"
+    large_order, shipped = ORDER.replace("[id", "[sum > 3][id"), f"{ORDER} FOLLOWED BY{{a = b, {window()}}} {SHIP}"
+    chain = f"{shipped} FOLLOWED BY{{KEY = c, -{window()} TO 0 s}} depot/ship[id->c][sum->v]"
+    return {
+        "silent-before": f"{first_beat} NOT FOLLOWED BY{{a = b, -{window()} TO 0 s}} {earlier_beat}",
+        "new-value": f"{beat} NOT FOLLOWED BY{{a = b WHERE x = y, -{window()} TO 0 s}} {earlier_beat}",
+        "large-first-order": f"{large_order} NOT FOLLOWED BY{{a = b, -{window()} TO 0 s}} {earlier_order}",
+        "ordered-again": f"{ORDER} FOLLOWED BY{{a = b, -{window()} TO 0 s}} {earlier_order}",
+        "unordered": f"{SHIP} NOT FOLLOWED BY{{b = a, -{window()} TO 0 s}} {ORDER}",
+        "shipped-before-by-order": chain.replace("KEY", "a"),
+        "shipped-before-by-shipment": chain.replace("KEY", "b"),
     }
 
 

@@ -5,7 +5,17 @@ from dataclasses import dataclass
 from tests.support.simulator import disturbances, world
 from tests.support.simulator.model import World
 
-SWITCHES = (*(each for each in world.FEATURES if each != "rules"), *disturbances.DISTURBANCES, "rules")
+_LAST = (
+    "rules",
+    "look_backs",
+    "tight_state",
+    "unequal_density",
+    "business_dates",
+    "catching_up",
+    "open_transactions",
+    "preceded_by",
+)
+SWITCHES = (*(name for name in (*world.FEATURES, *disturbances.DISTURBANCES) if name not in _LAST), *_LAST)
 """A mix draws them in this order, so a new one at the end keeps the mixes of known seeds."""
 SIZE = 50
 
@@ -23,12 +33,13 @@ class Scenario:
         return [each for each in self.disturbances if isinstance(each, kind)]
 
     def __str__(self):
-        lines = [f"lateness {self.world.lateness} s"]
+        lines = [f"{name} {value}" for name, value in self.world.join_settings.items()]
         for query in self.world.queries:
             fields = "".join(f" [{name} {value}]" for name in ("stream", "tenant") if (value := getattr(query, name)))
             lines.append(f"{query.id}{fields}: {query.text}")
         lines += [
-            f"{each.id}: {each.stream} at {each.second} s, written to {each.input!r} at {each.written} s: {each.xml}"
+            f"{each.id}: {each.stream} at {each.second} s, written to {each.input!r} at {each.written} s: "
+            f"{each.xml:.300}"
             for each in self.world.events
         ]
         return "\n".join([*lines, *map(str, self.disturbances)])

@@ -2,7 +2,7 @@
 
 from random import Random
 
-from tests.support.simulator import queries
+from tests.support.simulator import queries, workloads
 from tests.support.simulator.model import CLOCK_SKEW, Event, Input, World
 
 FEATURES = {
@@ -20,6 +20,11 @@ FEATURES = {
     "lower_bounds": "windows such as `0 s TO 8 s`",
     "rules": "any condition in HAVING, operators without a key, and quiet periods",
     "marked_ties": "an absence that a tie has decided must be marked as uncertain",
+    "look_backs": "windows that end at zero, also between documents of one kind",
+    "preceded_by": "the same windows, spelled `[NOT] PRECEDED BY`",
+    "tight_state": "large documents, and a `state_bytes` that holds their window but not their backlog",
+    "unequal_density": "one input has many messages that no subscription wants",
+    "business_dates": "invoices with shuffled issue dates, in a stream whose clock is arrival",
 }
 
 _ELEMENTS = {"shop": ("order", "order", "payment"), "depot": ("ship",), "hosts": ("beat",)}
@@ -34,7 +39,7 @@ def generate(seed, features, size):
     lateness = random.choice((1, 2, 5)) if "disorder" in features else 0
     inputs = _inputs(random, features)
     events = _events(random, features, inputs, lateness, size)
-    return World(lateness, inputs, events, queries.choose(random, features))
+    return workloads.extended(World(lateness, inputs, events, queries.choose(random, features)), seed, features)
 
 
 def _inputs(random, features):

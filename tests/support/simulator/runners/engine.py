@@ -1,7 +1,6 @@
 """The engine in process, through a `Broker`."""
 
 import tempfile
-from datetime import timedelta
 from pathlib import Path
 
 from sardonyx import Broker, BrokerSettings, JoinSettings
@@ -17,6 +16,7 @@ from tests.support.simulator.runners.protocol import Runner
 class EngineRunner(Runner):
     name = "engine"
     is_fast = can_shrink = True
+    unsupported = Runner.unsupported | {"open_transactions"}
 
     def run(self, scenario):
         run = _Run(scenario)
@@ -78,7 +78,7 @@ class _Run:
         return self._outcome
 
     def _new_broker(self):
-        joins = JoinSettings(lateness=timedelta(seconds=self._world.lateness))
+        joins = JoinSettings(**self._world.join_settings)
         broker = Broker(BrokerSettings(joins=joins, threads=1))
         refused = broker.register_many([query.subscription for query in self._queries.values()]).refused
         self._outcome.dead_letters += [(letter.kind, letter.subscription_id) for letter in refused]

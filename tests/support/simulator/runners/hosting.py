@@ -3,7 +3,7 @@
 from sardonyx.service import Service, ServiceSettings
 from sardonyx.service.accounts import tenants
 from sardonyx.store.scope import Tenant
-from tests.support.simulator.model import CLOCK_SKEW, GRACE, TENANTS
+from tests.support.simulator.model import ARRIVAL_STREAMS, CLOCK_SKEW, GRACE, TENANTS
 from tests.support.simulator.outcome import Notified, Outcome
 
 _ALL = 1_000_000
@@ -16,8 +16,8 @@ class Host:
         self._refused = []
         self._clock, self.service = clock, None
         # Until a stream has had a document, only `timestamps` tells that it is dated, so that outages add no time.
-        dated = dict.fromkeys(CLOCK_SKEW, "/*/@at")
-        joins = {"lateness": f"{world.lateness} s", "grace": f"{GRACE} s", "timestamps": dated}
+        dated = {stream: "/*/@at" for stream in CLOCK_SKEW if stream not in ARRIVAL_STREAMS}
+        joins = world.join_settings | {"grace": f"{GRACE} s", "timestamps": dated}
         self.broker = {"joins": joins, "threads": 1}
 
     async def start(self, **settings):
@@ -40,9 +40,10 @@ class Host:
             await service.close()
 
     async def subscribe(self, others=()):
+        quotas = {"join_state_bytes": self._world.state_bytes} if self._world.state_bytes else {}
         for owner in self._owners:
             if owner is not None:
-                await tenants.put(self.service, Tenant(owner, TENANTS[owner]))
+                await tenants.put(self.service, Tenant(owner, TENANTS[owner], quotas=quotas))
             own = [query for query in (*self._world.queries, *others) if query.tenant == owner]
             report = self.service.account(owner).register_many([query.subscription for query in own])
             self._refused += [(letter.kind, letter.subscription_id) for letter in report.refused]

@@ -21,9 +21,9 @@ _LAST_RUNS = 12
 
 class PrefilterRunner(Runner):
     name = "prefilter"
-    has_clock = True
+    has_clock = stores_backlog = True
     names_all_documents = False
-    unsupported = frozenset({"long_outages", "restarts", "edits"})
+    unsupported = Runner.unsupported | {"long_outages", "restarts", "edits"}
 
     def __init__(self, cluster):
         self._cluster = cluster
@@ -38,7 +38,7 @@ class _Run:
         self._cluster, self._scenario, self._folder = cluster, scenario, folder
         self._host, self._topics = Host(scenario.world, folder, Clock()), Topics(cluster, scenario)
         self._wanted = uuid.uuid4().hex
-        cluster.admin.create(self._wanted)
+        cluster.admin.create(self._wanted, config=records.TOPIC_CONFIG)
 
     async def play(self):
         streams = {"shop": {"sources": [{"kafka": "main", "topic": self._wanted, "group": self._wanted}]}}
@@ -63,6 +63,10 @@ class _Run:
             await asyncio.sleep(_STOPPED_SECONDS)
         else:
             source = self._topics.append(events)
+        if self._topics.log.has_open_transaction:
+            await self._catch_up(source)
+            await asyncio.sleep(_STOPPED_SECONDS)
+            self._topics.log.end_transactions()
         for _ in range(_LAST_RUNS):
             await self._catch_up(source)
             await asyncio.sleep(3)

@@ -13,8 +13,14 @@ class Runner(Protocol):
     """Whether a failure is worth playing dozens of times."""
     names_all_documents = True
     """Whether a notification names all joined documents, or only the last."""
-    unsupported = frozenset()
-    """The switches that it cannot play."""
+    stores_backlog = False
+    """Whether an input that is ahead waits outside the join state. Otherwise a backlog may fill a tight state."""
+    unsupported = frozenset({"business_dates"})
+    """The switches that it cannot play. Arrival times are known only with a simulated clock."""
+
+    def adapted(self, scenario):
+        """The nearest scenario that it can play, which the oracle gets too."""
+        return scenario
 
     def run(self, scenario):
         """Play a scenario from an empty state until every window has ended, and return the `Outcome`."""

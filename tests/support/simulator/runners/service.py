@@ -5,10 +5,11 @@ import tempfile
 from datetime import timedelta
 from pathlib import Path
 
+from sardonyx import Document
 from tests.service.clock import SimulatedClock
 from tests.support.simulator import delivery
 from tests.support.simulator.disturbances import Edit, Restart
-from tests.support.simulator.model import GRACE, HORIZON, moment
+from tests.support.simulator.model import ARRIVAL_STREAMS, GRACE, HORIZON, moment
 from tests.support.simulator.outcome import left_over
 from tests.support.simulator.runners.hosting import Host
 from tests.support.simulator.runners.protocol import Runner
@@ -17,13 +18,15 @@ from tests.support.simulator.runners.sources import SimulatedSettings, Simulated
 _TICK = timedelta(seconds=GRACE - 1)
 """A longer gap between two looks at the deadlines counts as downtime."""
 _RETRIES = 15 * 60
-"""For so many seconds after downtime, replies are kept for requests that their publishers repeat."""
+"""After downtime, and if they are undated, replies are kept so many seconds for requests that publishers repeat."""
+STREAM_SETTINGS = {"invoices": {"profile": "ubl", "clock": "arrival"}, "bank": {"clock": "arrival"}}
 
 
 class ServiceRunner(Runner):
     name = "service"
-    has_clock = can_shrink = True
+    has_clock = can_shrink = stores_backlog = True
     names_all_documents = False
+    unsupported = frozenset({"open_transactions"})
 
     def run(self, scenario):
         with tempfile.TemporaryDirectory() as folder:
@@ -60,6 +63,7 @@ class _Run:
         for each in self._world.inputs:
             settings = SimulatedSettings(label=each.name, made=self._sources[each.name])
             streams.setdefault(each.streams[0], {"sources": []})["sources"].append(settings)
+        streams = {name: settings | STREAM_SETTINGS.get(name, {}) for name, settings in streams.items()}
         for runner in await self._host.start(streams=streams):
             await runner.open()
             self._sources[runner.name].runner = runner
@@ -86,9 +90,20 @@ class _Run:
             if name in batch.failing:
                 await source.fail()
                 continue
-            await source.deliver(events)
+            await (self._arrive(source, events) if name in ARRIVAL_STREAMS else source.deliver(events))
             if name not in batch.behind:
                 await source.complete()
+
+    async def _arrive(self, source, events):
+        """Where arrival is the clock, files, uploads and messages must have the same effect. They take turns."""
+        for event in events:
+            match (self._scenario.seed + event.second) % 3:
+                case 0:
+                    await source.deliver_files([event])
+                case 1:
+                    await self._host.service.publish(Document(event.id, event.xml, event.stream))
+                case _:
+                    await source.deliver([event])
 
     async def _wait_until(self, second, polls=False):
         while (rest := moment(second) - self._clock.now()) > timedelta(0):
@@ -103,7 +118,7 @@ class _Run:
         outcome = self._host.outcome()
         # The state of a bystander would stay for its longer window.
         if not self._scenario.all(Edit):
-            if self._scenario.all(Restart):
+            if self._scenario.all(Restart) or "business_dates" in self._scenario.switches:
                 end += _RETRIES
             for second in (end, end + GRACE):
                 await self._wait_until(second, polls=True)

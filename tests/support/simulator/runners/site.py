@@ -4,7 +4,6 @@ import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
-from datetime import datetime
 from pathlib import Path
 from unittest import mock
 
@@ -29,7 +28,7 @@ _LONG_OUTAGE_SECONDS = 15
 class SiteRunner(Runner):
     name = "site"
     has_clock = True
-    unsupported = frozenset({"tenants", "restarts", "edits"})
+    unsupported = Runner.unsupported | {"tenants", "restarts", "edits"}
 
     def __init__(self, cluster):
         self._cluster = cluster
@@ -39,12 +38,12 @@ class SiteRunner(Runner):
             names = [each.name for each in scenario.world.inputs]
             sites = Sites(Path(folder), self._cluster.servers, [("here", "there")], partitions=len(names))
             given = yaml.safe_load(sites.files["here"].read_text())
-            joins = {"lateness": f"{scenario.world.lateness} s"}
+            joins = scenario.world.join_settings
             joins |= {"hold_timeout": "1 s"} if _has_long_outage(scenario) else {}
             sites.files["here"].write_text(yaml.safe_dump(given | {"joins": joins}))
             sites.register("here", *(query.subscription for query in (*scenario.world.queries, *records.SENTINELS)))
             self._replay(scenario, sites, names)
-            return Outcome([_notified(each) for each in sites.read("here")], _dead_letters(sites))
+            return Outcome(list(map(Notified.from_json, sites.read("here"))), _dead_letters(sites))
 
     def _replay(self, scenario, sites, names):
         """All events wait in Kafka when the site starts. In an outage, the neighbour forwards its own only later."""
@@ -54,7 +53,7 @@ class SiteRunner(Runner):
 
         def is_routed(site):
             time.sleep(_LOOK_SECONDS)
-            return status(sites.settings[site]).waiting == 0
+            return log.has_open_transaction or status(sites.settings[site]).waiting == 0
 
         def is_complete():
             time.sleep(_LOOK_SECONDS)
@@ -62,6 +61,7 @@ class SiteRunner(Runner):
             return records.is_complete(scenario, notified, _dead_letters(sites))
 
         events, has_outage = records.appended(scenario), bool(scenario.all(Outage))
+        log = records.Log(self._cluster.servers, scenario, place, dates_records=False)
         with ExitStack() as neighbour:
             there = neighbour.enter_context(sites.running("there"))["there"]
             with sites.running("here") as workers:
@@ -69,13 +69,17 @@ class SiteRunner(Runner):
                 until(lambda: knows_all(there.router) and reports.end.offsets, "the sites have heard of each other")
             if has_outage:
                 neighbour.close()
-            records.produce(self._cluster.servers, events, place)
+            log.append(events)
             until(lambda: has_outage or is_routed("there"), "the neighbour has forwarded all")
             with self._on_spark(sites, records.batch_size(scenario, events)):
                 if has_outage:
                     until(lambda: is_routed("here"), "the site has read its own partitions")
                     time.sleep(_LONG_OUTAGE_SECONDS * _has_long_outage(scenario))
                     neighbour.enter_context(sites.running("there"))
+                if log.has_open_transaction:
+                    until(lambda: sites.heard("here"), "the site has begun to read")
+                    time.sleep(_LONG_OUTAGE_SECONDS)
+                    log.end_transactions()
                 until(is_complete, "the site is past all events")
                 time.sleep(_SETTLING_SECONDS)
 
@@ -115,17 +119,3 @@ def _stop():
 
 def _dead_letters(sites):
     return [(each["error"]["kind"], each["document_id"]) for each in sites.read("here", "dead-letters")]
-
-
-def _notified(record):
-    documents, due = tuple(record["documents"] or [record["document_id"]]), record.get("due")
-    kind = record.get("kind", "match")
-    return Notified(
-        record["notification_id"],
-        record["subscription_id"],
-        kind,
-        documents,
-        record["result"],
-        due and datetime.fromisoformat(due),
-        "uncertainty" in record,
-    )
