@@ -33,7 +33,8 @@ def query(random):
         left == right and "NOT" in kind
     )  # the definition reports each witness of a pause
     key = random.choice(("a = b", "a = b", "a = b AND c = d"))
-    operator = f"{kind}{{{key}{where}, {lower}{random.choice((30, 100, 900))} s}}"
+    window = random.choice((0, 0, 100) if lower.startswith("-") else (30, 100, 900))
+    operator = f"{kind}{{{key}{where}, {lower}{window} s}}"
     return f"S/{left}[id->a][@c->c][v->p] {operator} S/{right}[id->b][@c->d][v->q]"
 
 

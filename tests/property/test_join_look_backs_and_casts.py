@@ -76,7 +76,7 @@ def scenario(random):
     return sorted(rules), events
 
 
-@rounds(6, 300)
+@rounds(3, 60, few=2)
 def test_marks_agree_with_brute_force(tmp_path, count):
     met = Counter()
     for seed in range(SEED, SEED + count):

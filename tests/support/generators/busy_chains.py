@@ -22,6 +22,8 @@ def chain(random, keys=None, longer=0):
         where = random.choice(("", "", f" WHERE v{step} > v{earlier} + #"))
         lower = random.choice(("", "", "", "0 s TO ", "-3 s TO ")) if kind == "FOLLOWED BY" and step == 1 else ""
         window = longer + random.choice((2, 5, 12) if count == 4 or kind == "JOIN" else (3, 8, 25))
+        if not lower and window - longer in (2, 3):
+            kind = kind.replace("FOLLOWED", "PRECEDED")
         text += f" {kind}{{{key}{where}, {lower}{window} s}} {blocks[step]}"
     return text
 

@@ -29,7 +29,7 @@ from sardonyx.errors import SettingsError
 from sardonyx.generations import pin, unpin
 from sardonyx.kafka import clients
 from sardonyx.kafka.clients import KafkaError, KafkaException, TopicPartition, committed
-from sardonyx.model import DeadLetter, Notification
+from sardonyx.model import JOIN_FIELDS, DeadLetter, Notification
 from sardonyx.routing import Record, Router
 from sardonyx.routing.kafka import SiteSettings
 from sardonyx.routing.kafka.admin import shard_status
@@ -498,6 +498,6 @@ def _record(row: Mapping[str, Any]) -> Record:
     about = {name: row[name] for name in ("document_id", "subscription_id")}
     if row["error"] is not None:
         return refusal(DeadLetter(**row["error"], **about))
-    made = {name: row[name] for name in ("notification_id", "result", "kind", "uncertainty")}
+    made = {name: row[name] for name in ("notification_id", "result", *JOIN_FIELDS)}
     made["due"] = row["due"] and row["due"].astimezone(UTC)
     return notification(Notification(**about, **made, documents=tuple(row["document_ids"] or ())))

@@ -348,8 +348,9 @@ impl Hearing<'_> {
             self.outcome.failures.extend(self.engine.state.note_doubts(population, arrived, self.number));
         }
         if let Some(lateness) = arrived.lateness.as_ref().filter(|_| is_missed) {
-            // Only a runner with a clock ends holds by their timeout, and a bucket ends none.
-            if self.engine.state.settings.has_clock && self.engine.state.partition.is_none() {
+            // A runner with a clock ends holds by their timeout, a full state ends them too, and a bucket ends none.
+            let state = &self.engine.state;
+            if (state.settings.has_clock || state.is_behind_ended_hold(arrived.time)) && state.partition.is_none() {
                 self.engine.state.note_late_partner(population, arrived);
                 self.engine.state.note_missed(population, arrived);
             }

@@ -80,6 +80,10 @@ pub fn publish(
             let moved = engine.state.watermarks.aim();
             outcome.add(move_time(population, engine, moved, (i64::MIN, number, now), wanted));
         }
+        // With frontiers, a late reply still ends its absence.
+        if !engine.deadlines.frontiers.is_used && engine.state.watermarks.has_ended_hold() {
+            engine.state.note_ended_hold(population, clock);
+        }
         let lateness = engine.state.lateness(population, slot, time, sources_of(population, &message.witnesses));
         if lateness.is_none() && engine.state.lags(population, time, sources_of(population, &message.witnesses)) {
             outcome.warnings.push(Warning::Lagging(id.into()));

@@ -21,6 +21,9 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 /// Beyond so many possible losses, new ones name no values and extend the latest one of their subject.
 pub(super) const PRECISE: usize = 65_536;
 
+/// The subject of the timestamps that a watermark may have passed because a hold had ended.
+const ENDED_HOLD: u64 = 0;
+
 /// The subject of the nodes of a pattern node, whatever their values.
 pub fn of_definition(definition: &Name) -> u64 {
     xxh3_64_with_seed(definition, 0)
@@ -210,12 +213,25 @@ impl State {
         );
     }
 
-    /// Notes the keys with which a late document would have been a partner of `NEXT`.
+    /// Notes that time passes up to a document's clock although an input is behind.
+    pub(crate) fn note_ended_hold(&mut self, population: &Population, clock: i64) {
+        let latest = self.watermarks.clock().map_or(clock, |known| known.max(clock));
+        self.note_possible_loss(population, ENDED_HOLD, [i64::MIN, latest], true);
+    }
+
+    /// Whether the end of a hold may have made a timestamp late.
+    pub(crate) fn is_behind_ended_hold(&self, time: i64) -> bool {
+        self.possible_losses.find(ENDED_HOLD, time..=time).is_some()
+    }
+
+    /// Notes the keys with which a late document would have been a partner of `NEXT` or, after a hold, of an absence.
     pub(crate) fn note_late_partner(&mut self, population: &Population, arrived: &Arrived<'_>) {
-        let has_next = |source| population.timed_readers(source).is_some_and(|readers| readers.has_next());
+        let is_after_hold = self.is_behind_ended_hold(arrived.time);
+        let is_awaited =
+            |source| population.timed_readers(source).is_some_and(|readers| is_after_hold || readers.has_next());
         let is_key = |operand| population.parts().operands.get(operand).is_some_and(|own| !own.as_right.is_empty());
         let mut names = Names::new(population);
-        let values = arrived.tuples.iter().filter(|tuple| has_next(tuple.source)).flat_map(|tuple| &tuple.values);
+        let values = arrived.tuples.iter().filter(|tuple| is_awaited(tuple.source)).flat_map(|tuple| &tuple.values);
         for value in values.filter(|value| is_key(value.operand)) {
             let key = (self.possible_losses.all.len() < PRECISE / 2).then(|| key_of(&value.value));
             self.note_possible_loss(

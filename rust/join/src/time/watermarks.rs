@@ -406,6 +406,12 @@ impl Watermarks {
         self.set(id).is_some_and(|set| set.read < set.hold)
     }
 
+    /// Whether any input is behind, and holds no watermark.
+    #[inline]
+    pub fn has_ended_hold(&self) -> bool {
+        self.progress.iter().any(|input| !input.holds)
+    }
+
     /// Whether an input of a stream set may still have a document with a timestamp up to `time`.
     pub fn is_unread(&self, id: StreamSetId, time: i64) -> bool {
         !self.progress.is_empty()

@@ -16,6 +16,7 @@ use crate::state::possible_losses::{of_definition, of_late, of_stream, of_value}
 use crate::state::values::{TupleId, ValueId, text_of};
 use smallvec::SmallVec;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 /// What a result costs.
@@ -34,7 +35,7 @@ pub(super) struct Hit {
     pub(super) key: SmallVec<[ValueId; 2]>,
     /// Whether a near miss would have prevented the absence, or another document ties with the partner of `NEXT`.
     is_tied: bool,
-    /// Whether a late document may have been a nearer partner of `NEXT`.
+    /// Whether a late document may have been a nearer partner of `NEXT`, or a partner of the absence.
     has_late_rival: bool,
     /// A possible partner of the absence for which `WHERE` is unknown.
     unknown: Option<UnknownPartner>,
@@ -200,13 +201,20 @@ impl Watching<'_> {
         let nodes: Given = nodes.collect();
         let key = if right.is_none() { case.shape.left.key(row) } else { &[] };
         let (key, certain) = (SmallVec::from_slice(key), self.certain_members(case, watch, found, elapsed)?);
-        let has_late_rival = right.is_some_and(|right| self.has_late_rival(population, case, watch.left, right));
+        let has_late_rival = right.is_some_and(|right| {
+            let between = self.state.tuples[watch.left].time + 1..=self.state.tuples[right].time - 1;
+            self.has_late_partner(population, case, between)
+        });
         let (mut unknown_partners, time) =
             (self.unknown_partners(case, watch, elapsed)?, self.state.tuples[watch.left].time);
         verdict.hits.extend(members.iter().map(|&(member, since)| {
             let is_tied = certain.as_ref().is_some_and(|certain| certain.binary_search(&(member, since)).is_err());
             let (query, unknown) = (&population.queries()[member.query].key, unknown_partners.remove(&(member, since)));
             let times = time.saturating_add(query.lower)..=watch.due;
+            let has_late_rival = has_late_rival
+                || (right.is_none()
+                    && self.state.is_behind_ended_hold(*times.start())
+                    && self.has_late_partner(population, case, times.clone()));
             let has_doubt = right.is_none() && self.state.has_doubt(population, case.shape, query, &key, times);
             Hit {
                 member,
@@ -261,14 +269,13 @@ impl Watching<'_> {
         }
     }
 
-    /// Whether a late document with the key of a case has a timestamp between those of two tuples.
-    fn has_late_rival(&self, population: &Population, case: &Case<'_>, left: TupleId, right: TupleId) -> bool {
+    /// Whether a late document with the key of a case has one of some timestamps.
+    fn has_late_partner(&self, population: &Population, case: &Case<'_>, times: RangeInclusive<i64>) -> bool {
         let Some(row) = case.row.filter(|_| !self.state.possible_losses.is_empty()) else { return false };
-        let between = self.state.tuples[left].time + 1..=self.state.tuples[right].time - 1;
         let [_, operands] = case.shape.names(population);
         operands.iter().zip(case.shape.left.key(row)).all(|(name, value)| {
             let subjects = [Some(self.state.values.key(*value)), None].map(|key| of_late(name, key));
-            subjects.into_iter().any(|subject| self.state.possible_losses.find(subject, between.clone()).is_some())
+            subjects.into_iter().any(|subject| self.state.possible_losses.find(subject, times.clone()).is_some())
         })
     }
 
