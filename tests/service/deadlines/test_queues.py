@@ -70,8 +70,8 @@ def assert_as_if_sorted(rig, refused=()):
     ("rig", "tenant", "end"),
     [
         ("sqlite", None, Rig.crash),
-        ("sqlite", "acme", rebuild),
-        ("postgresql", "acme", take_over),
+        pytest.param("sqlite", "acme", rebuild, marks=pytest.mark.soak),
+        pytest.param("postgresql", "acme", take_over, marks=pytest.mark.soak),
     ],
     indirect=["rig"],
 )

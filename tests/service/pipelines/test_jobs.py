@@ -283,12 +283,11 @@ async def test_a_backlog_that_exceeds_the_join_state_waits_in_the_store(tmp_path
             assert service.stages.publishing.timekeeper.queues.payload_bytes() > 0
             job.task(*(row("ship", n, 2 * n + 0.5) for n in range(16) if n not in (3, 14)))
             job.end_batch()
-
-            def has_finished() -> bool:
-                job.report_caught_up()
-                return "unshipped:o14" in told(service)
-
-            await soon(has_finished)
+            async with asyncio.timeout(300):
+                while "unshipped:o14" not in told(service):
+                    job.report_caught_up()
+                    await asyncio.sleep(0.1)
+                    await service.fire_deadlines()
         assert (told(service), service.dead_letters()) == (["unshipped:o3", "unshipped:o14"], [])
 
 
