@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.simulation.cases import check_mixes, check_switch, each_switch
+from tests.simulation.cases import check_mixes, check_switch, check_together, each_switch, mix
 from tests.support.simulator.runners.engine import EngineRunner
 from tests.support.simulator.scenario import SWITCHES
 
@@ -16,6 +16,10 @@ def test_one_switch(switch):
 
 def test_mixes():
     check_mixes(EngineRunner(), range(20))
+
+
+def test_a_reply_that_a_full_state_has_made_late_marks_its_absence():
+    check_together(EngineRunner(), mix(45, last="preceded_by"), 45, size=30)
 
 
 @pytest.mark.soak

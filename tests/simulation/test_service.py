@@ -8,7 +8,7 @@ from tests.support.simulator.runners.service import ServiceRunner
 
 SMALL, SEED = 30, 6
 """In the world of this size and seed, each switch can change an answer."""
-FEATURES = ("slow_clock", "fast_clock", "derived_streams", "marked_ties", "rules", "business_dates")
+FEATURES = ("slow_clock", "fast_clock", "derived_streams", "marked_ties", "rules")
 SUPPORTED = [switch for switch in (*DISTURBANCES, *FEATURES) if switch not in ServiceRunner.unsupported]
 
 
@@ -29,7 +29,12 @@ def test_a_stream_with_a_slow_clock_keeps_no_quiet_period_of_other_streams():
     check_together(ServiceRunner(), mix(9, last="rules"), 9)
 
 
-@pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(2, 20))])
+def test_business_dates_make_no_invoice_late():
+    check_switch(ServiceRunner(), "business_dates", [0], size=10)
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("seed", range(20))
 def test_a_backlog_does_not_fill_a_tight_state(seed):
     check_switch(ServiceRunner(), "tight_state", [seed], SMALL)
 

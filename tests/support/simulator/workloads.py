@@ -68,8 +68,8 @@ def _with_invoices(world, random, owners):
             transfer = f"<transfer><id>{number}</id></transfer>"
             events.append(_event(f"transfer{number}", "bank", second + random.randint(-3, 3), transfer))
     joins = {
-        "invoice-total": "invoices/*[from->a][sum->s] GROUP{a, 40.5 s} HAVING sum(s) > 6",
-        "invoice-unpaid": "SELECT <r>{string($a)}</r> FROM invoices/*[id->a] "
+        "invoice-total": "invoices/*[id][from->a][sum->s] GROUP{a, 40.5 s} HAVING sum(s) > 6",
+        "invoice-unpaid": "SELECT <r>{string($a)}</r> FROM invoices/*[sum][id->a] "
         "NOT FOLLOWED BY{a = b, -8.5 s TO 8.5 s} bank/transfer[id->b]",
     }
     queries = [Query(name, text, tenant=random.choice(owners)) for name, text in joins.items()]

@@ -18,7 +18,7 @@ from tests.support.simulator.runners.sources import SimulatedSettings, Simulated
 _TICK = timedelta(seconds=GRACE - 1)
 """A longer gap between two looks at the deadlines counts as downtime."""
 _RETRIES = 15 * 60
-"""After downtime, and if they are undated, replies are kept so many seconds for requests that publishers repeat."""
+"""For so many seconds after downtime, replies are kept for requests that their publishers repeat."""
 STREAM_SETTINGS = {"invoices": {"profile": "ubl", "clock": "arrival"}, "bank": {"clock": "arrival"}}
 
 
@@ -118,7 +118,7 @@ class _Run:
         outcome = self._host.outcome()
         # The state of a bystander would stay for its longer window.
         if not self._scenario.all(Edit):
-            if self._scenario.all(Restart) or "business_dates" in self._scenario.switches:
+            if self._scenario.all(Restart):
                 end += _RETRIES
             for second in (end, end + GRACE):
                 await self._wait_until(second, polls=True)
