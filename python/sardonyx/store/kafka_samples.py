@@ -1,0 +1,36 @@
+"""The samples of a topic's high watermarks that one run of `sardonyx run --service` leaves for the next run."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping, Sequence
+
+import sqlalchemy as sa
+
+from sardonyx.store.db.database import Database
+from sardonyx.store.tables import source_item
+
+__all__ = ["load", "save"]
+
+_Sample = tuple[int, Mapping[int, int]]
+"""A time in microseconds, and the ends of the partitions."""
+
+
+def _key(group: str, topic: str) -> dict[str, str]:
+    return {"source_id": "kafka:samples", "stream": f"{group} {topic}"}
+
+
+def load(database: Database, group: str, topic: str, topic_id: str) -> list[_Sample]:
+    """The samples of a consumer group for one incarnation of a topic, oldest first."""
+    with database.reading() as connection:
+        mark = connection.scalar(sa.select(source_item.c.mark).filter_by(**_key(group, topic), item=topic_id))
+    return [(time_us, dict(ends)) for time_us, ends in json.loads(mark or "[]")]
+
+
+def save(database: Database, group: str, topic: str, topic_id: str, samples: Sequence[_Sample]) -> None:
+    """Replace the samples of a consumer group for a topic."""
+    mark = json.dumps([(time_us, sorted(ends.items())) for time_us, ends in samples])
+    with database.writing(publishes=True) as connection:
+        connection.execute(sa.delete(source_item).filter_by(**_key(group, topic)))
+        if samples:
+            connection.execute(sa.insert(source_item).values(**_key(group, topic), item=topic_id, mark=mark))
