@@ -17,8 +17,10 @@ from sardonyx.publishing.identity import Incoming, incoming
 from sardonyx.publishing.references import Streams
 from sardonyx.store.matching import Matches
 
-__all__ = ["apply_clocks", "arrival_setting", "with_clock_advice"]
+__all__ = ["PROFILE_DATE", "apply_clocks", "arrival_setting", "with_clock_advice"]
 
+PROFILE_DATE = "That timestamp is the date that the profile finds in the document"
+"""Begins the advice that `with_clock_advice` adds to a dead letter."""
 _LATENESS_ADVICE = ". If it repeats an earlier document"
 """Begins the last sentence of the core's message about a late document."""
 
@@ -60,9 +62,8 @@ def with_clock_advice(streams: Streams, documents: Sequence[Document], matches: 
         if letter.kind != "late_document" or not (stream := stream_by_id.get(letter.document_id or "")):
             return letter
         advice = (
-            "That timestamp is the date that the profile finds in the document. If documents do not arrive in the "
-            f"order of their dates, {arrival_setting(streams, stream)}; for a slight disorder, raise "
-            "`broker.joins.lateness`"
+            f"{PROFILE_DATE}. If documents do not arrive in the order of their dates, "
+            f"{arrival_setting(streams, stream)}; for a slight disorder, raise `broker.joins.lateness`"
         )
         return replace(letter, message=f"{letter.message.partition(_LATENESS_ADVICE)[0]}. {advice}")
 

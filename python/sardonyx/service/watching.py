@@ -8,6 +8,7 @@ import threading
 from collections.abc import Mapping
 from datetime import timedelta
 
+from sardonyx.publishing.clocks import PROFILE_DATE
 from sardonyx.service.publishing.condition_texts import ENDPOINT_GONE, SOURCE_GONE
 from sardonyx.service.publishing.conditions import KINDS, Reporter
 from sardonyx.service.publishing.stage import ROOM_BYTES
@@ -161,13 +162,17 @@ class Watch:
             self._save(before.last_letter)
             if before.is_running:
                 self._service.event("service-interrupted", _CRASHED, logs=False)
-        while not self._is_closed and (found := watched.letters_after(self._store, self._last_letter or 0)):
-            for prefix, kind, count, _, stream, message in found:
+        while not self._is_closed and (
+            found := watched.letters_after(self._store, self._last_letter or 0, PROFILE_DATE)
+        ):
+            for prefix, kind, advised_stream, count, _, stream, message in found:
                 # The operator's own ids may look like those of a tenant.
                 owner = prefix if self._stages.tenants.get(tenant_of(prefix)) else ""
                 where = f"in the stream {stream.removeprefix(owner)}: " if stream else ""
                 text = f"{where}{message[:500]}. The console's page Dead letters has the details"
-                self._conditions.about(owner).event("dead-letters", text, cause=kind, count=count, logs=False)
+                # Advice about a stream's clock has its own condition, so that no other dead letter displaces it.
+                reporter = self._conditions.about(owner, advised_stream or "")
+                reporter.event("dead-letters", text, cause=kind, count=count, logs=False)
             self._last_letter = max(each.last for each in found)  # they are counted, even if saving fails
             self._conditions.save()
             self._save(self._last_letter)

@@ -40,6 +40,7 @@ __all__ = [
     "held_notification",
     "join_advance",
     "join_clock",
+    "join_queue",
     "join_snapshot",
     "metadata",
     "notification",

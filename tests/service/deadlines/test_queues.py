@@ -6,6 +6,7 @@ from datetime import timedelta
 import pytest
 
 from sardonyx import Broker, Document, Subscription
+from sardonyx.service.accounts import editing
 from sardonyx.service.publishing.join_queues import JoinQueues
 from sardonyx.store.service.join_state import JoinMemory
 from sardonyx.store.service.maintenance import retention
@@ -22,7 +23,7 @@ from tests.service.deadlines.conftest import (
     payment,
     ship,
 )
-from tests.service.deadlines.inputs import SHIPPED, Feed, kinds, rebuild, start, take_over
+from tests.service.deadlines.inputs import SHIPPED, Feed, kinds, rebuild, start, take_over, undated
 
 LIMIT = 400_000
 """Half of the orders would fill it, and one window has three."""
@@ -169,6 +170,49 @@ def test_a_full_queue_is_reported_and_suspends_no_join(rig):
     assert "join-queue-full" in conditions(rig)
     assert kinds(rig).count("state_limit") > 3
     assert len(rig.service.stages.publishing.tenant_joins.extents("@acme:")) == 2
+
+
+def running_joins(rig):
+    return len(rig.service.stages.publishing.tenant_joins.extents("@acme:"))
+
+
+def test_an_outage_beyond_the_hold_timeout_suspends_no_join(rig):
+    shop, depot = set_up(rig, "acme")
+    depot.is_up = False
+    depot.poll()
+    shop.poll(*ORDERS)
+    rig.idle(330, shop.poll)
+    assert kinds(rig).count("state_limit") > 3
+    assert running_joins(rig) == 2
+
+
+@pytest.mark.parametrize("is_backlog", [True, False])
+def test_undated_documents_give_strikes_unless_a_backlog_has_filled_the_state(past, is_backlog):
+    shop, depot = set_up(past, "acme")
+    catch_up(past, *([depot] if is_backlog else [shop, depot]))
+    (shop.poll if is_backlog else past.publish)(*map(undated, ORDERS[:30]))
+    catch_up(past, shop, depot)
+    past.publish(*map(undated, ORDERS[30:]))
+    assert "state_limit" in kinds(past)
+    assert (running_joins(past) == 2) == is_backlog
+
+
+def test_a_pause_warns_of_the_waiting_documents(rig):
+    shop, _ = set_up(rig, "acme")
+    assert "wait in the store" not in " ".join(editing.pause(rig.account, "shipped").warnings)
+    shop.poll(*ORDERS)
+    assert "wait in the store" in " ".join(editing.pause(rig.account, "watch").warnings)
+
+
+def test_a_reply_that_comes_after_its_absence_in_a_backlog_is_a_dead_letter(rig):
+    shop, depot = set_up(rig)
+    rig.account.unregister("shipped")
+    shop.poll(*ORDERS)
+    depot.poll(*SHIPS[:20])
+    rig.idle(0)
+    assert "o0" in rig.absent()
+    depot.poll(ship(0, 5))
+    assert kinds(rig) == ["late_document"]
 
 
 def test_what_documents_have_made_due_behind_a_hold_does_not_wait_for_grace(rig):

@@ -14,8 +14,9 @@ from sardonyx.service.sources import health, runner
 from sardonyx.service.sources.record_notices import note_records
 from sardonyx.store import Delivery, Store, tables
 from sardonyx.store.service import watched
+from tests.console.test_invoice_rules import invoice
 from tests.service.conftest import make
-from tests.service.deadlines.conftest import UNSHIPPED, on_both, order
+from tests.service.deadlines.conftest import UNSHIPPED, at, on_both, order
 from tests.service.deadlines.inputs import Depot, Feed, send, start, start_with
 from tests.service.scripted_sources import Given
 from tests.support.containers import zipped
@@ -237,6 +238,23 @@ def test_each_new_kind_of_dead_letter_is_told_to_its_owner(rig):
     assert rig.wait(days=6) == []
     (ended,) = rig.notices_after(days=1)
     assert (ended.get("kind"), "2 times" in ended.text) == ("dead-letters-ended", True)
+
+
+@on_both
+def test_no_other_late_document_displaces_the_advice_about_a_clock(rig):
+    rig.start(streams={"bills": {"profile": "ubl"}, "credits": {"profile": "ubl"}})
+    for stream in ("shop", "bills", "credits"):
+        rig.subscribe(f"{stream}/*->a FOLLOWED BY{{a = b, 1 min}} {stream}/*->b", stream)
+    rig.publish(order("new", 1000))
+    rig.publish(order("late"))
+    assert rig.wait(minutes=1) == ["dead-letters"]
+    for stream in ("bills", "credits"):
+        rig.publish(Document("new", invoice("A", 2), stream, at(86_400)))
+        rig.publish(Document("late", invoice("B", 1), stream, at(0)))
+    rig.publish(order("late again"))
+    (notice,) = rig.notices_after(minutes=1)
+    for stream in ("bills", "credits"):
+        assert f"`clock: arrival` under `streams.{stream}`" in notice.text
 
 
 def test_a_filling_disk_is_told_and_a_full_one_too(rig, monkeypatch):

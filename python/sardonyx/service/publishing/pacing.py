@@ -74,6 +74,8 @@ class Pacing:
         """Whether the states of all tenants together are close to `state_bytes`."""
         self._overflowed: set[str] = set()
         """The owners whose queue has exceeded its bound since it was last empty."""
+        self._excused: dict[str, int] = {}
+        """The owners whose state has filled during a backlog or an outage, each with the size that ends its excuse."""
 
     def start(self, now: datetime) -> None:
         """Take the restored states as settled, unless documents wait for them."""
@@ -90,14 +92,21 @@ class Pacing:
         tenant_bytes = sum(size for owner, size in sizes.items() if owner)
         self._are_tenants_crowded = tenant_bytes > self._settings.broker.joins.state_bytes * 3 // 4
         self._overflowed.intersection_update(self._queues.owners())
+        self._excused = {owner: size for owner, size in self._excused.items() if sizes.get(owner, 0) > size}
 
     def is_overflowing(self, owner: str) -> bool:
         """Whether an owner's queue exceeds its bound."""
         return self._queues.payload_bytes(owner) > self._settings.join_queue_bytes
 
     def is_excused(self, owner: str) -> bool:
-        """Whether a backlog, and not the owner's windows, may be what fills its state."""
-        return owner in self._overflowed or (bool(self._queues.of(owner)) and self._timekeeper.has_backlog(owner))
+        """For a full state: whether a backlog or an outage, and not the owner's windows, may be the cause.
+
+        That lasts until the state has room again, since an undated backlog stays in it for a whole window.
+        """
+        is_new = owner not in self._excused and (owner in self._overflowed or self._timekeeper.is_held(owner))
+        if is_new and (engine := self._deadlines.engine(owner)) is not None:
+            self._excused[owner] = engine.settings["state_bytes"] * 3 // 4
+        return owner in self._excused
 
     def _marks(self, owner: str, engine: JoinEngine) -> _Marks:
         """Documents that are ahead may take half of the room that is usually free; the input behind needs the rest."""

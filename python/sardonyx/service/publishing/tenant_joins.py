@@ -52,7 +52,7 @@ class TenantJoins(JoinMemory):
         self._reception = Reception(settings.broker.joins)
         self._engines: dict[str, TenantEngine] = {}
         self.is_excused: Callable[[str], bool] = lambda _prefix: False
-        """Whether a tenant gets no strike for a full state, because a backlog may be the cause."""
+        """Whether a tenant gets no strike for a full state, because a backlog or an outage may be the cause."""
         self._unmeasured: set[str] = set()
         self._advanced = self._covered
         """The last document that all snapshots are known to cover."""
@@ -217,7 +217,8 @@ class TenantJoins(JoinMemory):
         """The letter as the tenant's. One that is about no single join has the bare prefix as its subscription."""
         quota = {"cost_limit": "cost_limit", "state_limit": "join_state_bytes"}.get(letter.kind)
         if letter.kind == "state_limit" and self.is_excused(engine.owner.scope.prefix):
-            letter = replace(letter, message=f"your joins exceed quotas.{quota} during a backlog; {letter.message}")
+            cause = f"your joins exceed quotas.{quota} after a source's backlog or outage"
+            letter = replace(letter, message=f"{cause}; {letter.message}")
         elif quota is not None:
             is_named = letter.subscription_id is not None and letter.kind == "cost_limit"
             names = [str(letter.subscription_id)] if is_named else engine.largest()

@@ -73,8 +73,8 @@ class Timekeeper:
         self.queues = JoinQueues(store)
         self._backlogs = InputReports(settings)
         """Follows only the sources that read a backlog."""
-        self._catching_up: set[str] = set()
-        """The owners for which `follow_backlog` applies."""
+        self._catching_up: dict[str, dict[str | None, int]] = {}
+        """The owners for which `follow_backlog` applies, each with the frontiers that it has raised, by stream."""
         self._started_at = clock.now()
         self._longest_gap = max(settings.grace, _LEAST_GAP)
         self._uptime, self._saved_us = Uptime(microseconds(self._longest_gap)), 0
@@ -169,7 +169,7 @@ class Timekeeper:
 
         The state keeps all replies and open deadlines since the frontiers, and would otherwise grow with the backlog.
         """
-        self._catching_up.add(owner)
+        self._catching_up.setdefault(owner, {})
         self.frontiers.expire_for(owner)
 
     def _within_backlog(
@@ -177,17 +177,19 @@ class Timekeeper:
     ) -> Iterator[tuple[str | None, int | None]]:
         """Raise frontiers to the progress of their inputs, and keep them before the documents that wait.
 
-        They stay behind by twice the disorder that the inputs have shown, so that late documents still count.
+        They stay behind by twice the disorder that the inputs have shown, so that late documents still count. More
+        disorder does not move them back: a reply to a reported absence would seem expected, and get no dead letter.
         """
         report, queued = self.source_progress(owner, Arrivals(), _LAST_US), self.queues.progress(owner)
-        lateness_us = microseconds(self._settings.lateness)
+        lateness_us, raised_us = microseconds(self._settings.lateness), self._catching_up.setdefault(owner, {})
         for stream, frontier_us in frontiers:
             known_us = [] if frontier_us is None else [frontier_us]
             read_us, first_us = _least(report, stream), _least(queued, stream)
             inputs = self._inputs.holding(owner, None if stream is None else [stream])
             margin_us = max(lateness_us, 2 * max((source.disorder_us for source in inputs), default=0))
             if read_us is not None and not self.pauses.is_stamped(stream):
-                known_us.append(read_us - margin_us)
+                raised_us[stream] = max(read_us - margin_us, raised_us.get(stream, read_us - margin_us))
+                known_us.append(min(raised_us[stream], read_us - lateness_us))
             most_us = _LAST_US if first_us is None else first_us - lateness_us
             yield stream, min(max(known_us), most_us) if known_us else None
 
@@ -231,6 +233,12 @@ class Timekeeper:
     def has_backlog(self, owner: str) -> bool:
         """Whether a source of the streams that an owner may read is reading a backlog."""
         return not self._backlogs.is_empty and any(self._backlogs.holding(owner, self._deadlines.readable(owner)))
+
+    def is_held(self, owner: str) -> bool:
+        """Whether a source of an owner's joins is behind, failing or paused, even if its hold has ended."""
+        engine = self._deadlines.engine(owner)
+        stream_sets = () if engine is None else engine.stream_sets()
+        return any(self._held(owner, self._streams_of(owner, stream_set)) for stream_set in stream_sets)
 
     def has_read_past(self, owner: str, moment: datetime) -> bool:
         """Whether all inputs that may hold an owner's joins have caught up after a moment."""
@@ -293,7 +301,9 @@ class Timekeeper:
         self.pauses.follow(progress, self._started_at)
         self.frontiers.expire()  # `progress` may be older than what documents have been joined with
         self._follow_inputs(progress, now)
-        self._catching_up = {owner for owner in self._catching_up if self.queues.of(owner) or self.has_backlog(owner)}
+        for owner in list(self._catching_up):
+            if not (self.queues.of(owner) or self.has_backlog(owner)):
+                del self._catching_up[owner]
 
     def _follow_inputs(self, progress: Sequence[Progress], now: datetime) -> None:
         backlogs = [source for source in progress if _reads_backlog(source, now)]

@@ -33,6 +33,8 @@ class Letters(NamedTuple):
 
     prefix: str
     kind: str
+    advised_stream: str | None
+    """The stream of all these letters, if they contain the advice that `letters_after` was given."""
     total: int
     last: int
     stream: str | None
@@ -65,16 +67,19 @@ def raise_last_document(connection: sa.Connection, number: int) -> None:
     connection.execute(_RAISE, {"number": number})
 
 
-def letters_after(store: Store, number: int) -> list[Letters]:
-    """The next dead letters after a number, by owner and kind."""
+def letters_after(store: Store, number: int, advice: str) -> list[Letters]:
+    """The next dead letters after a number, by owner and kind. Those that contain `advice` are also split by stream."""
     with store.reading() as connection:
         if connection.scalar(_HAS_NEW, {"after": number}) is None:
             return []
     prefix = sa.case((has_prefix(_letter.subscription_id), prefix_of(_letter.subscription_id)), else_="")
-    following = sa.select(_letter.number, _letter.kind, prefix.label("prefix")).where(_letter.number > number)
-    new = following.order_by(_letter.number).limit(_AT_A_TIME).subquery().c
-    counts = sa.select(new.prefix, new.kind, sa.func.count().label("total"), sa.func.max(new.number).label("last"))
-    groups = counts.group_by(new.prefix, new.kind).subquery()
+    stream_of_document = sa.select(_document.stream).where(_document.number == _letter.document).scalar_subquery()
+    advised = sa.case((_letter.message.contains(advice), sa.func.coalesce(_letter.stream, stream_of_document)))
+    following = sa.select(_letter.number, _letter.kind, prefix.label("prefix"), advised.label("advised"))
+    new = following.where(_letter.number > number).order_by(_letter.number).limit(_AT_A_TIME).subquery().c
+    keys = (new.prefix, new.kind, new.advised)
+    counts = sa.select(*keys, sa.func.count().label("total"), sa.func.max(new.number).label("last"))
+    groups = counts.group_by(*keys).subquery()
     newest = groups.join(tables.dead_letter, _letter.number == groups.c.last).outerjoin(tables.document)
     asked = sa.select(groups, sa.func.coalesce(_letter.stream, _document.stream), _letter.message).select_from(newest)
     with store.reading() as connection:
