@@ -34,6 +34,7 @@ from sardonyx.spark.joins.deadlines import chosen_columns
 from sardonyx.spark.pipeline.results import BY_OUTCOME, outcome_rows
 from sardonyx.spark.schemas import MATCHES
 from sardonyx.spark.streams.checkpoint import Checkpoint
+from sardonyx.spark.subscriptions.areas import SubscriptionAreas
 from sardonyx.spark.worker import OUTPUT_BYTES
 
 NOTIFICATIONS = BY_OUTCOME.names[:6]
@@ -75,7 +76,9 @@ def selected(documents: DataFrame, *names: str) -> DataFrame:
     )
 
 
-def _results(chosen: DataFrame, index: ShippedIndex, output_bytes: int) -> DataFrame:
+def _results(
+    chosen: DataFrame, index: ShippedIndex, output_bytes: int, areas: SubscriptionAreas | None = None
+) -> DataFrame:
     """One pass over `selected` documents: their notifications, dead letters, and a row of counts for each."""
     if output_bytes < 1:
         raise SettingsError(f"output_bytes is {output_bytes}; it must be at least 1")
@@ -95,7 +98,7 @@ def _results(chosen: DataFrame, index: ShippedIndex, output_bytes: int) -> DataF
         notifications="size(m.notifications)", dead_letters="m.error IS NOT NULL", undecided_pairs="size(m.undecided)",
         payload_bytes="coalesce(octet_length(payload), 0)", oldest_timestamp_us="unix_micros(`timestamp`)",
     )  # fmt: skip
-    column = column_function(_MatchWithOffsets(index.reference(), output_bytes))(*_INPUTS[:3])
+    column = column_function(_MatchWithOffsets(index.reference(), output_bytes, areas=areas))(*_INPUTS[:3])
     return chosen.withColumn("m", column).selectExpr(
         f"inline(concat(transform(m.notifications, x -> {notification}), transform(m.undecided, x -> {undecided}), "
         f"if(m.error IS NULL, array(), array({failed})), array({counts})))"
@@ -148,7 +151,7 @@ def match(
     """Notifications, dead letters and counts of a DataFrame or stream, as one table."""
     chosen = selected(documents, payload, document_id, stream, timestamp, source_error)
     prepared = _prepared(subscriptions, index_directory, limits)
-    results = _results(chosen, _shipped(prepared.generation, given_limits(limits)), output_bytes)
+    results = _results(chosen, _shipped(prepared.generation, given_limits(limits)), output_bytes, prepared.areas)
     if prepared.generation.joins and _joins is not None:
         columns: dict[str, Any] = {name: name for name in _INPUTS}
         joined = joining.join(chosen, prepared, **columns, joins=_joins, limits=limits)

@@ -61,7 +61,7 @@ def run_until(folder, step):
 def test_the_kafka_writer_replaces_write(servers, tmp_path):
     admin = Administrator(servers)
     admin.create("notifications")
-    first, followed = blocks(
+    first, followed, _from_kafka = blocks(
         manual.read("guides/spark-streams.md", "Match a stream on Spark", "Follow subscriptions that change"),
         "python",
         servers,

@@ -37,7 +37,7 @@ def records_of(spark, cases):
     return spark.createDataFrame(spark.sparkContext.parallelize(rows, 1), SCHEMA)
 
 
-def test_match_each_batch_reads_the_table_of_messages(spark, tmp_path):
+def test_match_each_batch_reads_the_table_of_messages(spark, tmp_path, caplog):
     """A join with the first record, which has only Kafka's time, shows which documents are dated `TIME`."""
     cases = [message for message in CASES if not message.key] + [case("a key is no id", key=b"id-9")]
     records = records_of(spark, [case("mark", encode=lambda _: "<mark>Zürich</mark>".encode()), *cases])
@@ -60,6 +60,7 @@ def test_match_each_batch_reads_the_table_of_messages(spark, tmp_path):
     assert_read_alike("pipeline", documents, [row.matches.error.kind for row in rows if row.matches.error], cases)
     assert list(rows[0].asDict()) == [*records.columns, "document_id", "stream", "matches"]
     assert rows[0].document_id == "shop-0-0"
+    assert "dated by Kafka's timestamp, because its header timestamp is 'soon'" in caplog.text
 
 
 def test_publish_each_batch_reads_the_table_of_messages(spark, store_database, tmp_path):

@@ -12,6 +12,7 @@ import pytest
 pytest.importorskip("pyspark")
 
 from sardonyx import Limits, Subscription
+from sardonyx.compat import spark_frames
 from sardonyx.errors import GenerationError
 from sardonyx.generations import pin, unpin
 from sardonyx.spark import PipelineSettings, prepare, read_results, run_pipeline
@@ -79,6 +80,14 @@ def test_a_match_is_notified_dropped_or_undecided(store):
     assert list(outcomes(store, list(cases))) == [{"anywhere", *names.split()} for names in cases.values()]
     with patch("sardonyx.spark.column.areas._loaded", return_value=None):  # as without the extra
         assert list(outcomes(store, [alert(fog=NEAR)])) == [{"anywhere", "!here"}]
+
+
+@pytest.mark.filterwarnings("ignore:.*subscriptions with an area")
+def test_the_released_match_applies_areas(spark, store):
+    rows = [("near", alert(storm=NEAR)), ("far", alert(storm=FAR)), ("coded", alert(storm=CODE))]
+    documents = spark.createDataFrame(rows, "document_id string, payload string").coalesce(1)
+    results = spark_frames.match(documents, store).where("subscription_id = 'here'").collect()
+    assert {row.document_id: row.outcome for row in results} == {"near": "notification", "coded": "dead_letter"}
 
 
 def test_a_replayed_batch_has_the_areas_of_its_first_attempt(store, tmp_path):

@@ -129,7 +129,8 @@ def read_documents(
             f"argument {taken[0]}"
         )
     headers, stated = headers_of(records, known_headers(with_times=timestamp is None)), sf.col(STATED)
-    read = read_task(None, joins, limits).column(headers, sf.lit(None).cast("binary"), sf.col("value"))
+    no_key = sf.lit(None).cast("binary")
+    read = read_task(None, joins, limits).column(records.sparkSession, headers, no_key, sf.col("value"))
     identity = {
         "document_id": sf.coalesce(stated["document_id"], sf.expr(POSITION_ID)),
         "stream": sf.coalesce(as_text(stream), stated["stream"]),

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from functools import lru_cache
 
 import pyarrow as pa
-from pyspark.sql import Column
+from pyspark.sql import Column, SparkSession
 from pyspark.sql import functions as sf
 from pyspark.sql.types import BinaryType, LongType, StringType, StructType
 
@@ -18,7 +18,9 @@ from sardonyx.inputs.bodies import decoded, is_packed
 from sardonyx.inputs.messages import CONTENT_HEADERS, MessageReader, Reading, header_texts
 from sardonyx.model import to_microseconds
 from sardonyx.settings import Limits
+from sardonyx.spark.accumulators import logging_on_driver
 from sardonyx.spark.column.compressed import BATCH_BYTES
+from sardonyx.spark.column.task import WrappedTask
 from sardonyx.spark.column.udf import column_function
 from sardonyx.spark.schemas import arrow_type
 from sardonyx.spark.task_overhead import reduce_task_overhead
@@ -52,7 +54,7 @@ class ReadTask:
         .add("content_type", StringType())
     )
 
-    def column(self, headers: Column, key: Column, value: Column) -> Column:
+    def column(self, spark: SparkSession, headers: Column, key: Column, value: Column) -> Column:
         """A struct of `kind`. A value goes to Python only if a header may change how it is decoded."""
         labels = headers_named(headers, CONTENT_HEADERS)
         is_labelled = sf.exists(
@@ -62,7 +64,8 @@ class ReadTask:
             ),
         )
         as_json = sf.when(sf.size(headers) > 0, sf.to_json(headers))
-        column: Column = column_function(self)(as_json, key, sf.when(is_labelled, value))
+        task = WrappedTask(logging_on_driver(self, spark), self.kind)
+        column: Column = column_function(task)(as_json, key, sf.when(is_labelled, value))
         return column
 
     def __call__(self, columns: Iterable[tuple[pa.Array, ...]]) -> Iterator[pa.Array]:

@@ -132,7 +132,8 @@ def _with_headers(
     if settings.prefilter:  # only these headers decide whether a document is wanted; the service reads the others
         key, headers = nothing, headers_named(own, ("stream", *CONTENT_HEADERS))
     task, read = read_task(source.stream, settings.joins, settings.limits), sf.col(STATED)
-    records = records.withColumn(STATED, task.column(headers, key, columns["payload"] if is_binary else nothing))
+    value = columns["payload"] if is_binary else nothing
+    records = records.withColumn(STATED, task.column(records.sparkSession, headers, key, value))
     named = sf.expr(source.stream_column or "null").cast("string")
     stated = {"stream": sf.coalesce(named, read["stream"], sf.lit(source.stream))}
     if is_binary:
