@@ -1,4 +1,7 @@
-"""The samples of a topic's high watermarks that one run of `sardonyx run --service` leaves for the next run."""
+"""The state of `sardonyx run --service` about open Kafka transactions.
+
+Samples of a topic's high watermarks are for the next run, and the warning about a long transaction is for the service.
+"""
 
 from __future__ import annotations
 
@@ -8,9 +11,10 @@ from collections.abc import Mapping, Sequence
 import sqlalchemy as sa
 
 from sardonyx.store.db.database import Database
+from sardonyx.store.pipelines import Key
 from sardonyx.store.tables import source_item
 
-__all__ = ["load", "save"]
+__all__ = ["load", "load_warning", "save", "save_warning"]
 
 _Sample = tuple[int, Mapping[int, int]]
 """A time in microseconds, and the ends of the partitions."""
@@ -34,3 +38,22 @@ def save(database: Database, group: str, topic: str, topic_id: str, samples: Seq
         connection.execute(sa.delete(source_item).filter_by(**_key(group, topic)))
         if samples:
             connection.execute(sa.insert(source_item).values(**_key(group, topic), item=topic_id, mark=mark))
+
+
+def _warning_key(source: Key) -> dict[str, str]:
+    return {"source_id": "kafka:warning", "stream": source.stream, "item": source.source_id}
+
+
+def load_warning(database: Database, source: Key) -> str | None:
+    """The warning about a long transaction in the topic of a source, if there is one."""
+    with database.reading() as connection:
+        warning: str | None = connection.scalar(sa.select(source_item.c.mark).filter_by(**_warning_key(source)))
+    return warning
+
+
+def save_warning(database: Database, source: Key, warning: str | None) -> None:
+    """Replace the warning of a source, or remove it with None."""
+    with database.writing(publishes=True) as connection:
+        connection.execute(sa.delete(source_item).filter_by(**_warning_key(source)))
+        if warning is not None:
+            connection.execute(sa.insert(source_item).values(**_warning_key(source), mark=warning))

@@ -284,6 +284,22 @@ async def test_absences_wait_for_an_open_transaction_but_not_for_ever(
         assert (setup.told(service), service.dead_letters()) == (["last:1-2", "late:1-1", "late:1-2"], [])
 
 
+@on_event_loop
+async def test_the_service_warns_of_a_long_transaction_on_spark(setup: Setup, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("sardonyx.kafka.high_watermarks.LONG_TRANSACTION_SECONDS", -1)
+    (other := Transactions(setup.admin, setup.topic)).begin()
+    async with setup.serving() as service:
+        service.register(Subscription("pair", "/a[id->x] FOLLOWED BY{x = y, 2 s} /b[id->y]", "xscl"))
+        (source,) = service.stages.supervisor.runners
+        await setup.run()
+        await soon(lambda: any(f"joins wait for the topic {setup.topic}" in text for text in source.health.warnings))
+        await asyncio.to_thread(other.begin)
+        await asyncio.to_thread(other.end)
+        monkeypatch.setattr("sardonyx.kafka.high_watermarks.LONG_TRANSACTION_SECONDS", 300)
+        await setup.run()
+        await soon(lambda: not source.health.warnings)
+
+
 @pytest.mark.parametrize(("bound", "value"), [("TURN_RECORDS", 2), ("TURN_BYTES", 8)])
 @on_event_loop
 async def test_topics_take_bounded_turns_within_one_batch_and_reports_name_them(

@@ -64,3 +64,17 @@ def test_an_xpath_that_no_document_uses_is_reported_once(caplog):
         advice.check(batch_id, shares_times=False, late_documents=0)
     (warning,) = caplog.messages
     assert "it names 'shop', but the documents have no stream" in warning
+
+
+@pytest.mark.parametrize(
+    ("options", "until", "warns"),
+    [
+        ({}, None, True),
+        ({}, "2025-05-01T00:00:00Z", False),
+        ({"kafka.isolation.level": "read_uncommitted"}, None, False),
+    ],
+)
+def test_a_single_run_on_kafka_warns_of_open_transactions(caplog, options, until, warns):
+    source = {"format": "kafka", "options": {"subscribe": "orders", **options}}
+    JoinAdvice(PipelineSettings(source=source, subscriptions="", until=until)).check_single_run()
+    assert ("open Kafka transaction" in caplog.text) == warns

@@ -32,7 +32,7 @@ class Topic:
 
     def __init__(self, running):
         self._admin, self._name = running.admin, uuid.uuid4().hex
-        self._admin.create(self._name, partitions=2, config={"retention.ms": "-1"})  # the timestamps are old
+        self._admin.create(self._name, partitions=2)
         self.transactions = Transactions(self._admin, self._name)
         self.options = {"kafka.bootstrap.servers": running.servers, "subscribe": self._name}
         self.options["startingOffsets"] = "earliest"

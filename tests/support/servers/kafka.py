@@ -52,6 +52,8 @@ listener.name.users.plain.sasl.jaas.config=org.apache.kafka.common.security.plai
 authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
 super.users=User:ANONYMOUS
 log.dirs={folder}/data
+# 79 years: no record expires for its old timestamp, but a site's checks still see a limited retention.
+log.retention.ms=2500000000000
 auto.create.topics.enable=false
 group.initial.rebalance.delay.ms=0
 offsets.topic.replication.factor=1

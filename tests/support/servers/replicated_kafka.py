@@ -16,6 +16,8 @@ listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}
 advertised.listeners=PLAINTEXT://127.0.0.1:{port}
 controller.listener.names=CONTROLLER
 log.dirs={folder}/data
+# 79 years: no record expires for its old timestamp.
+log.retention.ms=2500000000000
 auto.create.topics.enable=false
 group.initial.rebalance.delay.ms=0
 default.replication.factor=3

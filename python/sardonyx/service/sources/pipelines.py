@@ -14,6 +14,7 @@ from sardonyx.service.publishing.conditions import Reporter
 from sardonyx.service.sources.context import Context, Shared
 from sardonyx.service.sources.named_streams import NamedStreams
 from sardonyx.service.sources.record_notices import report_reformatted
+from sardonyx.store import kafka_samples
 from sardonyx.store.pipelines import Key, Options, Pipeline, add_reformatted, add_replays, load
 from sardonyx.store.service import pipelines
 
@@ -73,7 +74,7 @@ class PipelineSource(Source):
                 if page.documents:
                     yield await self._join(state, page)
                 joined = joined if page.has_more else state.batches
-            yield self._progress(state)
+            yield self._progress(state, await self._transaction_warnings(state))
             await asyncio.sleep(_POLL_SECONDS)
 
     async def _grant(self) -> None:
@@ -113,7 +114,14 @@ class PipelineSource(Source):
         await self._shared.intake.join_stored(page, None if self._start is None else self._input)
         return Batch(marks=marks, is_caught_up=False)
 
-    def _progress(self, state: Pipeline) -> Batch:
+    async def _transaction_warnings(self, state: Pipeline) -> list[str]:
+        """The driver's warning about a long Kafka transaction, if joins wait for the records behind it."""
+        if not (state.lag_records and self._shared.intake.orders_polls):
+            return []
+        warning = await asyncio.to_thread(kafka_samples.load_warning, self._store, self._key)
+        return [] if warning is None else [warning]
+
+    def _progress(self, state: Pipeline, warnings: list[str]) -> Batch:
         """What the pipeline has completed, all of which is joined."""
         is_followed = self._start is not None or state.interval_seconds is not None
         if state.error is not None:
@@ -126,7 +134,7 @@ class PipelineSource(Source):
         loss = {} if is_followed and state.completed_until is None else new_loss(state, self._marks)
         is_unaware = not is_followed and state.batches and self._shared.intake.orders_polls
         return Batch(
-            marks=loss, warnings=[_UNFOLLOWED] if is_unaware else (),
+            marks=loss, warnings=[_UNFOLLOWED] if is_unaware else warnings,
             is_caught_up=not is_followed or state.completed_until is not None, produced_until=state.completed_until,
         )  # fmt: skip
 

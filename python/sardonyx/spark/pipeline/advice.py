@@ -180,6 +180,18 @@ class JoinAdvice:
                 batch_id, late, order, self._settings.joins.lateness,
             )  # fmt: skip
 
+    def check_single_run(self) -> None:
+        """Warn if a run without a checkpoint has fired its deadlines without regard to open Kafka transactions."""
+        source = self._settings.source
+        options = {name.lower(): value.lower() for name, value in source.options.items()}
+        reads_committed = source.format == "kafka" and options.get("kafka.isolation.level") != "read_uncommitted"
+        if reads_committed and self._settings.until is None:
+            self._tell_once(
+                "a run without a checkpoint does not wait for records behind an open Kafka transaction, so absences "
+                "may be false if a producer uses transactions. Set a checkpoint, or set until to a time before the "
+                "oldest open transaction"
+            )
+
     def _tell_once(self, message: str) -> None:
         if message not in self._told:
             self._told.add(message)

@@ -246,6 +246,7 @@ def _run_once(
     report = _report(0, matches, counts, joined, started, {}, advice, sink)
     if joined is not None and "due" in joined.columns:
         report.counts[OPEN_DEADLINES] = joined.schema["due"].metadata[OPEN_DEADLINES]
+        advice.check_single_run()
     streams.check(report.counts)
     unseen.count(report.counts)
     unseen.warn(is_complete=True)

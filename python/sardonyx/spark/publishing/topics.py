@@ -167,7 +167,8 @@ class _Loop:
         self._search_at = 0.0
         self._takes_turns = takes_turns
         self._ends = HighWatermarks[int]()
-        self._has_long_transaction = False
+        self._has_long_transaction: bool | None = None
+        """None before the first trigger, when the store may still have the warning of an earlier run."""
 
     def run(self) -> None:
         with self._jobs, closing(self):
@@ -254,8 +255,11 @@ class _Loop:
         self._ends.add(to_microseconds(moment), extent.high_watermarks)
         reached_us = self._ends.reached(offsets)
         is_long = bool(self._ends.overdue(offsets, to_microseconds(moment)))
+        warning = long_transaction_warning(self._topic.name) if is_long else None
+        if is_long != self._has_long_transaction:
+            kafka_samples.save_warning(self._store, self._topic.key, warning)
         if is_long and not self._has_long_transaction:
-            _LOG.warning("%s", long_transaction_warning(self._topic.name))
+            _LOG.warning("%s", warning)
         elif reached_us is None and self._trigger_s is None:
             _LOG.warning("%s has an open transaction, so joins wait for the next run", self._topic.key)
         self._has_long_transaction = is_long
