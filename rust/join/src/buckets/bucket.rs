@@ -474,7 +474,7 @@ impl Bucket {
         } else {
             self.last = (seen, entry.content);
             self.shard().origins.admit(arrived.id.clone(), mark, entry.route);
-            self.shard().is_home = self.is_serial || reports;
+            self.shard().is_home = reports;
             let (witnesses, _) = decode_witnesses(population, entry.witnesses)?;
             self.summary.tuples += witnesses.tuples.len() as u64;
             (arrived.tuples, arrived.doubts) = (witnesses.tuples, witnesses.doubts);

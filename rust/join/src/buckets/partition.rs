@@ -19,7 +19,8 @@ use xxhash_rust::xxh3::xxh3_64;
 
 impl Partition for Shard {
     fn is_home(&self) -> bool {
-        self.is_home
+        // A timer of the serial bucket may publish a document before any has arrived in this batch.
+        self.is_home || self.is_serial()
     }
 
     fn has_values(&self, key: &[ValueId], values: &Values) -> bool {

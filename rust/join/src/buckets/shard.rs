@@ -147,7 +147,7 @@ pub(super) struct Shard {
     pub(super) cached_keys: Map<(u64, usize), Keys>,
     pub(super) hot: HotKeys,
     pub(super) origins: Origins,
-    /// Whether the current document's queries of one block run here.
+    /// Whether the current document's queries of one block run here. In the serial bucket they always do.
     pub(super) is_home: bool,
 }
 
