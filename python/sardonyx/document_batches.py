@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import time
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from itertools import islice
 from typing import Any, Protocol
@@ -104,8 +104,13 @@ class _Report:
         self.letters += joined.dead_letters
         self._repetitions += joined.repetitions
         self._derived += joined.derived
+        first = len(self._notifications)
         for rows, tables in derived:
             self.add_tables(tables, joined.derived[rows], {})
+        if marks := joined.derived_uncertainties():
+            self._notifications[first:] = [
+                replace(found, uncertainty=marks.get(found.document_id)) for found in self._notifications[first:]
+            ]
 
     def report(self, documents: int) -> PublishReport:
         found = (tuple(self._notifications), tuple(self.letters))

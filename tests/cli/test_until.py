@@ -81,9 +81,13 @@ def test_people_read_what_happened(nodes):
 def test_every_output_shows_the_uncertainty():
     Path("a.xml").write_text("<ship at='0'><id>1</id></ship>")
     lines = json_lines(match("--json").stdout)
-    assert {line["document_id"]: line["uncertainty"] for line in lines if "uncertainty" in line} == {"b.xml": "tie"}
+    absence, derived = (line for line in lines if "uncertainty" in line)
+    assert (absence["document_id"], absence["uncertainty"]) == ("b.xml", "tie")
+    assert (derived["subscription_id"], derived["uncertainty"]) == ("reader", "tie")
     for options in ([], ["--nodes"]):
-        assert "b.xml: nothing followed until 1970-01-01T00:00:10+00:00 (uncertainty: tie)" in match(*options).stdout
+        shown = match(*options).stdout
+        assert "b.xml: nothing followed until 1970-01-01T00:00:10+00:00 (uncertainty: tie)" in shown
+        assert f"{derived['document_id']} (uncertainty: tie)" in shown
 
 
 def test_a_look_back_says_that_nothing_preceded():

@@ -78,6 +78,11 @@ def test_equivalent_equalities_give_equal_answers(equality, window, partners):
         ("PRECEDED BY{a = b, 0 s}", "pay", True),
         ("NOT FOLLOWED BY{a = b, 0 s TO 0 s}", "ship", False),
         ("JOIN{a = b, 0 s}", "pay", False),
+        ("NOT PRECEDED BY{a = b WHERE a != b, 1 h}", "pay", True),
+        ("JOIN{b = a WHERE a > 0 and b > a, 1 h}", "ship", True),
+        ("JOIN{a = b WHERE a != b or a = 1, 1 h}", "ship", False),
+        ("JOIN{a = b WHERE a/../@sum != b/../@sum, 1 h}", "ship", False),
+        ("JOIN{lower-case(a) = lower-case(b) WHERE a != b, 1 h}", "ship", False),
     ],
 )
 def test_a_join_that_can_never_have_a_partner_gets_a_warning(operator, right, is_warned):

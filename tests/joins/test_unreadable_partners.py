@@ -1,14 +1,14 @@
 """An absence is marked if a possible partner has a value that cannot be cast, and every output shows the mark."""
 
 import json
-from dataclasses import fields
+from dataclasses import asdict, fields
 from datetime import UTC, datetime, timedelta
 
 import pyarrow as pa
 import pytest
 
-from sardonyx import Broker, BrokerSettings, Document, JoinSettings, Notification
-from sardonyx.model import JOIN_FIELDS
+from sardonyx import Broker, BrokerSettings, Document, JoinSettings, Notification, Subscription
+from sardonyx.model import JOIN_FIELDS, to_microseconds
 from sardonyx.routing import records
 from sardonyx.routing.interests import conditions
 from sardonyx.service.api import models
@@ -96,6 +96,33 @@ def test_the_partner_may_be_a_derived_document():
     query = overdue("[xs:decimal(v) > 0]").replace("/ship", "copies//ship")
     found, _ = played(joining(query, "/ship PUBLISH copies"), [event("order", 1, 0), event("ship", 1, 5, "<v>x</v>")])
     assert [notification.uncertainty for notification in found] == [None, MARK]
+
+
+@pytest.mark.parametrize("output", ["objects", "table", "buckets"])
+def test_readers_of_a_derived_stream_inherit_the_mark(output, tmp_path):
+    subscriptions = [
+        Subscription("absence", overdue("[xs:decimal(v) > 0]") + " PUBLISH lost", "xscl"),
+        Subscription("join", "lost//order[id = 1] PUBLISH escalated", "xscl"),
+        Subscription("filter", "//order", stream="escalated"),
+        Subscription("certain join", "lost//order[id = 2]", "xscl"),
+        Subscription("certain filter", "//order[id = 2]", stream="lost"),
+    ]
+    documents = [event("order", 1, 0), event("order", 2, 0), event("ship", 1, 5, "<v>x</v>")]
+    broker = joining()
+    broker.register_many(subscriptions)
+    broker.publish_many(documents)
+    if output == "objects":
+        rows = [asdict(notification) for notification in broker.advance(END)]
+    elif output == "table":
+        rows = broker.advance_batch(END, with_uncertainty=True).notifications.to_pylist()
+    else:
+        cluster = pytest.importorskip("tests.support.drivers.join_buckets").Cluster(tmp_path, broker.settings.joins, 2)
+        cluster.change(subscriptions)
+        cluster.publish(documents)
+        cluster.advance(to_microseconds(END))
+        rows = cluster.rows
+    marks = {row["subscription_id"]: row["uncertainty"] for row in rows if row["subscription_id"] != "absence"}
+    assert marks == {"join": MARK, "filter": MARK, "certain join": None, "certain filter": None}
 
 
 @pytest.mark.parametrize("is_asked", [False, True])

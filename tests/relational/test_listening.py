@@ -2,20 +2,24 @@
 
 from __future__ import annotations
 
+import json
 import random
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import ExitStack
+from datetime import UTC, datetime
 from functools import partial
 from typing import Any
 
 import psycopg
 import pytest
 
+from sardonyx import Broker, Document, Subscription
 from sardonyx.errors import SettingsError
 from sardonyx.relational import install, listen
 from sardonyx.relational.listening import START
 from sardonyx.store import Store
 from sardonyx.store.horizon import Horizon
+from tests.relational.commands import command
 from tests.support.databases import empty_database, sql
 
 
@@ -161,3 +165,24 @@ def test_overlapping_reads_of_the_horizon(listener: Listener, database: str) -> 
         assert horizon.advance(execute) == 0
         slow.commit()
         assert horizon.advance(overtaken) == 2
+
+
+def test_the_command_prints_the_fields_of_joins(database: str) -> None:
+    subscriptions = [
+        Subscription("unshipped", "/order NOT FOLLOWED BY{1 h} /ship PUBLISH lost", "xscl"),
+        Subscription("reader", "/result", stream="lost"),
+        Subscription("plain", "/order"),
+    ]
+    broker, start = Broker(), datetime(2026, 5, 1, tzinfo=UTC)
+    broker.register_many(subscriptions)
+    with Store(database) as store:
+        store.register_many(subscriptions)
+        store.publish([Document(name, f"<{name}/>", timestamp=start) for name in ("order", "ship")], broker)
+        store.advance(start.replace(hour=2), broker)
+        install(store)
+    lines = map(json.loads, command("listen", database, "--timeout", 0).splitlines())
+    assert {line["subscription_id"]: tuple(map(line.get, ("kind", "due", "uncertainty"))) for line in lines} == {
+        "unshipped": ("absence", "2026-05-01T01:00:00+00:00", "tie"),
+        "reader": (None, None, "tie"),
+        "plain": (None, None, None),
+    }

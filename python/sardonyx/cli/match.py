@@ -206,7 +206,9 @@ def match(
             output.add_joined(failed, joined.notifications)
             found, letters = found + len(joined.notifications), letters + len(failed)
             if joined.derived:
-                report(matching.match(ListBatch(list(joined.derived)), is_derived=True))
+                derived = matching.match(ListBatch(list(joined.derived)), is_derived=True)
+                derived.uncertainties = joined.derived_uncertainties()
+                report(derived)
 
         stop = threading.Event()
         runs = read_runs(names, stream, reader, stop)

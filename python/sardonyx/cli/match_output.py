@@ -48,8 +48,11 @@ class JsonLines:
         parts = [_lines(errors)] if errors else []
         rows = matched.matches["document"].cast(pa.int64())
         endings = pa.repeat(pa.scalar("}\n", pa.large_string()), len(matched.batch))
+        if matched.uncertainties:
+            marks = (matched.uncertainties.get(matched.batch.name(row)) for row in range(len(matched.batch)))
+            endings = pa.array([f', "uncertainty": "{mark}"}}\n' if mark else "}\n" for mark in marks], endings.type)
         if matched.report.fields is not None:
-            endings = concatenated([', "fields": ', json_objects(matched.report.fields), "}\n"])
+            endings = concatenated([', "fields": ', json_objects(matched.report.fields), endings])
             # A document without a match has one line for its fields.
             alone = matched.parsed()
             alone = alone.filter(pc.invert(pc.is_in(alone, rows.unique())))
@@ -212,7 +215,7 @@ class ResultTable(_Text):
     def _show(self, matched: Matched) -> None:
         found = matched.by_row(only_results=self._only_results)
         for row in range(len(matched.batch)) if self._fields else list(found):
-            name, values = Text(printable(matched.batch.name(row))), matched.values[row] if self._fields else {}
+            name, values = Text(printable(_title(matched, row))), matched.values[row] if self._fields else {}
             filters = [who for who, text in found[row].items() if text is None]
             if filters or values:
                 ids = ", ".join(map(printable, filters[:_SHOWN_IDS]))
@@ -248,7 +251,7 @@ class NodeList(_Text):
         found = matched.by_row()
         for row, values in enumerate(matched.values):
             if (selections := matched.selections.get(row, [])) or values:
-                self._show_document(matched.batch.name(row), values, selections, found[row])
+                self._show_document(_title(matched, row), values, selections, found[row])
 
     def _show_document(
         self, name: str, values: dict[str, str | None], selections: list[MatchResult], texts: dict[str, str | None]
@@ -269,6 +272,12 @@ class NodeList(_Text):
     def _line(self, level: int, text: Text) -> None:
         text.overflow = text.overflow or "fold"
         self._out.print(Padding.indent(text, 2 * level))
+
+
+def _title(matched: Matched, row: int) -> str:
+    """The name of a document, with its uncertainty if a join has published it."""
+    name = matched.batch.name(row)
+    return f"{name} (uncertainty: {matched.uncertainties[name]})" if name in matched.uncertainties else name
 
 
 def _value(value: str | None) -> Text:

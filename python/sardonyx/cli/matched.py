@@ -50,6 +50,8 @@ class Matched:
     """By row: its rows of `MatchReport.field_errors`."""
     selections: dict[int, list[MatchResult]] = field(default_factory=dict)
     """By row: the subscriptions with the nodes that they selected, where these were asked for."""
+    uncertainties: dict[str, str] = field(default_factory=dict)
+    """By the id of a derived document: why the notification that has published it may be false."""
 
     @cached_property
     def matches(self) -> pa.RecordBatch:

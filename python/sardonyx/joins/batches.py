@@ -31,7 +31,13 @@ class BatchTables:
         self._derived: list[pa.RecordBatch] = []
         self._repetitions = 0
 
-    def add_matches(self, tables: Sequence[pa.RecordBatch], ids: pa.Array, streams: pa.Array | None) -> None:
+    def add_matches(
+        self,
+        tables: Sequence[pa.RecordBatch],
+        ids: pa.Array,
+        streams: pa.Array | None,
+        uncertainties: pa.Array | None = None,
+    ) -> None:
         """Add the matches and errors that `_core.Index.match_batch` gave for documents with these ids and streams."""
         matches, errors = tables
         self._add_errors(errors, ids)
@@ -52,6 +58,8 @@ class BatchTables:
         }
         if "result" in matches.schema.names:
             columns["result"] = matches["result"]
+        if uncertainties is not None:
+            columns["uncertainty"] = uncertainties.take(rows)
         self._notifications.append(_batch(self._schema, **columns))
 
     def add_joined(self, output: JoinOutput, arrived: Arrived | None, matches: DerivedMatches) -> None:
@@ -68,8 +76,9 @@ class BatchTables:
         if (derived := output.derived).num_rows:
             named = {name: derived[name] for name in ("document_id", "payload", "stream")}
             self._derived.append(_batch(DERIVED_SCHEMA, **named, timestamp=derived["timestamp_us"]))
-        for rows, tables in matches:
-            self.add_matches(tables, derived["document_id"][rows], derived["stream"][rows])
+            uncertainties = output.derived_uncertainties()
+            for rows, tables in matches:
+                self.add_matches(tables, derived["document_id"][rows], derived["stream"][rows], uncertainties[rows])
 
     def _add_errors(self, errors: pa.RecordBatch, ids: pa.Array) -> None:
         if errors.num_rows:

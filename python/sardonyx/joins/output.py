@@ -152,6 +152,11 @@ class Joined:
         """How many notifications, dead letters and derived documents it has; the `limit` of an advance counts these."""
         return len(self.notifications) + len(self.dead_letters) + len(self.derived)
 
+    def derived_uncertainties(self) -> dict[str, Any]:
+        """By the id of a derived document, the `uncertainty` of the notification that has published it, if any."""
+        publishers = self.notifications if self.derived else ()
+        return {found.notification_id: found.uncertainty for found in publishers if found.uncertainty}
+
 
 class JoinOutput(NamedTuple):
     """What some documents, or an advance, have led to.
@@ -195,6 +200,13 @@ class JoinOutput(NamedTuple):
         last = documents.values.take(pc.subtract(documents.offsets[1:], 1))
         renamed = {"document_id": last, "documents": documents, "due": table["time_us"]}
         return {name: renamed[name] if name in renamed else table[name] for name in Notification.__slots__}
+
+    def derived_uncertainties(self) -> pa.Array:
+        """For each derived document, the `uncertainty` of the notification that has published it."""
+        causes = self.notifications["uncertainty"]
+        if causes.null_count == len(causes):
+            return pa.nulls(self.derived.num_rows, causes.type)
+        return causes.take(pc.index_in(self.derived["document_id"], self.notifications["notification_id"]))
 
     def uncertain(self) -> Counter[JoinWarning]:
         """The warnings about its uncertain notifications, for a runner whose results cannot mark them."""

@@ -103,8 +103,9 @@ class Describer:
         self.count += len(timed) - len(elsewhere)
         for each in found:  # a published result is as doubtful as its notification
             origin, own = said.get(each.document_id), said.get(each.notification_id) or Details(each.kind)
-            if origin is not None and origin.is_uncertain and not own.is_uncertain:
-                said[each.notification_id] = replace(own, outages=origin.outages, uncertainty=origin.uncertainty)
+            if origin is not None and origin.is_uncertain:
+                outages, uncertainty = own.outages or origin.outages, own.uncertainty or origin.uncertainty
+                said[each.notification_id] = replace(own, outages=outages, uncertainty=uncertainty)
         return {**said, **dict.fromkeys((*elsewhere, *past))}
 
     def _tells_of_a_lack(self, notification: Notification) -> bool:

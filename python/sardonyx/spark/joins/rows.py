@@ -33,7 +33,7 @@ def joined_rows(
     """
     yield _rows(output.notifications, **output.columns())
     yield _errors(output.named_errors(document_ids))
-    derived, count = output.derived, 16
+    derived, count = output.derived.append_column("uncertainty", output.derived_uncertainties()), 16
     for shares, first, end in sharing(derived.column("budget").to_pylist()):
         rest = derived.slice(first, end - first)
         while part := rest.slice(0, count):
@@ -52,7 +52,8 @@ def _matched(
     )
     ids = documents.column("document_id")
     columns = notification_columns(documents, found, rule)
-    yield _rows(pa.record_batch(columns), document_id=ids.take(found["document"]), kind=pa.repeat("match", len(found)))
+    inherited = {name: documents[name].take(found["document"]) for name in ("document_id", "uncertainty")}
+    yield _rows(pa.record_batch(columns), **inherited, kind=pa.repeat("match", len(found)))
     yield error_rows(ids, errors)
 
 

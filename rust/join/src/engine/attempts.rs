@@ -175,6 +175,7 @@ fn attempt_all(
             shared: HashMap::default(),
             outcome: Outcome::default(),
             derived: VecDeque::new(),
+            inherited: None,
             rows: Vec::new(),
             quieted: Vec::new(),
             may_defer,
@@ -260,6 +261,8 @@ pub(super) struct Hearing<'h> {
     outcome: Outcome,
     /// Results that are documents and have not been heard yet.
     derived: VecDeque<Derived>,
+    /// The uncertainty of the derived document that is being joined. The results that it completes get it too.
+    inherited: Option<Uncertainty>,
     /// What the documents that were heard add to totals.
     rows: Vec<Rows>,
     /// The results of subscriptions with quiet periods.
@@ -304,6 +307,7 @@ impl Hearing<'_> {
             self.engine.watching().keep_late(population, &arrived, self.budget, false);
             (arrived.time, arrived.lateness) = (watermark, None);
         }
+        self.inherited = derived.uncertainty;
         self.hear(&arrived, true);
     }
 
@@ -538,7 +542,7 @@ impl Hearing<'_> {
             time: found.time(),
             kind: Kind::of(found),
             key: key_of(subscription, &self.population.queries()[found.query].key, found),
-            uncertainty: found.uncertainty,
+            uncertainty: found.uncertainty.or(self.inherited),
         })
     }
 
@@ -556,7 +560,8 @@ impl Hearing<'_> {
                 return;
             }
             let (stream, id, text) = (stream.clone(), hexadecimal(&notification.notification_id), text.clone());
-            self.derived.push_back(Derived { stream, id, time: notification.time, text, is_first: false });
+            let Notification { time, uncertainty, .. } = notification;
+            self.derived.push_back(Derived { stream, id, time, text, is_first: false, uncertainty });
         }
         if self.counts_only {
             self.outcome.count += 1;

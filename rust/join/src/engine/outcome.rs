@@ -3,7 +3,7 @@
 use super::results::Notification;
 use crate::state::StateFull;
 use crate::state::admission::Lateness;
-use crate::state::found::Failure;
+use crate::state::found::{Failure, Uncertainty};
 use crate::time::{duration, written};
 use std::sync::Arc;
 
@@ -20,6 +20,8 @@ pub struct Derived {
     pub text: Arc<str>,
     /// Whether it is the first that a document or a timer has led to. Those up to the next first share one budget.
     pub is_first: bool,
+    /// Why its notification may be false.
+    pub uncertainty: Option<Uncertainty>,
 }
 
 /// Which joins miss a late document.

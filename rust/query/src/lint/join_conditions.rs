@@ -1,12 +1,12 @@
-//! The conversions of text in the `WHERE` of a join.
+//! Checks of the `WHERE` of a join: its conversions of text, and comparisons that contradict the key.
 
 use super::conversions::{Conversion, Origin, find_conversions};
 use super::converter::Converter;
-use crate::ir::cells::{Constant, NodeTest};
+use crate::ir::cells::{CompareOp, Constant, Expr, NodeTest};
 use crate::ir::display::Printer;
 use crate::ir::symbols::{SymbolTable, Symbols, parts};
 use crate::syntax::xpath::parser::{Parser, QueryLimits, StaticContext};
-use crate::syntax::xscl::ast::{Condition, Reference};
+use crate::syntax::xscl::ast::{Condition, Normal, Operand, Operator, Reference};
 use std::collections::HashSet;
 
 /// The references whose own values a condition reads as numbers of XPath 1.0.
@@ -39,4 +39,42 @@ pub fn converted_operands(condition: &Condition) -> Vec<(String, Converter)> {
 /// The reference that a name in [`Condition::expression`] stands for.
 pub fn reference<'c>(name: &str, condition: &'c Condition) -> Option<&'c Reference> {
     condition.references.get(name.strip_prefix(Reference::PREFIX)?.parse::<usize>().ok()?)
+}
+
+/// The warning for an operator whose `WHERE` requires two variables to differ that its key requires to be equal.
+pub(super) fn contradicted_key(operator: &Operator) -> Option<String> {
+    let condition = operator.condition.as_ref()?;
+    let is_operand = |reference: &Reference, operand: Operand| {
+        reference.is_variable() && reference.at == operand.at && operand.normal == Normal::Exact
+    };
+    let are_equal = |left: &Reference, right: &Reference| {
+        operator.equalities.iter().any(|equality| is_operand(left, equality.left) && is_operand(right, equality.right))
+    };
+    // Most conditions do not read the key, and need not be parsed.
+    let keys: HashSet<_> = operator.equalities.iter().map(|equality| equality.right.at).collect();
+    condition.references.iter().find(|reference| keys.contains(&reference.at))?;
+    let (mut parser, mut symbols) = (Parser::for_joins(), Symbols::default());
+    let context = StaticContext { limits: QueryLimits::STORED, ..StaticContext::default() };
+    let parsed = parser.parse(&condition.expression, &context, &mut symbols).ok()?;
+    let constants: Vec<_> = parsed.constants().iter().map(Constant::as_ref).collect();
+    let printer = Printer { query: parsed.query(), constants: &constants, symbols: &symbols, prefixes: None };
+    let mut conjuncts = vec![parsed.root];
+    while let Some(conjunct) = conjuncts.pop() {
+        match parsed.query().expr(conjunct) {
+            Expr::And(a, b) => conjuncts.extend([a, b]),
+            Expr::Compare(CompareOp::NotEqual | CompareOp::Less | CompareOp::Greater, a, b) => {
+                if let [Some(a), Some(b)] = [a, b].map(|side| reference(&printer.text(side), condition))
+                    && (are_equal(a, b) || are_equal(b, a))
+                {
+                    return Some(format!(
+                        "the join can never have a partner: its key requires {} and {} to be equal, and its WHERE \
+                         requires them to differ. Compare other variables in WHERE",
+                        a.text, b.text
+                    ));
+                }
+            }
+            _ => {}
+        }
+    }
+    None
 }

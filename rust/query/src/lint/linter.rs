@@ -1,5 +1,6 @@
 //! The lints of transformations and joins: those of their cells, and the few that concern a transformation as a whole.
 
+use super::join_conditions::contradicted_key;
 use super::misleading::{Subject, Usage, pitfalls};
 use super::never::Judge;
 use super::plain::is_plain;
@@ -69,7 +70,8 @@ impl Linter {
                 found.get_or_init(|| warning);
             }
         })?;
-        let warning = found.into_inner().or_else(|| match &join.select {
+        let contradiction = join.operators.iter().find_map(contradicted_key);
+        let warning = contradiction.or(found.into_inner()).or_else(|| match &join.select {
             Select::Construct { module, .. } => self.module(module, written, prefixes),
             Select::Roots => None,
         });

@@ -121,7 +121,9 @@ impl Parser<'_> {
             return Err(self.error(XsclErrorKind::Syntax, "the lower bound of a window must be finite", start));
         };
         if self.text() == "-" {
-            return Err(self.error(XsclErrorKind::Syntax, NEGATIVE, self.offset()));
+            let message = "the end of a window can not be negative: look back with PRECEDED BY{a = b, 2 h}, and compare \
+                           the times of the documents in WHERE to leave out the latest ones";
+            return Err(self.error(XsclErrorKind::Syntax, message, self.offset()));
         }
         let upper = self.length()?;
         if upper.is_some_and(|upper| upper < lower) {
